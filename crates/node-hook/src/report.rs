@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use prometheus::core::{Atomic, GenericGaugeVec};
 use snapshot_file::naming::ArtifactName;
 use snapshot_file::{SnapshotSummary, with_causes};
-use snapshot_format::{ContentDigest, Epoch, Framing, InvalidBlob, Versioned};
+use snapshot_format::{ContentDigest, Epoch, Framing, SectionId, Versioned};
 use snapshot_store::OpenWarning;
 use tracing::{debug, error, info, warn};
 
@@ -72,15 +72,16 @@ impl Report {
             metrics.serialize_duration.set(took.as_secs_f64());
         }
         metrics.size.set(snapshot.size as f64);
-        let entries = |table| metrics.entries.with_label_values(&[table]);
-        for (table, count) in snapshot.counts.iter() {
-            entries(table.name()).set(*count as f64);
-        }
-        if snapshot.version.has_marks() {
-            entries(InvalidBlob::TABLE).set(snapshot.marks as f64);
-        } else {
-            // This fails unless the previous snapshot had version 2.
-            let _ = metrics.entries.remove_label_values(&[InvalidBlob::TABLE]);
+        let counts = snapshot.map(|summary| summary.counts);
+        for &section in SectionId::ALL {
+            let labels = [section.name()];
+            if snapshot.version.has(section) {
+                let rows = counts.rows_in(section);
+                metrics.entries.with_label_values(&labels).set(rows as f64);
+            } else {
+                // This fails unless the previous snapshot had the section.
+                let _ = metrics.entries.remove_label_values(&labels);
+            }
         }
         let epoch = snapshot.header.epoch();
         // A float64 holds the top 53 bits exactly.

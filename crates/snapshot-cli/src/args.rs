@@ -105,12 +105,18 @@ pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
         .try_map(|name| name.parse::<Framing>())
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn format_version() -> impl TypedValueParser<Value = FormatVersion> {
-    PossibleValuesParser::new([
-        PossibleValue::new("1").help("Blob objects, pooled blobs and storage pools"),
-        PossibleValue::new("2").help("The same, and the marks of invalid blobs"),
-    ])
-    .try_map(|number| number.parse::<FormatVersion>())
+    let value = |version: &FormatVersion| {
+        let (number, help) = match version {
+            FormatVersion::V1 => ("1", "Blob objects, pooled blobs and storage pools"),
+            FormatVersion::V2 => ("2", "The same, and the marks of invalid blobs"),
+            _ => return None,
+        };
+        Some(PossibleValue::new(number).help(help))
+    };
+    PossibleValuesParser::new(FormatVersion::ALL.iter().filter_map(value))
+        .try_map(|number| number.parse::<FormatVersion>())
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use snapshot_format::{
     ChunkError, ChunkPlan, ChunkPosition, ChunkSet, EncodeError, Encoder, Entry, Event,
-    FallibleCallback, FormatVersion, Header, InvalidBlob, Item, SealedHeader, Versioned,
+    FallibleCallback, FormatVersion, Header, InvalidBlob, Item, RawRow, SealedHeader, Versioned,
 };
 
 use crate::causes::with_causes;
@@ -179,7 +179,7 @@ impl ChunkWriter {
     ///
     /// If the entry does not fit into a chunk, or a file cannot be written.
     pub fn entry(&mut self, entry: &Entry<'_>) -> Result<(), ChunkFileError> {
-        self.item(entry.value.len(), &Item::Event(Event::Entry(*entry)))
+        self.row(&RawRow::from(entry))
     }
 
     /// Writes the next mark of an invalid blob.
@@ -188,17 +188,22 @@ impl ChunkWriter {
     ///
     /// As [`Self::entry`], or if the version is 1.
     pub fn mark(&mut self, mark: &InvalidBlob) -> Result<(), ChunkFileError> {
-        self.item(InvalidBlob::VALUE_LEN, &Item::Mark(*mark))
+        self.row(&RawRow::from(mark))
     }
 
-    fn item(&mut self, value_len: usize, item: &Item<'_>) -> Result<(), ChunkFileError> {
-        let begins_chunk = self.plan.admit(value_len);
+    /// Writes the next row of any section.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::entry`], or if the version does not have the row's section.
+    pub fn row(&mut self, row: &RawRow<'_>) -> Result<(), ChunkFileError> {
+        let begins_chunk = self.plan.admit(row.value().len());
         if begins_chunk.map_err(chunk_error(&self.whole))? {
             self.end()?;
             self.begin()?;
         }
         if let Some(encoder) = &mut self.encoder {
-            put(encoder, item)?;
+            encoder.row(row).map_err(encode_error)?;
         }
         Ok(())
     }
@@ -379,7 +384,10 @@ pub fn join_versioned(
     for SortedChunk { path, .. } in &chunks {
         let mut joining = FallibleCallback::of_items(|item: Item<'_>| {
             set.admit_item(&item).map_err(chunk_error(path))?;
-            put(&mut encoder, &item).map_err(ChunkFileError::Write)
+            if let Some(row) = item.row() {
+                encoder.row(&row).map_err(encode_error)?;
+            }
+            Ok::<_, ChunkFileError>(())
         });
         let got = decode(path, &mut |item| joining.item(item))?.version;
         joining.finish()?;
@@ -407,28 +415,18 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     found.as_ref().map(file_id)
 }
 
-/// Encodes `item` if it is an entry or a mark.
-fn put<W: Write>(encoder: &mut ChunkEncoder<W>, item: &Item<'_>) -> Result<(), OutputError> {
-    match item {
-        Item::Event(Event::Entry(entry)) => {
-            encoder.entry(entry.table, entry.key.as_bytes(), entry.value)
-        }
-        Item::Mark(mark) => encoder.mark(mark),
-        _ => Ok(()),
-    }
-    .map_err(encode_error)
-}
-
 /// Ends a snapshot with this header. Returns the writer below, and the summary.
 fn finish<W: Write>(
     encoder: ChunkEncoder<W>,
     header: SealedHeader,
 ) -> Result<(W, Versioned<SnapshotSummary>), OutputError> {
     let encoded = encoder.finish_versioned().map_err(encode_error)?;
-    let summary = SnapshotSummary::encoded(Header::Sealed(header), None, &encoded);
+    let mut summary = encoded
+        .borrowed()
+        .map(|encoded| SnapshotSummary::encoded(Header::Sealed(header), None, encoded));
     let (out, content) = encoded.base.sink.0.finish();
-    let summary = SnapshotSummary { content, ..summary };
-    Ok((out, Versioned::new(summary, encoded.version, encoded.marks)))
+    summary.base.content = content;
+    Ok((out, summary))
 }
 
 /// The header of the snapshot whose chunks are in `files`, taken from the first chunk. Only headers

@@ -3,11 +3,12 @@
 //!
 //! The decoder reads each chunk like any other file. The caller finds and reads the files.
 
-use crate::decode::{Entry, Event, Item};
+use crate::decode::{Event, Item};
 use crate::framing::Framing;
 use crate::header::{ChunkPosition, Header, SealedHeader};
 use crate::id::{BlobId, ObjectId};
-use crate::size::{empty_size, entry_size, marks_size};
+use crate::section::{RawRow, SectionId};
+use crate::size::{empty_size, entry_size};
 use crate::table::Table;
 use crate::version::FormatVersion;
 
@@ -116,10 +117,7 @@ impl ChunkPlan {
         version: FormatVersion,
         limit: u64,
     ) -> Result<Self, ChunkError> {
-        let mut empty = empty_size(&Header::Sealed(*header));
-        if version.has_marks() {
-            empty += marks_size(Framing::Sealed, 0);
-        }
+        let empty = empty_size(&Header::Sealed(*header), version);
         if empty > limit {
             let needed = empty;
             return Err(ChunkError::Limit { limit, needed });
@@ -185,11 +183,10 @@ pub struct ChunkSet {
     first: Option<SealedHeader>,
     /// The number of chunks whose header was read.
     chunks: u32,
-    /// The last entry.
-    last: Option<(Table, ObjectId)>,
+    /// The last row.
+    last: Option<(SectionId, ObjectId)>,
     /// The version of chunk 0.
     version: Option<FormatVersion>,
-    last_mark: Option<BlobId>,
 }
 
 impl ChunkSet {
@@ -207,7 +204,7 @@ impl ChunkSet {
     pub fn admit(&mut self, event: &Event<'_>) -> Result<(), ChunkError> {
         match event {
             Event::Header(header) => self.header(header),
-            Event::Entry(entry) => self.entry(entry),
+            Event::Entry(entry) => self.row(&RawRow::from(entry)),
             Event::SectionStart(_) | Event::SectionEnd(_) => Ok(()),
         }
     }
@@ -225,13 +222,7 @@ impl ChunkSet {
                 _ => Ok(()),
             },
             Item::Event(event) => self.admit(&event),
-            Item::Mark(mark) => match self.last_mark.replace(mark.blob_id) {
-                Some(previous) if previous >= mark.blob_id => Err(ChunkError::MarksNotIncreasing {
-                    previous,
-                    blob_id: mark.blob_id,
-                }),
-                _ => Ok(()),
-            },
+            _ => item.row().map_or(Ok(()), |row| self.row(&row)),
         }
     }
 
@@ -281,22 +272,41 @@ impl ChunkSet {
         Ok(())
     }
 
-    fn entry(&mut self, entry: &Entry<'_>) -> Result<(), ChunkError> {
-        let Entry { table, key, .. } = *entry;
-        match self.last {
-            _ if self.last_mark.is_some() => return Err(ChunkError::EntryAfterMarks { table }),
-            Some((previous, _)) if previous > table => {
-                return Err(ChunkError::TableOrder { table, previous });
-            }
-            Some((same, previous)) if same == table && previous >= key => {
-                return Err(ChunkError::KeysNotIncreasing {
-                    table,
-                    previous,
-                    key,
-                });
-            }
-            _ => self.last = Some((table, key)),
+    fn row(&mut self, row: &RawRow<'_>) -> Result<(), ChunkError> {
+        let position = |(section, key): (SectionId, ObjectId)| (section.index(), key);
+        let next = (row.section, row.key);
+        if let Some(last) = self.last
+            && position(last) >= position(next)
+        {
+            return Err(out_of_order(last, next));
         }
+        self.last = Some(next);
         Ok(())
+    }
+}
+
+/// The error for a row that does not sort after the last row.
+fn out_of_order(
+    (last_section, previous): (SectionId, ObjectId),
+    (section, key): (SectionId, ObjectId),
+) -> ChunkError {
+    match (last_section, section) {
+        (SectionId::Table(last), SectionId::Table(table)) if last == table => {
+            ChunkError::KeysNotIncreasing {
+                table,
+                previous,
+                key,
+            }
+        }
+        (SectionId::Table(previous), SectionId::Table(table)) => {
+            ChunkError::TableOrder { table, previous }
+        }
+        (SectionId::Marks, SectionId::Table(table)) => ChunkError::EntryAfterMarks { table },
+        (SectionId::Table(_) | SectionId::Marks, SectionId::Marks) => {
+            ChunkError::MarksNotIncreasing {
+                previous: BlobId::new(*previous.as_bytes()),
+                blob_id: BlobId::new(*key.as_bytes()),
+            }
+        }
     }
 }

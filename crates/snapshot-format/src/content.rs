@@ -12,8 +12,9 @@ use crate::decode::{Event, Item, VersionedDecoder};
 use crate::digest::digest256;
 use crate::framing::Framing;
 use crate::id::ObjectId;
-use crate::record::MARKS_TAG;
+use crate::section::SectionId;
 use crate::table::{PerTable, Table};
+use crate::version::FormatVersion;
 
 /// The context string from which BLAKE3 derives the key for ranges of rows.
 const RANGE: &str = "blob-snapshot fingerprint v1: range of rows";
@@ -49,10 +50,19 @@ impl ContentDigest {
         tables: &PerTable<(u64, [u8; 32])>,
         marks: Option<(u64, [u8; 32])>,
     ) -> Self {
+        let tables = tables
+            .iter()
+            .map(|(table, hashed)| (SectionId::Table(table), *hashed));
+        Self::of_sections(tables.chain(marks.map(|hashed| (SectionId::Marks, hashed))))
+    }
+
+    /// Computes the digest from each section's row count and [`RangeHasher::finalize`] result.
+    /// `sections` must have all sections of one version, in the sealed framing's order.
+    #[must_use]
+    pub fn of_sections(sections: impl IntoIterator<Item = (SectionId, (u64, [u8; 32]))>) -> Self {
         let mut hasher = Hasher::new_derive_key(CONTENT);
-        let tables = tables.iter().map(|(table, hashed)| (tag(table), *hashed));
-        for (tag, (rows, digest)) in tables.chain(marks.map(|hashed| (MARKS_TAG, hashed))) {
-            hasher.update(&[tag]);
+        for (section, (rows, digest)) in sections {
+            hasher.update(&[tag(section)]);
             hasher.update(&rows.to_be_bytes());
             hasher.update(&digest);
         }
@@ -76,19 +86,21 @@ impl RangeHasher {
     /// empty for all rows).
     #[must_use]
     pub fn new(table: Table, prefix: &[u8]) -> Self {
-        Self::tagged(tag(table), prefix)
+        Self::of_section(SectionId::Table(table), prefix)
     }
 
     /// Like [`Self::new`], for the marks of invalid blobs.
     #[must_use]
     pub fn of_marks(prefix: &[u8]) -> Self {
-        Self::tagged(MARKS_TAG, prefix)
+        Self::of_section(SectionId::Marks, prefix)
     }
 
-    fn tagged(tag: u8, prefix: &[u8]) -> Self {
+    /// Like [`Self::new`], for any section.
+    #[must_use]
+    pub fn of_section(section: SectionId, prefix: &[u8]) -> Self {
         let mut hasher = Hasher::new_derive_key(RANGE);
         let level = u8::try_from(prefix.len()).unwrap_or(u8::MAX);
-        hasher.update(&[tag, level]);
+        hasher.update(&[tag(section), level]);
         hasher.update(prefix);
         let pending = Vec::new();
         Self(Buffered { hasher, pending })
@@ -145,13 +157,14 @@ pub struct ContentHasher {
 
 #[derive(Clone, Debug)]
 struct Sections {
-    tables: PerTable<TableHasher>,
-    /// `None` in version 1.
-    marks: Option<TableHasher>,
+    /// The version whose digest [`ContentHasher::finish`] returns.
+    version: FormatVersion,
+    /// A hasher for each of [`SectionId::ALL`].
+    hashers: [SectionHasher; SectionId::ALL.len()],
 }
 
 #[derive(Clone, Debug)]
-struct TableHasher {
+struct SectionHasher {
     rows: u64,
     hasher: RangeHasher,
 }
@@ -166,11 +179,12 @@ impl ContentHasher {
     /// Creates an empty hasher.
     #[must_use]
     pub fn new() -> Self {
-        let tables = PerTable::from_fn(|table| TableHasher::new(tag(table)));
+        #[expect(clippy::indexing_slicing, reason = "both have the same length")]
+        let hashers = core::array::from_fn(|index| SectionHasher::new(SectionId::ALL[index]));
         Self {
             sections: Sections {
-                tables,
-                marks: None,
+                version: FormatVersion::V1,
+                hashers,
             },
             file: VersionedDecoder::of_validated(),
         }
@@ -192,7 +206,9 @@ impl ContentHasher {
         self.sections.item(item);
     }
 
-    /// Hashes the next event of a decoder.
+    /// As [`Self::item`], for format version 1 only. Events carry neither the version nor the
+    /// marks, so the events of a version 2 snapshot yield the digest of version 1.
+    #[deprecated = "use `item`, which supports every format version"]
     pub fn event(&mut self, event: &Event<'_>) {
         if let Event::Entry(entry) = event {
             self.row(entry.table, &entry.key, entry.value);
@@ -201,12 +217,12 @@ impl ContentHasher {
 
     /// Hashes the next row of `table`.
     pub fn row(&mut self, table: Table, key: &ObjectId, value: &[u8]) {
-        self.sections.tables[table].row(key, value);
+        self.sections.of(SectionId::Table(table)).row(key, value);
     }
 
     /// Hashes the next `count` rows of `table`, encoded by [`RangeHasher::put_row`].
     pub fn rows(&mut self, table: Table, count: u64, rows: &[u8]) {
-        let hashed = &mut self.sections.tables[table];
+        let hashed = self.sections.of(SectionId::Table(table));
         hashed.rows += count;
         hashed.hasher.update(rows);
     }
@@ -214,35 +230,53 @@ impl ContentHasher {
     /// The digest of all rows so far.
     #[must_use]
     pub fn finish(self) -> ContentDigest {
-        let Sections { tables, marks } = &self.sections;
-        let tables = PerTable::from_fn(|table| tables[table].finalize());
-        ContentDigest::of_tables_and_marks(&tables, marks.as_ref().map(TableHasher::finalize))
+        self.digest_in(self.sections.version)
+    }
+
+    /// The digest of a snapshot of `version` with the rows so far. Rows of sections that `version`
+    /// does not have are left out.
+    #[must_use]
+    pub fn digest_in(&self, version: FormatVersion) -> ContentDigest {
+        let sections = version.sections(Framing::Sealed);
+        let hashed = self.sections.hashers.iter().map(SectionHasher::finalize);
+        ContentDigest::of_sections(sections.zip(hashed))
     }
 }
 
 impl Sections {
     #[inline(always)]
     fn item(&mut self, item: &Item<'_>) {
-        match item {
-            Item::Event(Event::Entry(entry)) => {
-                self.tables[entry.table].row(&entry.key, entry.value);
-            }
-            Item::Version(version) if version.has_marks() => _ = self.marks(),
-            Item::Mark(mark) => self.marks().row(&mark.key(), &mark.value()),
-            Item::Event(_) | Item::Version(_) => {}
+        // Nearly all items are entries. As a `RawRow`, each would take 10% longer to hash.
+        if let Item::Event(Event::Entry(entry)) = item {
+            self.of(SectionId::Table(entry.table))
+                .row(&entry.key, entry.value);
+        } else {
+            self.any_item(*item);
         }
     }
 
-    /// The hasher of the marks, which from now on are part of the digest.
-    fn marks(&mut self) -> &mut TableHasher {
-        self.marks
-            .get_or_insert_with(|| TableHasher::new(MARKS_TAG))
+    #[cold]
+    fn any_item(&mut self, item: Item<'_>) {
+        if let Item::Version(version) = item {
+            self.version = self.version.max(version);
+        } else if let Some(row) = item.row() {
+            // A row must count even if the caller has not passed the version.
+            self.version = self.version.max(row.section.since());
+            self.of(row.section).row(&row.key, row.value());
+        }
+    }
+
+    #[inline]
+    fn of(&mut self, section: SectionId) -> &mut SectionHasher {
+        self.hashers
+            .get_mut(section.index())
+            .expect("`SectionId::ALL` has every section")
     }
 }
 
-impl TableHasher {
-    fn new(tag: u8) -> Self {
-        let hasher = RangeHasher::tagged(tag, &[]);
+impl SectionHasher {
+    fn new(section: SectionId) -> Self {
+        let hasher = RangeHasher::of_section(section, &[]);
         Self { rows: 0, hasher }
     }
 
@@ -257,7 +291,7 @@ impl TableHasher {
     }
 }
 
-/// The number of a table in digests, which is its tag in the sealed framing.
-const fn tag(table: Table) -> u8 {
-    Framing::Sealed.tag(table)
+/// The number of a section in digests, which is its tag in the sealed framing.
+const fn tag(section: SectionId) -> u8 {
+    section.tag(Framing::Sealed)
 }

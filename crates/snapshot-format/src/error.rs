@@ -14,6 +14,7 @@ use crate::id::{BlobId, ObjectId};
 use crate::limits::MAGIC;
 use crate::location::Location;
 use crate::record::InvalidBlob;
+use crate::section::SectionId;
 use crate::table::Table;
 use crate::value::ValueError;
 use crate::version::FormatVersion;
@@ -229,6 +230,13 @@ pub enum EncodeError<E> {
     /// The number of marks does not match the declared count.
     #[error("{expected} marks of invalid blobs were declared, but {got} were written")]
     MarkCountMismatch { expected: u64, got: u64 },
+    /// The value of a row outside the three tables is not the canonical BCS of a known variant.
+    #[error("section {section}: value of key {key} is not canonical")]
+    InvalidValue {
+        section: SectionId,
+        key: ObjectId,
+        source: ValueError,
+    },
     /// The data read back from the sink differs from the data written to it. The fields are
     /// internal checksums, not file digests.
     #[error("data read back differs from data written: checksum is {got}, expected {expected}")]
@@ -239,4 +247,47 @@ pub enum EncodeError<E> {
     /// An earlier call failed, so the sink does not hold a valid prefix of a snapshot.
     #[error("an earlier call failed; start again with a new encoder")]
     Poisoned,
+}
+
+// The three tables and the marks have separate variants for the same failures.
+impl<E> EncodeError<E> {
+    /// A row of `section` cannot follow the `open` section, or the version has no such section.
+    pub(crate) const fn misplaced(section: SectionId, open: SectionId) -> Self {
+        match (section, open) {
+            (SectionId::Table(table), SectionId::Table(current)) => {
+                Self::TableOrder { table, current }
+            }
+            (SectionId::Table(table), SectionId::Marks) => Self::EntryAfterMarks { table },
+            (SectionId::Marks, SectionId::Table(_) | SectionId::Marks) => Self::MarkInVersion1,
+        }
+    }
+
+    pub(crate) const fn not_increasing(
+        section: SectionId,
+        previous: ObjectId,
+        key: ObjectId,
+    ) -> Self {
+        match section {
+            SectionId::Table(table) => Self::Entry(EntryError::KeysNotIncreasing {
+                table,
+                previous,
+                key,
+            }),
+            SectionId::Marks => Self::MarksNotIncreasing {
+                previous: BlobId::new(*previous.as_bytes()),
+                blob_id: BlobId::new(*key.as_bytes()),
+            },
+        }
+    }
+
+    pub(crate) const fn count_mismatch(section: SectionId, expected: u64, got: u64) -> Self {
+        match section {
+            SectionId::Table(table) => Self::CountMismatch {
+                table,
+                expected,
+                got,
+            },
+            SectionId::Marks => Self::MarkCountMismatch { expected, got },
+        }
+    }
 }

@@ -2,9 +2,12 @@
 //!
 //! A snapshot holds three tables of a storage node at an epoch boundary and, in
 //! [`FormatVersion::V2`], the marks of invalid blobs. Every honest node must write the same bytes,
-//! and this crate contains all code that determines them. It is `no_std`: it does no I/O, reads no
-//! clock and spawns no thread. `docs/format.md` in the repository specifies the format.
+//! and this crate contains all code that turns a header and rows into them. It is `no_std`: it does
+//! no I/O, reads no clock and spawns no thread. `docs/format.md` in the repository specifies the
+//! format.
 //!
+//! - [`FormatVersion::sections`] lists the sections of a version, and [`RawRow`] is a row of any
+//!   section.
 //! - [`Encoder`] takes entries in order and writes bytes to a [`Sink`]. Several threads can prepare
 //!   [`EntryBlock`]s for it.
 //! - [`VersionedDecoder`] takes input in slices of any size and emits borrowed [`Item`]s. It
@@ -35,6 +38,7 @@ pub mod limits;
 mod location;
 mod order;
 mod record;
+mod section;
 mod size;
 mod table;
 mod value;
@@ -60,6 +64,7 @@ pub use record::{
     InvalidBlob, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
     PerObjectPooledBlobInfoV1, Record, StoragePoolInfo, StoragePoolInfoV1, validate,
 };
+pub use section::{RawRow, SectionId};
 pub use size::{marks_size, max_size, size};
 pub use table::{PerTable, Table};
 pub use value::{Fields, ValueError};

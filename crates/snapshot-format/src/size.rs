@@ -12,17 +12,17 @@ use crate::record::{InvalidBlob, PerObjectBlobInfo, PerObjectPooledBlobInfo, Sto
 use crate::table::{PerTable, Table};
 use crate::version::{FormatVersion, Versioned};
 
-/// Length in bytes of a version 1 snapshot with `header` and no entries.
-pub(crate) fn empty_size(header: &Header) -> u64 {
+/// Length in bytes of a snapshot of `version` with `header` and no entries.
+pub(crate) fn empty_size(header: &Header, version: FormatVersion) -> u64 {
     let sink = CountingSink::default();
     let encoder = match header {
         Header::Sealed(header) => {
             // An encoder refuses a chunk index out of range. The size does not depend on the index.
             let chunk = ChunkPosition::WHOLE;
-            Encoder::sealed_versioned(sink, &SealedHeader { chunk, ..*header }, FormatVersion::V1)
+            Encoder::sealed_versioned(sink, &SealedHeader { chunk, ..*header }, version)
         }
         Header::Counted(header) => {
-            Encoder::counted_versioned(sink, header, Versioned::v1(PerTable::default()))
+            Encoder::counted_versioned(sink, header, Versioned::from_counts(version, |_| 0))
         }
     };
     encoder
@@ -41,7 +41,7 @@ pub(crate) fn entry_size(framing: Framing, value_len: usize) -> u64 {
 /// The exact size in bytes of a version 1 snapshot, given the length of each value.
 pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
     let framing = header.framing();
-    empty_size(header)
+    empty_size(header, FormatVersion::V1)
         + values
             .into_iter()
             .map(|len| entry_size(framing, len))
@@ -72,7 +72,7 @@ pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
         };
         count.saturating_mul(entry_size(framing, value_len))
     });
-    entries.fold(empty_size(&header), u64::saturating_add)
+    entries.fold(empty_size(&header, FormatVersion::V1), u64::saturating_add)
 }
 
 /// The size in bytes of the section with `count` marks, which version 2 adds to version 1.

@@ -1,6 +1,6 @@
 //! The three tables of a snapshot, and a value for each of them.
 //!
-//! `framing` decides in which order the tables come, and which tags they have.
+//! `section` has their order and their tags.
 
 use core::fmt;
 use core::ops::{Index, IndexMut};

@@ -26,6 +26,8 @@ impl FormatVersion {
     /// All versions that this crate reads and writes, oldest first.
     pub const ALL: &[Self] = &[Self::V1, Self::V2];
 
+    pub(crate) const NEWEST: Self = *Self::ALL.last().expect("there is a version");
+
     /// The value of the version field.
     #[must_use]
     pub const fn number(self) -> u32 {
@@ -36,12 +38,6 @@ impl FormatVersion {
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
         Self::ALL.iter().copied().find(|it| it.number() == number)
-    }
-
-    /// Whether a snapshot has the section with the marks of invalid blobs.
-    #[must_use]
-    pub const fn has_marks(self) -> bool {
-        !matches!(self, Self::V1)
     }
 }
 
@@ -107,9 +103,22 @@ impl<T> Versioned<T> {
         Self::new(base, FormatVersion::V1, 0)
     }
 
+    /// Borrows `base`, for example to [map](Self::map) a value that is not `Copy`.
+    pub const fn borrowed(&self) -> Versioned<&T> {
+        Versioned {
+            base: &self.base,
+            version: self.version,
+            marks: self.marks,
+        }
+    }
+
     /// Maps `base`, keeping the version and the number of marks.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Versioned<U> {
-        Versioned::new(convert(self.base), self.version, self.marks)
+        Versioned {
+            base: convert(self.base),
+            version: self.version,
+            marks: self.marks,
+        }
     }
 }
 

@@ -24,7 +24,7 @@ use crate::rocks::{Db, NodeDatabase};
 use crate::scan::{LiveView, TableView};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
 use snapshot_file::{Progress, filesystem};
-use snapshot_format::{FormatVersion, Table};
+use snapshot_format::{FormatVersion, Framing, SectionId, Table};
 
 /// A failure of the node's store.
 #[derive(Debug, thiserror::Error)]
@@ -355,12 +355,17 @@ pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenEr
 }
 
 /// The column families that a snapshot of `version` is read from.
+#[warn(clippy::wildcard_enum_match_arm)]
 fn families_of(version: FormatVersion) -> Vec<ColumnFamily> {
-    let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
-    if version.has_marks() {
-        families.push(ColumnFamily::AggregateBlobInfo);
-    }
-    families
+    let family_of = |section| match section {
+        SectionId::Table(table) => Some(ColumnFamily::from(table)),
+        SectionId::Marks => Some(ColumnFamily::AggregateBlobInfo),
+        _ => None,
+    };
+    version
+        .sections(Framing::Sealed)
+        .filter_map(family_of)
+        .collect()
 }
 
 /// As [`open_checkpoint`], for a snapshot of `version`, with the merge operators of `rules`.

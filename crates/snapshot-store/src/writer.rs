@@ -17,7 +17,7 @@ use snapshot_file::publish::Replace;
 use snapshot_file::{ContentWriter, OutputError, Progress, SnapshotSummary};
 use snapshot_format::{
     AmendableSink, Digest, EncodeError, Encoder, EntryBlock, EntryError, FormatVersion, Framing,
-    Header, ObjectId, PerTable, Record, Sink, Table, Versioned,
+    Header, ObjectId, PerTable, Record, SectionId, Sink, Table, Versioned,
 };
 
 use crate::blocks::Rows;
@@ -160,7 +160,7 @@ pub fn create_versioned(
             Encoder::counted_versioned(out, counted, Versioned::new(counts, version, marks.count))
         }
     };
-    encode(&rows, encoder, header, scan_marks, progress)
+    encode(&rows, encoder, header, version, scan_marks, progress)
 }
 
 /// The file digest of the rows in `view`, under the header and counts of `snapshot`. Reads the rows
@@ -183,7 +183,15 @@ pub(crate) fn digest_like(
             Encoder::counted_versioned(out, counted, snapshot.map(|it| it.counts))
         }
     };
-    Ok(encode(&rows, encoder, &snapshot.header, scan_marks, progress)?.digest)
+    Ok(encode(
+        &rows,
+        encoder,
+        &snapshot.header,
+        snapshot.version,
+        scan_marks,
+        progress,
+    )?
+    .digest)
 }
 
 /// Passes `rows` and then the marks to `encoder`, and finishes the snapshot.
@@ -191,9 +199,11 @@ fn encode<W: Write>(
     rows: &Rows<'_>,
     encoder: Result<Encoder<Output<'_, W>>, EncodeError<io::Error>>,
     header: &Header,
+    version: FormatVersion,
     scan_marks: impl FnOnce(&AtomicBool) -> Result<Marks, CreateError> + Send,
     progress: &Progress,
 ) -> Result<Versioned<SnapshotSummary>, CreateError> {
+    require_readable_sections(version)?;
     let failed = |error| CreateError::encode(rows.view, error);
     let mut encoder = encoder.map_err(failed)?;
 
@@ -217,6 +227,22 @@ fn encode<W: Write>(
             counts: encoded.counts,
         }
     }))
+}
+
+/// Fails if `version` has a section that [`encode`] does not read. The encoder would write that
+/// section without rows.
+#[warn(clippy::wildcard_enum_match_arm)]
+fn require_readable_sections(version: FormatVersion) -> Result<(), OutputError> {
+    for section in version.sections(Framing::Sealed) {
+        match section {
+            SectionId::Table(_) | SectionId::Marks => {}
+            _ => {
+                let message = format!("section {section} cannot be read from a database");
+                return Err(OutputError::Encode(message));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn advance(progress: &Progress, block: &EntryBlock) -> Result<(), CreateError> {

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use serde::ser::SerializeStruct as _;
 use serde::{Serialize, Serializer};
-use snapshot_format::{ContentDigest, Epoch, ObjectId, Table};
+use snapshot_format::{ContentDigest, Epoch, FormatVersion, ObjectId, Table};
 
 use crate::fields::{FieldChange, FieldValue};
 use crate::fingerprint::tree::{content_of, row_digest};
@@ -307,11 +307,12 @@ fn facts(print: &VersionedFingerprint) -> HeaderFacts {
 
 fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
     let versions_differ = by_key(members, |(_, print)| print.version()).len() > 1;
-    let (rows, mut first) = vote(members, !versions_differ);
+    let (rows, mut first) = vote(members);
     let reference = first.first().map(|(_, print)| facts(print));
-    // Inputs of version 1 have no vote on the marks.
-    first.retain(|(_, print)| versions_differ && print.version().has_marks());
-    let (marks, _) = vote(&first, true);
+    // Inputs of the oldest version have no vote on the tables that it lacks.
+    let oldest = oldest_version(members);
+    first.retain(|(_, print)| print.version() > oldest);
+    let (marks, _) = vote(&first);
     let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
     let (mut headers, mut unsaid) = (Vec::new(), Vec::new());
     for (&(input, _), facts) in members.iter().zip(&all) {
@@ -332,13 +333,20 @@ fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
     }
 }
 
-/// Groups inputs by their rows. Also returns the members of the first group.
-fn vote<'a>(members: &[Member<'a>], with_marks: bool) -> (Vote, Vec<Member<'a>>) {
+fn oldest_version(members: &[Member<'_>]) -> FormatVersion {
+    let versions = members.iter().map(|(_, print)| print.version());
+    versions.min().unwrap_or_default()
+}
+
+/// Groups inputs by their rows in the tables that all of them have. Also returns the members of the
+/// first group.
+fn vote<'a>(members: &[Member<'a>]) -> (Vote, Vec<Member<'a>>) {
+    let version = oldest_version(members);
     let mut by_content = by_key(members.iter().copied(), |(_, print)| {
-        if with_marks {
+        if print.version() == version {
             print.content
         } else {
-            content_of(&print.tables.objects, None)
+            content_of(&print.tables, version)
         }
     });
     largest_first(&mut by_content);
@@ -346,7 +354,7 @@ fn vote<'a>(members: &[Member<'a>], with_marks: bool) -> (Vote, Vec<Member<'a>>)
     let groups = by_content.iter().map(|group| VersionedGroup {
         content: group.key,
         members: group.members.iter().map(|(input, _)| *input).collect(),
-        tables: tables(first, &group.members, with_marks),
+        tables: tables(first, &group.members, version),
     });
     let vote = Vote {
         groups: groups.collect(),
@@ -360,10 +368,10 @@ fn vote<'a>(members: &[Member<'a>], with_marks: bool) -> (Vote, Vec<Member<'a>>)
 fn tables(
     first: &[Member<'_>],
     others: &[Member<'_>],
-    with_marks: bool,
+    version: FormatVersion,
 ) -> Vec<VersionedDifference> {
     let mut differences = Vec::new();
-    for table in AnyTable::all().filter(|table| with_marks || *table != AnyTable::Marks) {
+    for table in AnyTable::of_version(version) {
         let pairs = first
             .iter()
             .flat_map(|a| others.iter().map(move |b| (a, b)));

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use snapshot_format::{BlobId, Event, InvalidBlob, Item, ObjectId, Record, ValueError};
+use snapshot_format::{BlobId, InvalidBlob, Item, ObjectId, Record, ValueError};
 
 use crate::fields::{Field, FieldValue, RowFields};
 use crate::table::AnyTable;
@@ -22,12 +22,9 @@ impl Row {
     /// The row in an item of a decoder; `None` if the item is not a row.
     #[must_use]
     pub fn of(item: &Item<'_>) -> Option<Self> {
-        match item {
-            // Decoding cannot fail, since the decoder has validated the value.
-            Item::Event(Event::Entry(entry)) => Some(Self::Object(entry.key, entry.record().ok()?)),
-            Item::Mark(mark) => Some(Self::Mark(*mark)),
-            _ => None,
-        }
+        let row = item.row()?;
+        // Decoding cannot fail, since the decoder has validated the value.
+        Self::decode(AnyTable::of(row.section), row.key, row.value()).ok()
     }
 
     pub(crate) fn decode(table: AnyTable, key: ObjectId, value: &[u8]) -> Result<Self, ValueError> {

@@ -8,7 +8,9 @@ use std::ops::Range;
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::{io, mem, panic, thread};
 
-use snapshot_format::{Entry, Event, Framing, Header, InvalidBlob, Item, ObjectId, Table};
+use snapshot_format::{
+    BlobId, Entry, Event, Framing, Header, InvalidBlob, Item, ObjectId, RawRow, SectionId, Table,
+};
 
 use crate::side::Sides;
 
@@ -48,6 +50,19 @@ pub trait Rows {
     fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Self::Error> {
         Ok(None)
     }
+
+    /// The row at the cursor, of any section; `None` after the last row. A comparison calls only
+    /// this method and [`Self::advance`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::current`].
+    fn current_row(&mut self) -> Result<Option<RawRow<'_>>, Self::Error> {
+        if let Some(mark) = self.current_mark()? {
+            return Ok(Some(RawRow::from(&mark)));
+        }
+        Ok(self.current()?.as_ref().map(RawRow::from))
+    }
 }
 
 /// The [`RowSender`] was dropped before it had read its snapshot to the end. The thread that had it
@@ -61,19 +76,11 @@ struct Batch {
     /// The values of all rows, one after the other.
     values: Vec<u8>,
     rows: Vec<BatchRow>,
-    /// The marks, which follow the rows.
-    marks: Vec<InvalidBlob>,
-}
-
-impl Batch {
-    const fn len(&self) -> usize {
-        self.rows.len() + self.marks.len()
-    }
 }
 
 #[derive(Debug)]
 struct BatchRow {
-    table: Table,
+    section: SectionId,
     key: ObjectId,
     /// The place of the value in [`Batch::values`].
     value: Range<usize>,
@@ -100,7 +107,7 @@ pub struct RowReceiver {
     channel: Receiver<Message>,
     header: Option<Header>,
     batch: Batch,
-    /// The index of the current row in the batch. The marks continue the count.
+    /// The index of the current row in the batch.
     current: usize,
     ended: bool,
 }
@@ -126,25 +133,25 @@ pub fn channel() -> (RowSender, RowReceiver) {
 impl RowSender {
     /// Sends the next event of a decoder. Only rows of `wanted` tables are sent.
     pub fn event(&mut self, event: &Event<'_>, wanted: &[Table]) {
-        match event {
-            Event::Header(header) => self.send(Message::Header(**header)),
-            Event::Entry(entry) if wanted.contains(&entry.table) => self.row(entry),
-            _ => {}
-        }
+        self.item(&Item::Event(*event), wanted, false);
     }
 
-    /// As [`Self::event`], for an item of any version. Marks are sent if this `is_last_pass` over
-    /// the snapshot.
+    /// As [`Self::event`], for an item of any version. The sections after the three tables are sent
+    /// if this `is_last_pass` over the snapshot.
     pub fn item(&mut self, item: &Item<'_>, wanted: &[Table], is_last_pass: bool) {
-        match item {
-            Item::Event(event) => self.event(event, wanted),
-            Item::Mark(mark) if is_last_pass => {
-                self.batch.marks.push(*mark);
-                if self.batch.marks.len() * InvalidBlob::VALUE_LEN >= BATCH_BYTES {
-                    self.flush();
-                }
-            }
-            _ => {}
+        if let Some(Event::Header(header)) = item.event() {
+            self.send(Message::Header(*header));
+        }
+        let Some(row) = item.row() else {
+            return;
+        };
+
+        let is_wanted = match row.section {
+            SectionId::Table(table) => wanted.contains(&table),
+            _ => is_last_pass,
+        };
+        if is_wanted {
+            self.row(&row);
         }
     }
 
@@ -155,13 +162,13 @@ impl RowSender {
         self.send(Message::End);
     }
 
-    fn row(&mut self, entry: &Entry<'_>) {
-        let Batch { values, rows, .. } = &mut self.batch;
+    fn row(&mut self, row: &RawRow<'_>) {
+        let Batch { values, rows } = &mut self.batch;
         let start = values.len();
-        values.extend_from_slice(entry.value);
+        values.extend_from_slice(row.value());
         rows.push(BatchRow {
-            table: entry.table,
-            key: entry.key,
+            section: row.section,
+            key: row.key,
             value: start..values.len(),
         });
         if values.len() >= BATCH_BYTES {
@@ -170,11 +177,10 @@ impl RowSender {
     }
 
     fn flush(&mut self) {
-        if self.batch.len() > 0 {
+        if !self.batch.rows.is_empty() {
             let empty = Batch {
                 values: Vec::with_capacity(BATCH_BYTES + 1024),
                 rows: Vec::with_capacity(self.batch.rows.len()),
-                marks: Vec::new(),
             };
             let full = mem::replace(&mut self.batch, empty);
             self.send(Message::Rows(full));
@@ -195,19 +201,21 @@ impl RowReceiver {
     ///
     /// If the sender was dropped before it sent a header.
     pub fn header(&mut self) -> Result<Header, Interrupted> {
-        while self.header.is_none() && self.batch.len() == 0 && !self.ended {
+        while self.header.is_none() && self.batch.rows.is_empty() && !self.ended {
             self.receive()?;
         }
         self.header.ok_or(Interrupted)
     }
 
-    /// Waits for the row at the cursor, or for the end.
+    /// Waits for the row at the cursor, and returns it with its value; `None` after the last row.
     #[inline]
-    fn fill(&mut self) -> Result<(), Interrupted> {
-        while self.current >= self.batch.len() && !self.ended {
+    fn wait_for_row(&mut self) -> Result<Option<(&BatchRow, &[u8])>, Interrupted> {
+        while self.current >= self.batch.rows.len() && !self.ended {
             self.receive()?;
         }
-        Ok(())
+        let Batch { values, rows } = &self.batch;
+        let row = rows.get(self.current);
+        Ok(row.map(|row| (row, values.get(row.value.clone()).unwrap_or_default())))
     }
 
     fn receive(&mut self) -> Result<(), Interrupted> {
@@ -228,13 +236,17 @@ impl Rows for RowReceiver {
     type Error = Interrupted;
 
     fn current(&mut self) -> Result<Option<Entry<'_>>, Interrupted> {
-        self.fill()?;
-        let row = self.batch.rows.get(self.current);
-        Ok(row.map(|row| Entry {
-            table: row.table,
-            key: row.key,
-            value: self.batch.values.get(row.value.clone()).unwrap_or_default(),
-        }))
+        Ok(match self.wait_for_row()? {
+            Some((
+                &BatchRow {
+                    section: SectionId::Table(table),
+                    key,
+                    ..
+                },
+                value,
+            )) => Some(Entry { table, key, value }),
+            _ => None,
+        })
     }
 
     fn advance(&mut self) {
@@ -242,9 +254,19 @@ impl Rows for RowReceiver {
     }
 
     fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Interrupted> {
-        self.fill()?;
-        let index = self.current.checked_sub(self.batch.rows.len());
-        Ok(index.and_then(|index| self.batch.marks.get(index).copied()))
+        Ok(match self.wait_for_row()? {
+            Some((row, value)) if row.section == SectionId::Marks => {
+                // Decoding cannot fail, since the sender has encoded a mark.
+                InvalidBlob::decode(BlobId::new(*row.key.as_bytes()), value).ok()
+            }
+            _ => None,
+        })
+    }
+
+    #[inline]
+    fn current_row(&mut self) -> Result<Option<RawRow<'_>>, Interrupted> {
+        let row = self.wait_for_row()?;
+        Ok(row.map(|(row, value)| RawRow::new(row.section, row.key, value)))
     }
 }
 

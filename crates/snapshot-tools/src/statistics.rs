@@ -3,21 +3,26 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use snapshot_format::{
-    Entry, Epoch, Event, Header, Item, PerTable, Record, Table, marks_size, size,
-};
+use snapshot_format::{Epoch, Event, Header, Item, PerTable, SectionId, Table, size};
 
 use crate::fields::RowFields;
-use crate::table::{AnyTable, Tables};
+use crate::row::Row;
+use crate::table::{AnyTable, PerAnyTable, Tables};
 
 /// Collects statistics from a snapshot's events.
 #[derive(Clone, Debug, Default)]
 pub struct Statistics {
     pub(crate) header: Option<Header>,
-    tables: Tables<TableStatistics>,
+    tables: PerAnyTable<Tally>,
+}
+
+/// The rows of one table so far.
+#[derive(Clone, Debug, Default)]
+struct Tally {
+    statistics: TableStatistics,
     /// The number of rows with each length of value, from which the size in the file follows.
     /// Values have few different lengths.
-    value_lens: PerTable<BTreeMap<usize, u64>>,
+    value_lens: BTreeMap<usize, u64>,
 }
 
 /// Statistics of one table: numbers of rows of each kind, and the range of each field with an
@@ -63,27 +68,29 @@ pub struct EpochRange {
 impl Statistics {
     /// Adds the next event of a decoder.
     pub fn event(&mut self, event: &Event<'_>) {
-        match event {
-            Event::Header(header) => self.header = Some(**header),
-            Event::SectionStart(table) => self.tables.objects[*table].begin(*table),
-            Event::Entry(entry) => self.entry(entry),
-            Event::SectionEnd(_) => {}
-        }
+        self.item(&Item::Event(*event));
     }
 
     /// Adds the next item of a decoder for any version. [`Self::finish_versioned`] must follow.
     pub fn item(&mut self, item: &Item<'_>) {
-        match item {
-            Item::Event(event) => self.event(event),
-            Item::Version(version) => {
-                self.tables.marks = version.has_marks().then(Default::default);
-            }
-            Item::Mark(mark) => {
-                let marks = self.tables.entry(AnyTable::Marks);
-                marks.rows += 1;
-                widen(&mut marks.start_epoch, Some(mark.epoch));
+        match item.event() {
+            Some(Event::Header(header)) => self.header = Some(*header),
+            Some(Event::SectionStart(table)) => {
+                let tally = self.tables.get_mut(SectionId::Table(table));
+                tally.statistics.begin(table);
             }
             _ => {}
+        }
+
+        let epoch = self.epoch();
+        let Some((tally, row)) = self.tables.admit(item) else {
+            return;
+        };
+        *tally.value_lens.entry(row.value().len()).or_default() += 1;
+        tally.statistics.rows += 1;
+        // Decoding cannot fail, since the decoder has validated the value.
+        if let Ok(row) = Row::decode(AnyTable::of(row.section), row.key, row.value()) {
+            tally.statistics.add(&row.values(), epoch);
         }
     }
 
@@ -96,39 +103,24 @@ impl Statistics {
 
     /// Returns the statistics of each table, including the marks. Call this after the last item.
     #[must_use]
-    pub fn finish_versioned(mut self) -> Tables<TableStatistics> {
-        if let Some(header) = &self.header {
-            let empty = size(header, []);
-            for table in Table::ALL {
-                let lens = self.value_lens[table].iter();
-                self.tables.objects[table].bytes = lens
-                    .map(|(len, rows)| (size(header, [*len]) - empty) * rows)
-                    .sum();
-            }
-            if let Some(marks) = &mut self.tables.marks {
-                let framing = header.framing();
-                marks.bytes = marks_size(framing, marks.rows) - marks_size(framing, 0);
-            }
-        }
-        self.tables
+    pub fn finish_versioned(self) -> Tables<TableStatistics> {
+        let entry_size = |value_len: usize| match &self.header {
+            Some(header) => size(header, [value_len]) - size(header, []),
+            None => 0,
+        };
+        self.tables.finish(|tally| TableStatistics {
+            bytes: tally
+                .value_lens
+                .iter()
+                .map(|(len, rows)| entry_size(*len) * rows)
+                .sum(),
+            ..tally.statistics.clone()
+        })
     }
 
     /// The epoch of the snapshot; 0 before the header came.
     pub(crate) fn epoch(&self) -> Epoch {
         self.header.map(|header| header.epoch()).unwrap_or_default()
-    }
-
-    fn entry(&mut self, entry: &Entry<'_>) {
-        let epoch = self.epoch();
-        *self.value_lens[entry.table]
-            .entry(entry.value.len())
-            .or_default() += 1;
-        let statistics = &mut self.tables.objects[entry.table];
-        statistics.rows += 1;
-        // Decoding cannot fail, since the decoder has validated the value.
-        if let Ok(record) = entry.record() {
-            statistics.record(&record, epoch);
-        }
     }
 }
 
@@ -149,8 +141,7 @@ impl TableStatistics {
         }
     }
 
-    fn record(&mut self, record: &Record, epoch: Epoch) {
-        let row = RowFields::new(record);
+    fn add(&mut self, row: &RowFields, epoch: Epoch) {
         widen(&mut self.registered_epoch, row.registered_epoch);
         widen(&mut self.certified_epoch, row.certified_epoch);
         widen(&mut self.start_epoch, row.start_epoch);

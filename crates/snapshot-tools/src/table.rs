@@ -4,7 +4,9 @@
 use std::fmt;
 
 use serde::{Serialize, Serializer};
-use snapshot_format::{BlobId, Framing, InvalidBlob, ObjectId, PerTable, Table};
+use snapshot_format::{
+    BlobId, FormatVersion, Framing, Item, ObjectId, PerTable, RawRow, SectionId, Table,
+};
 
 use crate::fields::FieldValue;
 
@@ -19,29 +21,46 @@ pub enum AnyTable {
 }
 
 impl AnyTable {
+    /// The table for each of [`SectionId::ALL`]. The length makes a new section an error here.
+    const ALL: [Self; SectionId::ALL.len()] = [
+        Self::Objects(Table::PerObjectBlobInfo),
+        Self::Objects(Table::PerObjectPooledBlobInfo),
+        Self::Objects(Table::StoragePoolInfo),
+        Self::Marks,
+    ];
+
     /// Iterates over all tables, in the order of their tags in the sealed framing.
     pub fn all() -> impl Iterator<Item = Self> {
-        Table::ALL
-            .map(Self::Objects)
-            .into_iter()
-            .chain([Self::Marks])
+        Self::ALL.into_iter()
+    }
+
+    /// Iterates over the tables of `version`, in the same order.
+    pub(crate) fn of_version(version: FormatVersion) -> impl Iterator<Item = Self> {
+        Self::all().filter(move |table| version.has(table.section()))
+    }
+
+    /// The table whose rows are in `section`.
+    #[inline]
+    pub(crate) fn of(section: SectionId) -> Self {
+        *Self::ALL
+            .get(index(section))
+            .expect("every section has a table")
+    }
+
+    /// The section with the rows of this table.
+    #[inline]
+    #[must_use]
+    pub const fn section(self) -> SectionId {
+        match self {
+            Self::Objects(table) => SectionId::Table(table),
+            Self::Marks => SectionId::Marks,
+        }
     }
 
     /// The name of the table.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Objects(table) => table.name(),
-            Self::Marks => InvalidBlob::TABLE,
-        }
-    }
-
-    /// The tag of the table's section. The marks come last in both framings.
-    pub(crate) const fn tag(self, framing: Framing) -> u8 {
-        match self {
-            Self::Objects(table) => framing.tag(table),
-            Self::Marks => 4,
-        }
+        self.section().name()
     }
 
     /// Converts the bytes of a key to the ID that is printed: an object ID, or the blob ID of a
@@ -85,6 +104,23 @@ impl<T> Tables<T> {
         Self { objects, marks }
     }
 
+    /// Calls `make` for each table of `version`.
+    pub(crate) fn from_fn(version: FormatVersion, mut make: impl FnMut(AnyTable) -> T) -> Self {
+        Self {
+            objects: PerTable::from_fn(|table| make(AnyTable::Objects(table))),
+            marks: version.has_marks().then(|| make(AnyTable::Marks)),
+        }
+    }
+
+    /// The version that has exactly these tables.
+    pub(crate) const fn version(&self) -> FormatVersion {
+        let Self { objects: _, marks } = self;
+        match marks {
+            Some(_) => FormatVersion::V2,
+            None => FormatVersion::V1,
+        }
+    }
+
     /// The value of `table`; `None` if the snapshot does not have this table.
     pub fn get(&self, table: AnyTable) -> Option<&T> {
         match table {
@@ -97,6 +133,58 @@ impl<T> Tables<T> {
     pub fn iter(&self) -> impl Iterator<Item = (AnyTable, &T)> {
         AnyTable::all().filter_map(|table| Some((table, self.get(table)?)))
     }
+}
+
+/// A value for each table of any version, for code that learns the version only from the items.
+#[derive(Clone, Debug)]
+pub(crate) struct PerAnyTable<T> {
+    values: [T; SectionId::ALL.len()],
+    /// The oldest version that fits the items so far.
+    version: FormatVersion,
+}
+
+impl<T> PerAnyTable<T> {
+    pub(crate) fn from_fn(make: impl FnMut(AnyTable) -> T) -> Self {
+        Self {
+            values: AnyTable::ALL.map(make),
+            version: FormatVersion::V1,
+        }
+    }
+
+    /// Takes note of the next item. If it is a row, returns it with the value of its table.
+    #[inline]
+    pub(crate) fn admit<'a>(&mut self, item: &Item<'a>) -> Option<(&mut T, RawRow<'a>)> {
+        if let Item::Version(version) = item {
+            self.version = *version;
+        }
+        let row = item.row()?;
+        // A row must count even if the caller has not passed the version.
+        self.version = self.version.max(row.section.since());
+        Some((self.get_mut(row.section), row))
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, section: SectionId) -> &mut T {
+        let value = self.values.get_mut(index(section));
+        value.expect("every section has a value")
+    }
+
+    /// Calls `finish` for each table that the snapshot has.
+    pub(crate) fn finish<U>(mut self, mut finish: impl FnMut(&mut T) -> U) -> Tables<U> {
+        Tables::from_fn(self.version, |table| finish(self.get_mut(table.section())))
+    }
+}
+
+impl<T: Default> Default for PerAnyTable<T> {
+    fn default() -> Self {
+        Self::from_fn(|_| T::default())
+    }
+}
+
+/// The position of `section` in [`SectionId::ALL`].
+#[inline]
+fn index(section: SectionId) -> usize {
+    usize::from(section.tag(Framing::Sealed)) - 1
 }
 
 impl<T: Default> Tables<T> {

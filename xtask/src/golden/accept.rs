@@ -1,7 +1,9 @@
 //! The vectors that a decoder accepts.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use snapshot_format::{Encoder, Event, Header, InvalidBlobs, Item, Versioned, VersionedDecoder};
+use snapshot_format::{
+    Encoder, Header, InvalidBlobs, RawRow, Record, SectionId, Versioned, VersionedDecoder,
+};
 use xshell::Shell;
 
 use super::vector::{Format, Outcome, Vector};
@@ -100,23 +102,31 @@ fn encode_again(format: Format, bytes: &[u8]) -> Result<Vec<u8>> {
     let (Format::Sealed(version) | Format::Counted(version)) = format else {
         return Ok(InvalidBlobs::decode(bytes)?.encode());
     };
-    let (mut rows, mut marks) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
     let mut decoder = VersionedDecoder::new();
-    decoder.push(bytes, |item| match item {
-        Item::Event(Event::Entry(entry)) => rows.push((entry.key, entry.record())),
-        Item::Mark(mark) => marks.push(mark),
-        _ => {}
+    decoder.push(bytes, |item| {
+        rows.extend(
+            item.row()
+                .map(|row| (row.section, row.key, row.value().to_vec())),
+        );
     })?;
     let decoded = decoder.end()?;
-    let counts = Versioned::new(decoded.counts, version, decoded.marks);
+    let old_counts = decoded.map(|decoded| decoded.counts);
+    let counts = Versioned::from_counts(version, |section| old_counts.rows_in(section));
     let mut encoder = match &decoded.header {
         Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, version)?,
         Header::Counted(header) => Encoder::counted_versioned(Vec::new(), header, counts)?,
     };
-    for (key, record) in rows {
-        encoder.record(&key, &record?)?;
+    for (section, key, value) in rows {
+        // A typed value is serialized again, so that a change to its bytes shows in the vectors.
+        if let SectionId::Table(table) = section
+            && let Ok(record) = Record::decode(table, &value)
+        {
+            encoder.record(&key, &record)?;
+        } else {
+            encoder.row(&RawRow::new(section, key, &value))?;
+        }
     }
-    marks.iter().try_for_each(|mark| encoder.mark(mark))?;
     Ok(encoder.finish_versioned()?.base.sink)
 }
 

@@ -7,7 +7,7 @@
 use std::slice;
 
 use clap::Args;
-use snapshot_format::{BlobId, FormatVersion, Framing, Header};
+use snapshot_format::{BlobId, FormatVersion, Framing, Header, SectionId};
 use snapshot_tools::header::Origin;
 
 use crate::error::{CliError, Result, with_exit_codes};
@@ -98,14 +98,16 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     })
 }
 
-/// Rejects a change to format version 2. A change to version 1 drops the marks, with a warning.
+/// Rejects a change to a newer format version. A change to an older version drops sections, with a
+/// warning for each.
+#[warn(clippy::wildcard_enum_match_arm)]
 fn require_downgrade(
     name: &str,
     summary: &Summary,
     version: FormatVersion,
     out: &mut Output,
 ) -> Result<()> {
-    if version.has_marks() {
+    if version > summary.version {
         return Err(CliError::usage(format!(
             "cannot convert {name} to format version {version}: a version 1 file does not have the \
              marks of invalid blobs; run `blob-snapshot create --format-version {version}` on a \
@@ -113,12 +115,22 @@ fn require_downgrade(
         )));
     }
 
-    out.warn(format_args!(
-        "dropping {} of invalid blobs from {}: format version {version} cannot hold marks; to \
-         restore the output, you will need a list of invalid blobs",
-        counted(summary.marks, "mark"),
-        Escaped(name)
-    ));
+    let dropped = summary
+        .version
+        .sections(Framing::Sealed)
+        .filter(|section| !version.has(*section));
+    for section in dropped {
+        let name = Escaped(name);
+        match section {
+            SectionId::Table(_) => {}
+            SectionId::Marks => out.warn(format_args!(
+                "dropping {} of invalid blobs from {name}: format version {version} cannot hold \
+                 marks; to restore the output, you will need a list of invalid blobs",
+                counted(summary.marks, "mark"),
+            )),
+            _ => out.warn(format_args!("dropping {section} from {name}")),
+        }
+    }
     Ok(())
 }
 

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use clap::{Args, ValueHint};
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{BlobId, FallibleCallback, Header, ObjectId, Table};
+use snapshot_format::{BlobId, FallibleCallback, Header, ObjectId};
+use snapshot_tools::fields::FieldValue;
 use snapshot_tools::filter::pool_id;
 use snapshot_tools::row::Row;
 use snapshot_tools::table::AnyTable;
@@ -107,20 +108,27 @@ fn can_look_up(args: &GetArgs) -> bool {
 }
 
 /// Passes the rows whose keys are among `ids` to `on_row`.
+#[warn(clippy::wildcard_enum_match_arm)]
 fn look_up(database: &Input, ids: &Ids, mut on_row: impl FnMut(Row) -> Result<()>) -> Result<()> {
-    for table in Table::ALL {
-        let mut seen = BTreeSet::new();
-        for key in ids.objects.iter().filter(|key| seen.insert(*key)) {
-            if let Some(record) = database.row(table, key)? {
-                on_row(Row::Object(*key, record))?;
+    for table in AnyTable::all() {
+        match table {
+            AnyTable::Objects(table) => {
+                let mut seen = BTreeSet::new();
+                for key in ids.objects.iter().filter(|key| seen.insert(*key)) {
+                    if let Some(record) = database.row(table, key)? {
+                        on_row(Row::Object(*key, record))?;
+                    }
+                }
             }
-        }
-    }
-
-    let blob_ids: BTreeSet<&BlobId> = ids.blobs.iter().collect();
-    for blob_id in blob_ids {
-        if let Some(mark) = database.mark(blob_id)? {
-            on_row(Row::Mark(mark))?;
+            AnyTable::Marks => {
+                let blob_ids: BTreeSet<&BlobId> = ids.blobs.iter().collect();
+                for blob_id in blob_ids {
+                    if let Some(mark) = database.mark(blob_id)? {
+                        on_row(Row::Mark(mark))?;
+                    }
+                }
+            }
+            _ => {}
         }
     }
     Ok(())
@@ -160,14 +168,18 @@ fn report_missing(args: &GetArgs, found: &BTreeSet<String>, out: &Output) -> Res
 impl Ids {
     /// The names of the IDs that `row` has.
     fn matching(&self, row: &Row) -> Vec<String> {
-        let (object, pool) = match row {
-            Row::Object(key, record) => (Some(key), pool_id(key, record)),
-            _ => (None, None),
+        let object = match row.id() {
+            FieldValue::Object(key) => Some(key),
+            _ => None,
+        };
+        let pool = match row {
+            Row::Object(key, record) => pool_id(key, record),
+            _ => None,
         };
         let object = object.filter(|key| self.objects.contains(key));
         let blob = row.blob_id().filter(|blob| self.blobs.contains(blob));
         let pool = pool.filter(|pool| self.pools.contains(pool));
-        names(object, &blob, &pool)
+        names(&object, &blob, &pool)
     }
 }
 

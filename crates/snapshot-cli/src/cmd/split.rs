@@ -15,8 +15,8 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::naming::chunk_path;
 use snapshot_file::publish::{Destination as Kind, FileSet, Replace};
 use snapshot_format::{
-    ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, InvalidBlob, Item,
-    SealedHeader, Versioned,
+    ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, Item, SealedHeader,
+    Versioned,
 };
 
 use crate::args::ByteSize;
@@ -157,17 +157,11 @@ impl ChunkOutput<'_> {
         // A sealed header starts the count. It stays `None` for a counted file.
         let mut counter: Option<ChunkPlan> = None;
         let mut counting = FallibleCallback::of_items(|item| -> Result<(), ChunkError> {
-            match (item, &mut counter) {
-                (Item::Event(Event::Header(Header::Sealed(header))), None) => {
-                    counter = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
-                }
-                (Item::Event(Event::Entry(entry)), Some(counter)) => {
-                    counter.admit(entry.value.len())?;
-                }
-                (Item::Mark(_), Some(counter)) => {
-                    counter.admit(InvalidBlob::VALUE_LEN)?;
-                }
-                _ => {}
+            if let Item::Event(Event::Header(Header::Sealed(header))) = item {
+                counter = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
+            }
+            if let (Some(row), Some(counter)) = (item.row(), &mut counter) {
+                counter.admit(row.value().len())?;
             }
             Ok(())
         });
@@ -241,12 +235,10 @@ impl ChunkOutput<'_> {
                 )?;
                 let mut rows = 0;
                 let mut writing = FallibleCallback::of_items(|item| -> Result<()> {
-                    match item {
-                        Item::Event(Event::Entry(entry)) => writer.entry(&entry)?,
-                        Item::Mark(mark) => writer.mark(&mark)?,
-                        _ => return Ok(()),
+                    if let Some(row) = item.row() {
+                        writer.row(&row)?;
+                        rows += 1;
                     }
-                    rows += 1;
                     Ok(())
                 });
                 let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
@@ -297,7 +289,7 @@ fn print_result(
 
 impl ChunkReport {
     fn new(chunk: &Versioned<ChunkFile>) -> Self {
-        let summary = Summary::new(chunk.summary, chunk.version, chunk.marks);
+        let summary = chunk.borrowed().map(|chunk| chunk.summary);
         Self {
             output: chunk.path.display().to_string(),
             written_bytes: chunk.written,

@@ -1,35 +1,28 @@
 //! Writes the rows of an [`Input`] with another header, framing or format version.
 //!
 //! The two framings have their tables in different orders, and rows are never buffered. So a file
-//! is read in several *passes*, each of which encodes the tables that come next in the output.
+//! is read in several *passes*, each of which encodes the sections that come next in the output.
 //! A database is simply serialized again.
 
 use std::io::{self, Write};
 
 use snapshot_file::{ContentWriter, Hashing, Progress, SnapshotSummary, WriteSink};
 use snapshot_format::{
-    EncodeError, Encoder, Event, EventCursor, FallibleCallback, FormatVersion, Framing, Header,
-    Item, PerTable, SealedHeader, Table, Versioned,
+    EncodeError, Encoder, EventCursor, FallibleCallback, FormatVersion, Framing, Header, PerTable,
+    SealedHeader, SectionId, Versioned,
 };
-use snapshot_tools::rows::passes;
 
 use super::opened::{Input, Medium};
 use crate::error::{CliError, Result};
 use crate::output::Output;
 use crate::source::Summary;
 
-/// The parts of the input that one reading encodes.
-struct Pass {
-    tables: Vec<Table>,
-    takes_marks: bool,
-}
-
 impl Input {
     /// Writes the same rows with `header`, of either framing, to `out`. `summary` comes from an
     /// earlier reading.
     ///
-    /// `version` must be the input's version, or 1 to drop the marks of a file. If `summary` has a
-    /// content digest, the result has the content digest of the bytes that were written.
+    /// `version` must be the input's version, or an older one to drop sections of a file. If
+    /// `summary` has a content digest, the result has the digest of the rows that were written.
     pub(crate) fn write_as(
         &mut self,
         header: &Header,
@@ -66,12 +59,8 @@ impl Input {
             return database.write(header, out, None, hashing, progress);
         }
 
-        let marks = if version.has_marks() {
-            summary.marks
-        } else {
-            0
-        };
-        let counts = Versioned::new(summary.counts, version, marks);
+        let input_counts = summary.map(|summary| summary.counts);
+        let counts = Versioned::from_counts(version, |section| input_counts.rows_in(section));
 
         let sink = WriteSink(ContentWriter::new(out, hashes_content));
         let encoder = match header {
@@ -96,19 +85,16 @@ impl Input {
         }))
     }
 
-    /// Reads the input once, and gives the rows of `pass` to `encoder`. Returns the summary of the
-    /// input.
+    /// Reads the input once, and gives the rows of the sections in `pass` to `encoder`. Returns the
+    /// summary of the input.
     fn encode_pass(
         &mut self,
-        pass: &Pass,
+        pass: &[SectionId],
         encoder: &mut Encoder<WriteSink<impl Write>>,
         progress: &Progress,
     ) -> Result<Summary> {
-        let mut encoding = FallibleCallback::of_items(|item| match item {
-            Item::Event(Event::Entry(entry)) if pass.tables.contains(&entry.table) => {
-                encoder.entry(entry.table, entry.key.as_bytes(), entry.value)
-            }
-            Item::Mark(mark) if pass.takes_marks => encoder.mark(&mark),
+        let mut encoding = FallibleCallback::of_items(|item| match item.row() {
+            Some(row) if pass.contains(&row.section) => encoder.row(&row),
             _ => Ok(()),
         });
         let summary = self.read(Hashing::File, progress, |item| encoding.item(item))?;
@@ -160,26 +146,19 @@ impl Input {
 }
 
 /// The passes that turn a file in the framing `from` into an output with `counts` in the framing
-/// `to`. Passes that would encode nothing are left out.
-fn plan_passes(from: Framing, to: Framing, counts: &Versioned<PerTable<u64>>) -> Vec<Pass> {
-    let mut plan: Vec<Pass> = passes(from, to)
-        .into_iter()
-        .filter(|tables| tables.iter().any(|table| counts[*table] > 0))
-        .map(|tables| Pass {
-            tables,
-            takes_marks: false,
-        })
+/// `to`. Each pass lists its sections. Empty sections are left out.
+fn plan_passes(
+    from: Framing,
+    to: Framing,
+    counts: &Versioned<PerTable<u64>>,
+) -> Vec<Vec<SectionId>> {
+    let sections: Vec<SectionId> = counts
+        .version
+        .sections(to)
+        .filter(|section| counts.rows_in(*section) > 0)
         .collect();
-
-    // The marks follow the tables in both framings.
-    if counts.marks > 0 {
-        match plan.last_mut() {
-            Some(last) => last.takes_marks = true,
-            None => plan.push(Pass {
-                tables: Vec::new(),
-                takes_marks: true,
-            }),
-        }
-    }
-    plan
+    sections
+        .chunk_by(|section, next| section.tag(from) < next.tag(from))
+        .map(<[SectionId]>::to_vec)
+        .collect()
 }

@@ -12,13 +12,17 @@ use crate::error::{CliError, Result};
 use crate::input::{Input, InputPath, note_unproven, recorded_version};
 use crate::output::Output;
 
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
     let value = |table: AnyTable| {
         PossibleValue::new(table.name()).help(match table {
-            AnyTable::Objects(Table::PerObjectBlobInfo) => "Blob objects with their own storage",
-            AnyTable::Objects(Table::PerObjectPooledBlobInfo) => "Blob objects in a storage pool",
-            AnyTable::Objects(Table::StoragePoolInfo) => "Storage pools",
-            _ => "Marks of invalid blobs, by blob ID (format version 2)",
+            AnyTable::Objects(table) => match table {
+                Table::PerObjectBlobInfo => "Blob objects with their own storage",
+                Table::PerObjectPooledBlobInfo => "Blob objects in a storage pool",
+                Table::StoragePoolInfo => "Storage pools",
+            },
+            AnyTable::Marks => "Marks of invalid blobs, by blob ID (format version 2)",
+            _ => "",
         })
     };
     let named = |name: String| AnyTable::all().find(|table| table.name() == name);
@@ -28,23 +32,24 @@ pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
 
 /// The version in which a database has all of these tables, if it is not the default.
 pub(crate) fn version_for(tables: &[AnyTable]) -> Option<FormatVersion> {
-    let has_marks = tables.contains(&AnyTable::Marks);
-    has_marks.then_some(FormatVersion::V2)
+    let needed = tables.iter().map(|table| table.section().since()).max();
+    needed.filter(|version| *version != FormatVersion::default())
 }
 
-/// Rejects a request for the marks of a version 1 input: an empty result would suggest that no blob
-/// is invalid.
+/// Rejects a request for a table that the input's version does not have: an empty result would
+/// suggest, for example, that no blob is invalid.
 pub(crate) fn require_tables(
     tables: &[AnyTable],
     version: FormatVersion,
     source: &InputPath,
 ) -> Result<()> {
-    if version_for(tables).is_none_or(|needed| needed <= version) {
+    let Some(missing) = tables.iter().find(|table| !version.has(table.section())) else {
         return Ok(());
-    }
+    };
+    let needed = missing.section().since();
     Err(CliError::usage(format!(
-        "{} has no table invalid_blobs in format version {version}: use a version 2 snapshot, or a \
-         database with --format-version 2",
+        "{} has no table {missing} in format version {version}: use a version {needed} snapshot, \
+         or a database with --format-version {needed}",
         source.name()
     )))
 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use crate::output::{Escaped, counted};
 use crate::source::{Proof, Summary};
 use indicatif::HumanCount;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use snapshot_format::{
-    BlobId, ContentDigest, Digest, Epoch, FormatVersion, Framing, Header, InvalidBlob, PerTable,
+    BlobId, ContentDigest, Digest, Epoch, FormatVersion, Framing, Header, PerTable, Versioned,
 };
 
 /// The properties of a snapshot, as every command prints them.
@@ -30,35 +30,34 @@ pub(crate) struct SnapshotReport {
 }
 
 /// The number of rows in each table of a snapshot.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Counts {
-    #[serde(flatten)]
-    pub(crate) tables: PerTable<u64>,
-    /// `None` in version 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) invalid_blobs: Option<u64>,
-}
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Counts(Versioned<PerTable<u64>>);
 
 impl Counts {
     /// The name and the number of rows of each table.
-    pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let tables = self
-            .tables
-            .iter()
-            .map(|(table, rows)| (table.name(), *rows));
-        tables.chain(self.invalid_blobs.map(|marks| (InvalidBlob::TABLE, marks)))
+    pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        let Self(counts) = *self;
+        let sections = counts.version.sections(Framing::Sealed);
+        sections.map(move |section| (section.name(), counts.rows_in(section)))
     }
 
     /// The number of marks; `None` in version 1.
     #[cfg(feature = "database")]
     pub(crate) fn marks(&self) -> Option<u64> {
-        self.invalid_blobs
+        self.0.version.has_marks().then_some(self.0.marks)
+    }
+}
+
+impl Serialize for Counts {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.named())
     }
 }
 
 impl From<&Summary> for SnapshotReport {
     fn from(summary: &Summary) -> Self {
         let header = summary.header;
+        let counts = Counts(summary.map(|summary| summary.counts));
         Self {
             content: summary.content,
             digest: summary.digest,
@@ -66,11 +65,8 @@ impl From<&Summary> for SnapshotReport {
             version: summary.version,
             epoch: header.epoch(),
             size: summary.size,
-            rows: summary.counts.total() + summary.marks,
-            counts: Counts {
-                tables: summary.counts,
-                invalid_blobs: summary.version.has_marks().then_some(summary.marks),
-            },
+            rows: counts.named().map(|(_, rows)| rows).sum(),
+            counts,
             header,
         }
     }

@@ -3,6 +3,7 @@
 use crate::header::Header;
 use crate::id::ObjectId;
 use crate::record::{InvalidBlob, Record};
+use crate::section::{RawRow, SectionId};
 use crate::table::Table;
 use crate::value::ValueError;
 use crate::version::FormatVersion;
@@ -29,6 +30,17 @@ impl<'a> Item<'a> {
             _ => None,
         }
     }
+
+    /// The row, if the item is a row of any section.
+    #[inline(always)]
+    #[must_use]
+    pub fn row(&self) -> Option<RawRow<'a>> {
+        match self {
+            Self::Event(Event::Entry(entry)) => Some(RawRow::from(entry)),
+            Self::Mark(mark) => Some(RawRow::from(mark)),
+            Self::Version(_) | Self::Event(_) => None,
+        }
+    }
 }
 
 /// A decoded part of the header or the three tables.
@@ -52,6 +64,13 @@ pub struct Entry<'a> {
     pub key: ObjectId,
     /// The value: canonical BCS of a known variant.
     pub value: &'a [u8],
+}
+
+impl<'a> From<&Entry<'a>> for RawRow<'a> {
+    #[inline]
+    fn from(entry: &Entry<'a>) -> Self {
+        Self::new(SectionId::Table(entry.table), entry.key, entry.value)
+    }
 }
 
 impl Entry<'_> {

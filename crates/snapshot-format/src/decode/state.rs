@@ -13,8 +13,9 @@ use crate::id::{BlobId, ObjectId};
 use crate::limits::KEY_LEN;
 use crate::location::{Location, Section};
 use crate::order::OrderGuard;
-use crate::record::{self, InvalidBlob, MARKS_TAG};
-use crate::table::{PerTable, Table};
+use crate::record::{self, InvalidBlob};
+use crate::section::SectionId;
+use crate::table::PerTable;
 use crate::value::ValueError;
 use crate::version::{FormatVersion, Versioned};
 use crate::wire::{Reader, Stop};
@@ -24,13 +25,10 @@ use crate::wire::{Reader, Stop};
 pub(super) enum State {
     Preamble,
     Header,
-    /// The start of the section with this index.
-    SectionStart(usize),
+    SectionStart(SectionId),
     /// An entry of the section, or its end. In the counted framing, `left` entries remain.
     Entries {
-        index: usize,
-        /// `None` in the section with the marks.
-        table: Option<Table>,
+        section: SectionId,
         left: u64,
     },
     Trailer,
@@ -60,7 +58,7 @@ impl Machine {
         Self {
             expected,
             validated,
-            newest: FormatVersion::V2,
+            newest: FormatVersion::NEWEST,
             state: State::Preamble,
             header: None,
             order: OrderGuard::default(),
@@ -92,23 +90,28 @@ impl Machine {
         match self.state {
             State::Preamble => Section::Preamble,
             State::Header => Section::Header,
-            State::SectionStart(index) | State::Entries { index, .. } => {
-                self.table(index).map_or(Section::End, Section::Table)
-            }
+            State::SectionStart(section) | State::Entries { section, .. } => match section {
+                SectionId::Table(table) => Section::Table(table),
+                // `Section` is closed, so `locate` names the other sections.
+                _ => Section::End,
+            },
             State::Trailer => Section::Trailer,
             State::Complete => Section::End,
         }
     }
 
-    /// Names the section with the marks in `error`, if the next element belongs to that section.
+    /// Names the section of the next element in `error`, if its location cannot.
     #[cold]
     pub(super) fn locate(&self, error: DecodeError) -> DecodeError {
-        if self.section() != Section::End || self.is_complete() {
+        let (State::SectionStart(section) | State::Entries { section, .. }) = self.state else {
             return error;
-        }
-        DecodeError::Marks {
-            at: error.location(),
-            cause: Box::new(error),
+        };
+        match section {
+            SectionId::Table(_) => error,
+            SectionId::Marks => DecodeError::Marks {
+                at: error.location(),
+                cause: Box::new(error),
+            },
         }
     }
 
@@ -118,11 +121,6 @@ impl Machine {
         self.header
             .as_ref()
             .map_or(Framing::Sealed, Header::framing)
-    }
-
-    /// The table of the section with this index; `None` for the section with the marks.
-    fn table(&self, index: usize) -> Option<Table> {
-        self.framing().tables().get(index).copied()
     }
 
     /// Reads one element, or all complete entries that follow each other, from the beginning of
@@ -148,13 +146,13 @@ impl Machine {
                 let header = element::header(&mut reader, self.expected)?;
                 on_item(Item::Event(Event::Header(&header)));
                 self.header = Some(header);
-                self.state = State::SectionStart(0);
+                self.state = State::SectionStart(SectionId::FIRST);
             }
-            State::SectionStart(index) => self.section_start(index, &mut reader, on_item)?,
-            State::Entries { index, table, left } => match self.framing() {
-                Framing::Sealed => self.sealed_entries(index, table, &mut reader, on_item)?,
+            State::SectionStart(section) => self.section_start(section, &mut reader, on_item)?,
+            State::Entries { section, left } => match self.framing() {
+                Framing::Sealed => self.sealed_entries(section, &mut reader, on_item)?,
                 Framing::Counted => {
-                    self.counted_entries(index, table, left, &mut reader, on_item)?;
+                    self.counted_entries(section, left, &mut reader, on_item)?;
                 }
             },
             State::Trailer => {
@@ -173,13 +171,12 @@ impl Machine {
 
     fn section_start(
         &mut self,
-        index: usize,
+        section: SectionId,
         reader: &mut Reader<'_>,
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
         let framing = self.framing();
-        let table = self.table(index);
-        element::tag(reader, table.map_or(MARKS_TAG, |table| framing.tag(table)))?;
+        element::tag(reader, section.tag(framing))?;
         let left = match framing {
             Framing::Sealed => 0,
             // The count may not be filled in yet, so the section ends where no entry begins.
@@ -188,43 +185,35 @@ impl Machine {
         };
         self.order.reset();
         self.count = 0;
-        if let Some(table) = table {
+        if let SectionId::Table(table) = section {
             on_item(Item::Event(Event::SectionStart(table)));
         }
         if framing == Framing::Counted && left == 0 {
-            self.section_end(index, table, on_item);
+            self.section_end(section, on_item);
         } else {
-            self.state = State::Entries { index, table, left };
+            self.state = State::Entries { section, left };
         }
         Ok(())
     }
 
-    fn section_end(
-        &mut self,
-        index: usize,
-        table: Option<Table>,
-        on_item: &mut impl FnMut(Item<'_>),
-    ) {
-        match table {
-            Some(table) => {
-                self.counts.base[table] = self.count;
-                on_item(Item::Event(Event::SectionEnd(table)));
-            }
-            None => self.counts.marks = self.count,
+    fn section_end(&mut self, section: SectionId, on_item: &mut impl FnMut(Item<'_>)) {
+        *self.counts.rows_in_mut(section) = self.count;
+        if let SectionId::Table(table) = section {
+            on_item(Item::Event(Event::SectionEnd(table)));
         }
-        let sections = Table::ALL.len() + usize::from(self.counts.version.has_marks());
-        self.state = match self.framing() {
-            _ if index + 1 < sections => State::SectionStart(index + 1),
-            Framing::Sealed => State::Trailer,
-            Framing::Counted => State::Complete,
+
+        let framing = self.framing();
+        self.state = match (section.next(self.counts.version, framing), framing) {
+            (Some(next), _) => State::SectionStart(next),
+            (None, Framing::Sealed) => State::Trailer,
+            (None, Framing::Counted) => State::Complete,
         };
     }
 
     /// Reads whole entries until the input or the section ends.
     fn sealed_entries(
         &mut self,
-        index: usize,
-        table: Option<Table>,
+        section: SectionId,
         reader: &mut Reader<'_>,
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
@@ -232,7 +221,7 @@ impl Machine {
         loop {
             let mut ahead = reader.clone();
             match element::sealed_entry(&mut ahead) {
-                Ok(EntryOrEnd::Entry(entry)) => self.entry(table, &entry, &ahead, on_item)?,
+                Ok(EntryOrEnd::Entry(entry)) => self.entry(section, &entry, &ahead, on_item)?,
                 Ok(EntryOrEnd::End { at, count }) => {
                     let expected = self.count;
                     if count != expected {
@@ -244,7 +233,7 @@ impl Machine {
                         .into());
                     }
                     *reader = ahead;
-                    self.section_end(index, table, on_item);
+                    self.section_end(section, on_item);
                     return Ok(());
                 }
                 Err(Stop::NeedMore) if has_entries => return Ok(()),
@@ -258,8 +247,7 @@ impl Machine {
     /// Reads whole entries until the input or the section ends; `left` of them remain.
     fn counted_entries(
         &mut self,
-        index: usize,
-        table: Option<Table>,
+        section: SectionId,
         mut left: u64,
         reader: &mut Reader<'_>,
         on_item: &mut impl FnMut(Item<'_>),
@@ -268,17 +256,17 @@ impl Machine {
         while left > 0 {
             let mut ahead = reader.clone();
             match element::counted_entry(&mut ahead) {
-                Ok(entry) => self.entry(table, &entry, &ahead, on_item)?,
+                Ok(entry) => self.entry(section, &entry, &ahead, on_item)?,
                 Err(Stop::NeedMore) if has_entries => return Ok(()),
                 Err(Stop::Error(_)) if self.validated => break,
                 Err(stop) => return Err(stop),
             }
             has_entries = true;
             left -= 1;
-            self.state = State::Entries { index, table, left };
+            self.state = State::Entries { section, left };
             *reader = ahead;
         }
-        self.section_end(index, table, on_item);
+        self.section_end(section, on_item);
         Ok(())
     }
 
@@ -286,7 +274,7 @@ impl Machine {
     #[inline(always)]
     fn entry(
         &mut self,
-        table: Option<Table>,
+        section: SectionId,
         entry: &RawEntry<'_>,
         reader: &Reader<'_>,
         on_item: &mut impl FnMut(Item<'_>),
@@ -302,16 +290,16 @@ impl Machine {
                 .admit(key)
                 .map_err(|previous| not_increasing(reader.location_of(key_at), previous, key))?;
         }
-        if let Some(table) = table {
-            if !self.validated {
-                record::validate(table, value)
-                    .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
+        let invalid = |source| invalid_value(reader.location_of(value_at), key, source);
+        match section {
+            SectionId::Table(table) => {
+                if !self.validated {
+                    record::validate(table, value).map_err(invalid)?;
+                }
+                let key = ObjectId::new(*key);
+                on_item(Item::Event(Event::Entry(Entry { table, key, value })));
             }
-            let key = ObjectId::new(*key);
-            on_item(Item::Event(Event::Entry(Entry { table, key, value })));
-        } else {
-            mark(key, value, on_item)
-                .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
+            SectionId::Marks => mark(key, value, on_item).map_err(invalid)?,
         }
         self.count += 1;
         Ok(())

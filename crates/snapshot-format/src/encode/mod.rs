@@ -17,10 +17,11 @@ use crate::digest::{Digest, RunningDigest};
 use crate::error::EncodeError;
 use crate::framing::{Framing, counted, sealed};
 use crate::header::{CountedHeader, Header, SealedHeader};
-use crate::id::{BlobId, ObjectId};
+use crate::id::ObjectId;
 use crate::limits::{ENCODE_BUFFER, MAGIC};
 use crate::order::OrderGuard;
-use crate::record::{InvalidBlob, MARKS_TAG, Record};
+use crate::record::{InvalidBlob, Record};
+use crate::section::{RawRow, SectionId};
 use crate::table::{PerTable, Table};
 use crate::version::{FormatVersion, Versioned};
 use later::LaterCounts;
@@ -40,9 +41,9 @@ pub struct Encoded<S> {
 
 /// Encodes a snapshot of either framing into a sink (`docs/format.md`).
 ///
-/// Entries must come in the order of [`Framing::tables`], and by key within a table. In version 2,
-/// the [marks](Self::mark) of invalid blobs follow. Sections may be empty. After an error, further
-/// calls return [`EncodeError::Poisoned`], and the sink holds no valid snapshot.
+/// Rows must come in the order of [`FormatVersion::sections`], and by key within a section.
+/// Sections may be empty. After an error, further calls return [`EncodeError::Poisoned`], and the
+/// sink holds no valid snapshot.
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo};
@@ -62,12 +63,11 @@ pub struct Encoder<S: Sink> {
     sink: S,
     digest: RunningDigest,
     size: u64,
-    /// Index of the open section.
-    section: usize,
-    /// Entries of the open section that the sink does not have yet.
+    open: SectionId,
+    /// Entries of the open table that the sink does not have yet.
     pending: EntryBlock,
-    /// Framed marks that the sink does not have yet.
-    pending_marks: Vec<u8>,
+    /// The same for any other section, whose rows a block cannot hold.
+    pending_rows: Vec<u8>,
     order: OrderGuard,
     /// The version, and the entries of each section so far.
     counts: Versioned<PerTable<u64>>,
@@ -85,9 +85,6 @@ enum CountPosition<S: Sink> {
     /// The count precedes the entries, and is filled in at the end.
     Later(LaterCounts<S>),
 }
-
-/// The index of the section with the marks.
-const MARKS: usize = Table::ALL.len();
 
 impl<S: Sink> Encoder<S> {
     /// As [`Self::sealed_versioned`], for format version 1 only.
@@ -139,8 +136,10 @@ impl<S: Sink> Encoder<S> {
         header: &CountedHeader,
         counts: Versioned<PerTable<u64>>,
     ) -> Result<Self, EncodeError<S::Error>> {
-        if counts.marks > 0 && !counts.version.has_marks() {
-            return Err(EncodeError::MarkInVersion1);
+        for &section in SectionId::ALL {
+            if counts.rows_in(section) > 0 && !counts.version.has(section) {
+                return Err(EncodeError::misplaced(section, SectionId::FIRST));
+            }
         }
         Self::begin(
             sink,
@@ -194,11 +193,11 @@ impl<S: Sink> Encoder<S> {
             sink,
             digest: RunningDigest::new(),
             size: 0,
-            section: 0,
+            open: SectionId::FIRST,
             pending: EntryBlock::new(framing, first),
-            pending_marks: Vec::new(),
+            pending_rows: Vec::new(),
             order: OrderGuard::default(),
-            counts: Versioned::new(PerTable::default(), version, 0),
+            counts: Versioned::from_counts(version, |_| 0),
             count_position,
             poisoned: false,
         };
@@ -236,7 +235,7 @@ impl<S: Sink> Encoder<S> {
         value: &[u8],
     ) -> Result<(), EncodeError<S::Error>> {
         self.guarded(|encoder| {
-            encoder.enter(table)?;
+            encoder.enter(SectionId::Table(table))?;
             encoder.pending.push(key, value)?;
             if encoder.pending.as_bytes().len() >= ENCODE_BUFFER {
                 encoder.flush_pending()?;
@@ -268,7 +267,7 @@ impl<S: Sink> Encoder<S> {
                     got: block.framing(),
                 });
             }
-            encoder.enter(block.table())?;
+            encoder.enter(SectionId::Table(block.table()))?;
             encoder.flush_pending()?;
             encoder.write_block(block)?;
             // `pending` checks the order too, so that `entry` fails at once, and not at a flush.
@@ -285,28 +284,43 @@ impl<S: Sink> Encoder<S> {
     ///
     /// If the version is 1, the blob ID is out of order, or the sink fails.
     pub fn mark(&mut self, mark: &InvalidBlob) -> Result<(), EncodeError<S::Error>> {
-        self.guarded(|encoder| {
-            if !encoder.counts.version.has_marks() {
-                return Err(EncodeError::MarkInVersion1);
-            }
-            encoder.advance_to(MARKS)?;
-            let key = mark.blob_id.as_bytes();
-            encoder
-                .order
-                .admit(key)
-                .map_err(|previous| EncodeError::MarksNotIncreasing {
-                    previous: BlobId::new(*previous.as_bytes()),
-                    blob_id: mark.blob_id,
-                })?;
-            encoder
-                .framing()
-                .put_entry(&mut encoder.pending_marks, key, &mark.value());
-            encoder.counts.marks += 1;
-            if encoder.pending_marks.len() >= ENCODE_BUFFER {
-                encoder.flush_marks()?;
-            }
-            Ok(())
-        })
+        self.row(&RawRow::from(mark))
+    }
+
+    /// Appends a row of any section, and closes the sections before it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::entry`], or if the version does not have the row's section.
+    #[inline]
+    pub fn row(&mut self, row: &RawRow<'_>) -> Result<(), EncodeError<S::Error>> {
+        if let SectionId::Table(table) = row.section {
+            return self.entry(table, row.key.as_bytes(), row.value());
+        }
+        self.guarded(|encoder| encoder.row_without_block(row))
+    }
+
+    fn row_without_block(&mut self, row: &RawRow<'_>) -> Result<(), EncodeError<S::Error>> {
+        let RawRow { section, key, .. } = *row;
+        self.enter(section)?;
+        section
+            .validate(&key, row.value())
+            .map_err(|source| EncodeError::InvalidValue {
+                section,
+                key,
+                source,
+            })?;
+        self.order
+            .admit(key.as_bytes())
+            .map_err(|previous| EncodeError::not_increasing(section, previous, key))?;
+
+        self.framing()
+            .put_entry(&mut self.pending_rows, key.as_bytes(), row.value());
+        *self.counts.rows_in_mut(section) += 1;
+        if self.pending_rows.len() >= ENCODE_BUFFER {
+            self.flush_rows()?;
+        }
+        Ok(())
     }
 
     /// As [`Self::finish_versioned`], without the format version and the marks.
@@ -329,9 +343,9 @@ impl<S: Sink> Encoder<S> {
         if self.poisoned {
             return Err(EncodeError::Poisoned);
         }
-        let has_marks = self.counts.version.has_marks();
-        let last_section = if has_marks { MARKS } else { MARKS - 1 };
-        self.advance_to(last_section)?;
+        while let Some(next) = self.next_section() {
+            self.switch_to(next)?;
+        }
         self.close_section()?;
         let mut digest = self.digest.current();
         match &self.count_position {
@@ -372,46 +386,45 @@ impl<S: Sink> Encoder<S> {
         Ok(())
     }
 
-    /// Opens the section of `table`, and closes those before it.
+    /// Opens `section`, unless it is open, and closes the sections before it.
     #[inline]
-    fn enter(&mut self, table: Table) -> Result<(), EncodeError<S::Error>> {
-        // A tag is the number of its section, counted from 1.
-        let wanted = usize::from(self.framing().tag(table)) - 1;
-        if wanted < self.section {
-            return Err(match self.open_table() {
-                Some(current) => EncodeError::TableOrder { table, current },
-                None => EncodeError::EntryAfterMarks { table },
-            });
+    fn enter(&mut self, section: SectionId) -> Result<(), EncodeError<S::Error>> {
+        if section == self.open {
+            return Ok(());
         }
-        self.advance_to(wanted)
-    }
 
-    /// The table of the open section; `None` for the section with the marks.
-    fn open_table(&self) -> Option<Table> {
-        self.framing().tables().get(self.section).copied()
-    }
-
-    /// Opens the section with index `wanted`, unless it is open, and closes those before it.
-    #[inline]
-    fn advance_to(&mut self, wanted: usize) -> Result<(), EncodeError<S::Error>> {
-        while self.section < wanted {
-            self.close_section()?;
-            self.section += 1;
-            if let Some(table) = self.open_table() {
-                self.pending.reset(table);
-            }
-            self.order.reset();
-            self.open_section()?;
+        let framing = self.framing();
+        if !self.counts.version.has(section) || section.tag(framing) < self.open.tag(framing) {
+            return Err(EncodeError::misplaced(section, self.open));
+        }
+        while self.open != section
+            && let Some(next) = self.next_section()
+        {
+            self.switch_to(next)?;
         }
         Ok(())
     }
 
+    fn next_section(&self) -> Option<SectionId> {
+        self.open.next(self.counts.version, self.framing())
+    }
+
+    /// Closes the open section, and opens the `next` one.
+    fn switch_to(&mut self, next: SectionId) -> Result<(), EncodeError<S::Error>> {
+        self.close_section()?;
+        self.open = next;
+        if let SectionId::Table(table) = next {
+            self.pending.reset(table);
+        }
+        self.order.reset();
+        self.open_section()
+    }
+
     fn open_section(&mut self) -> Result<(), EncodeError<S::Error>> {
-        let table = self.open_table();
-        self.put(&[table.map_or(MARKS_TAG, |table| self.framing().tag(table))])?;
+        self.put(&[self.open.tag(self.framing())])?;
         let count: u64 = match &mut self.count_position {
             CountPosition::After => return Ok(()),
-            CountPosition::Before(counts) => count_of(counts, table),
+            CountPosition::Before(counts) => counts.rows_in(self.open),
             CountPosition::Later(later) => {
                 later.open(self.size);
                 0
@@ -422,18 +435,12 @@ impl<S: Sink> Encoder<S> {
 
     fn close_section(&mut self) -> Result<(), EncodeError<S::Error>> {
         self.flush_pending()?;
-        self.flush_marks()?;
-        let table = self.open_table();
-        let got = count_of(&self.counts, table);
+        self.flush_rows()?;
+        let got = self.counts.rows_in(self.open);
         match &mut self.count_position {
-            CountPosition::Before(counts) => match (count_of(counts, table), table) {
-                (expected, _) if expected == got => Ok(()),
-                (expected, Some(table)) => Err(EncodeError::CountMismatch {
-                    table,
-                    expected,
-                    got,
-                }),
-                (expected, None) => Err(EncodeError::MarkCountMismatch { expected, got }),
+            CountPosition::Before(counts) => match counts.rows_in(self.open) {
+                expected if expected == got => Ok(()),
+                expected => Err(EncodeError::count_mismatch(self.open, expected, got)),
             },
             CountPosition::Later(later) => {
                 later.close(got);
@@ -447,12 +454,12 @@ impl<S: Sink> Encoder<S> {
         }
     }
 
-    fn flush_marks(&mut self) -> Result<(), EncodeError<S::Error>> {
-        if self.pending_marks.is_empty() {
+    fn flush_rows(&mut self) -> Result<(), EncodeError<S::Error>> {
+        if self.pending_rows.is_empty() {
             return Ok(());
         }
-        let marks = core::mem::take(&mut self.pending_marks);
-        self.put(&marks)
+        let rows = core::mem::take(&mut self.pending_rows);
+        self.put(&rows)
     }
 
     /// Writes the pending entries. The block keeps its memory and its last key.
@@ -483,9 +490,4 @@ impl<S: Sink> Encoder<S> {
         self.counts.base[block.table()] += block.count();
         Ok(())
     }
-}
-
-/// The number of entries of `table`, or of marks if there is no table.
-fn count_of(counts: &Versioned<PerTable<u64>>, table: Option<Table>) -> u64 {
-    table.map_or(counts.marks, |table| counts[table])
 }

@@ -3,14 +3,6 @@
 use alloc::vec::Vec;
 
 use crate::limits::KEY_LEN;
-use crate::table::Table;
-
-/// The tables in the order of their sections.
-pub(crate) const TABLES: [Table; 3] = [
-    Table::PerObjectBlobInfo,
-    Table::StoragePoolInfo,
-    Table::PerObjectPooledBlobInfo,
-];
 
 /// Key length (1), key (32) and value length (2 at most) of an entry.
 const MAX_ENTRY_PREFIX_LEN: usize = 35;

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::ParseIdError;
 use crate::limits::KEY_LEN;
-use crate::table::Table;
 
 /// The layout of header, sections and entries in a file (`docs/format.md`, "Two framings").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -36,27 +35,6 @@ impl Framing {
             Self::Sealed
         } else {
             Self::Counted
-        }
-    }
-
-    /// The tables in the order of their sections.
-    #[must_use]
-    pub const fn tables(self) -> [Table; 3] {
-        match self {
-            Self::Sealed => Table::ALL,
-            Self::Counted => counted::TABLES,
-        }
-    }
-
-    /// The section tag of `table`: its one-based index in [`Self::tables`].
-    #[must_use]
-    pub const fn tag(self, table: Table) -> u8 {
-        match (self, table) {
-            (_, Table::PerObjectBlobInfo) => 1,
-            (Self::Sealed, Table::PerObjectPooledBlobInfo)
-            | (Self::Counted, Table::StoragePoolInfo) => 2,
-            (Self::Sealed, Table::StoragePoolInfo)
-            | (Self::Counted, Table::PerObjectPooledBlobInfo) => 3,
         }
     }
 

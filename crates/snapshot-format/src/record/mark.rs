@@ -5,9 +5,6 @@ use serde::Serialize;
 use crate::id::{BlobId, Epoch, EventId, ObjectId};
 use crate::value::{Fields, ValueError, to_bcs};
 
-/// The tag of the section with the marks, in both framings.
-pub(crate) const MARKS_TAG: u8 = 4;
-
 /// A blob that the network found to be incorrectly encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct InvalidBlob {

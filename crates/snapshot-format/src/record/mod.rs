@@ -9,7 +9,6 @@ mod pooled;
 mod storage_pool;
 
 pub use mark::InvalidBlob;
-pub(crate) use mark::MARKS_TAG;
 pub use per_object::{PerObjectBlobInfo, PerObjectBlobInfoV1};
 pub use pooled::{PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1};
 pub use storage_pool::{StoragePoolInfo, StoragePoolInfoV1};

@@ -13,5 +13,6 @@ mod invalid_blobs;
 mod marks;
 mod mutations;
 mod properties;
+mod sections;
 mod text;
 mod values;

@@ -143,6 +143,7 @@ impl Source {
     }
 
     /// Reads and verifies the snapshot, and passes each row and mark to `on_row` until that breaks.
+    #[warn(clippy::wildcard_enum_match_arm)]
     pub(super) fn read(
         self,
         hashing: Hashing,
@@ -152,6 +153,8 @@ impl Source {
         let mut on_item = |item: &Item<'_>| match item {
             Item::Event(Event::Entry(entry)) => on_row(Row::Entry(entry)),
             Item::Mark(mark) => on_row(Row::Mark(mark)),
+            Item::Version(_) | Item::Event(_) => ControlFlow::Continue(()),
+            // Reading the tables back shows that the rows of an unknown section are missing.
             _ => ControlFlow::Continue(()),
         };
         if let Some(whole) = self.whole {

@@ -135,13 +135,19 @@ impl VersionedSummary {
     /// The differences in each table that was compared.
     #[must_use]
     pub fn tables(&self) -> Tables<TableSummary> {
-        Tables::new(self.base.tables.clone(), self.marks.clone())
+        Tables {
+            objects: self.base.tables.clone(),
+            marks: self.marks.clone(),
+        }
     }
 
     /// The number of rows that differ or that only one side has, including marks.
     #[must_use]
     pub fn differences(&self) -> u64 {
-        self.base.differences() + self.marks.as_ref().map_or(0, TableSummary::differences)
+        self.tables()
+            .iter()
+            .map(|(_, table)| table.differences())
+            .sum()
     }
 
     /// Whether versions, headers and rows are all equal.
@@ -284,8 +290,9 @@ impl Collector {
     /// Sets the format version of each side, which is 1 by default. Call this before the first row.
     pub fn set_versions(&mut self, versions: Sides<FormatVersion>) {
         self.summary.versions = versions;
-        let has_marks = versions.a.has_marks() && versions.b.has_marks();
-        self.summary.marks = has_marks.then(TableSummary::default);
+        let Tables { objects: _, marks } =
+            Tables::from_fn(versions.a.min(versions.b), |_| TableSummary::default());
+        self.summary.marks = marks;
     }
 
     /// The format version of each side.
@@ -379,9 +386,13 @@ impl Collector {
             }
             None => of_table.differ += 1,
         }
-        match difference.of_objects() {
-            Some(difference) => self.object_differs(&difference),
-            None => self.mark_differs(difference),
+        match difference.table {
+            AnyTable::Objects(_) => {
+                if let Some(difference) = difference.of_objects() {
+                    self.object_differs(&difference);
+                }
+            }
+            AnyTable::Marks => self.mark_differs(difference),
         }
     }
 

@@ -18,7 +18,7 @@ pub use collector::{
 use std::cmp::Ordering;
 use std::convert::Infallible;
 
-use snapshot_format::{Entry, Framing, InvalidBlob, ObjectId, Table, ValueError};
+use snapshot_format::{FormatVersion, Framing, ObjectId, RawRow, SectionId, Table, ValueError};
 
 use crate::row::Row;
 use crate::rows::Rows;
@@ -44,6 +44,14 @@ pub enum DiffError<E, F = Infallible> {
     Consumer(F),
     #[error("{side} has marks of invalid blobs, but is compared as version 1")]
     Marks { side: Side },
+    /// As [`Self::Value`], outside the three tables.
+    #[error("{side}: cannot decode the value of {} in {table}", table.id(*key))]
+    OtherValue {
+        side: Side,
+        table: AnyTable,
+        key: ObjectId,
+        source: ValueError,
+    },
 }
 
 /// As [`diff_versioned`], for snapshots of version 1.
@@ -68,8 +76,8 @@ pub fn diff<E, F>(
 }
 
 /// Compares two snapshots, whose tables must both be in the order of the framing `order`. Counts
-/// all rows in `collector`, and calls `on_difference` for each row that differs. Marks are compared
-/// if both sides have a version with marks ([`Collector::set_versions`]).
+/// all rows in `collector`, and calls `on_difference` for each row that differs. A table is
+/// compared if the versions of both sides have it ([`Collector::set_versions`]).
 ///
 /// The time is linear in the number of rows; memory grows neither with rows nor with differences.
 ///
@@ -85,10 +93,11 @@ pub fn diff_versioned<E, F>(
     mut on_difference: impl FnMut(&Difference) -> Result<(), F>,
 ) -> Result<(), DiffError<E, F>> {
     let versions = collector.versions();
-    let position = |row: &RawRow<'_>| (row.table().tag(order), row.key());
+    let common_version = versions.a.min(versions.b);
+    let position = |row: &RawRow<'_>| (row.section.tag(order), row.key);
     loop {
-        let row_a = current(Side::A, a, versions.a.has_marks())?;
-        let row_b = current(Side::B, b, versions.b.has_marks())?;
+        let row_a = current(Side::A, a, versions.a)?;
+        let row_b = current(Side::B, b, versions.b)?;
         let next = match (&row_a, &row_b) {
             (Some(row_a), Some(row_b)) => position(row_a).cmp(&position(row_b)),
             (Some(_), None) => Ordering::Less,
@@ -100,13 +109,16 @@ pub fn diff_versioned<E, F>(
         let Some(row) = row_a.or(row_b) else {
             return Ok(());
         };
+
+        let table = AnyTable::of(row.section);
         if row_a.is_some() && row_b.is_some() {
-            collector.in_both(row.table(), &row.key(), || row.decode::<E, F>(Side::A).ok());
+            collector.in_both(table, &row.key, || decode::<E, F>(Side::A, &row).ok());
         }
-        if row_a != row_b && (row.table() != AnyTable::Marks || versions.a == versions.b) {
-            let a = row_a.map(|row| row.decode(Side::A)).transpose()?;
-            let b = row_b.map(|row| row.decode(Side::B)).transpose()?;
-            let difference = Difference::new(row.table(), row.key(), Sides::new(a, b));
+        let is_equal = row_a.as_ref().map(RawRow::value) == row_b.as_ref().map(RawRow::value);
+        if !is_equal && common_version.has(row.section) {
+            let a = row_a.map(|row| decode(Side::A, &row)).transpose()?;
+            let b = row_b.map(|row| decode(Side::B, &row)).transpose()?;
+            let difference = Difference::new(table, row.key, Sides::new(a, b));
             collector.differs(&difference);
             on_difference(&difference).map_err(DiffError::Consumer)?;
         }
@@ -119,53 +131,35 @@ pub fn diff_versioned<E, F>(
     }
 }
 
-/// The row at a cursor. Most rows are equal on both sides, and are never decoded.
-#[derive(Clone, Copy, PartialEq)]
-enum RawRow<'a> {
-    Entry(Entry<'a>),
-    Mark(InvalidBlob),
+/// Decodes a row. Most rows are equal on both sides, and are never decoded.
+fn decode<E, F>(side: Side, row: &RawRow<'_>) -> Result<Row, DiffError<E, F>> {
+    let table = AnyTable::of(row.section);
+    let key = row.key;
+    Row::decode(table, key, row.value()).map_err(|source| match row.section {
+        SectionId::Table(table) => DiffError::Value {
+            side,
+            table,
+            key,
+            source,
+        },
+        _ => DiffError::OtherValue {
+            side,
+            table,
+            key,
+            source,
+        },
+    })
 }
 
-impl RawRow<'_> {
-    const fn table(&self) -> AnyTable {
-        match self {
-            Self::Entry(entry) => AnyTable::Objects(entry.table),
-            Self::Mark(_) => AnyTable::Marks,
-        }
-    }
-
-    const fn key(&self) -> ObjectId {
-        match self {
-            Self::Entry(entry) => entry.key,
-            Self::Mark(mark) => mark.key(),
-        }
-    }
-
-    fn decode<E, F>(&self, side: Side) -> Result<Row, DiffError<E, F>> {
-        match *self {
-            Self::Entry(entry @ Entry { table, key, .. }) => match entry.record() {
-                Ok(record) => Ok(Row::Object(key, record)),
-                Err(source) => Err(DiffError::Value {
-                    side,
-                    table,
-                    key,
-                    source,
-                }),
-            },
-            Self::Mark(mark) => Ok(Row::Mark(mark)),
-        }
-    }
-}
-
+/// The row at the cursor of a snapshot of `version`.
 fn current<E, F>(
     side: Side,
     rows: &mut impl Rows<Error = E>,
-    has_marks: bool,
+    version: FormatVersion,
 ) -> Result<Option<RawRow<'_>>, DiffError<E, F>> {
-    let failed = |source| DiffError::Rows { side, source };
-    match rows.current_mark().map_err(failed)? {
-        Some(mark) if has_marks => Ok(Some(RawRow::Mark(mark))),
-        Some(_) => Err(DiffError::Marks { side }),
-        None => Ok(rows.current().map_err(failed)?.map(RawRow::Entry)),
+    match rows.current_row() {
+        Ok(Some(row)) if !version.has(row.section) => Err(DiffError::Marks { side }),
+        Ok(row) => Ok(row),
+        Err(source) => Err(DiffError::Rows { side, source }),
     }
 }

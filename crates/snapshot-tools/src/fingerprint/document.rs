@@ -156,7 +156,7 @@ impl VersionedFingerprint {
             kind,
             header,
             digests: Digests::default(),
-            content: tree::content_of(&tables.objects, tables.marks.as_ref()),
+            content: tree::content_of(&tables, tables.version()),
             tables,
         }
     }
@@ -174,10 +174,7 @@ impl VersionedFingerprint {
     /// The version of the snapshot and of the document.
     #[must_use]
     pub const fn version(&self) -> FormatVersion {
-        match self.tables.marks {
-            Some(_) => FormatVersion::V2,
-            None => FormatVersion::V1,
-        }
+        self.tables.version()
     }
 
     /// The number of rows in all tables, including the marks.
@@ -211,7 +208,7 @@ impl VersionedFingerprint {
             ));
         }
         ensure(
-            tree::content_of(&self.tables.objects, self.tables.marks.as_ref()) == self.content,
+            tree::content_of(&self.tables, self.version()) == self.content,
             "content: the digest does not match the tables",
         )?;
         let focus = self.focus();
@@ -306,7 +303,10 @@ impl<'de> Deserialize<'de> for VersionedFingerprint {
             header: document.header,
             digests: document.digests,
             content: document.content,
-            tables: Tables::new(objects, marks.transpose().map_err(D::Error::custom)?),
+            tables: Tables {
+                objects,
+                marks: marks.transpose().map_err(D::Error::custom)?,
+            },
         };
         if print.version() != document.fingerprint {
             return Err(D::Error::custom(

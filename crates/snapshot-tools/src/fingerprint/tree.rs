@@ -8,13 +8,14 @@ use std::mem;
 
 use blake3::Hasher;
 use snapshot_format::{
-    ContentDigest, Event, Framing, Header, Item, ObjectId, PerTable, RangeHasher, Table,
+    ContentDigest, Event, FormatVersion, Framing, Header, Item, ObjectId, PerTable, RangeHasher,
+    Table,
 };
 
 use super::parts::{
     Part, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint, ShortDigest, SubRange, TablePrint,
 };
-use crate::table::{AnyTable, Tables};
+use crate::table::{AnyTable, PerAnyTable, Tables};
 
 /// The context string from which BLAKE3 derives the key for digests of single rows.
 const ROW: &str = "blob-snapshot fingerprint v1: row";
@@ -61,9 +62,7 @@ pub(super) fn examined(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
 /// memory.
 #[derive(Clone, Debug)]
 pub struct VersionedFingerprinter {
-    tables: PerTable<TableTree>,
-    marks: TableTree,
-    has_marks: bool,
+    tables: PerAnyTable<TableTree>,
 }
 
 /// A [`VersionedFingerprinter`] for version 1.
@@ -89,34 +88,22 @@ impl VersionedFingerprinter {
     /// Creates a fingerprinter that examines `focus` closely.
     #[must_use]
     pub fn new(focus: AnyFocus) -> Self {
-        let tree = |table| TableTree::new(table, examined(focus, table));
         Self {
-            tables: PerTable::from_fn(|table| tree(AnyTable::Objects(table))),
-            marks: tree(AnyTable::Marks),
-            has_marks: false,
+            tables: PerAnyTable::from_fn(|table| TableTree::new(table, examined(focus, table))),
         }
     }
 
     /// Adds the next item of a decoder.
     pub fn item(&mut self, item: &Item<'_>) {
-        match item {
-            Item::Event(Event::Entry(entry)) => {
-                self.tables[entry.table].row(&entry.key, entry.value);
-            }
-            Item::Version(version) => self.has_marks = version.has_marks(),
-            Item::Mark(mark) => self.marks.row(&mark.key(), &mark.value()),
-            _ => {}
+        if let Some((tree, row)) = self.tables.admit(item) {
+            tree.row(&row.key, row.value());
         }
     }
 
     /// Returns the digests of each table. Call this after the last item.
     #[must_use]
-    pub fn finish(mut self) -> Tables<TablePrint> {
-        let marks = (self.has_marks || self.marks.rows > 0).then(|| self.marks.finish());
-        Tables::new(
-            PerTable::from_fn(|table| self.tables[table].finish()),
-            marks,
-        )
+    pub fn finish(self) -> Tables<TablePrint> {
+        self.tables.finish(TableTree::finish)
     }
 }
 
@@ -143,31 +130,26 @@ impl Fingerprinter {
     /// Returns the digests. Call this after the last event.
     #[must_use]
     pub fn finish(self) -> RowPrints {
-        let tables = self.rows.finish().objects;
+        let tables = self.rows.finish();
         RowPrints {
             header: self.header,
-            content: content_of(&tables, None),
-            tables,
+            content: content_of(&tables, FormatVersion::V1),
+            tables: tables.objects,
         }
     }
 }
 
-/// Computes the content digest from the digests of the three tables and, in version 2, of the
-/// marks.
-pub(crate) fn content_of(
-    tables: &PerTable<TablePrint>,
-    marks: Option<&TablePrint>,
-) -> ContentDigest {
-    let hashed = |table: &TablePrint| (table.rows, table.digest.0);
-    let tables = PerTable::from_fn(|table| hashed(&tables[table]));
-    ContentDigest::of_tables_and_marks(&tables, marks.map(hashed))
+/// Computes the content digest from the digests of the tables that `version` has.
+pub(crate) fn content_of(tables: &Tables<TablePrint>, version: FormatVersion) -> ContentDigest {
+    let sections = tables
+        .iter()
+        .map(|(table, print)| (table.section(), (print.rows, print.digest.0)))
+        .filter(|(section, _)| version.has(*section));
+    ContentDigest::of_sections(sections)
 }
 
 pub(super) fn range_hasher(table: AnyTable, prefix: &[u8]) -> RangeHasher {
-    match table {
-        AnyTable::Objects(table) => RangeHasher::new(table, prefix),
-        AnyTable::Marks => RangeHasher::of_marks(prefix),
-    }
+    RangeHasher::of_section(table.section(), prefix)
 }
 
 /// Computes the digest of a range: of all `rows` of `table` whose keys begin with `prefix`, in key
@@ -193,7 +175,7 @@ pub fn row(table: Table, key: &ObjectId, value: &[u8]) -> RowDigest {
 
 pub(crate) fn row_digest(table: AnyTable, key: &ObjectId, value: &[u8]) -> RowDigest {
     let mut hasher = Hasher::new_derive_key(ROW);
-    hasher.update(&[table.tag(Framing::Sealed)]);
+    hasher.update(&[table.section().tag(Framing::Sealed)]);
     hasher.update(key.as_bytes());
     hasher.update(value);
     short(hasher.finalize().as_bytes())
@@ -324,6 +306,11 @@ pub struct KeyRange {
 pub struct KeyRanges(Vec<KeyRange>);
 
 impl KeyRanges {
+    /// The parts of a range without rows.
+    pub(crate) fn empty() -> Self {
+        Self(vec![KeyRange::default(); RANGES])
+    }
+
     /// Iterates over the parts and their bytes.
     pub fn iter(&self) -> impl Iterator<Item = (u8, &KeyRange)> {
         (0..=u8::MAX).zip(&self.0)

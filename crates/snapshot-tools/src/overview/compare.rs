@@ -98,7 +98,9 @@ fn listed(names: &[&str]) -> String {
 #[deprecated = "use `divergence_versioned`, which supports every format version"]
 #[must_use]
 pub fn divergence(overviews: &[&Overview]) -> Divergence {
-    divergence_with(overviews, &[])
+    divergence_with(overviews, |index| {
+        overviews.get(index).map(|overview| &overview.ranges)
+    })
 }
 
 /// Compares snapshots of one epoch and of any version. The marks count only if all snapshots have
@@ -110,14 +112,22 @@ pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Op
         .iter()
         .map(|it| it.marks.as_ref().map(|_| it.ranges(AnyTable::Marks)));
     let marks: Option<Vec<&KeyRanges>> = marks.collect();
-    let divergence = divergence_with(&bases, marks.as_deref().unwrap_or_default());
+
+    let versions = overviews.iter().map(|overview| overview.tables().version());
+    let oldest = versions.min().unwrap_or_default();
+    let divergence = divergence_with(&bases, |index| {
+        let ranges = |table| overviews.get(index).map(|overview| overview.ranges(table));
+        AnyTable::of_version(oldest).map(ranges).collect::<Vec<_>>()
+    });
     (divergence, marks.map(differing))
 }
 
-/// `marks` has the ranges of each snapshot's marks, or is empty.
-fn divergence_with(overviews: &[&Overview], marks: &[&KeyRanges]) -> Divergence {
-    let ranges = |index: usize| overviews.get(index).map(|it| &it.ranges);
-    let mut groups = by_key(0..overviews.len(), |&at| (ranges(at), marks.get(at)));
+/// `rows_of` returns what identifies the rows of the snapshot with an index.
+fn divergence_with<K: PartialEq>(
+    overviews: &[&Overview],
+    rows_of: impl Fn(usize) -> K,
+) -> Divergence {
+    let mut groups = by_key(0..overviews.len(), |index| rows_of(*index));
     largest_first(&mut groups);
     Divergence {
         differing: PerTable::from_fn(|table| {

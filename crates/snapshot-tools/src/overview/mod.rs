@@ -24,7 +24,7 @@ use crate::fingerprint::Prefix;
 use crate::fingerprint::tree::PartsHasher;
 use crate::header::{HeaderFacts, Origin};
 use crate::statistics::{Statistics, TableStatistics};
-use crate::table::{AnyTable, Tables};
+use crate::table::{AnyTable, PerAnyTable, Tables};
 use pools::PoolTally;
 
 /// Number of epochs after that of the snapshot for which [`Ends`] counts rows one by one. Storage
@@ -48,7 +48,10 @@ impl VersionedOverview {
     /// The statistics of each table.
     #[must_use]
     pub fn tables(&self) -> Tables<TableStatistics> {
-        Tables::new(self.base.tables.clone(), self.marks.clone())
+        Tables {
+            objects: self.base.tables.clone(),
+            marks: self.marks.clone(),
+        }
     }
 
     /// The rows of a table by the first byte of their keys.
@@ -188,8 +191,7 @@ pub struct Collector {
     ends: PerTable<Ends>,
     pools: PoolTally,
     suspects: Suspects,
-    ranges: PerTable<PartsHasher>,
-    mark_ranges: PartsHasher,
+    ranges: PerAnyTable<PartsHasher>,
 }
 
 impl Collector {
@@ -202,10 +204,7 @@ impl Collector {
             ends: PerTable::default(),
             pools: PoolTally::default(),
             suspects: Suspects::default(),
-            ranges: PerTable::from_fn(|table| {
-                PartsHasher::new(AnyTable::Objects(table), Prefix::EMPTY)
-            }),
-            mark_ranges: PartsHasher::new(AnyTable::Marks, Prefix::EMPTY),
+            ranges: PerAnyTable::from_fn(|table| PartsHasher::new(table, Prefix::EMPTY)),
         }
     }
 
@@ -217,10 +216,11 @@ impl Collector {
     /// Adds the next item of a decoder for any version. [`Self::finish_versioned`] must follow.
     pub fn item(&mut self, item: &Item<'_>) {
         self.statistics.item(item);
-        match item {
-            Item::Event(Event::Entry(entry)) => self.entry(entry),
-            Item::Mark(mark) => self.mark_ranges.row(&mark.key(), &mark.value()),
-            _ => {}
+        if let Some((ranges, row)) = self.ranges.admit(item) {
+            ranges.row(&row.key, row.value());
+        }
+        if let Some(Event::Entry(entry)) = item.event() {
+            self.entry(&entry);
         }
     }
 
@@ -235,7 +235,7 @@ impl Collector {
     /// Returns the overview, including the marks; `None` if there was no header. Call this after
     /// the last item.
     #[must_use]
-    pub fn finish_versioned(mut self) -> Option<VersionedOverview> {
+    pub fn finish_versioned(self) -> Option<VersionedOverview> {
         let header = self.statistics.header?;
         let mut ends = self.ends;
         let pooled = &mut ends[Table::PerObjectPooledBlobInfo];
@@ -243,6 +243,7 @@ impl Collector {
             pooled.count(header.epoch(), end, rows);
         }
         let Tables { objects, marks } = self.statistics.finish_versioned();
+        let ranges = self.ranges.finish(PartsHasher::finish);
         let base = Overview {
             header,
             origin: self.origin,
@@ -250,17 +251,16 @@ impl Collector {
             ends,
             pools: self.pools.finish(),
             suspects: self.suspects,
-            ranges: PerTable::from_fn(|table| self.ranges[table].finish()),
+            ranges: ranges.objects,
         };
         Some(VersionedOverview {
             base,
             marks,
-            mark_ranges: self.mark_ranges.finish(),
+            mark_ranges: ranges.marks.unwrap_or_else(KeyRanges::empty),
         })
     }
 
     fn entry(&mut self, entry: &Entry<'_>) {
-        self.ranges[entry.table].row(&entry.key, entry.value);
         // Decoding cannot fail, since the decoder has validated the value.
         let Ok(record) = entry.record() else {
             return;

@@ -225,25 +225,22 @@ fn hash(args: &DigestArgs, input: &mut Input, out: &Output) -> Result<Hashed> {
         Hashing::FileAndContent
     };
 
-    // To be compared with version 1, a version 2 input needs a second digest, without its marks.
-    if input.version.has_marks() && other_may_be_version_1(args, &input.source) {
+    // Different versions are compared by their three tables, which takes a second digest.
+    let has_only_tables = input.version == FormatVersion::V1;
+    if !has_only_tables && versions_may_differ(args, input) {
         let mut hasher = ContentHasher::new();
-        let summary = input.scan(hashing, out, |item| {
-            if let Some(event) = item.event() {
-                hasher.event(&event);
-            }
-        })?;
+        let summary = input.scan(hashing, out, |item| hasher.item(&item))?;
         return Ok(Hashed {
             summary,
-            tables_digest: Some(hasher.finish()),
+            tables_digest: Some(hasher.digest_in(FormatVersion::V1)),
         });
     }
 
     let summary = input.summarize(hashing, out)?;
-    let tables_digest = if summary.version.has_marks() {
-        None
-    } else {
+    let tables_digest = if has_only_tables {
         summary.content
+    } else {
+        None
     };
     Ok(Hashed {
         summary,
@@ -251,13 +248,19 @@ fn hash(args: &DigestArgs, input: &mut Input, out: &Output) -> Result<Hashed> {
     })
 }
 
-/// Whether an input other than `source` may have format version 1.
-fn other_may_be_version_1(args: &DigestArgs, source: &InputPath) -> bool {
+/// Whether another input may have a different format version than `input`.
+fn versions_may_differ(args: &DigestArgs, input: &Input) -> bool {
     let requested_version = args.inputs.read.header.format_version;
-    let mut others = args.inputs.sources.iter().filter(|other| *other != source);
+    let mut others = args
+        .inputs
+        .sources
+        .iter()
+        .filter(|other| **other != input.source);
     others.any(|other| match other {
-        InputPath::Database(_) => requested_version == Some(FormatVersion::V1),
-        _ => known_version(other) != Some(FormatVersion::V2),
+        InputPath::Database(_) => {
+            requested_version.is_some_and(|requested| requested != input.version)
+        }
+        _ => known_version(other) != Some(input.version),
     })
 }
 

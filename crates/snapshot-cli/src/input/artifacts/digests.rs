@@ -46,12 +46,12 @@ impl Digests {
         out: &mut Output,
     ) -> Result<Self> {
         let mut input = open(path, None, out)?;
-        let mut hashers = ContentHashers::default();
+        let mut hasher = ContentHasher::new();
         let Scanned {
             mut summary,
             own_ids,
-        } = scan(&mut input, &mut hashers, shards, out)?;
-        let content = hashers.content_digest(summary.version);
+        } = scan(&mut input, &mut hasher, shards, out)?;
+        let content = hasher.digest_in(summary.version);
         summary.base.content = Some(content);
 
         let name = input.source.name();
@@ -79,7 +79,7 @@ impl Digests {
         Ok(Self {
             summary,
             content,
-            tables: hashers.tables.finish(),
+            tables: hasher.digest_in(FormatVersion::V1),
             files,
             blob_ids,
         })
@@ -93,14 +93,14 @@ struct Scanned {
     own_ids: BlobIds,
 }
 
-/// Reads `input` once, and gives its rows to `hashers`.
+/// Reads `input` once, and gives its rows to `hasher`.
 fn scan(
     input: &mut Input,
-    hashers: &mut ContentHashers,
+    hasher: &mut ContentHasher,
     shards: &BTreeSet<ShardCount>,
     out: &Output,
 ) -> Result<Scanned> {
-    let on_item = |item: Item<'_>| hashers.add(item);
+    let on_item = |item: Item<'_>| hasher.item(&item);
     let InputPath::File(path) = &input.source else {
         return Ok(Scanned {
             summary: input.scan(Hashing::File, out, on_item)?,
@@ -171,32 +171,4 @@ fn encode_for_each(blob: &Blob, shards: &BTreeSet<ShardCount>, meter: Meter) -> 
         ids.insert(count, blob.encode(count, meter)?.blob_id());
     }
     Ok(ids)
-}
-
-/// Computes the content digests of both format versions, and hashes each row only once. That is
-/// possible because the marks of invalid blobs follow the tables.
-#[derive(Default)]
-struct ContentHashers {
-    tables: ContentHasher,
-    /// A copy of `tables`, taken at the first mark, which also gets the marks.
-    with_marks: Option<ContentHasher>,
-}
-
-impl ContentHashers {
-    fn add(&mut self, item: Item<'_>) {
-        if matches!(item, Item::Mark(_)) {
-            let with_marks = self.with_marks.get_or_insert_with(|| self.tables.clone());
-            with_marks.item(&item);
-        } else if let Some(event) = item.event() {
-            self.tables.event(&event);
-        }
-    }
-
-    /// The content digest of the tables and the marks, in `version`.
-    fn content_digest(&self, version: FormatVersion) -> ContentDigest {
-        let mut hasher = self.with_marks.as_ref().unwrap_or(&self.tables).clone();
-        // Version 2 hashes a section of marks even if it is empty, so this may follow the rows.
-        hasher.item(&Item::Version(version));
-        hasher.finish()
-    }
 }

@@ -1,0 +1,105 @@
+//! The table of sections, and rows in the form that all sections share.
+
+use snapshot_format::{
+    ContentHasher, EncodeError, Encoder, Epoch, FormatVersion, Framing, ObjectId, RawRow,
+    SealedHeader, SectionId, ValueError, VersionedDecoder,
+};
+
+#[test]
+fn sections_are_those_of_the_specification() {
+    let specification = include_str!("../../../../docs/format.md");
+    let (_, table) = specification
+        .split_once("\n## Sections\n")
+        .expect("a heading");
+    let specified: Vec<&str> = table
+        .lines()
+        .skip_while(|line| !line.starts_with("| `"))
+        .take_while(|line| line.starts_with("| `"))
+        .collect();
+
+    assert_eq!(specified.len(), SectionId::ALL.len());
+    for (line, section) in specified.iter().zip(SectionId::ALL) {
+        let since = section.since();
+        let sealed = section.tag(Framing::Sealed);
+        let counted = section.tag(Framing::Counted);
+        let expected = format!("| `{section}` | {since} | {sealed} | {counted} |");
+        assert!(line.starts_with(&expected), "{line}\n{expected}");
+    }
+}
+
+/// `FormatVersion::sections` ends at the first unused tag.
+#[test]
+fn sections_have_consecutive_tags_in_every_version() {
+    for version in FormatVersion::ALL {
+        let mut expected = SectionId::ALL.to_vec();
+        expected.retain(|section| version.has(*section));
+        assert!(version.sections(Framing::Sealed).eq(expected.clone()));
+        assert_eq!(version.sections(Framing::Counted).count(), expected.len());
+    }
+}
+
+/// `diff` reads these sections in its last pass over a file.
+#[test]
+fn sections_after_the_three_tables_have_one_tag_in_both_framings() {
+    for section in SectionId::ALL {
+        if !FormatVersion::V1.has(*section) {
+            assert_eq!(section.tag(Framing::Sealed), section.tag(Framing::Counted));
+        }
+    }
+}
+
+#[test]
+fn sections_reject_a_raw_row_with_an_invalid_value() {
+    let header = SealedHeader::offline(Epoch(7));
+    let key = ObjectId::new([1; 32]);
+    for &section in SectionId::ALL {
+        let mut encoder =
+            Encoder::sealed_versioned(Vec::new(), &header, section.since()).expect("a header");
+        let error = encoder.row(&RawRow::new(section, key, &[0x7f]));
+        let error = error.expect_err("an unknown variant");
+
+        assert!(error.to_string().contains(section.name()), "{error}");
+        let cause = std::error::Error::source(&error).and_then(|cause| cause.downcast_ref());
+        assert_eq!(cause, Some(&ValueError::UnknownVariant { got: 0x7f }));
+        assert_eq!(
+            encoder.finish_versioned().err(),
+            Some(EncodeError::Poisoned)
+        );
+    }
+}
+
+#[test]
+fn sections_of_a_newer_version_are_not_in_the_digest_of_an_older_one() {
+    let hashed = |file: &[u8]| {
+        let mut hasher = ContentHasher::new();
+        let pushed = VersionedDecoder::new().push(file, |item| hasher.item(&item));
+        pushed.expect("a snapshot");
+        hasher
+    };
+    let old = hashed(include_bytes!(
+        "../../../../golden-vectors/v1/accept/sealed-typical.bin"
+    ));
+    let new = hashed(include_bytes!(
+        "../../../../golden-vectors/v2/accept/sealed-typical.bin"
+    ));
+
+    assert_eq!(new.digest_in(FormatVersion::V1), old.finish());
+    assert_ne!(new.digest_in(FormatVersion::V1), new.clone().finish());
+    assert_eq!(new.digest_in(FormatVersion::V2), new.finish());
+}
+
+#[test]
+fn unknown_version_errors_name_all_known_versions() {
+    let (newest, older) = FormatVersion::ALL.split_last().expect("a version");
+    let older: Vec<String> = older.iter().map(ToString::to_string).collect();
+    let expected = format!("expected {} or {newest}", older.join(", "));
+
+    let parsed = "99".parse::<FormatVersion>().expect_err("unknown");
+    let decoded = VersionedDecoder::new().push(b"\xb1\x0b\x1f\x05\0\0\0\x63", |_| {});
+    for message in [
+        parsed.to_string(),
+        decoded.expect_err("unknown").to_string(),
+    ] {
+        assert!(message.contains(&expected), "{message}");
+    }
+}
