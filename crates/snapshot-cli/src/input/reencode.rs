@@ -32,8 +32,10 @@ impl Input {
         progress: &Progress,
     ) -> Result<Summary> {
         let written = self.encode(header, version, summary, out, progress)?;
+
         // The content digest depends on the version, but not on the header or the framing.
-        if version == summary.version && written.content != summary.content {
+        let has_other_rows = version == summary.version && written.content != summary.content;
+        if has_other_rows || counts_in(version, &written) != counts_in(version, summary) {
             return Err(self.source.rows_overlooked("written"));
         }
         Ok(written)
@@ -59,8 +61,7 @@ impl Input {
             return database.write(header, out, None, hashing, progress);
         }
 
-        let input_counts = summary.map(|summary| summary.counts);
-        let counts = Versioned::from_counts(version, |section| input_counts.rows_in(section));
+        let counts = counts_in(version, summary);
 
         let sink = WriteSink(ContentWriter::new(out, hashes_content));
         let encoder = match header {
@@ -143,6 +144,12 @@ impl Input {
             error => self.source.changed(error),
         }
     }
+}
+
+/// The numbers of rows that `summary` has in the sections of `version`.
+fn counts_in(version: FormatVersion, summary: &Summary) -> Versioned<PerTable<u64>> {
+    let counts = summary.map(|summary| summary.counts);
+    Versioned::from_counts(version, |section| counts.rows_in(section))
 }
 
 /// The passes that turn a file in the framing `from` into an output with `counts` in the framing
