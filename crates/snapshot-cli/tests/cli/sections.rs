@@ -193,12 +193,23 @@ fn sections_of_an_older_version_survive_convert() {
             // The versions differ, but no row in the sections that both have.
             let diff = command(dir, "--json diff a.bin b.bin").exits(1).json();
             assert_eq!(diff["differences"], 0);
-            command(dir, "compare a.bin b.bin").exits(1);
+            let compared = command(dir, "compare a.bin b.bin").exits(1);
             command(dir, "digest a.bin b.bin").refused(1, &["have are equal"]);
 
             let newer = vector.version;
             let line = format!("convert b.bin --format-version {newer} -o c.bin");
-            command(dir, &line).refused(2, &["cannot convert"]);
+            command(dir, &line).refused(2, &[&format!("a version {older} file")]);
+
+            // The explanations are written for one pair of versions.
+            let explained = command(dir, "diff a.bin b.bin").exits(1).text();
+            assert_eq!(
+                explained.contains("marks are not compared"),
+                !older.has_marks()
+            );
+            for text in [explained, compared.text()] {
+                assert!(text.contains(&format!("(version {older}: ")), "{text}");
+                assert!(text.contains(&format!("; version {newer}: ")), "{text}");
+            }
         }
     });
 }
@@ -206,12 +217,13 @@ fn sections_of_an_older_version_survive_convert() {
 #[test]
 fn sections_survive_split_and_join() {
     for_each_vector(|dir, vector| {
-        if vector.is_counted() {
-            return;
-        }
+        // Only a sealed file can be split, but only the counted vectors must have every section.
+        command(dir, "convert a.bin --framing sealed -o sealed.bin").exits(0);
+        let sealed = read(dir, "sealed.bin");
+
         // This leaves room for the longest header and row, and splits most vectors.
-        let limit = 350.max(vector.bytes.len() / 3);
-        let line = format!("split a.bin --max-chunk-size {limit} -o part.bin");
+        let limit = 350.max(sealed.bytes.len() / 3);
+        let line = format!("split sealed.bin --max-chunk-size {limit} -o part.bin");
         let split = json_of(dir, &line);
         assert_counts(&split, vector);
 
@@ -227,7 +239,7 @@ fn sections_survive_split_and_join() {
         let files = chunks(dir).join(" ");
         if !files.is_empty() {
             let joined = json_of(dir, &format!("join {files} -o b.bin"));
-            assert!(read(dir, "b.bin").bytes == vector.bytes);
+            assert!(read(dir, "b.bin").bytes == sealed.bytes);
             assert_counts(&joined, vector);
             assert_eq!(joined["content"], split["content"]);
         }
@@ -265,10 +277,12 @@ fn sections_have_every_byte_of_a_value_in_a_printed_field() {
 }
 
 #[test]
-fn sections_are_counted_by_inspect_and_fingerprint() {
+fn sections_are_counted_by_inspect_fingerprint_and_report() {
     for_each_vector(|dir, vector| {
         let inspected = json_of(dir, "inspect a.bin");
         let fingerprint = json_of(dir, "fingerprint a.bin");
+        command(dir, "report a.bin -o page.html");
+        let page = fs::read_to_string(dir.join("page.html")).expect("a page");
         assert_counts(&inspected, vector);
         assert_eq!(fingerprint["content"], inspected["content"]);
         assert_eq!(fingerprint["fingerprint"], json!(vector.version));
@@ -278,6 +292,7 @@ fn sections_are_counted_by_inspect_and_fingerprint() {
             assert_eq!(statistics["rows"], *rows, "{table}");
             assert_eq!(statistics["bytes"] == 0, *rows == 0, "{table}");
             assert_eq!(fingerprint["tables"][table]["rows"], *rows, "{table}");
+            assert!(page.contains(&format!("<td>{table}</td>")), "{table}");
         }
     });
 }
@@ -315,6 +330,10 @@ fn sections_with_a_changed_row_differ_in_every_comparison() {
                 assert_eq!(summary["differences"], 1);
             }
 
+            let report = command(dir, "--json report a.bin b.bin -f -o page.html").exits(1);
+            let groups = &report.json()["comparisons"][0]["divergence"]["groups"];
+            assert_eq!(*groups, json!([[0], [1]]));
+
             let compared = command(dir, "--json compare a.json b.json").exits(1).json();
             let tables = &compared["epochs"][0]["groups"][1]["tables"];
             assert_eq!(tables.as_array().map(Vec::len), Some(1), "{compared}");
@@ -347,6 +366,9 @@ fn sections_survive_restore_and_create() {
         assert_counts(&created, vector);
         assert_eq!(created["content"], content);
 
+        // Some vectors have rows that `check` rejects, so its exit code varies.
+        let checked = command(dir, &format!("--json check db --format-version {version}"));
+        assert_eq!(checked.json()["content"], content);
         assert_gets_samples(dir, "db", vector);
     });
 }
