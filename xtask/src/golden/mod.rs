@@ -87,7 +87,7 @@ fn render(vectors: &[Vector]) -> Result<Files> {
             .filter(|vector| vector.format.directory() == directory);
         ensure!(
             listed.clone().next().is_some(),
-            "{directory} has no vectors; add them as \"Changing the format\" in CONTRIBUTING.md \
+            "{directory} has no vectors; add them as \"A new format version\" in CONTRIBUTING.md \
              describes"
         );
         files.insert(

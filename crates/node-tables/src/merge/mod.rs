@@ -6,12 +6,8 @@
 //! A node skips an operand that it cannot read, and panics at one that does not fit the row. Here
 //! both are errors: a snapshot must not lose a row in silence, and a reader must not crash.
 //!
-//! The public operand enums are closed. To add an operand, list it in `docs/tables.md`. Then:
-//!
-//! 1. In `operand.rs`, add a private enum with two cases: the public enum, and the new operand. Its
-//!    `decode` reads the new variant index, and passes other bytes to the public `decode`.
-//! 2. In the table's file, add a function that matches on that enum without a wildcard.
-//! 3. Name both in [`merge`], which is the only reader of operands.
+//! The public operand enums are closed, and [`merge`] is the only reader of operands.
+//! `CONTRIBUTING.md`, "A new merge operand", says how to add an operand.
 
 pub mod aggregate;
 pub mod cursor;
