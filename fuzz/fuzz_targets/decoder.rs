@@ -15,6 +15,7 @@ fuzz_target!(|file: &[u8]| {
     let slice = 1 + usize::from(file.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte)));
     assert_eq!(read(file.chunks(slice)), whole);
     // The decoder of version 1 must accept the same files, except for those with marks.
+    #[expect(deprecated, reason = "the adapter is tested too")]
     let mut old = Decoder::new();
     let _ = old.push(file, |_event| {});
     let without_marks = whole
@@ -82,7 +83,8 @@ fn encodes_to_itself(file: &[u8], decoded: &Versioned<Decoded>) {
         }
     });
     rows.expect("a file that was accepted");
-    let encoded = encoder.finish().expect("counts that were accepted");
+    let encoded = encoder.finish_versioned();
+    let encoded = encoded.expect("counts that were accepted").base;
     assert_eq!(encoded.sink, file);
     assert_eq!(
         (encoded.digest, encoded.size),
