@@ -15,8 +15,8 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::naming::chunk_path;
 use snapshot_file::publish::{Destination as Kind, FileSet, Replace};
 use snapshot_format::{
-    ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, InvalidBlob, Item,
-    SealedHeader, Versioned,
+    ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, Item, SealedHeader,
+    Versioned,
 };
 
 use crate::args::ByteSize;
@@ -157,17 +157,11 @@ impl ChunkOutput<'_> {
         // A sealed header starts the count. It stays `None` for a counted file.
         let mut counter: Option<ChunkPlan> = None;
         let mut counting = FallibleCallback::of_items(|item| -> Result<(), ChunkError> {
-            match (item, &mut counter) {
-                (Item::Event(Event::Header(Header::Sealed(header))), None) => {
-                    counter = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
-                }
-                (Item::Event(Event::Entry(entry)), Some(counter)) => {
-                    counter.admit(entry.value.len())?;
-                }
-                (Item::Mark(_), Some(counter)) => {
-                    counter.admit(InvalidBlob::VALUE_LEN)?;
-                }
-                _ => {}
+            if let Item::Event(Event::Header(Header::Sealed(header))) = item {
+                counter = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
+            }
+            if let (Some(row), Some(counter)) = (item.row(), &mut counter) {
+                counter.admit(row.value().len())?;
             }
             Ok(())
         });
@@ -239,18 +233,23 @@ impl ChunkOutput<'_> {
                     self.output,
                     options,
                 )?;
+                let mut rows = 0;
                 let mut writing = FallibleCallback::of_items(|item| -> Result<()> {
-                    match item {
-                        Item::Event(Event::Entry(entry)) => writer.entry(&entry)?,
-                        Item::Mark(mark) => writer.mark(&mark)?,
-                        _ => {}
+                    if let Some(row) = item.row() {
+                        writer.row(&row)?;
+                        rows += 1;
                     }
                     Ok(())
                 });
                 let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
                 writing.finish()?;
 
+                // The result names the input's content digest. Rows are copied verbatim, so the
+                // chunks have that digest if the input is unchanged and no row was left out.
                 input.require_same(&plan.summary, &again)?;
+                if rows != SnapshotReport::from(&again).rows {
+                    return Err(input.source.rows_overlooked("written"));
+                }
                 Ok(writer.finish_versioned()?)
             })?;
         warn_of(&warnings, out);
@@ -290,7 +289,7 @@ fn print_result(
 
 impl ChunkReport {
     fn new(chunk: &Versioned<ChunkFile>) -> Self {
-        let summary = Summary::new(chunk.summary, chunk.version, chunk.marks);
+        let summary = chunk.borrowed().map(|chunk| chunk.summary);
         Self {
             output: chunk.path.display().to_string(),
             written_bytes: chunk.written,
