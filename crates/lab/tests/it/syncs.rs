@@ -53,11 +53,11 @@ fn blob_snapshot(dir: &Path, line: &str) -> Vec<Call> {
     calls(dir, &Path::new(NODE).with_file_name("blob-snapshot"), line)
 }
 
-/// Runs a node in `dir/node` that writes the snapshot of epoch 2, with more `options`.
-fn follow(dir: &Path, options: &str) -> Vec<Call> {
-    let line =
-        format!("follow --dir node --mode snapshot --events-per-epoch 20 --settle {options}");
-    calls(dir, NODE.as_ref(), &line)
+/// The arguments of a node in `node` that passes one boundary, and writes the snapshot of epoch 2.
+const FOLLOW: &str = "follow --dir node --mode live --events-per-epoch 20 --settle --epochs 1";
+
+fn follow(dir: &Path) -> Vec<Call> {
+    calls(dir, NODE.as_ref(), FOLLOW)
 }
 
 const SNAPSHOTS: &str = "node/blob_info_snapshots";
@@ -73,7 +73,7 @@ fn after_naming<'a>(calls: &'a [Call], path: &str) -> &'a [Call] {
 #[test]
 fn restore_syncs_the_directory_directly_after_the_switch() {
     let dir = tempfile::tempdir().unwrap();
-    follow(dir.path(), "--epochs 2");
+    follow(dir.path());
     std::fs::copy(dir.path().join(SNAPSHOT), dir.path().join("s.bin")).unwrap();
 
     for (db, options) in [("new", ""), ("node", " --replace-tables")] {
@@ -87,7 +87,7 @@ fn restore_syncs_the_directory_directly_after_the_switch() {
 #[test]
 fn bootstrap_syncs_the_snapshot_that_it_keeps_before_it_renames_it() {
     let dir = tempfile::tempdir().unwrap();
-    follow(dir.path(), "--epochs 2");
+    follow(dir.path());
     std::fs::create_dir(dir.path().join("store")).unwrap();
     blob_snapshot(
         dir.path(),
@@ -108,8 +108,25 @@ fn bootstrap_syncs_the_snapshot_that_it_keeps_before_it_renames_it() {
 #[test]
 fn hook_syncs_the_directory_after_it_names_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    let calls = follow(dir.path(), "--epochs 2");
+    let calls = follow(dir.path());
     let mut after = after_naming(&calls, SNAPSHOT).iter();
     let next = after.find(|call| call.path.starts_with(SNAPSHOTS)).unwrap();
     assert!(next.syncs(SNAPSHOTS), "{next:?}");
+}
+
+#[test]
+fn hook_syncs_the_directory_before_it_hands_over_the_snapshot_of_a_killed_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut killed = Command::new(NODE);
+    killed
+        .args(FOLLOW.split(' '))
+        .arg("--kill-at-point=hook-returned");
+    assert!(!killed.current_dir(&dir).output().unwrap().status.success());
+    assert!(dir.path().join(SNAPSHOT).exists());
+
+    // The node replays the boundary. It writes no file, so nothing else syncs the directory.
+    let mut calls = follow(dir.path());
+    calls.retain(|call| call.path.starts_with(SNAPSHOTS));
+    assert!(!calls.is_empty());
+    assert!(calls.iter().all(|call| call.syncs(SNAPSHOTS)), "{calls:#?}");
 }
