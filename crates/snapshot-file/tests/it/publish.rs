@@ -40,8 +40,8 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 fn make_fifo(path: &Path) {
-    let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
-    rustix::fs::mknodat(rustix::fs::CWD, path, rustix::fs::FileType::Fifo, mode, 0).unwrap();
+    let made = std::process::Command::new("mkfifo").arg(path).status();
+    assert!(made.unwrap().success());
 }
 
 /// The number of names that an unfinished file has, and that a kill could leave behind. Only Linux

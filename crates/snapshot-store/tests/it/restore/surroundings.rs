@@ -23,7 +23,7 @@ use snapshot_store::restore::{
 };
 use snapshot_store::{Db, OpenError, OpenOptions, WalRecovery};
 
-use super::replace::{OTHER, assert_replaced, contents, node_database, options, snapshot};
+use super::replace::{OTHER, contents, node_database, options, snapshot};
 use super::support::{all_rows, names, restored};
 use crate::common::Fixture;
 
@@ -329,7 +329,7 @@ fn a_file_system_may_refuse_reads_past_the_page_cache() {
             restored(&file, &db, &options(true)).unwrap();
         });
     });
-    assert_replaced(&db);
+    super::replace::assert_replaced(&db);
 }
 
 /// Makes the kernel answer this thread, and those that it starts, as a file system without
