@@ -6,11 +6,11 @@ use std::path::Path;
 use node_tables::{ColumnFamily, NodeStatus};
 use snapshot_format::{Epoch, Header, InvalidBlobs};
 use snapshot_store::restore::lacks_marks;
-use snapshot_store::{Database, all_invalid_blobs};
+use snapshot_store::{Database, TableView as _, all_invalid_blobs};
 
 use super::database::open_running;
 use crate::args::OpenArgs;
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
 use crate::output::Output;
 
 /// The marks that a node has for one epoch's snapshot.
@@ -91,6 +91,8 @@ pub(crate) fn list_all(database: &Database, epoch: Epoch, out: &Output) -> Resul
 
 /// Rejects a database whose node has not handled all events before the snapshot with `header`.
 pub(crate) fn require_reached(database: &Database, header: &Header) -> Result<()> {
+    require_used(database)?;
+
     let next = database.node_state().next_event_index()?;
     // The snapshot's cursor points after the event that starts the epoch. A checkpoint is taken
     // while that event is handled, so its cursor may be one less.
@@ -98,6 +100,23 @@ pub(crate) fn require_reached(database: &Database, header: &Header) -> Result<()
         return Err(not_reached(database.path(), header.epoch()));
     }
     Ok(())
+}
+
+/// Rejects the empty database that a node creates when it starts without one. It has no event
+/// cursor that would show how far it is behind.
+pub(crate) fn require_used(database: &Database) -> Result<()> {
+    if database.node_state().next_event_index()?.is_some() {
+        return Ok(());
+    }
+
+    let unreadable = |error| CliError::new(FailureKind::Database, error);
+    let mut blobs = database.scan_aggregate().map_err(unreadable)?;
+    if blobs.next().map_err(unreadable)?.is_some() {
+        return Ok(());
+    }
+    let message = format!("the database {} is empty", database.path().display());
+    Err(CliError::new(FailureKind::Database, message)
+        .advise("recover the node (docs/recovery.md, \"A lost database\")"))
 }
 
 pub(crate) fn not_reached(path: &Path, epoch: Epoch) -> CliError {

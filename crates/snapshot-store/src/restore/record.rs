@@ -128,10 +128,11 @@ pub(super) fn preserve(lock: &TargetLock) -> Result<(), RestoreError> {
 /// which can be large.
 fn has_any(db: &Path, prefix: &str) -> io::Result<bool> {
     let dir = db.join(DIRECTORY);
-    let Some(entries) = if_exists(fs::read_dir(&dir)).map_err(naming(&dir))? else {
+    // A symlink to a disk that is not mounted exists, and fails below.
+    if !exists(&dir).map_err(naming(&dir))? {
         return Ok(false);
-    };
-    for entry in entries {
+    }
+    for entry in fs::read_dir(&dir).map_err(naming(&dir))? {
         let name = entry.map_err(naming(&dir))?.file_name();
         if name.to_string_lossy().starts_with(prefix) {
             return Ok(true);

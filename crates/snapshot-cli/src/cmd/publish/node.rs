@@ -84,12 +84,20 @@ impl<'a> Node<'a> {
         out: &mut Output,
     ) -> Result<Published> {
         require_mounted(location)?;
+        let catalog = with_store(location, out, |store| store.catalog())?;
+        // The record of a restore is gone if the operator went back, or if the database was lost.
+        if holdings.restored.is_none() && holdings.is_outdated(&catalog) {
+            require_used(self.db, out)?;
+        }
+
         let dry_run = self.args.dry_run;
         let Reconciled {
             catalog,
             withdrawn,
             copy,
-        } = with_store(location, out, |store| reconcile(store, holdings, dry_run))?;
+        } = with_store(location, out, |store| {
+            reconcile(store, catalog, holdings, dry_run)
+        })?;
         if !withdrawn.is_empty() {
             out.warn(format_args!(
                 "{}: withdrawing the epochs from before the restore, which may be wrong: {}; this \
@@ -230,6 +238,21 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
         one_line(&error)
     ));
     Ok(shards)
+}
+
+/// Fails if the node has created an empty database in `db`, in place of a lost one.
+#[cfg(feature = "database")]
+fn require_used(db: &Path, out: &mut Output) -> Result<()> {
+    use crate::args::OpenArgs;
+    use crate::input::node_marks;
+
+    let database = node_marks::open(db, &OpenArgs::default(), out)?;
+    node_marks::require_used(&database).map_err(|error| error.context("the store stays as it is"))
+}
+
+#[cfg(not(feature = "database"))]
+fn require_used(_: &Path, _: &mut Output) -> Result<()> {
+    Err(CliError::not_built(FailureKind::Database, "read databases"))
 }
 
 /// The list of all invalid blobs for the snapshot with `header`, from the node's database `db`.

@@ -62,8 +62,10 @@ pub(super) fn require_readable_kept_snapshot(db: &Path) -> Result<()> {
 
 fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
     let dir = db.join(SNAPSHOTS);
-    // The node creates the directory at its first boundary.
-    if !dir.exists() && db.join("CURRENT").exists() {
+    // The node creates the directory at its first boundary. A dangling symlink is not that case.
+    let is_absent =
+        fs::symlink_metadata(&dir).is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+    if is_absent && db.join("CURRENT").exists() {
         return Ok(None);
     }
 

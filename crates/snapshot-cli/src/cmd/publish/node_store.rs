@@ -28,17 +28,16 @@ pub(super) enum StoredCopy {
 }
 
 /// Withdraws the snapshots that may be wrong, writes the node's present key into the catalog, and
-/// examines the copy of the node's newest snapshot.
+/// examines the copy of the node's newest snapshot. `catalog` was just read from `store`.
 ///
 /// The key is written after both steps of the withdrawal. So after an interruption, the catalog is
 /// still outdated, and the next run repeats them.
 pub(super) fn reconcile(
     store: &dyn Store,
+    mut catalog: Catalog,
     holdings: &Holdings,
     dry_run: bool,
 ) -> Result<Reconciled, StoreError> {
-    let mut catalog = store.catalog()?;
-
     let mut withdrawn = BTreeSet::new();
     if holdings.is_outdated(&catalog) {
         catalog = updated(store, catalog, dry_run, |catalog| {

@@ -659,6 +659,53 @@ fn publish_config_changes_no_store_while_the_database_is_missing() {
 }
 
 #[test]
+fn publish_config_changes_no_store_after_the_node_created_an_empty_database() {
+    let node = Node::new();
+    let publish = format!("{PUBLISH} --n-shards 10");
+    node.restores(&right(11), " --replace-tables");
+    node.writes(&right(12));
+    node.run(&publish).exits(0);
+    let list = || fs::read(node.path("store/12/snapshot_epoch_12.invalid-blobs")).expect("kept");
+    let before = (node.catalog(), list());
+
+    for name in names(&node.path("db")) {
+        if name != "blob_info_snapshots" {
+            fs::remove_file(node.path("db").join(name)).expect("removed");
+        }
+    }
+    drop(make_database(&node.path("db"), &ColumnFamily::ALL));
+    node.run(&publish)
+        .refused(3, &["is empty", "A lost database"]);
+    assert_eq!((node.catalog(), list()), before);
+
+    // A store that lacks the epoch gets the snapshot, but no list of an empty database.
+    fs::create_dir(node.path("other")).expect("created");
+    let stderr = node.run(&publish.replace("store", "other")).exits(3).stderr;
+    assert!(stderr.contains("is empty"), "{stderr}");
+    assert!(
+        !node
+            .path("other/12/snapshot_epoch_12.invalid-blobs")
+            .exists()
+    );
+}
+
+#[test]
+fn publish_config_changes_no_store_while_the_disk_of_the_snapshots_is_missing() {
+    let node = Node::new();
+    let publish = format!("{PUBLISH} --n-shards 10");
+    node.restores(&right(11), " --replace-tables");
+    node.run(&publish).exits(0);
+    let before = node.catalog();
+
+    let own = node.path("db/blob_info_snapshots");
+    fs::remove_file(node.path("db/TABLES_ORIGIN")).expect("removed");
+    fs::remove_dir_all(&own).expect("removed");
+    std::os::unix::fs::symlink(node.path("not-mounted"), own).expect("linked");
+    node.run(&publish).refused(3, &["the disk is mounted"]);
+    assert_eq!(node.catalog(), before);
+}
+
+#[test]
 fn publish_config_names_the_unreadable_files_of_a_restore() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
