@@ -29,7 +29,7 @@ use crate::objects::Known;
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 
 /// The column family with the metadata of each blob that the node stores, by blob ID.
-const METADATA: &str = "metadata";
+pub(super) const METADATA: &str = "metadata";
 
 /// The column family whose only row records where slivers are stored: 0 is RocksDB, 1 is Strata.
 const SLIVER_BACKEND: &str = "sliver_store_backend";
@@ -60,8 +60,9 @@ pub(super) struct Previous {
     /// Whether `aggregate_blob_info` may lack rows: some or all of them cannot be read, or a restore
     /// by an early version was interrupted.
     is_incomplete: bool,
-    /// Whether the column family with the node's status exists, but cannot be opened.
-    has_unopened_status: bool,
+    /// The column families with the node's status and garbage collection that exist, but cannot be
+    /// opened or have a row that cannot be read.
+    unreadable_state: Vec<&'static str>,
     /// The last restore of the database.
     restored: Option<RestoreRecord>,
     /// Whether that restore had no complete list of invalid blobs.
@@ -90,9 +91,11 @@ impl Previous {
         let (db, unreadable) = open_intact_tables(path, logs, &manifest)?;
 
         let mut is_incomplete = manifest.family(UNFINISHED_FAMILY).is_some();
-        let mut has_unopened_status = false;
+        let mut unreadable_state = Vec::new();
         for (family, error) in unreadable {
-            has_unopened_status |= family == NODE_STATUS_FAMILY;
+            if [NODE_STATUS_FAMILY, GARBAGE_COLLECTOR_FAMILY].contains(&family) {
+                unreadable_state.push(family);
+            }
             is_incomplete |= family == AGGREGATE;
             let cause = with_causes(&error);
             warnings.push(RestoreWarning::Unread { family, cause });
@@ -104,16 +107,55 @@ impl Previous {
             shards: names.filter(|name| is_shard_status(name)).collect(),
             marks: Vec::new(),
             is_incomplete,
-            has_unopened_status,
+            unreadable_state,
             restored: last_restore(path).unwrap_or_default(),
             lacks_marks: lacks_marks(path),
         };
+        previous.check_state(warnings);
         let read = previous.read_marks(warnings, progress);
         read.map_err(|source| OpenError::Unreadable {
             path: path.to_path_buf(),
             source,
         })?;
         Ok(previous)
+    }
+
+    /// Finds the rows of the node's state that cannot be read.
+    fn check_state(&mut self, warnings: &mut Vec<RestoreWarning>) {
+        let is_status = |value: &[u8]| NodeStatus::decode(value).is_ok();
+        let status = self.check_row(NODE_STATUS_FAMILY, NODE_STATUS_KEY, is_status);
+
+        let is_epoch = |value: &[u8]| started_epoch(value).is_some();
+        let check_epoch = |key| self.check_row(GARBAGE_COLLECTOR_FAMILY, key, is_epoch);
+        let collection =
+            check_epoch(COLLECTION_STARTED_KEY).and(check_epoch(COLLECTION_COMPLETED_KEY));
+
+        for (family, checked) in [
+            (NODE_STATUS_FAMILY, status),
+            (GARBAGE_COLLECTOR_FAMILY, collection),
+        ] {
+            if let Err(cause) = checked {
+                self.unreadable_state.push(family);
+                warnings.push(RestoreWarning::Unread { family, cause });
+            }
+        }
+    }
+
+    /// Says why the row `key` of `family` cannot be read. A missing row is no error.
+    fn check_row(
+        &self,
+        family: &str,
+        key: &[u8],
+        is_valid: impl Fn(&[u8]) -> bool,
+    ) -> Result<(), String> {
+        let Some(handle) = self.db.cf_handle(family) else {
+            return Ok(());
+        };
+        let value = self.db.get_cf(handle, key)?;
+        if value.is_some_and(|value| !is_valid(&value)) {
+            return Err("a row is corrupt, or newer software wrote it".to_owned());
+        }
+        Ok(())
     }
 
     /// Reads all of `aggregate_blob_info`, so that its unreadable rows are known before any change.
@@ -213,12 +255,12 @@ impl Previous {
 
     /// As [`Self::is_catching_up`], but also if the status cannot be read.
     fn may_be_catching_up(&self) -> bool {
-        let status = self.db.cf_handle(NODE_STATUS_FAMILY);
-        let is_unreadable = match status {
-            Some(family) => self.db.get_cf(family, NODE_STATUS_KEY).is_err(),
-            None => self.has_unopened_status,
-        };
-        is_unreadable || self.is_catching_up()
+        self.unreadable_state.contains(&NODE_STATUS_FAMILY) || self.is_catching_up()
+    }
+
+    /// The last epoch whose garbage collection the node began, if that can be read.
+    fn collection_epoch(&self) -> Option<Epoch> {
+        started_epoch(&self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?)
     }
 
     /// The new rows that record how far garbage collection and the node's shards are.
@@ -227,9 +269,10 @@ impl Previous {
         // A running collection is marked as completed. Otherwise it would continue when the node
         // starts, on tables of an earlier epoch, and delete objects that later events extend. The
         // database could not be opened after that.
-        if let Some(epoch) = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY) {
+        if let Some(epoch) = self.collection_epoch() {
+            let value = epoch.0.to_le_bytes().to_vec();
             for key in [COLLECTION_STARTED_KEY, COLLECTION_COMPLETED_KEY] {
-                rows.push(StateRow::new(GARBAGE_COLLECTOR_FAMILY, key, epoch.clone()));
+                rows.push(StateRow::new(GARBAGE_COLLECTOR_FAMILY, key, value.clone()));
             }
         }
 
@@ -241,17 +284,18 @@ impl Previous {
 
     /// Warns if the database was in a later epoch than the snapshot.
     pub(super) fn goes_back(&self, snapshot: Epoch) -> Option<RestoreWarning> {
-        let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY);
-        let collected = started.as_deref().and_then(started_epoch);
         let restored = self.restored.map(|record| record.epoch);
 
         // `None` is below every epoch.
-        let database = collected.max(restored)?;
+        let database = self.collection_epoch().max(restored)?;
         (database > snapshot).then_some(RestoreWarning::GoesBack { database, snapshot })
     }
 
     /// Whether the database has the state that a restore writes for a node to resume at `resume`.
     pub(super) fn has_state(&self, resume: Option<StoredEventCursor>) -> bool {
+        if !self.unreadable_state.is_empty() {
+            return false;
+        }
         // Without `resume`, the rows below have no cursor, so they would not reveal an extra one.
         if self.cursor().is_some() != resume.is_some() {
             return false;

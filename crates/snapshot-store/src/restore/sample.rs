@@ -8,13 +8,16 @@ use snapshot_format::{
     BlobId, Epoch, PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo, Table,
 };
 
-use super::previous::Previous;
+use super::previous::{METADATA, Previous};
 use super::report::RestoreWarning;
 use crate::objects::prefix;
 
 /// The number of rows that are read from each table. Keys are hashes, so the first rows are as good
 /// as any.
 const ROWS: usize = 4000;
+
+/// As [`ROWS`], for the metadata of blobs, whose values are large.
+const METADATA_ROWS: usize = 200;
 
 /// The least number of blobs that allows a conclusion.
 const FEWEST: usize = 20;
@@ -45,6 +48,12 @@ impl BlobSample {
             // because they lack the end epochs of some objects.
             let aggregate = first_rows(database, ColumnFamily::AggregateBlobInfo);
             sampled.extend(aggregate.filter_map(|(key, row)| aggregate_blob(&key, &row, epoch)));
+        }
+        if sampled.len() < FEWEST {
+            // All blob info tables may be corrupt. The metadata does not say when a blob ends.
+            let stored = database.rows(METADATA).take(METADATA_ROWS);
+            let ids = stored.filter_map(|(key, _)| (*key).try_into().ok());
+            sampled.extend(ids.map(|id| (BlobId::new(id), false)));
         }
 
         // A blob is due if any of its objects is.

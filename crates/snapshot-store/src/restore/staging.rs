@@ -325,7 +325,7 @@ impl Drop for Staging {
     }
 }
 
-/// The result of [`clear`]. In both cases, the database no longer needs the working directory.
+/// The result of [`clear`]. In both cases, no node needs the working directory.
 pub(super) enum Cleared {
     Completely,
     /// The working directory may still exist, for this reason.
@@ -340,10 +340,17 @@ pub(super) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
     if !is_left(target).map_err(&read)? {
         return Ok(Cleared::Completely);
     }
-    renames::undo_renames(lock)?;
-
-    let marker = read_marker(target).map_err(&read)?;
     let manifest = read_manifest_if_any(target)?;
+    // A database that has lost its `CURRENT` does not show whether that run had switched it.
+    if manifest.is_none()
+        && let Some(finding @ Finding::Path { what, .. }) = find_obstacle(target).map_err(&read)?
+        && what == Obstacle::NoCurrent
+    {
+        return Ok(Cleared::Partly(finding.into()));
+    }
+
+    renames::undo_renames(lock)?;
+    let marker = read_marker(target).map_err(&read)?;
     move_or_remove_record(lock, manifest.is_some())?;
     remove_added_files(lock, &marker, manifest.as_ref())?;
 
@@ -473,19 +480,10 @@ fn remove_added_files(
 ) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let read = cannot("read", target);
-    let may_be_needed = match manifest {
-        // A manifest with a higher number is the new one of that run, or of a node that has removed
-        // all other files.
-        Some(manifest) => first_number(marker).is_none_or(|first| manifest.number >= first),
-        // The other files may be a database that has switched, and has only lost its `CURRENT`.
-        None => matches!(
-            find_obstacle(target).map_err(&read)?,
-            Some(Finding::Path {
-                what: Obstacle::NoCurrent,
-                ..
-            })
-        ),
-    };
+    // A manifest with a higher number is the new one of that run, or of a node that has removed all
+    // other files.
+    let may_be_needed = manifest
+        .is_some_and(|manifest| first_number(marker).is_none_or(|first| manifest.number >= first));
     if may_be_needed {
         return Ok(());
     }

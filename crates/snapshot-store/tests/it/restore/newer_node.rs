@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily, ValidBlobInfoV1};
+use node_tables::{
+    BlobInfo, BlobInfoV1, COLLECTION_STARTED_KEY, ColumnFamily, GARBAGE_COLLECTOR_FAMILY,
+    ValidBlobInfoV1,
+};
 use rocksdb::Options;
 use snapshot_file::Progress;
 use snapshot_file::RestoreRecord;
@@ -175,6 +178,45 @@ fn restore_counts_unreadable_rows_and_keeps_their_metadata_flags() {
     );
     assert!(snapshot_store::restore::lacks_marks(&db));
     assert_eq!(with_metadata(&db), before);
+}
+
+#[test]
+fn restore_drops_a_corrupt_row_of_the_garbage_collector() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("healthy", dir.path());
+    // The second restore finds everything but that row as it would write it.
+    for _ in 0..2 {
+        put(&db, GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY, &[1]);
+        let report = replace(&db).unwrap();
+
+        assert_eq!(report.action, Action::Replace);
+        let [RestoreWarning::Unread { family, .. }] = report.warnings[..] else {
+            panic!("{:?}", report.warnings);
+        };
+        assert_eq!(family, GARBAGE_COLLECTOR_FAMILY);
+        assert_eq!(snapshot_store::collection_epoch(&db).unwrap(), None);
+    }
+}
+
+#[test]
+fn restore_samples_the_metadata_if_the_tables_are_corrupt() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = unpack("healthy", dir.path());
+    for family in rocksdb_logs::read_manifest(&db).unwrap().families.values() {
+        if family.name.ends_with("_blob_info") {
+            for number in family.tables.keys() {
+                fs::remove_file(db.join(format!("{number:06}.sst"))).unwrap();
+            }
+        }
+    }
+
+    let is_doubted = |snapshot: PathBuf| {
+        let plan = Plan::new(Source::open(&[snapshot]).unwrap(), &db, &options(true)).unwrap();
+        let report = plan.verify(&Progress::new()).unwrap().report();
+        report.warnings.contains(&RestoreWarning::ExpiredBlobs)
+    };
+    assert!(is_doubted(snapshot(dir.path())));
+    assert!(!is_doubted(fixture("counted-v2.bin")));
 }
 
 #[test]

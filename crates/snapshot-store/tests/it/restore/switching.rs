@@ -501,6 +501,8 @@ fn cleanup_keeps_the_files_of_a_node_that_has_lost_current_since() {
             "{refused:?}"
         );
         assert_eq!(contents_of_files(&target), before);
+        // The run after `CURRENT` is back needs the marker and the journal.
+        assert!(target.join(STAGING).join("restore").exists());
     }
 }
 
