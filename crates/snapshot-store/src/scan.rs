@@ -45,8 +45,13 @@ pub enum ScanError {
     #[error("cannot read {table}: {}", without_compression(method))]
     Compression { table: ColumnFamily, method: String },
     #[error(
-        "cannot read {table} {}; the database is corrupt",
-        after.map_or_else(|| "from its start".to_owned(), |key| format!("after key {key}"))
+        "cannot read {table} {}; {}",
+        after.map_or_else(|| "from its start".to_owned(), |key| format!("after key {key}")),
+        if source.to_string().contains("Input/output error") {
+            "the disk has reported an error"
+        } else {
+            "the database is corrupt"
+        }
     )]
     RocksDb {
         table: ColumnFamily,

@@ -5,6 +5,7 @@
 //! has the event cursor and the format version (`docs/lifecycle.md`, "Offline serialization of a
 //! checkpoint"). A conversion keeps the values of the original header.
 
+use std::io;
 use std::path::Path;
 
 use clap::Args;
@@ -16,7 +17,8 @@ use snapshot_format::{
 };
 
 use crate::args::{format_version, framing};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, FailureKind, Result};
+use crate::hint::advice_on_access;
 use crate::output::{Escaped, Output, one_line};
 
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -131,7 +133,7 @@ impl HeaderArgs {
             return self.header(self.epoch.unwrap_or_default());
         }
 
-        let record = read_boundary(path, out);
+        let record = read_boundary(path, out)?;
         let epoch = self.epoch_of(path, record.as_ref(), out);
 
         let mut fields = *self;
@@ -252,19 +254,27 @@ impl HeaderArgs {
     }
 }
 
-/// The `BOUNDARY` file of the checkpoint at `path`. A file that cannot be read causes a warning.
-fn read_boundary(path: &Path, out: &mut Output) -> Option<BoundaryRecord> {
-    match BoundaryRecord::read_versioned(path) {
-        Ok(found) => found.map(|(record, _version)| record),
-        Err(error) => {
-            out.warn(format_args!(
-                "{}: {}; its event cursor and format version are not used",
-                Escaped(path.join(BoundaryRecord::FILE).display()),
-                one_line(&error)
-            ));
-            None
-        }
+/// The `BOUNDARY` file of the checkpoint at `path`. A corrupt file causes a warning.
+fn read_boundary(path: &Path, out: &mut Output) -> Result<Option<BoundaryRecord>> {
+    let error = match BoundaryRecord::read_versioned(path) {
+        Ok(found) => return Ok(found.map(|(record, _version)| record)),
+        Err(error) => error,
+    };
+
+    let file = path.join(BoundaryRecord::FILE);
+    // The file may be intact, and it is what shows that a node has run on the checkpoint.
+    if error.kind() == io::ErrorKind::PermissionDenied || error.raw_os_error().is_some() {
+        let advice = advice_on_access(&file, error.kind());
+        return Err(CliError::new(FailureKind::Database, error)
+            .context(format_args!("cannot read {}", file.display()))
+            .advise(advice));
     }
+    out.warn(format_args!(
+        "{}: {}; its event cursor and format version are not used",
+        Escaped(file.display()),
+        one_line(&error)
+    ));
+    Ok(None)
 }
 
 /// The previous snapshot's blob ID, if `header` has one. Zero means that it is unknown.

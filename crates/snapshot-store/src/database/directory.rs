@@ -34,24 +34,12 @@ pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
 }
 
 /// Describes a directory without a database, if its contents suggest that the user meant another
-/// one. The databases that a node or the manual keeps below a storage path do not count.
+/// one.
 pub(crate) fn find_unusual_contents(path: &Path) -> io::Result<Option<OpenError>> {
-    const SET_ASIDE: [&str; 4] = [".", "broken-", "discarded", "wiped-"];
-
     if let Some(path) = backup_repository(path) {
         return Ok(Some(OpenError::BackupRepository { path }));
     }
-    let mut children = if_exists(children(path))?.unwrap_or_default();
-    children.retain(|child| {
-        let is_kept = child
-            .extension()
-            .is_some_and(|extension| extension == "old");
-        !is_kept
-            && !SET_ASIDE
-                .iter()
-                .any(|prefix| name_starts_with(child, prefix))
-    });
-
+    let children = if_exists(children(path))?.unwrap_or_default();
     Ok(
         suggest_database(children).map(|found| OpenError::NotADatabase {
             path: path.to_path_buf(),
@@ -85,7 +73,7 @@ fn is_backup_repository(path: &Path) -> bool {
 }
 
 /// The database among the `children` of a directory that the user may have meant instead.
-fn suggest_database(children: Vec<PathBuf>) -> Option<PathBuf> {
+fn suggest_database(mut children: Vec<PathBuf>) -> Option<PathBuf> {
     // A directory with a manifest is the intended database, which has only lost `CURRENT`.
     if children
         .iter()
@@ -94,12 +82,29 @@ fn suggest_database(children: Vec<PathBuf>) -> Option<PathBuf> {
         return None;
     }
 
-    // A node's event databases have no blob info tables.
     children
-        .into_iter()
-        .filter(|child| !name_starts_with(child, "event"))
-        .filter(|child| exists(&child.join("CURRENT")).unwrap_or(false))
+        .retain(|child| !is_set_aside(child) && exists(&child.join("CURRENT")).unwrap_or(false));
+    let is_copy = |child: &&PathBuf| children.iter().any(|other| is_named_after(child, other));
+    children
+        .iter()
+        .filter(|child| !is_copy(child))
         .max()
+        .cloned()
+}
+
+/// Whether a node or the manual keeps a database of this name below a storage path.
+fn is_set_aside(path: &Path) -> bool {
+    const PREFIXES: [&str; 5] = [".", "broken-", "discarded", "event", "wiped-"];
+
+    let is_kept = path.extension().is_some_and(|extension| extension == "old");
+    is_kept || PREFIXES.iter().any(|prefix| name_starts_with(path, prefix))
+}
+
+/// Whether `copy` is `original` with a suffix, as in `db-backup`. A longer number is no suffix.
+fn is_named_after(copy: &Path, original: &Path) -> bool {
+    let original = original.as_os_str().as_encoded_bytes();
+    let suffix = copy.as_os_str().as_encoded_bytes().strip_prefix(original);
+    suffix.is_some_and(|suffix| suffix.first().is_some_and(|first| !first.is_ascii_digit()))
 }
 
 fn name_starts_with(path: &Path, prefix: &str) -> bool {

@@ -193,7 +193,7 @@ obstacles! {
     ReadOnly: "is on a file system that is mounted read-only",
     Dangling: "is a dangling symlink: mount the disk that it points to, or remove the link",
     IsDatabase: "is a database, and another database cannot be created inside it: choose a path \
-        outside it",
+        outside it, or move the inner database out if the outer one was created by mistake",
     Exists: "already holds a database: specify a directory without a database",
     NotUtf8: "is not UTF-8, which RocksDB requires: choose another path",
     NotADirectory: "is not a directory: specify a directory, or a path that does not exist",

@@ -153,18 +153,15 @@ impl CompareReport {
         for group in others {
             let name = self.name(group.members[0]).to_string();
             writeln!(f, "{name} compared with {reference}:")?;
+            let names = Sides {
+                a: reference.as_str(),
+                b: name.as_str(),
+            };
             for table in &group.tables {
-                write_table(table, f)?;
+                write_table(table, &names, f)?;
                 // Only a majority shows whose marks are wrong.
                 if table.table == AnyTable::Marks && vote.has_majority {
-                    write_causes_of_marks(
-                        table,
-                        &Sides {
-                            a: &reference,
-                            b: &name,
-                        },
-                        f,
-                    )?;
+                    write_causes_of_marks(table, &names, f)?;
                 }
             }
         }
@@ -225,7 +222,11 @@ fn write_causes_of_marks(
 }
 
 /// Writes where a table differs between two groups, and the keys or fields if they are known.
-fn write_table(table: &VersionedDifference, f: &mut Formatter<'_>) -> fmt::Result {
+fn write_table(
+    table: &VersionedDifference,
+    names: &Sides<&str>,
+    f: &mut Formatter<'_>,
+) -> fmt::Result {
     let rows = match table.rows {
         Sides { a, b } if a == b => format!("{} each", counted(a, "row")),
         Sides { a, b } => format!("{} instead of {a}", counted(b, "row")),
@@ -235,9 +236,9 @@ fn write_table(table: &VersionedDifference, f: &mut Formatter<'_>) -> fmt::Resul
     match &table.located {
         Located::Keys { only, differ } => {
             let kinds = [
-                ("only in the first", &only.a),
-                ("only in the other", &only.b),
-                ("differs", differ),
+                (format!("only in {}", names.a), &only.a),
+                (format!("only in {}", names.b), &only.b),
+                ("differs".to_owned(), differ),
             ];
             for (what, keys) in kinds {
                 for key in keys {

@@ -259,7 +259,7 @@ impl RestoreResult {
         if let Some(kept) = &self.previous_db {
             let kept = Escaped(kept);
             writeln!(f, "the previous database would be kept as {kept}")?;
-        } else if self.action == Change::Replace {
+        } else if self.action == Change::Replace && self.findings.is_empty() {
             writeln!(
                 f,
                 "its previous tables would be removed when the node starts; --keep-old keeps the \

@@ -42,6 +42,26 @@ fn corrupt_table_is_reported_with_the_repair_that_keeps_the_slivers() {
 }
 
 #[test]
+fn hint_names_the_database_and_not_its_copies() {
+    let dir = node_at("walrus/db");
+    for copy in ["db.old", "db-backup", "wiped-1"] {
+        let copy = dir.path().join("walrus").join(copy);
+        fs::create_dir(&copy).expect("created");
+        fs::write(copy.join("CURRENT"), "").expect("written");
+    }
+    command(dir.path(), "check walrus").refused(3, &["did you mean walrus/db?"]);
+}
+
+#[test]
+fn boundary_that_cannot_be_opened_is_an_error() {
+    let dir = node_at("checkpoint_epoch_6");
+    // Unlike a missing permission, a symlink loop also stops root.
+    let boundary = dir.path().join("checkpoint_epoch_6/BOUNDARY");
+    std::os::unix::fs::symlink("BOUNDARY", boundary).expect("linked");
+    command(dir.path(), "create checkpoint_epoch_6").refused(3, &["cannot read", "BOUNDARY"]);
+}
+
+#[test]
 fn database_one_level_down_is_named_by_every_command() {
     let dir = node_at("db/data");
     for (line, code) in [

@@ -281,7 +281,7 @@ fn compare_suggests_commands_that_lead_to_a_mark() {
         &dir,
         "compare v2.bin c.json",
         1,
-        &[&format!("{EXTRA}  only in the other")],
+        &[&format!("{EXTRA}  only in c.json")],
     );
 }
 
