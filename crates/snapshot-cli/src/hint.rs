@@ -211,7 +211,8 @@ pub(crate) fn advice_on_mode(path: &Path) -> Option<String> {
         return None;
     }
     Some(format!(
-        "the directory {} has mode {:o}, so its owner cannot enter or list it: run `chmod -R u+rX {}`",
+        "the directory {} has mode {:o}, so its owner cannot enter or list it: run \
+         `chmod -R u+rX {}`",
         path.display(),
         metadata.mode() & 0o777,
         quoted_path(path)

@@ -150,7 +150,7 @@ pub(super) fn steps() -> Vec<Step> {
             .needs(FLEET_PROBE, "user namespaces, and Debian's package `strace`"),
         step("disks", "a recovery works on each kind of file system", Task(disks)).slow()
             .needs("unshare --mount true", "root, and mount namespaces"),
-        step("power-loss", "a power failure leaves the old or the new result", Task(power_loss)).slow()
+        step("power-loss", "a power failure leaves a complete result", Task(power_loss)).slow()
             .needs("test \"$(uname -m)\" = x86_64 && unshare --mount losetup --find",
                 "root, mount namespaces and loop devices, on x86-64"),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),

@@ -193,9 +193,10 @@ impl ChainArgs {
 
         if endpoint == Endpoint::Trusted {
             if trusted.is_empty() {
-                return Err(CliError::usage(forgeable(first_untrusted, "cannot be a proof")).advise(
-                    "pass an https:// full node with --sui-rpc, or reach this one through a tunnel on \
-                     localhost",
+                let message = forgeable(first_untrusted, "cannot be a proof");
+                return Err(CliError::usage(message).advise(
+                    "pass an https:// full node with --sui-rpc, or reach this one through a tunnel \
+                     on localhost",
                 ));
             }
             out.warn_all(

@@ -88,8 +88,8 @@ fn is_wanted(
 
 fn warn_of_failure(error: &(dyn Error + 'static), reporter: Reporter<'_>) {
     reporter.warn(format_args!(
-        "cannot keep the snapshot, so `publish --config` may have nothing to publish until the next \
-         epoch boundary: {}",
+        "cannot keep the snapshot, so `publish --config` may have nothing to publish until the \
+         next epoch boundary: {}",
         one_line(error)
     ));
 }

@@ -1,8 +1,8 @@
 //! Reads the database whose tables a restore replaces: its state, its marks, and its blobs.
 //!
 //! That database may be corrupt, which can be the reason for the restore. A table or a row that
-//! cannot be read is left out with a warning. Opening the tables and scanning the blobs are retried once, so
-//! that a transient I/O error does not lose marks.
+//! cannot be read is left out with a warning. Opening the tables and scanning the blobs are
+//! retried once, so that a transient I/O error does not lose marks.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -57,8 +57,8 @@ pub(super) struct Previous {
     shards: Vec<String>,
     /// The marks that can be read, ordered by blob ID.
     marks: Vec<InvalidBlob>,
-    /// Whether `aggregate_blob_info` may lack rows: some or all of them cannot be read, or a restore
-    /// by an early version was interrupted.
+    /// Whether `aggregate_blob_info` may lack rows: some or all of them cannot be read, or a
+    /// restore by an early version was interrupted.
     is_incomplete: bool,
     /// The column families with the node's status and garbage collection that exist, but cannot be
     /// opened or have a row that cannot be read.

@@ -55,7 +55,11 @@ impl TargetLock {
 
         if !has_lock_file {
             let owner = owner(target).map_err(&read)?;
-            make_lock(target, owner).map_err(cannot("create the lock file in", target))?;
+            let failed = cannot("create the lock file in", target);
+            if lock.made_target {
+                make_directory(target).map_err(&failed)?;
+            }
+            make_lock(target, owner).map_err(&failed)?;
         }
         let held = hold(target)?;
         // Another restore may have removed the file in between, and `hold` accepts a missing one.
@@ -158,18 +162,22 @@ fn held_by(target: &Path, pid: Option<u32>) -> Finding {
     OpenError::InUse { path, pid }.into()
 }
 
-/// Makes a lock file in `target`, and that directory if it is missing.
-fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
-    let parent = filesystem::parent(target);
+/// Creates the directory `target`, unless another process has just done so.
+fn make_directory(target: &Path) -> io::Result<()> {
     match fs::create_dir(target) {
-        Ok(()) => {
-            let like = Owner::of_parent(&fs::metadata(parent)?, true);
-            like.give_if_permitted(&File::open(target)?)?;
-            filesystem::sync_dir(parent)?;
-        }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
         Err(error) => return Err(error),
     }
+
+    let parent = filesystem::parent(target);
+    let like = Owner::of_parent(&fs::metadata(parent)?, true);
+    like.give_if_permitted(&File::open(target)?)?;
+    filesystem::sync_dir(parent)
+}
+
+/// Creates the lock file in `target`, unless another process has just done so.
+fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
     match File::create_new(target.join(LOCK)) {
         Ok(file) => owner.give_if_permitted(&file).map(drop),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
