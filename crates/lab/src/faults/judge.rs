@@ -150,7 +150,9 @@ impl Trial<'_> {
             && ran.ended == Exit::Code(0)
         {
             // A restore is complete without the snapshot that it keeps, and warns if that is lost.
-            let is_kept_snapshot = path.ancestors().any(|dir| dir.ends_with(STALE));
+            // The sync of `db` makes a new directory for that snapshot durable.
+            let is_kept_snapshot =
+                path.ends_with("db") || path.ancestors().any(|dir| dir.ends_with(STALE));
             let is_warned = is_kept_snapshot && ran.stderr.contains("cannot keep the snapshot")
                 // The cleanup begins when the switch is durable.
                 || ran.stderr.contains("the cleanup failed");
