@@ -117,10 +117,10 @@ fn hook_syncs_the_directory_after_it_names_a_snapshot() {
 #[test]
 fn hook_syncs_the_directory_before_it_hands_over_the_snapshot_of_a_killed_node() {
     let dir = tempfile::tempdir().unwrap();
+    // The finisher runs only if more events follow the boundary.
+    let longer = FOLLOW.replace("--epochs 1", "--epochs 2 --kill-at-point finisher");
     let mut killed = Command::new(NODE);
-    killed
-        .args(FOLLOW.split(' '))
-        .arg("--kill-at-point=hook-returned");
+    killed.args(longer.split(' '));
     assert!(!killed.current_dir(&dir).output().unwrap().status.success());
     assert!(dir.path().join(SNAPSHOT).exists());
 
