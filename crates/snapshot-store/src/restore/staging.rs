@@ -30,7 +30,7 @@ use rocksdb_logs::{Manifest, TableFiles};
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::report::RestoreWarning;
 use super::state::is_replaced;
-use super::target_lock::{self, TargetLock};
+use super::target_lock::TargetLock;
 use super::{added, old_database, renames};
 use crate::database::{OpenError, WORKING};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
@@ -185,7 +185,6 @@ impl Staging {
     pub(super) fn make(lock: Arc<TargetLock>) -> Result<Self, RestoreError> {
         let target = lock.directory()?;
         let path = target.join(WORKING);
-        let owner = target_lock::owner(target).map_err(cannot("read", target))?;
 
         if let Cleared::Partly(_) = clear(&lock)? {
             set_aside(&path).map_err(cannot("remove or rename", &path))?;
@@ -199,7 +198,7 @@ impl Staging {
             path,
             first,
             target: target.to_path_buf(),
-            owner,
+            owner: lock.owner,
             lock,
             is_switched: false,
             obsolete: Vec::new(),

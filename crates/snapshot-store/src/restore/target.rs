@@ -40,7 +40,7 @@ pub(super) struct Target {
     pub(super) options: RestoreOptions,
     /// The lock of the directory, which is taken before a database is examined. `None` if there is
     /// an obstacle, or if the directory does not exist yet.
-    lock: Option<Arc<TargetLock>>,
+    pub(super) lock: Option<Arc<TargetLock>>,
     /// The database, if its tables can be replaced.
     pub(super) previous: Option<Previous>,
     pub(super) sample: BlobSample,

@@ -33,6 +33,8 @@ pub struct TargetLock {
     /// Whether the directory had a database without a lock file.
     had_unlockable_database: bool,
     made_target: bool,
+    /// The owner that new files get. A directory that was created for the lock may lack that owner.
+    pub(super) owner: Owner,
 }
 
 impl TargetLock {
@@ -51,15 +53,15 @@ impl TargetLock {
             held: None,
             had_unlockable_database: has_database && !has_lock_file,
             made_target: !exists(target).map_err(&read)?,
+            owner: owner(target).map_err(&read)?,
         };
 
         if !has_lock_file {
-            let owner = owner(target).map_err(&read)?;
             let failed = cannot("create the lock file in", target);
             if lock.made_target {
                 make_directory(target).map_err(&failed)?;
             }
-            make_lock(target, owner).map_err(&failed)?;
+            make_lock(target, lock.owner).map_err(&failed)?;
         }
         let held = hold(target)?;
         // Another restore may have removed the file in between, and `hold` accepts a missing one.
@@ -187,7 +189,7 @@ fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
 
 /// New files in `target` get the owner of the database there or, for a new database, the owner
 /// of its directory.
-pub(super) fn owner(target: &Path) -> io::Result<Owner> {
+fn owner(target: &Path) -> io::Result<Owner> {
     if let Ok(current) = fs::metadata(target.join("CURRENT")) {
         return Ok(Owner::of(&current));
     }
@@ -207,8 +209,14 @@ fn first_dir(target: &Path) -> &Path {
 
 /// Whether this user may give new files the owner that they should have. A file without a name is
 /// made to find out.
-pub(super) fn may_give_owner(target: &Path) -> bool {
-    let given = || owner(target)?.give_if_permitted(&publish::unnamed_file(first_dir(target))?);
+pub(super) fn may_give_owner(target: &Path, lock: Option<&TargetLock>) -> bool {
+    let given = || {
+        let owner = match lock {
+            Some(lock) => lock.owner,
+            None => owner(target)?,
+        };
+        owner.give_if_permitted(&publish::unnamed_file(first_dir(target))?)
+    };
     // A file that cannot be made is reported by the preflight.
     given().unwrap_or(true)
 }

@@ -118,8 +118,9 @@ impl Verified {
     #[must_use]
     pub fn report(&self) -> RestoreReport {
         let preflight = &self.run.preflight;
-        let has_owner =
-            preflight.action == Action::Nothing || target_lock::may_give_owner(&preflight.target);
+        let lock = self.run.target.lock.as_deref();
+        let has_owner = preflight.action == Action::Nothing
+            || target_lock::may_give_owner(&preflight.target, lock);
         // The report has what was done, and not what is planned.
         self.report_of(Action::Nothing, has_owner)
     }
