@@ -28,7 +28,7 @@ const TRIAL: &str = ".blob-snapshot-trial";
 pub fn kept(target: &Path) -> PathBuf {
     let (beside, inside) = (beside(target), inside(target));
     let is_only_inside = inside.exists() && !beside.exists();
-    if is_only_inside || !may_write_beside(target) {
+    if is_only_inside || !may_write_beside(target).unwrap_or(false) {
         return inside;
     }
     beside
@@ -48,17 +48,25 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     path.with_file_name(name)
 }
 
-fn may_write_beside(target: &Path) -> bool {
+fn may_write_beside(target: &Path) -> io::Result<bool> {
     let parent = filesystem::parent(target);
-    !filesystem::is_mount_point(target).unwrap_or(true)
-        && !is_immutable(parent)
-        && filesystem::require_writable_dir(parent).is_ok()
+    if filesystem::is_mount_point(target)? || is_immutable(parent) {
+        return Ok(false);
+    }
+
+    let Err(error) = filesystem::require_writable_dir(parent) else {
+        return Ok(true);
+    };
+    match error.kind() {
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => Ok(false),
+        _ => Err(error),
+    }
 }
 
 /// Finds the path for the old database of `target` by renaming an empty directory. Nothing else
 /// shows every boundary: a btrfs subvolume or a project quota is not a mount point.
 fn find_place(target: &Path) -> io::Result<PathBuf> {
-    if !may_write_beside(target) {
+    if !may_write_beside(target)? {
         return Ok(inside(target));
     }
 
