@@ -57,6 +57,21 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(demo.env("PATH", &path).quiet().run()?)
 }
 
+/// Runs the demo and the tour on a small node, in a temporary directory.
+pub(super) fn test(sh: &Shell) -> Result<()> {
+    let dir = sh.create_temp_dir()?;
+    for tour in [false, true] {
+        run(&Options {
+            tour,
+            entries: 2000,
+            seed: 1,
+            dir: Some(dir.path().join("demo")),
+            yes: false,
+        })?;
+    }
+    Ok(())
+}
+
 /// Makes an empty directory to work in. An existing one is deleted only if this task made it.
 fn prepare(sh: &Shell, wanted: Option<&Path>) -> Result<PathBuf> {
     let dir = match wanted {

@@ -102,16 +102,16 @@ if [ "$1" = story ]; then
     compare_checkpoints
 
     heading "3. A checkpoint of a larger node becomes a snapshot file"
-    reference-node make-db --dir . --entries "$entries" --seed "$seed" > .shown
+    reference-node make-db --dir large --entries "$entries" --seed "$seed" > .shown
     read_boundary
     snapshot=snapshot_epoch_$epoch.bin
-    show blob-snapshot create "$checkpoint" --framing counted --output "$snapshot" \
+    show blob-snapshot create "large/$checkpoint" --framing counted --output "$snapshot" \
         --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
 
     heading "4. Three operators publish their snapshots, and agree"
     for node in a b c; do
         mkdir -p "node-$node" "store-$node"
-        cp -R db "node-$node/db"
+        cp -R large/db "node-$node/db"
         mkdir -p "node-$node/db/blob_info_snapshots"
         cp "$snapshot" "node-$node/db/blob_info_snapshots"
         echo "storage_path: $PWD/node-$node/db" > "$node.yaml"
@@ -230,7 +230,7 @@ read -r full_node aggregator < .urls
 set_up_node() {
     mkdir "$1"
     blob-snapshot --quiet restore "$2" --db "$1/db" > /dev/null 2> .errors || fail "$(cat .errors)"
-    mkdir "$1/db/blob_info_snapshots"
+    mkdir -p "$1/db/blob_info_snapshots"
     cp "$2" "$1/db/blob_info_snapshots/snapshot_epoch_$epoch.bin"
     printf 'storage_path: %s\nsui:\n  rpc: %s\n  system_object: %s\n' "$PWD/$1/db" "$full_node" \
         0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af > "$1/walrus-node.yaml"

@@ -9,7 +9,7 @@ use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
 use super::suite::{self, Tally};
-use super::{api, dist, fuzz, linking, platforms, second_opinion, structure};
+use super::{api, demo, dist, fuzz, linking, platforms, second_opinion, structure};
 use crate::cargo::{self, Profile};
 use crate::{golden, print};
 
@@ -143,6 +143,7 @@ pub(super) fn steps() -> Vec<Step> {
         step("node-handles", "the store works with a node's RocksDB handles",
             Task(|c| linking::test_handles(c.sh))).slow(),
         step("portable-os", "files are safe without the calls of Linux", Task(portable_os)).slow(),
+        step("demo", "the demo and its tour run", Task(|c| demo::test(c.sh))).slow(),
         step("clusters", "simulated nodes agree despite faults", Task(clusters)).slow(),
         step("faults", "a sample of the fault campaign passes", Task(faults)).slow()
             .needs("test \"$(uname -sm)\" = 'Linux x86_64'", "Linux on x86-64"),
