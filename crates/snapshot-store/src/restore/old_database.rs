@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use snapshot_file::filesystem::{Owner, is_immutable};
-use snapshot_file::{Progress, filesystem, publish};
+use snapshot_file::{Progress, filesystem};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::report::KEEPING;
@@ -135,7 +135,23 @@ pub(super) fn rename(old: &Path, lock: &TargetLock) -> Result<(), RestoreError> 
     if exists(&place).map_err(cannot("read", &place))? {
         return Err(cannot("rename", old)(Obstacle::Kept.at(&place)));
     }
-    Ok(publish::publish_dir(old, &place)?)
+    fs::rename(old, &place).map_err(cannot("rename", old))?;
+    sync_parent(&place)
+}
+
+/// Makes the name of a database beside `target` durable, for a run that was interrupted in
+/// [`rename`].
+pub(super) fn sync_name(target: &Path) -> Result<(), RestoreError> {
+    let place = beside(target);
+    if !exists(&place).map_err(cannot("read", &place))? {
+        return Ok(());
+    }
+    sync_parent(&place)
+}
+
+fn sync_parent(place: &Path) -> Result<(), RestoreError> {
+    let parent = filesystem::parent(place);
+    filesystem::sync_dir(parent).map_err(cannot("sync", parent))
 }
 
 /// The bytes that must be copied to keep the database in `target`.

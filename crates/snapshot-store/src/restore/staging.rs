@@ -383,6 +383,8 @@ fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), 
     let old = path.join(OLD);
     if is_switched && exists(&old).map_err(cannot("read", &old))? {
         old_database::rename(&old, lock)?;
+    } else if is_switched {
+        old_database::sync_name(target)?;
     }
 
     remove_closed_tree(&path).map_err(cannot("remove", &path))?;
