@@ -75,13 +75,11 @@ fn the_commands_it_prints_lead_to_the_field() {
         assert_eq!(next.len(), 2, "{json}");
         for (number, command) in next.iter().enumerate() {
             // As an operator pastes it.
-            let command = command.as_str().expect("a command").replacen(
-                "blob-snapshot",
-                &binary.to_string_lossy(),
-                1,
-            );
+            let command = command.as_str().expect("a command");
+            let command = command.replacen("blob-snapshot", "\"$0\"", 1);
             let mut shell = cleaned(Command::new("sh"));
-            shell.current_dir(dir.path()).args(["-c", &command]);
+            shell.current_dir(dir.path());
+            shell.args(["-c", &command]).arg(&binary);
             let document = run(&mut shell).exits(0).stdout;
             fs::write(dir.path().join(format!("{number}.json")), document).expect("write");
         }

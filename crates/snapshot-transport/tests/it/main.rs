@@ -55,13 +55,18 @@ fn fetch_to(options: &FetchOptions, path: &Path) -> (Result<Fetched, FetchError>
 /// Calls `work` with each of `cases`, several at a time, as most of them only wait.
 fn each_of<C: Copy + Sync>(cases: &[C], work: impl Fn(C) + Sync) {
     let next = AtomicUsize::new(0);
+    let take_cases = || {
+        while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
+            work(*case);
+        }
+    };
+
+    // `test_support::skip` finds the test by the name of its thread.
+    let test = thread::current().name().unwrap().to_owned();
     thread::scope(|scope| {
         for _ in 0..8 {
-            scope.spawn(|| {
-                while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    work(*case);
-                }
-            });
+            let builder = thread::Builder::new().name(test.clone());
+            builder.spawn_scoped(scope, take_cases).unwrap();
         }
     });
 }

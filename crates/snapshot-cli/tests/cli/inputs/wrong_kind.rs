@@ -36,9 +36,10 @@ fn shell(dir: &Path, script: &str) {
     let bin = Path::new(env!("CARGO_BIN_EXE_blob-snapshot"))
         .parent()
         .expect("a directory");
-    let script = format!("PATH={}:$PATH\n{script}", bin.display());
+    let script = format!("PATH=$0:$PATH\n{script}");
     run(cleaned(Command::new("bash"))
         .args(["-ec", &script])
+        .arg(bin)
         .current_dir(dir))
     .exits(0);
 }

@@ -114,7 +114,7 @@ fn restore_to_volume_with_group_access_asks_for_no_chown() {
     let mount = "chgrp -R 52000 volume; chmod -R g+rwX volume; chmod g+s volume";
     as_root(
         dir,
-        &format!("chmod 755 .; cp $0 bin; mkdir volume; {mount}"),
+        &format!("chmod 755 .; cp \"$0\" bin; mkdir volume; {mount}"),
     )
     .exits(0);
     for (user, options) in [
@@ -144,7 +144,7 @@ fn fetch_of_unverified_bytes_never_fills_the_disk() {
     let aggregator = Scripted::start(move |_| Answer(200, String::new(), body.clone()));
     let script = format!(
         "mkdir disk; mount -t tmpfs -o size=1m tmpfs disk
-        $0 fetch --from walrus+{} --expect-blob-id {} -o disk/s.bin",
+        \"$0\" fetch --from walrus+{} --expect-blob-id {} -o disk/s.bin",
         aggregator.url(),
         "A".repeat(43)
     );
@@ -154,9 +154,9 @@ fn fetch_of_unverified_bytes_never_fills_the_disk() {
 #[test]
 fn outputs_of_root_get_owner_of_their_directory() {
     let Some(dir) = home() else { return };
-    let script =
-        "umask 077; $0 dump s.bin -o out.csv; $0 convert s.bin --framing sealed -o out.bin.zst
-        $0 split s.bin --max-chunk-size 20KiB -o out.bin; $0 report s.bin -o out.html";
+    let script = "umask 077; \"$0\" dump s.bin -o out.csv
+        \"$0\" convert s.bin --framing sealed -o out.bin.zst
+        \"$0\" split s.bin --max-chunk-size 20KiB -o out.bin; \"$0\" report s.bin -o out.html";
     as_root(dir.path(), script).exits(0);
     let outputs = fs::read_dir(&dir)
         .expect("a directory")
@@ -183,7 +183,7 @@ fn status_state_of_root_does_not_block_service_user() {
     as_root(dir, "mkdir node; cp s.bin node/snapshot_epoch_11.bin").exits(0);
     let line =
         "status --snapshot-dir node --reference ids --state var/state --textfile status.prom";
-    as_root(dir, &format!("umask 077; $0 {line}")).exits(0);
+    as_root(dir, &format!("umask 077; \"$0\" {line}")).exits(0);
     assert_eq!(as_service(dir, line).exits(0).stderr, "");
 
     as_root(dir, "chown -R root var/state; chmod 755 var/state").exits(0);
@@ -196,7 +196,8 @@ fn status_state_of_root_does_not_block_service_user() {
 fn status_keeps_state_for_user_without_home() {
     let Some(dir) = home() else { return };
     let script = format!(
-        "mkdir node tmp; chmod 1777 tmp; cp s.bin node/snapshot_epoch_11.bin; cp $0 bin; echo 11 \
+        "mkdir node tmp; chmod 1777 tmp; cp s.bin node/snapshot_epoch_11.bin; cp \"$0\" bin
+        echo 11 \
         {} > ids
         mount --bind tmp /var/tmp; unset XDG_STATE_HOME STATE_DIRECTORY
         HOME=/nonexistent setpriv --reuid {NOBODY} ./bin status --snapshot-dir node --reference \
@@ -263,7 +264,7 @@ fn read_only_hint_distinguishes_sandbox_from_disk() {
     let dir = dir.path();
     fs::create_dir(dir.join("ro")).expect("created");
     for line in ["restore s.bin --db ro/db", "dump s.bin -o ro/rows.csv"] {
-        let sandbox = as_root(dir, &format!("mount --bind -o ro ro ro; $0 {line}"));
+        let sandbox = as_root(dir, &format!("mount --bind -o ro ro ro; \"$0\" {line}"));
         let sandbox = sandbox.refused(
             3,
             &[
@@ -273,8 +274,11 @@ fn read_only_hint_distinguishes_sandbox_from_disk() {
             ],
         );
         assert!(!sandbox.stderr.contains("dmesg"), "{}", sandbox.stderr);
-        let disk = as_root(dir, &format!("mount -t tmpfs -o ro tmpfs ro; $0 {line}"))
-            .refused(3, &["dmesg"]);
+        let disk = as_root(
+            dir,
+            &format!("mount -t tmpfs -o ro tmpfs ro; \"$0\" {line}"),
+        )
+        .refused(3, &["dmesg"]);
         assert!(!disk.stderr.contains("ProtectSystem"), "{}", disk.stderr);
     }
 }

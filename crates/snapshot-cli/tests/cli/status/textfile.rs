@@ -66,7 +66,8 @@ fn textfile_loses_its_success_after_an_invalid_command_line() {
 #[test]
 fn textfile_is_readable_under_any_umask() {
     let node = Node::new();
-    let script = "umask 077; exec $0 status --config node.yaml --state state --textfile node.prom";
+    let script = "umask 077; exec \"$0\" status --config node.yaml --state state \
+        --textfile node.prom";
     let mut command = cleaned(Command::new("sh"));
     command.args(["-c", script, env!("CARGO_BIN_EXE_blob-snapshot")]);
     run(command.current_dir(node.dir())).exits(3);
