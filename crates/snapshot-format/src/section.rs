@@ -23,7 +23,7 @@ pub enum SectionId {
     Marks,
 }
 
-/// What the format specifies about a section.
+/// The properties that the format specifies for one section.
 struct Specification {
     /// The first version with this section. All later versions have it too.
     since: FormatVersion,

@@ -95,7 +95,7 @@ impl Inspection {
         })
     }
 
-    /// What a directory without a database has instead, if that suggests a wrong path.
+    /// Describes the contents of a directory without a database, if they suggest a wrong path.
     #[must_use]
     pub fn unusual_contents(&self) -> Option<OpenError> {
         database::find_unusual_contents(&self.path).ok()?

@@ -1,6 +1,6 @@
 //! Reads the database whose tables a restore replaces: its state, its marks, and its blobs.
 //!
-//! That database may be corrupt, which can be the reason for the restore. A table or a row that
+//! The old database may be corrupt, which can be the reason for the restore. A table or a row that
 //! cannot be read is left out with a warning. Opening the tables and scanning the blobs are
 //! retried once, so that a transient I/O error does not lose marks.
 

@@ -4,7 +4,7 @@
 //!
 //! RocksDB finds the files of a database through `CURRENT` alone, and ignores this directory. The
 //! files that a restore moves into the database are in a [journal](added), so the next run removes
-//! those of a killed one.
+//! the files of a killed run.
 //!
 //! 1. [`Staging::make`] creates the directory with its [`MARKER`].
 //! 2. [`old_database::keep`] puts the old database into it, if that is to be kept.
