@@ -11,8 +11,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use snapshot_format::{
-    ChunkError, ChunkPlan, ChunkPosition, ChunkSet, EncodeError, Encoder, Entry, Event,
-    FallibleCallback, FormatVersion, Header, InvalidBlob, Item, RawRow, SealedHeader, Versioned,
+    ChunkError, ChunkPlan, ChunkPosition, ChunkSet, ContentDigest, ContentHasher, EncodeError,
+    Encoder, Entry, Event, FallibleCallback, FormatVersion, Header, InvalidBlob, Item, RawRow,
+    SealedHeader, Versioned,
 };
 
 use crate::causes::with_causes;
@@ -23,7 +24,7 @@ use crate::progress::Progress;
 use crate::publish::{AtomicFile, FileSet, PublishError, PublishWarning, Replace};
 use crate::sink::{ContentWriter, OutputError, WriteSink};
 use crate::summary::SnapshotSummary;
-use crate::verify::{Hashing, ReadBackError, SnapshotReader, VerifyError, read_back};
+use crate::verify::{Hashing, ReadBackError, SnapshotReader, VerifyError, read_back_folding};
 
 /// Why chunks could not be written or joined.
 #[derive(Debug, thiserror::Error)]
@@ -102,6 +103,8 @@ pub struct ChunkWriter {
     /// The chunk that entries go to.
     encoder: Option<ChunkEncoder<OutputFile>>,
     written: Vec<Versioned<ChunkFile>>,
+    /// Hashes the rows of all chunks as they are read back.
+    read_rows: ContentHasher,
 }
 
 type ChunkEncoder<W> = Encoder<WriteSink<ContentWriter<W>>>;
@@ -168,6 +171,7 @@ impl ChunkWriter {
             only: None,
             encoder: None,
             written: Vec::new(),
+            read_rows: ContentHasher::new(),
         };
         writer.begin()?;
         Ok(writer)
@@ -206,6 +210,15 @@ impl ChunkWriter {
             encoder.row(row).map_err(encode_error)?;
         }
         Ok(())
+    }
+
+    /// Ends the last chunk, and returns the content digest of the rows that were read back from all
+    /// chunks; `None` if they are not read back. No chunk has appeared yet.
+    #[doc(hidden)]
+    pub fn end_rows(&mut self) -> Result<Option<ContentDigest>, ChunkFileError> {
+        self.end()?;
+        let content = self.read_rows.digest_in(self.version);
+        Ok(self.options.read_back.then_some(content))
     }
 
     /// As [`Self::finish_versioned`], without the numbers of marks.
@@ -277,7 +290,9 @@ impl ChunkWriter {
         let written = file.written();
         let path = chunk_path(&self.whole, header.chunk);
         if self.options.read_back && file.is_file() {
-            read_back(&mut file, &summary, &Progress::new()).map_err(|source| {
+            let (progress, rows) = (&Progress::new(), &self.read_rows);
+            let read = read_back_folding(&mut file, &summary, progress, rows, ContentHasher::item);
+            self.read_rows = read.map_err(|source| {
                 let path = path.clone();
                 ChunkFileError::ReadBack { path, source }
             })?;

@@ -312,13 +312,31 @@ pub fn read_back(
     written: &SnapshotSummary,
     progress: &Progress,
 ) -> Result<(), ReadBackError> {
+    read_back_folding(file, written, progress, &(), |(), _| {})
+}
+
+/// As [`read_back`], and folds the items that were read into a copy of `initial`. A retry starts
+/// with a new copy, so that no item counts twice.
+pub(crate) fn read_back_folding<T: Clone>(
+    file: &mut AtomicFile,
+    written: &SnapshotSummary,
+    progress: &Progress,
+    initial: &T,
+    fold: impl Fn(&mut T, &Item<'_>),
+) -> Result<T, ReadBackError> {
     file.sync()?;
-    let read = match read_unfinished(file, progress) {
-        Err(ReadError::Io { .. }) => read_unfinished(file, progress),
+    let attempt = || {
+        let mut folded = initial.clone();
+        let read = read_unfinished(file, progress, |item| fold(&mut folded, &item))?;
+        Ok((read, folded))
+    };
+    let (read, folded) = match attempt() {
+        Err(ReadError::Io { .. }) => attempt(),
         other => other,
     }?;
+
     if read.is_same(written) {
-        return Ok(());
+        return Ok(folded);
     }
     Err(ReadBackError::Digest {
         expected: written.digest,
@@ -445,6 +463,7 @@ impl ReadBackError {
 fn read_unfinished(
     file: &AtomicFile,
     progress: &Progress,
+    on_item: impl FnMut(Item<'_>),
 ) -> Result<Versioned<SnapshotSummary>, ReadError> {
     let failed = |source: io::Error| ReadError::new(0, source);
     let mut reader = file.file();
@@ -456,7 +475,7 @@ fn read_unfinished(
     } else {
         file.written()
     });
-    decode_versioned(reader, Hashing::File, progress, |_| {})
+    decode_versioned(reader, Hashing::File, progress, on_item)
 }
 
 fn opening(path: &Path) -> impl Fn(io::Error) -> VerifyError {

@@ -244,10 +244,14 @@ impl ChunkOutput<'_> {
                 let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
                 writing.finish()?;
 
-                // The result names the input's content digest. Rows are copied verbatim, so the
-                // chunks have that digest if the input is unchanged and no row was left out.
                 input.require_same(&plan.summary, &again)?;
-                if rows != SnapshotReport::from(&again).rows {
+
+                // The result names the input's content digest, so the chunks must have it. With
+                // --no-verify, only their number of rows is known.
+                let has_other_rows = writer
+                    .end_rows()?
+                    .is_some_and(|read| Some(read) != plan.summary.content);
+                if has_other_rows || rows != SnapshotReport::from(&again).rows {
                     return Err(input.source.rows_overlooked("written"));
                 }
                 Ok(writer.finish_versioned()?)

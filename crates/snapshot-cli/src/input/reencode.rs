@@ -8,8 +8,8 @@ use std::io::{self, Write};
 
 use snapshot_file::{ContentWriter, Hashing, Progress, SnapshotSummary, WriteSink};
 use snapshot_format::{
-    EncodeError, Encoder, EventCursor, FallibleCallback, FormatVersion, Framing, Header, PerTable,
-    SealedHeader, SectionId, Versioned,
+    ContentDigest, ContentHasher, EncodeError, Encoder, EventCursor, FallibleCallback,
+    FormatVersion, Framing, Header, PerTable, SealedHeader, SectionId, Versioned,
 };
 
 use super::opened::{Input, Medium};
@@ -31,14 +31,32 @@ impl Input {
         out: &mut dyn Write,
         progress: &Progress,
     ) -> Result<Summary> {
+        let expected = self.content_in(version, summary, progress)?;
         let written = self.encode(header, version, summary, out, progress)?;
 
-        // The content digest depends on the version, but not on the header or the framing.
-        let has_other_rows = version == summary.version && written.content != summary.content;
-        if has_other_rows || counts_in(version, &written) != counts_in(version, summary) {
+        let has_other_counts = counts_in(version, &written) != counts_in(version, summary);
+        if has_other_counts || written.content != expected {
             return Err(self.source.rows_overlooked("written"));
         }
         Ok(written)
+    }
+
+    /// The content digest that the rows have in `version`, if `summary` has a content digest. It
+    /// does not depend on the header or the framing. Another version takes one more pass.
+    fn content_in(
+        &mut self,
+        version: FormatVersion,
+        summary: &Summary,
+        progress: &Progress,
+    ) -> Result<Option<ContentDigest>> {
+        if version == summary.version || summary.content.is_none() {
+            return Ok(summary.content);
+        }
+
+        let mut hasher = ContentHasher::new();
+        let again = self.read(Hashing::File, progress, |item| hasher.item(&item))?;
+        self.require_same(summary, &again)?;
+        Ok(Some(hasher.digest_in(version)))
     }
 
     fn encode(
