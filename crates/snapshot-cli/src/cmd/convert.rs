@@ -12,7 +12,7 @@ use snapshot_tools::header::Origin;
 
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, Input, InputArgs, InputPath, Summary, require_whole};
-use crate::output::{Content, Escaped, Output, OutputArgs, counted};
+use crate::output::{Content, Escaped, Output, OutputArgs, added_sections, counted, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The input is verified before anything is written. Without --framing, a sealed file becomes \
@@ -109,17 +109,15 @@ fn require_downgrade(
 ) -> Result<()> {
     if version > summary.version {
         return Err(CliError::usage(format!(
-            "cannot convert {name} to format version {version}: a version 1 file does not have the \
-             marks of invalid blobs; run `blob-snapshot create --format-version {version}` on a \
-             checkpoint of that epoch"
+            "cannot convert {name} to format version {version}: a version {} file does not have \
+             the table {}; run `blob-snapshot create --format-version {version}` on a checkpoint \
+             of that epoch",
+            summary.version,
+            joined(added_sections(summary.version, version), " or "),
         )));
     }
 
-    let dropped = summary
-        .version
-        .sections(Framing::Sealed)
-        .filter(|section| !version.has(*section));
-    for section in dropped {
+    for section in added_sections(version, summary.version) {
         let name = Escaped(name);
         match section {
             SectionId::Table(_) => {}

@@ -44,8 +44,8 @@ pub(crate) use self::escape::{Escaped, Plain};
 pub(crate) use self::parquet::ParquetWriter;
 pub(crate) use self::progress::{CountingWriter, Meter};
 pub(crate) use self::report::{
-    SnapshotReport, UnreadableInput, WrittenReport, bytes, cells, grouped, grouped_rows, rate,
-    seconds, written_size,
+    SnapshotReport, UnreadableInput, WrittenReport, added_sections, bytes, cells, grouped,
+    grouped_rows, rate, seconds, written_size,
 };
 pub(crate) use self::reporter::{Notice, Reporter};
 use self::secrets::without_secrets;

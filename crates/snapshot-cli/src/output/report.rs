@@ -10,7 +10,8 @@ use crate::source::{Proof, Summary};
 use indicatif::HumanCount;
 use serde::{Serialize, Serializer};
 use snapshot_format::{
-    BlobId, ContentDigest, Digest, Epoch, FormatVersion, Framing, Header, PerTable, Versioned,
+    BlobId, ContentDigest, Digest, Epoch, FormatVersion, Framing, Header, PerTable, SectionId,
+    Versioned,
 };
 
 /// The properties of a snapshot, as every command prints them.
@@ -52,6 +53,16 @@ impl Serialize for Counts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.named())
     }
+}
+
+/// The sections that format version `newer` has and `older` does not.
+pub(crate) fn added_sections(
+    older: FormatVersion,
+    newer: FormatVersion,
+) -> impl Iterator<Item = SectionId> {
+    newer
+        .sections(Framing::Sealed)
+        .filter(move |section| !older.has(*section))
 }
 
 impl From<&Summary> for SnapshotReport {

@@ -206,7 +206,9 @@ fn sections_of_an_older_version_survive_convert() {
                 explained.contains("marks are not compared"),
                 !older.has_marks()
             );
-            for text in [explained, compared.text()] {
+            command(dir, "report a.bin b.bin -f -o page.html");
+            let page = fs::read_to_string(dir.join("page.html")).expect("a page");
+            for text in [explained, compared.text(), page] {
                 assert!(text.contains(&format!("(version {older}: ")), "{text}");
                 assert!(text.contains(&format!("; version {newer}: ")), "{text}");
             }
@@ -333,6 +335,9 @@ fn sections_with_a_changed_row_differ_in_every_comparison() {
             let report = command(dir, "--json report a.bin b.bin -f -o page.html").exits(1);
             let groups = &report.json()["comparisons"][0]["divergence"]["groups"];
             assert_eq!(*groups, json!([[0], [1]]));
+            let page = fs::read_to_string(dir.join("page.html")).expect("a page");
+            let differing_range = format!("{:02x}: differs", row.key[0]);
+            assert_eq!(page.matches(&differing_range).count(), 1);
 
             let compared = command(dir, "--json compare a.json b.json").exits(1).json();
             let tables = &compared["epochs"][0]["groups"][1]["tables"];

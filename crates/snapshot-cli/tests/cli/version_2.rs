@@ -173,7 +173,7 @@ fn convert_drops_the_marks_only_on_request() {
         dir.path(),
         "convert sealed.bin --format-version 2 -o up.bin",
     )
-    .refused(2, &["does not have the marks"]);
+    .refused(2, &["does not have the table invalid_blobs"]);
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::error::Error as _;
 use std::fmt::Write as _;
 
 use snapshot_format::{
-    ChunkPosition, DecodeError, Digest, EncodeError, EntryError, Framing, Location, NotWhole,
-    ObjectId, Section, Table, ValueError,
+    ChunkPosition, DecodeError, Digest, EncodeError, EntryError, FormatVersion, Framing, Location,
+    NotWhole, ObjectId, Section, Table, ValueError,
 };
 
 const TABLE: Table = Table::PerObjectBlobInfo;
@@ -226,4 +226,19 @@ fn one_chunk_of_several() {
         chunk: ChunkPosition { index: 1, count: 3 },
     };
     insta::assert_snapshot!(lines(&[error]));
+}
+
+#[test]
+fn errors_about_an_unknown_version_name_every_known_version() {
+    let decoded = DecodeError::UnknownVersion {
+        at: at(Section::Preamble, 0),
+        got: 0,
+    };
+    let parsed = "0".parse::<FormatVersion>().expect_err("no version");
+
+    for message in [decoded.to_string(), parsed.to_string()] {
+        for version in FormatVersion::ALL {
+            assert!(message.contains(&format!(" {version}")), "{message}");
+        }
+    }
 }

@@ -69,14 +69,15 @@ fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
 }
 
 /// Checks that snapshots of one epoch have the same format version. If not, the error says whether
-/// the three tables that both versions have are equal.
+/// the tables that both versions have are equal.
 fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
-    let are_tables_equal = by_key(snapshots, |input| input.tables_digest).len() == 1;
+    let oldest = snapshots.iter().filter_map(|input| input.version()).min()?;
+    let are_tables_equal = by_key(snapshots, |input| input.contents.get(&oldest)).len() == 1;
     let tables = if are_tables_equal {
-        "the three tables that both versions have are equal; upgrade the older node, or check the \
+        "the tables that both versions have are equal; upgrade the older node, or check the \
          nodes' activation epochs"
     } else {
-        "the three tables that both versions have are not equal either; `blob-snapshot diff` shows \
+        "the tables that both versions have are not equal either; `blob-snapshot diff` shows \
          where"
     };
 
@@ -124,7 +125,7 @@ pub(super) fn compare_files(inputs: &[&InputReport], out: &mut Output) -> Vec<Cl
 fn how_files_differ(files: &[&InputReport]) -> String {
     let versions = by_key(files, |file| file.version());
     if versions.len() > 1 {
-        return "in their format versions: omit --files to compare the three tables".to_owned();
+        return "in their format versions: omit --files to compare their common tables".to_owned();
     }
 
     if let Some(counts) = differing_counts(files) {

@@ -39,7 +39,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "\n",
     "The content digest also depends on the format version. A database gets the version of the \
      files that it is ",
-    "compared with. Inputs of different versions never agree, but their three common tables are \
+    "compared with. Inputs of different versions never agree, but their common tables are \
      compared.\n",
     "\n",
     "With --files, each line is a file digest and the path, and only files of the same framing and \
@@ -186,7 +186,7 @@ fn read_input(
         snapshot: Some((&summary).into()),
         digest,
         epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
-        tables_digest: hashed.tables_digest,
+        contents: hashed.contents,
         ..InputReport::new(source)
     })
 }
@@ -213,8 +213,8 @@ fn is_assumed_version_doubtful(
 /// The digests of one snapshot or database.
 struct Hashed {
     summary: Summary,
-    /// See [`InputReport::tables_digest`].
-    tables_digest: Option<ContentDigest>,
+    /// See [`InputReport::contents`].
+    contents: BTreeMap<FormatVersion, ContentDigest>,
 }
 
 /// Reads `input` to its end, and computes only the digests that are needed.
@@ -225,27 +225,22 @@ fn hash(args: &DigestArgs, input: &mut Input, out: &Output) -> Result<Hashed> {
         Hashing::FileAndContent
     };
 
-    // Different versions are compared by their three tables, which takes a second digest.
-    let has_only_tables = input.version == FormatVersion::V1;
-    if !has_only_tables && versions_may_differ(args, input) {
+    // Different versions are compared in the oldest one, which takes another digest.
+    let version = input.version;
+    if version > FormatVersion::V1 && versions_may_differ(args, input) {
         let mut hasher = ContentHasher::new();
         let summary = input.scan(hashing, out, |item| hasher.item(&item))?;
-        return Ok(Hashed {
-            summary,
-            tables_digest: Some(hasher.digest_in(FormatVersion::V1)),
-        });
+        let contents = FormatVersion::ALL
+            .iter()
+            .filter(|older| **older <= version)
+            .map(|older| (*older, hasher.digest_in(*older)))
+            .collect();
+        return Ok(Hashed { summary, contents });
     }
 
     let summary = input.summarize(hashing, out)?;
-    let tables_digest = if has_only_tables {
-        summary.content
-    } else {
-        None
-    };
-    Ok(Hashed {
-        summary,
-        tables_digest,
-    })
+    let contents = BTreeMap::from_iter(summary.content.map(|content| (version, content)));
+    Ok(Hashed { summary, contents })
 }
 
 /// Whether another input may have a different format version than `input`.

@@ -1,5 +1,7 @@
 //! The result of `digest` for one input: its line of text, and its JSON object.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, InvalidBlobs};
 
@@ -25,10 +27,10 @@ pub(super) struct InputReport {
     /// `None` for a database if neither its name nor an option has the epoch.
     #[serde(skip)]
     pub(super) epoch: Option<Epoch>,
-    /// The content digest in version 1, which covers the three tables that both versions have.
-    /// `None` if it was not computed, because no comparison needs it.
+    /// The content digest in each format version up to the input's own. Older versions are left
+    /// out if no comparison needs them.
     #[serde(skip)]
-    pub(super) tables_digest: Option<ContentDigest>,
+    pub(super) contents: BTreeMap<FormatVersion, ContentDigest>,
 }
 
 impl InputReport {

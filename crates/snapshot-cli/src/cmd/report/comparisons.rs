@@ -4,6 +4,7 @@ use std::iter;
 
 use maud::{Markup, html};
 use snapshot_file::Unit;
+use snapshot_format::Table;
 use snapshot_tools::diff::{Cause, Difference};
 use snapshot_tools::fields::Field;
 use snapshot_tools::side::Side;
@@ -24,7 +25,7 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
             "Comparison of "
             @if let Some(epoch) = compared.epoch { "epoch " (epoch.to_string()) }
             @else { "an unknown epoch" }
-            @if compared.versions.is_some() { ", without the marks" }
+            @if compared.versions.is_some() { ", in the common tables" }
         }
         (groups(compared, &inputs))
         @for pair in &compared.differences {
@@ -37,11 +38,8 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
             h3 { "Differences by key range" }
             p.quiet { "One square for each first byte of the key. Red: the rows differ." }
             div.maps {
-                @for (table, differing) in compared.divergence.differing.iter() {
-                    (divergence_map(differing, &inputs, AnyTable::Objects(table)))
-                }
-                @if let Some(differing) = &compared.differing_marks {
-                    (divergence_map(differing, &inputs, AnyTable::Marks))
+                @for table in common_tables(&inputs) {
+                    (divergence_map(&inputs, table))
                 }
             }
         }
@@ -55,6 +53,13 @@ fn members<'a>(indices: &[usize], findings: &'a Findings) -> Vec<&'a InputFindin
         .collect()
 }
 
+/// The tables that the format versions of all `inputs` have.
+fn common_tables(inputs: &[&InputFindings]) -> Vec<AnyTable> {
+    AnyTable::all()
+        .filter(|table| inputs.iter().all(|input| input.has(*table)))
+        .collect()
+}
+
 /// The groups of snapshots with the same rows. They are colored only if there is a majority.
 fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
     let badge = |group: usize| match (compared.majority, group) {
@@ -65,19 +70,21 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
     // The groups are called A, B, C and so on; all groups after the 25th are Z.
     let letter = |group: usize| char::from(b'A' + u8::try_from(group).unwrap_or(25).min(25));
     let versions_differ = compared.versions.is_some();
-    let has_marks = inputs.iter().any(|input| input.overview.marks.is_some());
+    let tables: Vec<AnyTable> = AnyTable::all()
+        .filter(|table| inputs.iter().any(|input| input.has(*table)))
+        .collect();
     html! {
         div.scroll { table {
             tr {
-                th { "snapshot" } th.n { "rows" } th.n { "objects" } th.n { "pooled" }
-                th.n { "pools" }
-                @if has_marks { th.n { "marks" } } th { "file digest" }
+                th { "snapshot" } th.n { "rows" }
+                @for table in &tables { th.n { (short_name(*table)) } }
+                th { "file digest" }
             }
             @for (group, positions) in compared.divergence.groups.iter().enumerate() {
                 @if let Some(content) = inputs[positions[0]].snapshot.content {
-                    tr.group { td colspan=(6 + u8::from(has_marks)) {
+                    tr.group { td colspan=(3 + tables.len()) {
                         span class=(badge(group)) { (letter(group)) }
-                        @if versions_differ { " the same three tables" }
+                        @if versions_differ { " the same rows in the common tables" }
                         @else { " content digest " code { (content.to_string()) } }
                     } }
                 }
@@ -85,15 +92,28 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
                     tr {
                         td { (Plain(&input.path)) }
                         td.n { (grouped(input.snapshot.rows)) }
-                        @for (_, table) in input.overview.tables().iter() {
-                            td.n { (grouped(table.rows)) }
+                        @for table in &tables {
+                            @match input.overview.tables().get(*table) {
+                                Some(statistics) => td.n { (grouped(statistics.rows)) },
+                                None => td.n { "version " (input.snapshot.version.number()) },
+                            }
                         }
-                        @if has_marks && input.overview.marks.is_none() { td.n { "version 1" } }
                         td.key { (input.snapshot.digest.to_string()) }
                     }
                 }
             }
         } }
+    }
+}
+
+/// The name of a table above a narrow column.
+fn short_name(table: AnyTable) -> &'static str {
+    match table {
+        AnyTable::Objects(Table::PerObjectBlobInfo) => "objects",
+        AnyTable::Objects(Table::PerObjectPooledBlobInfo) => "pooled",
+        AnyTable::Objects(Table::StoragePoolInfo) => "pools",
+        AnyTable::Marks => "marks",
+        other => other.name(),
     }
 }
 
@@ -166,11 +186,12 @@ fn cell(row: &Difference, side: Side) -> Markup {
 }
 
 /// A map with one cell for each first byte of a key. The bytes in `differing` are highlighted.
-fn divergence_map(differing: &[u8], inputs: &[&InputFindings], table: AnyTable) -> Markup {
+fn divergence_map(inputs: &[&InputFindings], table: AnyTable) -> Markup {
     let cell = |byte: u8| {
-        let rows_of = |input: &&InputFindings| input.overview.ranges(table).range(byte).rows;
-        let rows: Vec<u64> = inputs.iter().map(rows_of).collect();
-        let (class, how) = if differing.contains(&byte) {
+        let range_of = |input: &&InputFindings| input.overview.ranges(table).range(byte);
+        let ranges: Vec<_> = inputs.iter().map(range_of).collect();
+        let rows: Vec<u64> = ranges.iter().map(|range| range.rows).collect();
+        let (class, how) = if ranges.iter().any(|range| *range != ranges[0]) {
             ("differs", "differs")
         } else if rows.iter().all(|rows| *rows == 0) {
             ("none", "the same")

@@ -14,7 +14,7 @@ use snapshot_tools::overview::checks::{Check, Level, worst};
 use snapshot_tools::overview::compare::{Divergence, divergence_versioned};
 use snapshot_tools::overview::series::growth;
 use snapshot_tools::side::{Side, Sides};
-use snapshot_tools::table::Tables;
+use snapshot_tools::table::{AnyTable, Tables};
 
 use crate::cmd::diff::RowReport;
 use crate::error::Result;
@@ -59,7 +59,7 @@ pub(super) struct EpochComparison {
     /// As `divergence.differing`, for the marks; `None` unless all members have marks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) differing_marks: Option<Vec<u8>>,
-    /// The warning if the members have different format versions. Only the three tables are
+    /// The warning if the members have different format versions. Only their common tables are
     /// compared then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) versions: Option<Check>,
@@ -220,8 +220,8 @@ impl InputFindings {
         !self.overview.base.header.chunk().is_whole()
     }
 
-    fn has_marks(&self) -> bool {
-        self.overview.marks.is_some()
+    pub(super) fn has(&self, table: AnyTable) -> bool {
+        self.snapshot.version.has(table.section())
     }
 }
 
@@ -247,8 +247,8 @@ impl EpochComparison {
 
     /// The comparisons that the report shows for this epoch.
     ///
-    /// A single input has none. If the format versions differ, `self` covers only the three tables,
-    /// so a second comparison follows if the largest group disagrees about the marks.
+    /// A single input has none. If the format versions differ, `self` covers only the common
+    /// tables, so a second comparison follows if the newer inputs of the largest group disagree.
     fn into_reported(mut self, inputs: &[InputFindings]) -> Vec<Self> {
         if self.members.len() < 2 {
             return Vec::new();
@@ -257,19 +257,21 @@ impl EpochComparison {
             return vec![self];
         }
 
-        self.check.text.insert_str(0, "three tables: ");
-        let with_marks = self.divergence.groups[0]
+        self.check.text.insert_str(0, "common tables: ");
+        let version_of = |index: &usize| inputs[*index].snapshot.version;
+        let oldest = self.members.iter().map(version_of).min();
+        let newer_inputs = self.divergence.groups[0]
             .iter()
             .map(|member| self.members[*member])
-            .filter(|index| inputs[*index].has_marks())
+            .filter(|index| Some(version_of(index)) > oldest)
             .collect();
-        let mut marks = Self::new(self.epoch, with_marks, inputs);
-        if marks.divergence.groups.len() < 2 {
+        let mut newer = Self::new(self.epoch, newer_inputs, inputs);
+        if newer.divergence.groups.len() < 2 {
             return vec![self];
         }
 
-        marks.check.text.insert_str(0, "marks: ");
-        vec![self, marks]
+        newer.check.text.insert_str(0, "newer format version: ");
+        vec![self, newer]
     }
 
     /// The index of the first input of a group.
@@ -301,19 +303,21 @@ impl EpochComparison {
     }
 }
 
-/// A warning that names the inputs of each format version, if both versions occur.
+/// A warning that names the older and the newer inputs, if their format versions differ.
 fn mixed_versions_warning(inputs: &[&InputFindings]) -> Option<Check> {
-    let (version_2, version_1): (Vec<&InputFindings>, Vec<_>) =
-        inputs.iter().partition(|input| input.has_marks());
-    if version_1.is_empty() || version_2.is_empty() {
+    let oldest = inputs.iter().map(|input| input.snapshot.version).min()?;
+    let (older, newer): (Vec<&InputFindings>, Vec<_>) = inputs
+        .iter()
+        .partition(|input| input.snapshot.version == oldest);
+    if newer.is_empty() {
         return None;
     }
 
-    let version_1 = joined(version_1.iter().map(|input| &input.path), ", ");
-    let version_2 = joined(version_2.iter().map(|input| &input.path), ", ");
+    let older = joined(older.iter().map(|input| &input.path), ", ");
+    let newer = joined(newer.iter().map(|input| &input.path), ", ");
     let names = Sides {
-        a: version_1.as_str(),
-        b: version_2.as_str(),
+        a: older.as_str(),
+        b: newer.as_str(),
     };
     let cause = Cause::DifferentVersions { side: Side::A };
     Some(Check::new(Level::Doubt, cause.named(&names)))

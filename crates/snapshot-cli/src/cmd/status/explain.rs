@@ -24,8 +24,8 @@ const MAX_MARKS: usize = 10;
 const NO_SNAPSHOT: &str = "a running node writes one at the next epoch boundary, unless it is \
                            catching up; a node that has lost its database needs `bootstrap` before \
                            it starts (docs/recovery.md, \"A lost database\")";
-const SAME_ROWS: &str = "the three tables are equal, and only the framings or format versions \
-                         differ, so no repair is needed";
+const SAME_ROWS: &str = "the tables that both snapshots have are equal, and only the framings or \
+                         format versions differ, so no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
 const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format \
                               version, run these commands to repair the node and keep its slivers:";
@@ -88,9 +88,7 @@ impl Explanation {
             ..Self::default()
         };
 
-        // A node that still writes format version 1 has another content digest for the same tables.
-        let is_version_1_digest = id == SnapshotId::Content(own.tables);
-        if own.matches(id) || is_version_1_digest {
+        if own.matches(id) || own.matches_in_older_version(id) {
             explanation.advice = Some(SAME_ROWS.to_owned());
             return explanation;
         }

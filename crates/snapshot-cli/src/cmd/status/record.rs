@@ -82,6 +82,16 @@ impl DigestRecord {
         self.evidence(id) == Evidence::SameRows
     }
 
+    /// Whether `id` is the content digest that the node's rows have in an older format version.
+    #[warn(clippy::wildcard_enum_match_arm)]
+    pub(super) fn matches_in_older_version(&self, id: SnapshotId) -> bool {
+        match self.version {
+            FormatVersion::V1 | FormatVersion::V2 => id == SnapshotId::Content(self.tables),
+            // The record of a newer version needs a digest for each version before it.
+            _ => false,
+        }
+    }
+
     /// Whether the header of the snapshot `id` would show if its rows differ, and is not known.
     pub(super) fn needs_header(&self, id: SnapshotId) -> bool {
         self.evidence(id) == Evidence::HeaderMissing

@@ -14,7 +14,7 @@ use super::node::Node;
 use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind};
-use crate::output::{Escaped, Output, grouped_rows, one_line};
+use crate::output::{Escaped, Output, added_sections, grouped_rows, joined, one_line};
 use crate::peers::Dispute;
 
 #[derive(Serialize)]
@@ -204,11 +204,13 @@ fn compare(
         if !equal && status == Status::Agrees {
             out.warn(format!("the peer {source} is outvoted: tell its operator"));
         }
-        if equal && record.diff(claim.id).is_some_and(|diff| !diff.same) {
+        if let Some(diff) = record.diff(claim.id).filter(|diff| equal && !diff.same) {
+            let older = diff.version.min(record.version);
+            let newer = diff.version.max(record.version);
             out.warn(format!(
-                "{source} has the same three tables in another format version, so invalid blobs \
-                 are not compared: upgrade the node that writes version 1, or check its activation \
-                 epoch"
+                "{source} has the same rows in another format version, so {} is not compared: \
+                 upgrade the node that writes version {older}, or check its activation epoch",
+                joined(added_sections(older, newer), " or "),
             ));
         }
         comparisons.push(Comparison {
