@@ -306,14 +306,6 @@ impl SnapshotHook {
         }
     }
 
-    /// Like [`on_epoch_boundary_versioned`](Self::on_epoch_boundary_versioned), with format
-    /// version 1.
-    #[deprecated = "use `on_epoch_boundary_versioned`, which supports every format version"]
-    pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
-        let version = FormatVersion::V1;
-        self.on_epoch_boundary_versioned(boundary, version).await
-    }
-
     /// Captures the tables at an epoch boundary. Await this in the handler of `EpochChangeStart`,
     /// after phase 1 of garbage collection and before the epoch change is executed, with event
     /// processing blocked.

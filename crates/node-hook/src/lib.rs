@@ -7,21 +7,101 @@
 //! written in the background; [`SnapshotHook::snapshot_file`] waits for it.
 //!
 //! ```
+//! use std::error::Error;
+//! use std::path::{Path, PathBuf};
+//! use std::sync::Arc;
 //! use std::time::Duration;
-//! use node_hook::{EpochBoundary, FormatVersion, SnapshotHook};
 //!
-//! async fn on_epoch_change_start(hook: &SnapshotHook, boundary: EpochBoundary) {
-//!     // Earlier events are processed, and phase 1 of garbage collection has run.
-//!     hook.on_epoch_boundary_versioned(boundary, FormatVersion::V2).await;
-//!     execute_epoch_change().await;
+//! use node_hook::{
+//!     Epoch, EpochBoundary, FormatVersion, RocksDbStore, SnapshotHook, SnapshotHookConfig,
+//!     StoreWithOptions,
+//! };
+//!
+//! /// Call this at startup, on the node's runtime. `options` has the options with which the node
+//! /// opened each blob info column family, including their merge operators.
+//! fn start_hook(
+//!     database: Arc<rocksdb::DB>,
+//!     options: Vec<(String, rocksdb::Options)>,
+//!     storage_path: &Path,
+//!     registry: &prometheus::Registry,
+//! ) -> Result<SnapshotHook, Box<dyn Error>> {
+//!     let (is_enabled, n_shards) = (true, 1000);
+//!     let config = SnapshotHookConfig::default().for_node(is_enabled, n_shards);
+//!     let store = StoreWithOptions::new(RocksDbStore::new(database), options);
+//!
+//!     let builder = SnapshotHook::builder(config, storage_path, registry, Arc::new(store));
+//!     let hook = builder.node_votes(true).build()?;
+//!     hook.start();
+//!     Ok(hook)
+//! }
+//!
+//! /// Call this in the handler of `EpochChangeStart`, after phase 1 of garbage collection and
+//! /// before the epoch change is executed. Returns the file to encode and vote for.
+//! async fn take_snapshot(
+//!     hook: &SnapshotHook,
+//!     boundary: EpochBoundary,
+//!     first_epoch_of_version_2: Option<Epoch>,
+//! ) -> Option<PathBuf> {
+//!     // All nodes must write the same version. Released nodes write only version 1.
+//!     let version = match first_epoch_of_version_2 {
+//!         Some(first) if boundary.epoch >= first => FormatVersion::V2,
+//!         _ => FormatVersion::V1,
+//!     };
+//!     hook.on_epoch_boundary_versioned(boundary, version).await;
+//!
 //!     match hook.snapshot_file(boundary.epoch, Duration::from_secs(600)).await {
-//!         Ok(file) => encode_and_vote(&file.path).await,
-//!         Err(error) => eprintln!("no vote in this epoch: {error}"),
+//!         Ok(file) => Some(file.path),
+//!         Err(error) => {
+//!             eprintln!("no vote in epoch {}: {error}", boundary.epoch);
+//!             None
+//!         }
 //!     }
 //! }
-//! # async fn execute_epoch_change() {}
-//! # async fn encode_and_vote(_: &std::path::Path) {}
+//! #
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn Error>> {
+//! #     use snapshot_store::{merge::MergeFailures, options::writer_options};
+//! #     for example in test_support::example::each_version() {
+//! #         let options = node_tables::ColumnFamily::ALL
+//! #             .map(|it| (it.name().to_owned(), writer_options(it, &MergeFailures::new())));
+//! #         let (path, mut families) = ("checkpoint_epoch_11", std::collections::BTreeMap::new());
+//! #         for name in rocksdb::DB::list_cf(&Default::default(), path)? {
+//! #             families.insert(name, Default::default());
+//! #         }
+//! #         families.extend(options.clone());
+//! #         let database = rocksdb::DB::open_cf_with_opts(&Default::default(), path, families)?;
+//! #         let (storage, registry) = (std::env::current_dir()?, Default::default());
+//! #         let hook = start_hook(Arc::new(database), options.into(), &storage, &registry)?;
+//! #         let boundary = EpochBoundary {
+//! #             epoch: Epoch(11),
+//! #             event_id: test_support::example::EVENT_ID,
+//! #             event_index: test_support::example::EVENT_INDEX,
+//! #             catching_up: false,
+//! #         };
+//! #         let first = example.version.has_marks().then_some(Epoch(11));
+//! #         let file = take_snapshot(&hook, boundary, first).await.ok_or("no file")?;
+//! #         assert!(std::fs::read(file)? == example.snapshot);
+//! #         hook.shutdown().await;
+//! #     }
+//! #     Ok(())
+//! # }
 //! ```
+//!
+//! Await [`SnapshotHook::shutdown`] before the node closes its database. The node must use the same
+//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate.
+//!
+//! # Which configuration type to use
+//!
+//! | type | use |
+//! | --- | --- |
+//! | [`SnapshotHookConfig`] | **Use this one** in the node's configuration file. |
+//! | [`BlobInfoSnapshotConfig`] | The builder's argument: the result of `for_node`. |
+//! | [`BlobInfoSnapshotWriterConfig`] | Only for a v1.56 node whose own writer is removed. |
+//!
+//! Do not start from the default of [`BlobInfoSnapshotConfig`]: it is disabled, and its mode and
+//! framing do not let a node vote.
+//!
+//! # Failures and the store
 //!
 //! The hook never fails the epoch change. It logs and counts errors and panics, including those of
 //! the node's store. With `panic = "abort"`, a panic ends the process, and the next start recovers
@@ -36,6 +116,7 @@ mod artifacts;
 #[cfg(feature = "blob-id")]
 mod blob_id;
 mod boundary;
+mod compat;
 mod config;
 mod durable;
 mod error;

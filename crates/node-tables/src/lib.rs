@@ -5,11 +5,25 @@
 //! [`snapshot_format`] defines the values of the three tables that a snapshot holds, this crate
 //! those of the node's other tables.
 //!
-//! ```
-//! use node_tables::{BlobInfo, ColumnFamily};
+//! This program merges two operands into a row, as RocksDB does when it reads a node's table.
 //!
-//! assert_eq!(ColumnFamily::AggregateBlobInfo.name(), "aggregate_blob_info");
-//! assert!(BlobInfo::decode(b"not a row").is_err());
+//! ```
+//! use std::error::Error;
+//!
+//! use node_tables::ColumnFamily;
+//! use node_tables::merge::{StoragePoolOperand, merge};
+//! use snapshot_format::{Epoch, StoragePoolInfo};
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//!     let create = StoragePoolOperand::Create { start_epoch: Epoch(1), end_epoch: Epoch(5) };
+//!     let extend = StoragePoolOperand::Extend { end_epoch: Epoch(9) };
+//!     let operands = [create.encode(), extend.encode()];
+//!
+//!     let value = merge(ColumnFamily::StoragePoolInfo, None, operands.iter().map(Vec::as_slice))?;
+//!     let StoragePoolInfo::V1(pool) = StoragePoolInfo::decode(&value)?;
+//!     assert_eq!((pool.start_epoch, pool.end_epoch), (Epoch(1), Epoch(9)));
+//!     Ok(())
+//! }
 //! ```
 
 mod aggregate;

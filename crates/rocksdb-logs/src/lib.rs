@@ -14,6 +14,24 @@
 //! database. Verifying needs one block of 32 KiB for write-ahead logs, and one record for the
 //! manifest.
 //!
+//! ```
+//! use std::error::Error;
+//! use std::path::Path;
+//!
+//! use rocksdb_logs::{verify_manifest, verify_wals};
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for _example in test_support::example::each_version() {
+//!     let database = Path::new("checkpoint_epoch_11");
+//!     let manifest = verify_manifest(database)?;
+//!     let wals = verify_wals(database)?;
+//!     println!("{} manifest records and {} writes are intact", manifest.records, wals.batches);
+//! #   assert!(manifest.records > 0);
+//! #   }
+//!     Ok(())
+//! }
+//! ```
+//!
 //! The same pass can extract the writes of some column families (`extract.rs`), also from the files
 //! of a running node (`held.rs`).
 //!

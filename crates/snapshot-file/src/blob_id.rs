@@ -65,17 +65,6 @@ pub fn encode_blob(
     Ok(metadata)
 }
 
-/// As [`statement_versioned`], for a snapshot of version 1.
-#[deprecated = "use `statement_versioned`, which supports every format version"]
-#[must_use]
-pub fn statement(
-    network: Network,
-    summary: &SnapshotSummary,
-    metadata: &BlobMetadata,
-) -> Statement {
-    statement_versioned(network, &Versioned::v1(*summary), metadata)
-}
-
 /// The statement that a node signs about a snapshot. `summary` and `metadata` must describe the
 /// same file.
 #[must_use]

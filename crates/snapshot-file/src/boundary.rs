@@ -43,16 +43,6 @@ impl BoundaryRecord {
     /// The name of the file in the checkpoint.
     pub const FILE: &str = "BOUNDARY";
 
-    /// As [`Self::read_versioned`], without the format version.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::read_versioned`].
-    #[deprecated = "use `read_versioned`, which supports every format version"]
-    pub fn read(checkpoint: &Path) -> io::Result<Option<Self>> {
-        Ok(Self::read_versioned(checkpoint)?.map(|(record, _)| record))
-    }
-
     /// Reads the record in the directory `checkpoint`, and the format version of the node's
     /// snapshot at that boundary; `None` if there is no record.
     ///
@@ -62,16 +52,6 @@ impl BoundaryRecord {
     pub fn read_versioned(checkpoint: &Path) -> io::Result<Option<(Self, FormatVersion)>> {
         let stored: Option<Stored> = read_record(&checkpoint.join(Self::FILE))?;
         Ok(stored.map(|it| (it.record, it.format_version.unwrap_or_default())))
-    }
-
-    /// As [`Self::encode_versioned`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::encode_versioned`].
-    #[deprecated = "use `encode_versioned`, which supports every format version"]
-    pub fn encode(&self) -> io::Result<Vec<u8>> {
-        self.encode_versioned(FormatVersion::V1)
     }
 
     /// The content of the file, for a snapshot of `version`.

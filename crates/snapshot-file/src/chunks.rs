@@ -12,11 +12,14 @@ use std::path::{Path, PathBuf};
 
 use snapshot_format::{
     ChunkError, ChunkPlan, ChunkPosition, ChunkSet, ContentDigest, ContentHasher, EncodeError,
-    Encoder, Entry, Event, FallibleCallback, FormatVersion, Header, InvalidBlob, Item, RawRow,
+    Encoder, Entry, FallibleCallback, FormatVersion, Header, InvalidBlob, Item, RawRow,
     SealedHeader, Versioned,
 };
 
 use crate::causes::with_causes;
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use these names")]
+pub use crate::compat::{WrittenChunks, join, join_with};
 use crate::compression::{OutputFile, is_named_compressed};
 use crate::filesystem::{file_id, parent};
 use crate::naming::{chunk_of, chunk_path};
@@ -24,7 +27,7 @@ use crate::progress::Progress;
 use crate::publish::{AtomicFile, FileSet, PublishError, PublishWarning, Replace};
 use crate::sink::{ContentWriter, OutputError, WriteSink};
 use crate::summary::SnapshotSummary;
-use crate::verify::{Hashing, ReadBackError, SnapshotReader, VerifyError, read_back_folding};
+use crate::verify::{ReadBackError, SnapshotReader, VerifyError, read_back_folding};
 
 /// Why chunks could not be written or joined.
 #[derive(Debug, thiserror::Error)]
@@ -70,13 +73,6 @@ pub struct ChunkFile {
     pub written: u64,
 }
 
-/// Chunk files that have appeared, in order.
-#[derive(Debug)]
-pub struct WrittenChunks {
-    pub chunks: Vec<ChunkFile>,
-    pub warnings: Vec<PublishWarning>,
-}
-
 /// How chunks are written.
 #[derive(Clone, Copy, Debug)]
 pub struct ChunkOptions {
@@ -88,7 +84,7 @@ pub struct ChunkOptions {
 }
 
 /// Writes the entries of a snapshot to chunk files, which appear together when this is
-/// [finished](Self::finish). If it is dropped before, no chunk appears, and existing ones stay.
+/// [finished](Self::finish_versioned). If it is dropped before, no chunk appears, and existing ones stay.
 pub struct ChunkWriter {
     header: SealedHeader,
     version: FormatVersion,
@@ -128,21 +124,6 @@ pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
 }
 
 impl ChunkWriter {
-    /// As [`Self::new_versioned`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::new_versioned`].
-    #[deprecated = "use `new_versioned`, which supports every format version"]
-    pub fn new(
-        header: &SealedHeader,
-        count: u32,
-        whole: &Path,
-        options: ChunkOptions,
-    ) -> Result<Self, ChunkFileError> {
-        Self::new_versioned(header, FormatVersion::V1, count, whole, options)
-    }
-
     /// Begins a snapshot of `version` in `count` chunks, a number that a [`ChunkPlan`] computes.
     /// The names of the chunks derive from `whole`, the path of a snapshot in one file.
     ///
@@ -219,18 +200,6 @@ impl ChunkWriter {
         self.end()?;
         let content = self.read_rows.digest_in(self.version);
         Ok(self.options.read_back.then_some(content))
-    }
-
-    /// As [`Self::finish_versioned`], without the numbers of marks.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::finish_versioned`].
-    #[deprecated = "use `finish_versioned`, which supports every format version"]
-    pub fn finish(self) -> Result<WrittenChunks, ChunkFileError> {
-        let (chunks, warnings) = self.finish_versioned()?;
-        let chunks = chunks.into_iter().map(|chunk| chunk.base).collect();
-        Ok(WrittenChunks { chunks, warnings })
     }
 
     /// Ends the last chunk, and renames all of them into place. Also returns the number of marks in
@@ -326,42 +295,6 @@ fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, Publ
         }
     }
     Ok(set)
-}
-
-/// As [`join_versioned`], for format version 1 only. `progress` advances in bytes, and starts over
-/// with each file.
-///
-/// # Errors
-///
-/// As [`join_versioned`].
-#[deprecated = "use `join_versioned`, which supports every format version"]
-#[expect(deprecated, reason = "it calls other adapters")]
-pub fn join(
-    files: &[PathBuf],
-    out: impl Write,
-    progress: &Progress,
-) -> Result<SnapshotSummary, ChunkFileError> {
-    join_with(files, out, |path, on_event| {
-        crate::version1::decode_file(path, Hashing::File, progress, on_event)
-    })
-}
-
-/// As [`join_versioned`], for format version 1 only.
-///
-/// # Errors
-///
-/// As [`join_versioned`].
-#[deprecated = "use `join_versioned`, which supports every format version"]
-pub fn join_with(
-    files: &[PathBuf],
-    out: impl Write,
-    mut read: impl FnMut(&Path, &mut dyn FnMut(Event<'_>)) -> Result<SnapshotSummary, VerifyError>,
-) -> Result<SnapshotSummary, ChunkFileError> {
-    let joined = join_versioned(files, out, |path, on_item| {
-        let on_event = &mut |event: Event<'_>| on_item(Item::Event(event));
-        read(path, on_event).map(Versioned::v1)
-    })?;
-    Ok(joined.base)
 }
 
 /// Joins the chunks in `files`, given in any order, and writes the snapshot to `out`. After an

@@ -1,19 +1,35 @@
 //! Snapshot files: written whole and durable, read, verified, compressed, split and joined. No
 //! database.
 //!
-//! [`snapshot_format`] defines the bytes of a snapshot. [`verify_file_versioned`] checks whether a
-//! file is valid:
+//! [`snapshot_format`] defines the bytes of a snapshot. This program verifies a file of any version
+//! and framing, compressed or not, and prints its rows and its content digest.
 //!
-//! ```no_run
-//! use snapshot_file::{Progress, verify_file_versioned};
+//! ```
+//! use std::error::Error;
+//! use std::path::Path;
 //!
-//! let summary = verify_file_versioned("snapshot_epoch_7.bin".as_ref(), &Progress::new())?;
-//! println!("{} {}", summary.header.epoch(), summary.digest);
-//! # Ok::<(), snapshot_file::VerifyError>(())
+//! use snapshot_file::{Hashing, Progress, decode_file_versioned};
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for example in test_support::example::each_version() {
+//!     let path = Path::new("snapshot_epoch_11.bin");
+//!     let progress = Progress::new();
+//!     let summary = decode_file_versioned(path, Hashing::FileAndContent, &progress, |item| {
+//!         if let Some(row) = item.row() {
+//!             println!("{} {}: {} bytes", row.section, row.key, row.value().len());
+//!         }
+//!     })?;
+//!
+//!     let content = summary.content.ok_or("the content digest was not computed")?;
+//!     println!("epoch {}, version {}: {content}", summary.header.epoch(), summary.version);
+//! #   assert_eq!(content, example.content);
+//! #   }
+//!     Ok(())
+//! }
 //! ```
 //!
-//! Functions with the suffix `_versioned` handle every format version. Their counterparts without
-//! the suffix are deprecated: they handle only version 1, and reject other files.
+//! [`verify_file_versioned`] only checks a file. A [`Progress`] lets another thread watch or cancel
+//! the work.
 //!
 //! [`publish`] makes files appear, [`compression`] reads and writes `.zst`, [`chunks`] splits and
 //! joins snapshots. With the feature `blob-id`, `encode_blob` computes the blob ID that a file has
@@ -24,6 +40,7 @@ mod blob_id;
 mod boundary;
 mod causes;
 pub mod chunks;
+mod compat;
 pub mod compression;
 pub mod filesystem;
 pub mod lock;
@@ -38,15 +55,18 @@ mod sink;
 pub mod space;
 mod summary;
 mod verify;
-mod version1;
 
-#[cfg(feature = "blob-id")]
-#[expect(deprecated, reason = "earlier programs use this name")]
-pub use blob_id::statement;
 #[cfg(feature = "blob-id")]
 pub use blob_id::{encode_blob, statement_versioned};
 pub use boundary::BoundaryRecord;
 pub use causes::with_causes;
+#[cfg(feature = "blob-id")]
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use compat::statement;
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use these names")]
+pub use compat::{decode, decode_file, verify_file};
 pub use progress::{Cancelled, Progress, Stage, Unit};
 pub use restored::RestoreRecord;
 pub use sink::{ContentWriter, OutputError, WriteSink};
@@ -55,5 +75,3 @@ pub use verify::{
     Hashing, ReadBackError, ReadError, SnapshotReader, VerifyError, decode_file_versioned,
     decode_versioned, read_back, verify_file_versioned,
 };
-#[expect(deprecated, reason = "earlier programs use these names")]
-pub use version1::{decode, decode_file, verify_file};

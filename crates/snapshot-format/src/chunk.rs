@@ -96,16 +96,6 @@ pub struct ChunkPlan {
 }
 
 impl ChunkPlan {
-    /// As [`Self::new_versioned`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::new_versioned`].
-    #[deprecated = "use `new_versioned`, which supports every format version"]
-    pub fn new(header: &SealedHeader, limit: u64) -> Result<Self, ChunkError> {
-        Self::new_versioned(header, FormatVersion::V1, limit)
-    }
-
     /// Creates a plan for a snapshot of `version`, with chunks of at most `limit` bytes. A mark
     /// counts as an entry.
     ///

@@ -206,15 +206,6 @@ impl ContentHasher {
         self.sections.item(item);
     }
 
-    /// As [`Self::item`], for format version 1 only. Events carry neither the version nor the
-    /// marks, so the events of a version 2 snapshot yield the digest of version 1.
-    #[deprecated = "use `item`, which supports every format version"]
-    pub fn event(&mut self, event: &Event<'_>) {
-        if let Event::Entry(entry) = event {
-            self.row(entry.table, &entry.key, entry.value);
-        }
-    }
-
     /// Hashes the next row of `table`.
     pub fn row(&mut self, table: Table, key: &ObjectId, value: &[u8]) {
         self.sections.of(SectionId::Table(table)).row(key, value);

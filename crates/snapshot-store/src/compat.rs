@@ -1,5 +1,101 @@
-//! The modules in which programs written against earlier commits find what is now in
-//! [`node_tables`] or [`snapshot_file`].
+//! Deprecated names that released programs use. They are hidden from the documentation.
+//!
+//! The functions are adapters to the current ones, and handle only format version 1. The modules
+//! are the old paths of what is now in [`node_tables`] or [`snapshot_file`].
+
+use std::io::Write;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use snapshot_file::{Progress, SnapshotSummary};
+use snapshot_format::{FormatVersion, Header};
+
+use crate::check::{CheckError, CheckOptions, CheckReport, Violation, check_versioned};
+use crate::create_error::CreateError;
+use crate::database::{Database, OpenError};
+use crate::node::open_checkpoint_versioned;
+use crate::options::MergeRules;
+use crate::restore::Verified;
+use crate::scan::TableView;
+use crate::writer::{CreateOptions, create_file_versioned, create_versioned};
+
+/// As [`create_versioned`], for format version 1 and without a file.
+#[doc(hidden)]
+#[deprecated = "use `create_versioned`, which supports every format version"]
+pub fn create(
+    view: &dyn TableView,
+    header: &Header,
+    out: impl Write,
+    options: &CreateOptions,
+    progress: &Progress,
+) -> Result<SnapshotSummary, CreateError> {
+    let version = FormatVersion::V1;
+    Ok(create_versioned(view, header, version, out, None, options, progress)?.base)
+}
+
+/// As [`create_versioned`], for format version 1 and with a `file`.
+#[doc(hidden)]
+#[deprecated = "use `create_versioned`, which supports every format version"]
+pub fn create_in(
+    view: &dyn TableView,
+    header: &Header,
+    out: impl Write,
+    file: &dyn FileExt,
+    options: &CreateOptions,
+    progress: &Progress,
+) -> Result<SnapshotSummary, CreateError> {
+    let version = FormatVersion::V1;
+    Ok(create_versioned(view, header, version, out, Some(file), options, progress)?.base)
+}
+
+/// As [`create_file_versioned`], for format version 1 only.
+#[doc(hidden)]
+#[deprecated = "use `create_file_versioned`, which supports every format version"]
+pub fn create_file(
+    view: &dyn TableView,
+    header: &Header,
+    path: &Path,
+    options: &CreateOptions,
+    progress: &Progress,
+) -> Result<SnapshotSummary, CreateError> {
+    Ok(create_file_versioned(view, header, FormatVersion::V1, path, options, progress)?.base)
+}
+
+/// As [`check_versioned`], for format version 1 only.
+#[doc(hidden)]
+#[deprecated = "use `check_versioned`, which supports every format version"]
+pub fn check(
+    database: &Database,
+    options: &CheckOptions,
+    progress: &Progress,
+    on_violation: impl FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
+    check_versioned(database, options, FormatVersion::V1, progress, on_violation)
+}
+
+/// As [`open_checkpoint_versioned`], for format version 1 and the default rules.
+#[doc(hidden)]
+#[deprecated = "use `open_checkpoint_versioned`, which supports every format version"]
+pub fn open_checkpoint(path: &Path) -> Result<Database, OpenError> {
+    open_checkpoint_versioned(path, FormatVersion::V1, &MergeRules::default())
+}
+
+/// As [`open_checkpoint_versioned`], for format version 2 and the default rules.
+#[doc(hidden)]
+#[deprecated = "use `open_checkpoint_versioned`, which supports every format version"]
+pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenError> {
+    open_checkpoint_versioned(path, FormatVersion::V2, &MergeRules::default())
+}
+
+impl Verified {
+    /// As [`Self::snapshot_versioned`], without the format version and the marks.
+    #[doc(hidden)]
+    #[deprecated = "use `snapshot_versioned`, which supports every format version"]
+    #[must_use]
+    pub const fn snapshot(&self) -> &SnapshotSummary {
+        &self.snapshot_versioned().base
+    }
+}
 
 pub mod aggregate {
     pub use node_tables::*;

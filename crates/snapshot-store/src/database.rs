@@ -52,7 +52,9 @@ const DIRECT_READ_BYTES: usize = 512 << 10;
 
 impl Database {
     /// Opens the three snapshot tables of the database in the directory `path`, and no other column
-    /// family.
+    /// family. That is enough only for format version 1;
+    /// [`open_checkpoint_versioned`](crate::node::open_checkpoint_versioned) opens what a given
+    /// version needs.
     ///
     /// # Errors
     ///

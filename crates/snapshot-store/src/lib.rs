@@ -1,28 +1,86 @@
 //! Blob info snapshots from and to the RocksDB tables of a Walrus storage node.
 //!
-//! ```no_run
+//! The examples also use the crates [`snapshot_format`], which defines the bytes of a snapshot, and
+//! [`snapshot_file`], which handles its files. A storage node links `node-hook` instead.
+//!
+//! # Create a snapshot from a checkpoint
+//!
+//! ```
+//! use std::error::Error;
 //! use std::path::Path;
 //!
 //! use snapshot_file::{BoundaryRecord, Progress};
 //! use snapshot_format::Framing;
-//! use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned};
+//! use snapshot_store::node::open_checkpoint_versioned;
+//! use snapshot_store::options::MergeRules;
+//! use snapshot_store::{CreateOptions, create_file_versioned};
 //!
-//! let checkpoint = Path::new("checkpoint_epoch_7");
-//! let (boundary, version) =
-//!     BoundaryRecord::read_versioned(checkpoint)?.ok_or("no checkpoint of a node's hook")?;
-//! let database = Database::open(checkpoint, &OpenOptions::default())?;
-//! let (header, options) = (boundary.header(Framing::Sealed), CreateOptions::default());
-//! let path = Path::new("snapshot_epoch_7.bin");
-//! let summary =
-//!     create_file_versioned(&database, &header, version, path, &options, &Progress::new())?;
-//! println!("{}", summary.digest);
-//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for example in test_support::example::each_version() {
+//!     // The node's hook records the epoch, the event cursor and the version in each checkpoint.
+//!     let checkpoint = Path::new("checkpoint_epoch_11");
+//!     let (boundary, version) =
+//!         BoundaryRecord::read_versioned(checkpoint)?.ok_or("the checkpoint has no BOUNDARY")?;
+//!
+//!     // The version decides which column families are opened. Nodes write the counted framing.
+//!     let database = open_checkpoint_versioned(checkpoint, version, &MergeRules::default())?;
+//!     let header = boundary.header(Framing::Counted);
+//!
+//!     let path = Path::new("created.bin");
+//!     let options = CreateOptions::default();
+//!     let summary =
+//!         create_file_versioned(&database, &header, version, path, &options, &Progress::new())?;
+//!     println!("wrote {} bytes with the digest {}", summary.size, summary.digest);
+//! #   assert!(std::fs::read(path)? == example.snapshot);
+//! #   }
+//!     Ok(())
+//! }
 //! ```
 //!
-//! [`Database`] opens the tables and refuses damaged ones, and [`create_versioned`] writes a
-//! snapshot of them. [`mod@restore`] does the reverse, and [`mod@check`] checks whether the tables
-//! of a database agree. [`node_tables`] knows what the rows mean, [`snapshot_format`] the bytes of
-//! a snapshot, and [`snapshot_file`] its files.
+//! For a checkpoint without the file `BOUNDARY`, fill in a [`snapshot_file::BoundaryRecord`] from
+//! the event that began the epoch.
+//!
+//! # Restore a database
+//!
+//! ```
+//! use std::error::Error;
+//! use std::path::{Path, PathBuf};
+//!
+//! use snapshot_file::Progress;
+//! use snapshot_store::{RestoreOptions, restore};
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for example in test_support::example::each_version() {
+//! #   let digest_of_other_nodes = example.content.to_string();
+//!     // A counted file has no checksum, so pass the content digest that other nodes report.
+//!     let options = RestoreOptions {
+//!         expect_content: Some(digest_of_other_nodes.parse()?),
+//!         ..RestoreOptions::default()
+//!     };
+//!
+//!     let files = [PathBuf::from("snapshot_epoch_11.bin")];
+//!     let report = restore(&files, Path::new("db"), &options, &Progress::new())?;
+//!     for warning in &report.warnings {
+//!         eprintln!("warning: {warning}");
+//!     }
+//!     println!("restored epoch {}", report.snapshot.header.epoch());
+//! #   assert_eq!(report.next_event_index, Some(35_938));
+//! #   }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! This creates a new database. [`RestoreOptions::replace_tables`] repairs a stopped node's
+//! database instead. A version 1 snapshot has no marks of invalid blobs, which the report warns
+//! about; [`restore::Plan::with_invalid_blobs`] adds them from a list.
+//!
+//! # Contents
+//!
+//! - [`Database`] opens tables read-only, and refuses corrupt ones.
+//! - [`create_versioned`] writes a snapshot to any writer.
+//! - [`mod@restore`] has the single stages of a restore.
+//! - [`mod@check`] checks whether the tables of a database agree with each other.
+//! - [`node_tables`] defines the column families and their merge rules.
 
 mod blocks;
 pub mod check;
@@ -52,10 +110,10 @@ mod writer;
 #[doc(hidden)]
 pub mod create {
     pub use crate::blocks::BUFFER_BUDGET;
+    #[expect(deprecated, reason = "earlier programs use these names")]
+    pub use crate::compat::{create, create_file};
     pub use crate::create_error::{CreateError, write_error};
     pub use crate::writer::{CreateOptions, MAX_THREADS, WriteSink, row};
-    #[expect(deprecated, reason = "earlier programs use these names")]
-    pub use crate::writer::{create, create_file};
 }
 
 /// The old paths of items that are at the root now.
@@ -66,7 +124,10 @@ pub mod open {
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
-pub use compat::*;
+pub use compat::{
+    aggregate, chunks, create, create_file, create_in, cursor, lock, naming, progress, publish,
+    schema, space, summary, transport, verify,
+};
 pub use create_error::CreateError;
 #[doc(hidden)]
 pub use database::node_state::NodeState;
@@ -94,5 +155,3 @@ pub use snapshot_file::verify_file;
 #[doc(hidden)]
 pub use snapshot_file::{Progress, ReadError, SnapshotSummary, VerifyError};
 pub use writer::{CreateOptions, create_file_versioned, create_versioned, row};
-#[expect(deprecated, reason = "earlier programs use these names")]
-pub use writer::{create, create_file, create_in};

@@ -16,6 +16,9 @@ use std::{fs, io};
 
 use rocksdb::{FlushOptions, Options, ReadOptions};
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use these names")]
+pub use crate::compat::{open_checkpoint, open_checkpoint_for_invalid_blobs};
 use crate::database::{
     self, Database, OpenError, OpenOptions, OpenWarning, Opener, Replay, WalRecovery,
 };
@@ -338,22 +341,6 @@ impl<D: NodeDatabase> NodeView for LiveView<'_, D> {
     }
 }
 
-/// Opens the three tables of the checkpoint at `path`, which a running node's database made.
-///
-/// RocksDB copies the current log while other threads write to it, so its last record may be
-/// incomplete. No row is lost by that: everything written before the checkpoint began is in its
-/// table files. Only this damage is tolerated, with a warning. Table files that the manifest does
-/// not know are an error.
-pub fn open_checkpoint(path: &Path) -> Result<Database, OpenError> {
-    open_checkpoint_versioned(path, FormatVersion::V1, &MergeRules::default())
-}
-
-/// As [`open_checkpoint`], with `aggregate_blob_info`, which
-/// [`invalid_blobs`](crate::invalid_blobs) reads, too.
-pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenError> {
-    open_checkpoint_versioned(path, FormatVersion::V2, &MergeRules::default())
-}
-
 /// The column families that a snapshot of `version` is read from.
 #[warn(clippy::wildcard_enum_match_arm)]
 fn families_of(version: FormatVersion) -> Vec<ColumnFamily> {
@@ -368,7 +355,13 @@ fn families_of(version: FormatVersion) -> Vec<ColumnFamily> {
         .collect()
 }
 
-/// As [`open_checkpoint`], for a snapshot of `version`, with the merge operators of `rules`.
+/// Opens the column families that a snapshot of `version` is read from, with the merge operators
+/// of `rules`. `path` is a checkpoint that a running node's database made.
+///
+/// RocksDB copies the current log while other threads write to it, so its last record may be
+/// incomplete. No row is lost by that: everything written before the checkpoint began is in its
+/// table files. Only this damage is tolerated, with a warning. Table files that the manifest does
+/// not know are an error.
 pub fn open_checkpoint_versioned(
     path: &Path,
     version: FormatVersion,
@@ -405,7 +398,10 @@ pub fn open_checkpoint_versioned(
 /// too, and take the log for damaged if it merges into one that was opened without its merge
 /// operator.
 pub fn check_checkpoint(path: &Path) -> Result<Vec<OpenWarning>, OpenError> {
-    let warnings = open_checkpoint(path)?.warnings().to_vec();
+    let rules = MergeRules::default();
+    let warnings = open_checkpoint_versioned(path, FormatVersion::V1, &rules)?
+        .warnings()
+        .to_vec();
     database::require_all_files(path)?;
     Ok(warnings)
 }

@@ -1,6 +1,6 @@
 //! Creates a snapshot from the tables of a database.
 //!
-//! [`create_versioned`] does the work, and the other `create` functions wrap it. It chooses an
+//! [`create_versioned`] does the work, and [`create_file_versioned`] wraps it. It chooses an
 //! encoder for the header's framing. Then [`blocks`](crate::blocks) scans the tables on several
 //! threads, and the calling thread passes the blocks to the encoder. In format version 2, the
 //! *marks* of invalid blobs follow the rows.
@@ -35,7 +35,7 @@ pub struct CreateOptions {
     pub threads: Option<NonZeroUsize>,
     /// Whether to compute the content digest too.
     pub content: bool,
-    /// What [`create_file`] does if the file exists.
+    /// What [`create_file_versioned`] does if the file exists.
     pub replace: Replace,
 }
 
@@ -72,41 +72,6 @@ pub fn row(
         CreateError::entry(database, EntryError::InvalidValue { table, key, source })
     })?;
     Ok(Some(record))
-}
-
-/// As [`create_versioned`], for format version 1 and without a file.
-///
-/// # Errors
-///
-/// As [`create_versioned`].
-#[deprecated = "use `create_versioned`, which supports every format version"]
-pub fn create(
-    view: &dyn TableView,
-    header: &Header,
-    out: impl Write,
-    options: &CreateOptions,
-    progress: &Progress,
-) -> Result<SnapshotSummary, CreateError> {
-    let version = FormatVersion::V1;
-    Ok(create_versioned(view, header, version, out, None, options, progress)?.base)
-}
-
-/// As [`create_versioned`], for format version 1 and with a `file`.
-///
-/// # Errors
-///
-/// As [`create_versioned`].
-#[deprecated = "use `create_versioned`, which supports every format version"]
-pub fn create_in(
-    view: &dyn TableView,
-    header: &Header,
-    out: impl Write,
-    file: &dyn FileExt,
-    options: &CreateOptions,
-    progress: &Progress,
-) -> Result<SnapshotSummary, CreateError> {
-    let version = FormatVersion::V1;
-    Ok(create_versioned(view, header, version, out, Some(file), options, progress)?.base)
 }
 
 /// Writes a snapshot of `version` with the rows in `view` to `out`. For version 2, `view` must
@@ -248,22 +213,6 @@ fn require_readable_sections(version: FormatVersion) -> Result<(), OutputError> 
 fn advance(progress: &Progress, block: &EntryBlock) -> Result<(), CreateError> {
     progress.advance(block.count());
     progress.check().map_err(write_error)
-}
-
-/// As [`create_file_versioned`], for format version 1 only.
-///
-/// # Errors
-///
-/// As [`create_file_versioned`].
-#[deprecated = "use `create_file_versioned`, which supports every format version"]
-pub fn create_file(
-    view: &dyn TableView,
-    header: &Header,
-    path: &Path,
-    options: &CreateOptions,
-    progress: &Progress,
-) -> Result<SnapshotSummary, CreateError> {
-    Ok(create_file_versioned(view, header, FormatVersion::V1, path, options, progress)?.base)
 }
 
 /// Writes a snapshot of `version` with the rows in `view` to the file `path`. The file appears

@@ -3,8 +3,8 @@
 //!
 //! Only complete digests decide whether snapshots agree. Shortened ones serve to find the
 //! difference, as closely as the fingerprints show it. Fingerprints of different epochs are not
-//! compared with each other. If the format versions differ, the three tables decide which inputs
-//! agree.
+//! compared with each other. If the format versions differ, their common tables decide which
+//! inputs agree.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -13,13 +13,15 @@ use std::collections::BTreeMap;
 
 use serde::ser::SerializeStruct as _;
 use serde::{Serialize, Serializer};
-use snapshot_format::{ContentDigest, Epoch, FormatVersion, ObjectId, Table};
+use snapshot_format::{ContentDigest, Epoch, FormatVersion, ObjectId};
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use these names")]
+pub use crate::compat::{Comparison, Group, OfEpoch, TableDifference, compare};
 use crate::fields::{FieldChange, FieldValue};
 use crate::fingerprint::tree::{content_of, row_digest};
 use crate::fingerprint::{
-    Fingerprint, Focus, InputKind, Part, PartDigest, Prefix, RangePrint, RowDigest, RowPrint,
-    VersionedFingerprint,
+    InputKind, Part, PartDigest, Prefix, RangePrint, RowDigest, RowPrint, VersionedFingerprint,
 };
 use crate::groups::{by_epoch, by_key, largest_first};
 use crate::header::{HeaderDifference, HeaderFacts, Origin};
@@ -27,15 +29,19 @@ use crate::row::Row;
 use crate::side::Sides;
 use crate::table::AnyTable;
 
-/// As [`OfEpoch`], for inputs of any version.
+/// The comparison of inputs of one epoch. Inputs are given by their index in the list of
+/// fingerprints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct VersionedEpoch {
+    /// The epoch; `None` if it is unknown.
     pub epoch: Option<Epoch>,
-    /// The inputs grouped by their rows; by the three tables alone if `versions_differ`.
+    /// The inputs grouped by their rows; by their common tables if `versions_differ`.
     #[serde(flatten)]
     pub vote: Vote,
+    /// Inputs whose header contradicts the header of the first input of the first group.
     pub headers: Vec<HeaderOutlier>,
+    /// Inputs whose header lacks a field that another input's header has.
     pub unsaid: Vec<Unsaid>,
     /// Whether the inputs have different format versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -46,57 +52,37 @@ pub struct VersionedEpoch {
     pub marks: Option<Vote>,
 }
 
-/// Inputs grouped by their rows. The fields mean the same as in [`OfEpoch`].
+/// Inputs grouped by their rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Vote {
+    /// The largest group comes first. Groups of equal size are in the order of their first inputs.
     pub groups: Vec<VersionedGroup>,
+    /// Whether more than half of the inputs are in the first group.
     pub has_majority: bool,
 }
 
-/// As [`Group`], for inputs of any version. If only the three tables are compared, `content` is
-/// their version 1 digest.
+/// Inputs with the same rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct VersionedGroup {
+    /// The content digest in the oldest format version among the compared inputs.
     pub content: ContentDigest,
     pub members: Vec<usize>,
+    /// The tables in which this group differs from the first group.
     pub tables: Vec<VersionedDifference>,
 }
 
-/// As [`TableDifference`], for any table. The keys in `located` are serialized as [`AnyTable::id`]
-/// converts them.
+/// A table that differs between the first group, side `a`, and another group, side `b`. The keys in
+/// `located` are serialized as [`AnyTable::id`] converts them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VersionedDifference {
     pub table: AnyTable,
     pub rows: Sides<u64>,
+    /// The inputs, one of each group, whose fingerprints locate the difference most closely.
     pub inputs: Sides<usize>,
     pub located: Located,
-}
-
-/// The result of [`compare`]. Inputs are given by their index in the list of fingerprints.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Comparison {
-    /// One comparison for each epoch, that with the most inputs first. Inputs of unknown epoch are
-    /// compared with the others if these are all of one epoch.
-    pub epochs: Vec<OfEpoch>,
-}
-
-/// The comparison of inputs of one epoch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct OfEpoch {
-    /// The epoch; `None` if it is unknown.
-    pub epoch: Option<Epoch>,
-    /// Inputs grouped by their rows, the largest group first. Groups of equal size are in the order
-    /// of their first inputs.
-    pub groups: Vec<Group>,
-    /// Whether more than half of the inputs are in the first group.
-    pub has_majority: bool,
-    /// Inputs whose header contradicts that of the first input of the first group.
-    pub headers: Vec<HeaderOutlier>,
-    /// Inputs whose header lacks a field that another input's header has.
-    pub unsaid: Vec<Unsaid>,
 }
 
 /// The names of fields that the header of an input lacks, and that are therefore not compared.
@@ -104,26 +90,6 @@ pub struct OfEpoch {
 pub struct Unsaid {
     pub input: usize,
     pub fields: Vec<&'static str>,
-}
-
-/// Inputs with the same rows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Group {
-    /// The content digest, which covers all rows.
-    pub content: ContentDigest,
-    pub members: Vec<usize>,
-    /// The tables in which this group differs from the first one.
-    pub tables: Vec<TableDifference>,
-}
-
-/// A table that differs between the first group, side `a`, and another group, side `b`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TableDifference {
-    pub table: Table,
-    pub rows: Sides<u64>,
-    /// The inputs, one of each group, whose fingerprints locate the difference most closely.
-    pub inputs: Sides<usize>,
-    pub located: Located,
 }
 
 /// An input whose header differs from that of the first input of the first group.
@@ -167,26 +133,6 @@ pub enum Located {
 pub struct RangeDifference {
     pub prefix: Prefix,
     pub rows: Sides<u64>,
-}
-
-impl Comparison {
-    /// Whether all inputs agree.
-    #[must_use]
-    pub fn agree(&self) -> bool {
-        match self.epochs.as_slice() {
-            [] => true,
-            [one] => one.groups.len() <= 1 && one.headers.is_empty(),
-            _ => false,
-        }
-    }
-}
-
-impl TableDifference {
-    /// The range to take fingerprints of next; `None` if the difference is known completely.
-    #[must_use]
-    pub fn next(&self) -> Option<Focus> {
-        Some(Focus::Range(self.table, self.located.next()?))
-    }
 }
 
 impl Located {
@@ -250,8 +196,9 @@ impl Serialize for VersionedDifference {
     }
 }
 
-/// Compares fingerprints of any version. Returns one comparison for each epoch, as in
-/// [`Comparison::epochs`].
+/// Compares fingerprints of any version. Returns one comparison for each epoch, and the epoch with
+/// the most inputs first. Inputs of unknown epoch are compared with the others if these are all of
+/// one epoch.
 #[must_use]
 pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch> {
     let mut groups = by_epoch(prints.iter().enumerate(), |(_, print)| facts(print).epoch());
@@ -260,37 +207,6 @@ pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch>
         .iter()
         .map(|it| of_epoch(it.key, &it.members))
         .collect()
-}
-
-/// As [`compare_versioned`], for format version 1 only.
-#[deprecated = "use `compare_versioned`, which supports every format version"]
-#[must_use]
-pub fn compare(prints: &[Fingerprint]) -> Comparison {
-    let table = |it: VersionedDifference| match it.table {
-        AnyTable::Objects(table) => Some(TableDifference {
-            table,
-            rows: it.rows,
-            inputs: it.inputs,
-            located: it.located,
-        }),
-        AnyTable::Marks => None,
-    };
-    let group = |it: VersionedGroup| Group {
-        content: it.content,
-        members: it.members,
-        tables: it.tables.into_iter().filter_map(table).collect(),
-    };
-    let prints: Vec<_> = prints.iter().cloned().map(Into::into).collect();
-    let epochs = compare_versioned(&prints).into_iter().map(|it| OfEpoch {
-        epoch: it.epoch,
-        groups: it.vote.groups.into_iter().map(group).collect(),
-        has_majority: it.vote.has_majority,
-        headers: it.headers,
-        unsaid: it.unsaid,
-    });
-    Comparison {
-        epochs: epochs.collect(),
-    }
 }
 
 /// The index of an input, and its fingerprint.

@@ -10,32 +10,50 @@
 //! [`snapshot_format::VersionedDecoder`], or from anything that implements [`rows::Rows`]. Nothing
 //! here opens a file or a database, prints, or depends on a framing.
 //!
-//! The marks of format version 2 are a fourth table ([`table::AnyTable`]). Types and functions with
-//! `versioned` in their names handle all four tables. Their counterparts without it are adapters
-//! for version 1, which take events of [`snapshot_format::Decoder`].
+//! The marks of format version 2 are a fourth table ([`table::AnyTable`]).
+//!
+//! This program compares two snapshots of any version by their fingerprints.
 //!
 //! ```
-//! use snapshot_format::{Encoder, Epoch, FormatVersion, SealedHeader, VersionedDecoder};
-//! use snapshot_tools::fingerprint::VersionedFingerprinter;
+//! use std::error::Error;
+//! use std::fs;
 //!
-//! let header = SealedHeader::offline(Epoch(7));
-//! let file = Encoder::sealed_versioned(
-//!     Vec::new(),
-//!     &header,
-//!     FormatVersion::V2
-//! )?.finish_versioned()?.base.sink;
-//! let mut fingerprinter = VersionedFingerprinter::new(None);
-//! let mut decoder = VersionedDecoder::new();
-//! decoder.push(&file, |item| fingerprinter.item(&item))?;
-//! decoder.end()?;
-//! println!("{:?}", fingerprinter.finish());
-//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! use snapshot_format::VersionedDecoder;
+//! use snapshot_tools::compare::compare_versioned;
+//! use snapshot_tools::fingerprint::{InputKind, VersionedFingerprint, VersionedFingerprinter};
+//!
+//! fn fingerprint(path: &str) -> Result<VersionedFingerprint, Box<dyn Error>> {
+//!     let mut fingerprinter = VersionedFingerprinter::new(None);
+//!     let mut decoder = VersionedDecoder::new();
+//!     decoder.push(&fs::read(path)?, |item| fingerprinter.item(&item))?;
+//!
+//!     let header = decoder.end()?.header;
+//!     let tables = fingerprinter.finish();
+//!     Ok(VersionedFingerprint::new(path.to_owned(), InputKind::File, header, tables))
+//! }
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for example in test_support::example::each_version() {
+//! #   fs::write("peer.bin", &example.snapshot)?;
+//!     let prints = [fingerprint("snapshot_epoch_11.bin")?, fingerprint("peer.bin")?];
+//!     for compared in compare_versioned(&prints) {
+//!         println!("epoch {:?}: agree: {}", compared.epoch, compared.agree());
+//!         for difference in compared.vote.groups.iter().flat_map(|group| &group.tables) {
+//!             println!("{} differs: {:?}", difference.table, difference.located);
+//!         }
+//! #       assert_eq!(compared.vote.groups[0].content, example.content);
+//! #       assert!(compared.agree());
+//!     }
+//! #   }
+//!     Ok(())
+//! }
 //! ```
 
 #![warn(clippy::indexing_slicing, clippy::unwrap_used, clippy::panic)]
 
 pub mod columns;
 pub mod compare;
+mod compat;
 pub mod diff;
 pub mod fields;
 pub mod filter;

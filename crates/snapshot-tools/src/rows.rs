@@ -25,7 +25,7 @@ const WAITING_BATCHES: usize = 2;
 /// A cursor over the rows of a snapshot.
 ///
 /// Both sides of a comparison must have their tables in the same order. Within a table, rows are in
-/// key order. Values are canonical, as a [`snapshot_format::Decoder`] guarantees.
+/// key order. Values are canonical, as a [`snapshot_format::VersionedDecoder`] guarantees.
 pub trait Rows {
     /// The error if the rows cannot be read.
     type Error;
@@ -131,13 +131,8 @@ pub fn channel() -> (RowSender, RowReceiver) {
 }
 
 impl RowSender {
-    /// Sends the next event of a decoder. Only rows of `wanted` tables are sent.
-    pub fn event(&mut self, event: &Event<'_>, wanted: &[Table]) {
-        self.item(&Item::Event(*event), wanted, false);
-    }
-
-    /// As [`Self::event`], for an item of any version. The sections after the three tables are sent
-    /// if this `is_last_pass` over the snapshot.
+    /// Sends the next item of a decoder. Of the three tables, only the `wanted` ones are sent. The
+    /// sections after them are sent if this `is_last_pass` over the snapshot.
     pub fn item(&mut self, item: &Item<'_>, wanted: &[Table], is_last_pass: bool) {
         if let Some(Event::Header(header)) = item.event() {
             self.send(Message::Header(*header));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use snapshot_format::{Epoch, Event, Header, Item, PerTable, SectionId, Table, size};
+use snapshot_format::{Epoch, Event, Header, Item, SectionId, Table, size};
 
 use crate::fields::RowFields;
 use crate::row::Row;
@@ -66,11 +66,6 @@ pub struct EpochRange {
 }
 
 impl Statistics {
-    /// Adds the next event of a decoder.
-    pub fn event(&mut self, event: &Event<'_>) {
-        self.item(&Item::Event(*event));
-    }
-
     /// Adds the next item of a decoder for any version. [`Self::finish_versioned`] must follow.
     pub fn item(&mut self, item: &Item<'_>) {
         match item.event() {
@@ -92,13 +87,6 @@ impl Statistics {
         if let Ok(row) = Row::decode(AnyTable::of(row.section), row.key, row.value()) {
             tally.statistics.add(&row.values(), epoch);
         }
-    }
-
-    /// As [`Self::finish_versioned`], without the marks.
-    #[deprecated = "use `finish_versioned`, which supports every format version"]
-    #[must_use]
-    pub fn finish(self) -> PerTable<TableStatistics> {
-        self.finish_versioned().objects
     }
 
     /// Returns the statistics of each table, including the marks. Call this after the last item.

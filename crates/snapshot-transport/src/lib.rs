@@ -5,6 +5,50 @@
 //! Whatever a store or mirror says is a hint: bytes are checked against a blob ID that the caller
 //! has from elsewhere: the chain, a certificate or an operator. `docs/publishing.md` in the
 //! repository is the operator's side.
+//!
+//! This program publishes a snapshot of any version to a directory, and fetches it again by its
+//! blob ID. A [`Location`] may also be a web server, a bucket or a Walrus aggregator. The functions
+//! block, and need no async runtime.
+//!
+//! ```
+//! use std::error::Error;
+//! use std::fs::{self, File};
+//! use std::num::NonZeroUsize;
+//! use std::path::Path;
+//!
+//! use snapshot_file::publish::Replace;
+//! use snapshot_file::{Progress, encode_blob, verify_file_versioned};
+//! use snapshot_transport::{DirectoryStore, FetchOptions, Options, Parcel, Proof, fetch, publish};
+//! use snapshot_trust::ShardCount;
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for example in test_support::example::each_version() {
+//!     let path = Path::new("snapshot_epoch_11.bin");
+//!     let progress = Progress::new();
+//!     let epoch = verify_file_versioned(path, &progress)?.header.epoch();
+//!
+//!     // The blob ID depends on the network's number of shards. Mainnet has `ShardCount::MAINNET`.
+//!     let shards = ShardCount::new(10)?;
+//!     let snapshot = &File::open(path)?;
+//!     let scratch = Path::new(".");
+//!     let metadata = &encode_blob(snapshot, shards, scratch, NonZeroUsize::MIN, &progress)?;
+//!
+//!     fs::create_dir_all("store")?;
+//!     let store = DirectoryStore::open("store".into(), &progress)?;
+//!     let parcel = Parcel { epoch, snapshot, metadata, certificate: None };
+//!     publish(&store, &parcel, Options::default())?;
+//!
+//!     // Another node takes the blob ID from a source that it trusts, and never from the store.
+//!     let proof = Proof::BlobId { blob_id: metadata.blob_id(), shards };
+//!     let options = FetchOptions::new(vec!["./store".parse()?], proof);
+//!     let output = Path::new("fetched.bin");
+//!     let fetched = fetch(&options, output, Replace::Refuse, &progress, &|_event| {})?;
+//!     println!("fetched and verified {} bytes", fetched.summary.size);
+//! #   assert!(fs::read(output)? == example.snapshot);
+//! #   }
+//!     Ok(())
+//! }
+//! ```
 
 mod bucket;
 mod catalog;

@@ -8,6 +8,7 @@
 )]
 
 pub mod changes;
+pub mod example;
 pub mod fast_clock;
 pub mod plain_blob_id;
 pub mod released;

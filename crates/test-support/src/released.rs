@@ -59,6 +59,25 @@ pub fn update(root: &Path, name: &str, offered: &str, write: bool) -> Result<boo
     ))
 }
 
+/// The new listing of a crate whose documentation shows the `visible` lines out of `all`. A hidden
+/// item is no promise, unless it is `listed` already, as deprecated items are.
+#[must_use]
+pub fn with_hidden_promises(visible: &str, all: &str, listed: &str) -> String {
+    let mut missing: BTreeSet<String> = listed.lines().map(meaning).collect();
+    for line in visible.lines() {
+        missing.remove(&meaning(line));
+    }
+
+    let mut offered = visible.to_owned();
+    for line in all.lines() {
+        if missing.remove(&meaning(line)) {
+            offered += line;
+            offered.push('\n');
+        }
+    }
+    offered
+}
+
 /// Returns the lines of the listing `name` that `text`, the file of corrections, permits to remove.
 fn corrections<'a>(text: &'a str, name: &str) -> Result<BTreeSet<&'a str>, String> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));

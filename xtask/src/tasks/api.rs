@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use public_api::Builder;
 use test_support::released;
-use xshell::cmd;
+use xshell::{Shell, cmd};
 
 use crate::{cargo, print, repo};
 
@@ -36,20 +36,16 @@ const IGNORED: [&str; 5] = [
 /// Writes the listings, or with `check` compares them.
 pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     let sh = repo::shell()?;
-    let doc = cargo::metadata(&sh)?.target_directory.join("doc");
-    // Features that only nodes turn on are part of the API, too.
-    let features = "--features=node-hook/blob-id";
-    cmd!(
-        sh,
-        "cargo doc --quiet --locked --profile {profile} --workspace --lib --no-deps {features}"
-    )
-    .env("RUSTDOC", repo::root()?.join("xtask/rustdoc-unstable"))
-    .env("RUSTDOCFLAGS", "-Z unstable-options --output-format json")
-    .run()?;
+    let root = repo::root()?;
+    let visible = listings(&sh, profile, "")?;
+    let all = listings(&sh, profile, "--document-hidden-items")?;
+
     let mut failed = Vec::new();
-    for name in CRATES {
-        let listing = listing(&doc.join(name.replace('-', "_")).with_extension("json"))?;
-        match released::update(&repo::root()?, name, &listing, !check) {
+    for ((name, visible), all) in CRATES.into_iter().zip(visible).zip(all) {
+        // `update` reports a listing that cannot be read.
+        let listed = sh.read_file(format!("api/{name}.txt")).unwrap_or_default();
+        let listing = released::with_hidden_promises(&visible, &all, &listed);
+        match released::update(&root, name, &listing, !check) {
             Ok(true) => print::line(&format!("wrote api/{name}.txt")),
             Ok(false) => {}
             Err(error) => failed.push(error),
@@ -64,6 +60,24 @@ pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
         test.env(released::WRITE, "1").run()?;
     }
     Ok(())
+}
+
+/// Runs rustdoc with an additional `flag`, and returns the listing of each of [`CRATES`].
+fn listings(sh: &Shell, profile: &str, flag: &str) -> Result<Vec<String>> {
+    // Features that only nodes turn on are part of the API, too.
+    let features = "--features=node-hook/blob-id";
+    let flags = format!("-Z unstable-options --output-format json {flag}");
+    cmd!(
+        sh,
+        "cargo doc --quiet --locked --profile {profile} --workspace --lib --no-deps {features}"
+    )
+    .env("RUSTDOC", repo::root()?.join("xtask/rustdoc-unstable"))
+    .env("RUSTDOCFLAGS", flags)
+    .run()?;
+
+    let doc = cargo::metadata(sh)?.target_directory.join("doc");
+    let json_of = |name: &str| doc.join(name.replace('-', "_")).with_extension("json");
+    CRATES.iter().map(|name| listing(&json_of(name))).collect()
 }
 
 /// Lists the items of a crate, one on each line, and then the traits that the compiler and derives

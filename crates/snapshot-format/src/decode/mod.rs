@@ -6,7 +6,6 @@
 mod element;
 mod event;
 mod state;
-mod version1;
 
 use alloc::vec::Vec;
 
@@ -22,7 +21,6 @@ use crate::wire::{Reader, Stop};
 use element::EntryOrEnd;
 pub use event::{Entry, Event, Item};
 use state::Machine;
-pub use version1::Decoder;
 
 /// An upper bound in bytes on one element: the longest is an entry with a value of
 /// [`MAX_FIELD_LEN`](crate::limits::MAX_FIELD_LEN), which takes 1,065.
@@ -46,23 +44,16 @@ pub(crate) fn entries(
     })
 }
 
-/// Adapts a fallible callback for [`Decoder::push`] or [`VersionedDecoder::push`].
+/// Adapts a fallible callback for [`VersionedDecoder::push`].
 ///
 /// After the first error, the callback is not called again and [`finish`](Self::finish) returns
 /// that error. The decoder still reads all input, so the caller can report an invalid snapshot in
 /// preference to the callback's error.
 ///
 /// ```
-/// use snapshot_format::{
-///     Encoder, Epoch, Event, FallibleCallback, FormatVersion, Item, SealedHeader, VersionedDecoder
-/// };
+/// use snapshot_format::{Event, FallibleCallback, Item, VersionedDecoder};
 ///
-/// let header = SealedHeader::offline(Epoch(7));
-/// let file = Encoder::sealed_versioned(
-///     Vec::new(),
-///     &header,
-///     FormatVersion::V2
-/// )?.finish_versioned()?.base.sink;
+/// # let file = test_support::rows::snapshot(snapshot_format::Epoch(7), 3);
 /// let mut callback = FallibleCallback::of_items(|item| match item {
 ///     Item::Event(Event::SectionStart(table)) => Err(table),
 ///     _ => Ok(()),
@@ -73,25 +64,8 @@ pub(crate) fn entries(
 /// ```
 #[derive(Debug)]
 pub struct FallibleCallback<F, E> {
-    callback: F,
-    result: Result<(), E>,
-}
-
-impl<E, F: FnMut(Event<'_>) -> Result<(), E>> FallibleCallback<F, E> {
-    /// As [`Self::of_items`], for a `callback` that takes the events of format version 1.
-    #[deprecated = "use `of_items`, which supports every format version"]
-    pub const fn new(callback: F) -> Self {
-        let result = Ok(());
-        Self { callback, result }
-    }
-
-    /// Passes the next event to the callback, unless it has failed before.
-    #[inline]
-    pub fn call(&mut self, event: Event<'_>) {
-        if self.result.is_ok() {
-            self.result = (self.callback)(event);
-        }
-    }
+    pub(crate) callback: F,
+    pub(crate) result: Result<(), E>,
 }
 
 impl<E, F: FnMut(Item<'_>) -> Result<(), E>> FallibleCallback<F, E> {
@@ -154,11 +128,8 @@ pub struct Decoded {
 /// use snapshot_format::{Encoder, Epoch, FormatVersion, Item, SealedHeader, VersionedDecoder};
 ///
 /// let header = SealedHeader::offline(Epoch(7));
-/// let file = Encoder::sealed_versioned(
-///     Vec::new(),
-///     &header,
-///     FormatVersion::V2
-/// )?.finish_versioned()?.base.sink;
+/// let encoder = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V2)?;
+/// let file = encoder.finish_versioned()?.base.sink;
 ///
 /// let mut decoder = VersionedDecoder::new();
 /// let mut marks = 0;

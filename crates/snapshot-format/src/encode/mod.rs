@@ -87,16 +87,6 @@ enum CountPosition<S: Sink> {
 }
 
 impl<S: Sink> Encoder<S> {
-    /// As [`Self::sealed_versioned`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::sealed_versioned`].
-    #[deprecated = "use `sealed_versioned`, which supports every format version"]
-    pub fn sealed(sink: S, header: &SealedHeader) -> Result<Self, EncodeError<S::Error>> {
-        Self::sealed_versioned(sink, header, FormatVersion::V1)
-    }
-
     /// Starts a sealed snapshot of `version`.
     ///
     /// # Errors
@@ -109,20 +99,6 @@ impl<S: Sink> Encoder<S> {
     ) -> Result<Self, EncodeError<S::Error>> {
         header.check().map_err(EncodeError::InvalidHeader)?;
         Self::begin(sink, Header::Sealed(*header), version, CountPosition::After)
-    }
-
-    /// As [`Self::counted_versioned`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// If the sink fails.
-    #[deprecated = "use `counted_versioned`, which supports every format version"]
-    pub fn counted(
-        sink: S,
-        header: &CountedHeader,
-        counts: PerTable<u64>,
-    ) -> Result<Self, EncodeError<S::Error>> {
-        Self::counted_versioned(sink, header, Versioned::v1(counts))
     }
 
     /// Starts a counted snapshot, which will have exactly the version, entries and marks that
@@ -147,19 +123,6 @@ impl<S: Sink> Encoder<S> {
             counts.version,
             CountPosition::Before(counts),
         )
-    }
-
-    /// As [`Self::counted_later_versioned`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::counted_later_versioned`].
-    #[deprecated = "use `counted_later_versioned`, which supports every format version"]
-    pub fn counted_later(sink: S, header: &CountedHeader) -> Result<Self, EncodeError<S::Error>>
-    where
-        S: AmendableSink,
-    {
-        Self::counted_later_versioned(sink, header, FormatVersion::V1)
     }
 
     /// Starts a counted snapshot of `version`, whose counts are filled in by
@@ -321,16 +284,6 @@ impl<S: Sink> Encoder<S> {
             self.flush_rows()?;
         }
         Ok(())
-    }
-
-    /// As [`Self::finish_versioned`], without the format version and the marks.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::finish_versioned`].
-    #[deprecated = "use `finish_versioned`, which supports every format version"]
-    pub fn finish(self) -> Result<Encoded<S>, EncodeError<S::Error>> {
-        self.finish_versioned().map(|encoded| encoded.base)
     }
 
     /// Closes the remaining sections and completes the snapshot. The result has its version and the

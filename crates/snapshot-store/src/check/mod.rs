@@ -18,24 +18,12 @@ use snapshot_format::{ContentHasher, FormatVersion, Table};
 use self::checker::{Cause, Checker};
 pub use self::report::{CheckError, CheckOptions, CheckReport, Problem, Violation};
 pub(crate) use self::rows::check_owned;
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use crate::compat::check;
 use crate::database::{self, Database, OpenError, OpenWarning};
 use crate::objects::{Item, SORT_BUDGET, Sorter};
 use crate::scan::TableView as _;
-
-/// As [`check_versioned`], for format version 1 only.
-///
-/// # Errors
-///
-/// As [`check_versioned`].
-#[deprecated = "use `check_versioned`, which supports every format version"]
-pub fn check(
-    database: &Database,
-    options: &CheckOptions,
-    progress: &Progress,
-    on_violation: impl FnMut(&Violation),
-) -> Result<CheckReport, CheckError> {
-    check_versioned(database, options, FormatVersion::V1, progress, on_violation)
-}
 
 /// Checks the tables of `database`, which was opened with all of
 /// [`ColumnFamily::ALL`](node_tables::ColumnFamily::ALL), and hands each violation to

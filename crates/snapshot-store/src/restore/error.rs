@@ -59,6 +59,7 @@ pub enum RestoreError {
         path: PathBuf,
         families: Vec<String>,
     },
+    #[doc(hidden)]
     #[deprecated = "never returned: the database stays where it is"]
     #[error("cannot exchange {path} for the finished database")]
     Exchange { path: PathBuf, source: io::Error },
@@ -67,6 +68,7 @@ pub enum RestoreError {
          make them durable"
     )]
     NotDurable { path: PathBuf, source: Box<Self> },
+    #[doc(hidden)]
     #[deprecated = "never returned: a failed cleanup is a warning"]
     #[error("{path} has the restored tables, but the restore could not clean up: run it again")]
     Unfinished { path: PathBuf, source: Box<Self> },
@@ -151,6 +153,7 @@ pub enum Finding {
         family: String,
         comparator: String,
     },
+    #[doc(hidden)]
     #[deprecated = "never returned: the logs are not held in memory"]
     #[error("{path} needs {needed} bytes of memory, and {available} are free")]
     TooLittleMemory {
@@ -212,14 +215,19 @@ obstacles! {
     Busy: "is locked by another restore that is still running: wait until it has finished",
     Started: "was opened by a node during the restore, or its file LOCK was deleted: stop the \
         node, and restore again",
+    #[doc(hidden)]
     #[deprecated = "never returned: the directory may be a mount point"]
     MountPoint: "is a mount point",
+    #[doc(hidden)]
     #[deprecated = "never returned: other directories stay"]
     MountBelow: "is a mount point, which is no part of the database",
+    #[doc(hidden)]
     #[deprecated = "never returned: only files of the database matter"]
     NotPlain: "is neither a file nor a directory",
+    #[doc(hidden)]
     #[deprecated = "never returned: no names are made of the path"]
     LongName: "is so long that names made of it are too long",
+    #[doc(hidden)]
     #[deprecated = "never returned: nothing beside the database is in the way"]
     Occupied: "is in the way and was not made by a restore",
     Wiping: "exists, so `db-tool wipe-node-state` or `restore-node-state` has not finished, and \

@@ -95,13 +95,6 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// As [`Self::snapshot_versioned`], without the format version and the marks.
-    #[deprecated = "use `snapshot_versioned`, which supports every format version"]
-    #[must_use]
-    pub const fn snapshot(&self) -> &SnapshotSummary {
-        &self.snapshot.base
-    }
-
     /// The snapshot with its format version and number of marks.
     #[must_use]
     pub const fn snapshot_versioned(&self) -> &Versioned<SnapshotSummary> {

@@ -50,7 +50,7 @@ impl Difference {
     }
 
     /// The same difference, unless it is in the marks.
-    pub(super) fn of_objects(&self) -> Option<RowDifference> {
+    pub(crate) fn of_objects(&self) -> Option<RowDifference> {
         let AnyTable::Objects(table) = self.table else {
             return None;
         };

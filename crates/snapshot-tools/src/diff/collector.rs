@@ -314,13 +314,6 @@ impl Collector {
         Sides::new(a.unsaid(&[b]), b.unsaid(&[a]))
     }
 
-    /// As [`Self::finish_versioned`], without the marks.
-    #[deprecated = "use `finish_versioned`, which supports every format version"]
-    #[must_use]
-    pub fn finish(self) -> DiffSummary {
-        self.finish_versioned().base
-    }
-
     /// Returns the counts, including the marks. Call this after
     /// [`diff_versioned`](super::diff_versioned).
     #[must_use]

@@ -20,6 +20,9 @@ use std::convert::Infallible;
 
 use snapshot_format::{FormatVersion, Framing, ObjectId, RawRow, SectionId, Table, ValueError};
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use crate::compat::diff;
 use crate::row::Row;
 use crate::rows::Rows;
 use crate::side::{Side, Sides};
@@ -52,27 +55,6 @@ pub enum DiffError<E, F = Infallible> {
         key: ObjectId,
         source: ValueError,
     },
-}
-
-/// As [`diff_versioned`], for snapshots of version 1.
-///
-/// # Errors
-///
-/// As [`diff_versioned`], and if a side has marks.
-#[deprecated = "use `diff_versioned`, which supports every format version"]
-pub fn diff<E, F>(
-    a: &mut impl Rows<Error = E>,
-    b: &mut impl Rows<Error = E>,
-    order: Framing,
-    collector: &mut Collector,
-    mut on_difference: impl FnMut(&RowDifference) -> Result<(), F>,
-) -> Result<(), DiffError<E, F>> {
-    collector.set_versions(Sides::default());
-    diff_versioned(a, b, order, collector, |difference| {
-        difference
-            .of_objects()
-            .map_or(Ok(()), |row| on_difference(&row))
-    })
 }
 
 /// Compares two snapshots, whose tables must both be in the order of the framing `order`. Counts

@@ -8,34 +8,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::{ContentDigest, Digest, FormatVersion, Header, PerTable};
 
 use super::parts::{MarksMembers, Part, Prefix, RangePrint, TablePrint};
-use super::tree::{self, AnyFocus, Focus, RowPrints};
+use super::tree::{self, AnyFocus};
 use crate::row::Row;
 use crate::table::{AnyTable, Tables};
-
-/// The version of a [`Fingerprint`]'s document. A document has the same version as its snapshot.
-pub const VERSION: u32 = 1;
 
 /// The maximum size of a document, in bytes. The fingerprint of tables with a billion rows has
 /// about 20 KiB.
 pub const MAX_DOCUMENT: usize = 64 * 1024;
 
-/// The fingerprint of a snapshot of any version. The fields mean the same as in [`Fingerprint`].
+/// The fingerprint of a snapshot of any version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "`Fingerprint` describes the fields")]
+#[expect(missing_docs, reason = "the names say what the other fields are")]
 pub struct VersionedFingerprint {
-    pub input: String,
-    pub kind: InputKind,
-    pub header: Header,
-    pub digests: Digests,
-    pub content: ContentDigest,
-    pub tables: Tables<TablePrint>,
-}
-
-/// The fingerprint of a version 1 snapshot. For any version, use [`VersionedFingerprint`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say what the fields are")]
-pub struct Fingerprint {
     /// The name of the snapshot or database, as its operator gave it.
     pub input: String,
     pub kind: InputKind,
@@ -44,7 +29,7 @@ pub struct Fingerprint {
     pub digests: Digests,
     /// The digest of all rows of all tables. It does not depend on framing and header.
     pub content: ContentDigest,
-    pub tables: PerTable<TablePrint>,
+    pub tables: Tables<TablePrint>,
 }
 
 /// The kind of input that a fingerprint was taken of.
@@ -80,70 +65,6 @@ pub enum DocumentError {
     Json(#[from] serde_json::Error),
     #[error("fingerprint version {got} is not supported: use a newer version of this program")]
     Version { got: u64 },
-}
-
-impl Fingerprint {
-    /// As [`VersionedFingerprint::new`], with the digests of a [`super::Fingerprinter`].
-    #[deprecated = "use `VersionedFingerprint::new`, which supports every format version"]
-    #[must_use]
-    pub fn new(
-        input: String,
-        kind: InputKind,
-        header: Header,
-        digests: Digests,
-        rows: RowPrints,
-    ) -> Self {
-        Self {
-            input,
-            kind,
-            header,
-            digests,
-            content: rows.content,
-            tables: rows.tables,
-        }
-    }
-
-    /// As [`VersionedFingerprint::parse`], for format version 1 only.
-    ///
-    /// # Errors
-    ///
-    /// As [`VersionedFingerprint::parse`], and for a document of another version.
-    #[deprecated = "use `VersionedFingerprint::parse`, which supports every format version"]
-    pub fn parse(document: &[u8]) -> Result<Self, DocumentError> {
-        parse(document, &[FormatVersion::V1])
-    }
-
-    /// The number of rows in all tables.
-    #[must_use]
-    pub fn rows(&self) -> u64 {
-        self.tables.iter().map(|(_, table)| table.rows).sum()
-    }
-
-    /// The keys that the fingerprint examines closely.
-    #[must_use]
-    pub fn focus(&self) -> Focus {
-        let ranges = self.tables.iter().filter_map(|(table, print)| {
-            let range = print.range.as_ref()?;
-            Some(Focus::Range(table, range.prefix))
-        });
-        match ranges.collect::<Vec<_>>()[..] {
-            [range] => range,
-            _ => Focus::All,
-        }
-    }
-}
-
-impl From<Fingerprint> for VersionedFingerprint {
-    fn from(print: Fingerprint) -> Self {
-        Self {
-            input: print.input,
-            kind: print.kind,
-            header: print.header,
-            digests: print.digests,
-            content: print.content,
-            tables: Tables::new(print.tables, None),
-        }
-    }
 }
 
 impl VersionedFingerprint {
@@ -223,7 +144,7 @@ impl VersionedFingerprint {
 }
 
 /// Reads a document, if it has one of the `known` versions.
-fn parse<T: DeserializeOwned>(
+pub(crate) fn parse<T: DeserializeOwned>(
     document: &[u8],
     known: &[FormatVersion],
 ) -> Result<T, DocumentError> {
@@ -315,31 +236,6 @@ impl<'de> Deserialize<'de> for VersionedFingerprint {
         }
         print.check(document.rows).map_err(D::Error::custom)?;
         Ok(print)
-    }
-}
-
-impl Serialize for Fingerprint {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        VersionedFingerprint::from(self.clone()).serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Fingerprint {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let print = VersionedFingerprint::deserialize(deserializer)?;
-        if print.version().has_marks() {
-            return Err(D::Error::custom(
-                "version 2 requires `VersionedFingerprint`",
-            ));
-        }
-        Ok(Self {
-            input: print.input,
-            kind: print.kind,
-            header: print.header,
-            digests: print.digests,
-            content: print.content,
-            tables: print.tables.objects,
-        })
     }
 }
 

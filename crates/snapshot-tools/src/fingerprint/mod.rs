@@ -4,17 +4,16 @@
 //! [`VersionedFingerprinter`] takes the fingerprint of a snapshot, and `document` writes and reads
 //! it as JSON.
 
-mod document;
+pub(crate) mod document;
 mod parts;
 pub(crate) mod tree;
 
-pub use document::{
-    Digests, DocumentError, Fingerprint, InputKind, MAX_DOCUMENT, VERSION, VersionedFingerprint,
-};
+pub use document::{Digests, DocumentError, InputKind, MAX_DOCUMENT, VersionedFingerprint};
 pub use parts::{
     ParsePrefixError, Part, PartDigest, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint,
     ShortDigest, SubRange, TablePrint,
 };
-pub use tree::{
-    AnyFocus, Fingerprinter, Focus, MOST_KEYS, RowPrints, VersionedFingerprinter, range, row,
-};
+pub use tree::{AnyFocus, MOST_KEYS, VersionedFingerprinter, range, row};
+
+#[doc(hidden)]
+pub use crate::compat::{Fingerprint, Fingerprinter, Focus, RowPrints, VERSION};

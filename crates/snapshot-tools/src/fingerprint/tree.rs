@@ -7,10 +7,7 @@
 use std::mem;
 
 use blake3::Hasher;
-use snapshot_format::{
-    ContentDigest, Event, FormatVersion, Framing, Header, Item, ObjectId, PerTable, RangeHasher,
-    Table,
-};
+use snapshot_format::{ContentDigest, FormatVersion, Framing, Item, ObjectId, RangeHasher, Table};
 
 use super::parts::{
     Part, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint, ShortDigest, SubRange, TablePrint,
@@ -26,29 +23,8 @@ const ROW: &str = "blob-snapshot fingerprint v1: row";
 pub const MOST_KEYS: usize = 48;
 
 /// The keys that a fingerprint examines closely: it has a digest for each part of their range, or
-/// for each row.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Focus {
-    /// All keys of all tables.
-    #[default]
-    All,
-    /// The keys of one table that begin with a prefix.
-    Range(Table, Prefix),
-}
-
-impl Focus {
-    /// The prefix of the keys of `table` that are examined; `None` if none are.
-    #[must_use]
-    pub fn of(&self, table: Table) -> Option<Prefix> {
-        match self {
-            Self::All => Some(Prefix::EMPTY),
-            Self::Range(of, prefix) => (*of == table).then_some(*prefix),
-        }
-    }
-}
-
-/// As [`Focus`], for any table: the keys of one table that begin with a prefix, or `None` for all
-/// keys of all tables.
+/// for each row. They are the keys of one table that begin with a prefix, or with `None` all keys
+/// of all tables.
 pub type AnyFocus = Option<(AnyTable, Prefix)>;
 
 /// The prefix of the keys of `table` that are examined; `None` if none are.
@@ -63,25 +39,6 @@ pub(super) fn examined(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
 #[derive(Clone, Debug)]
 pub struct VersionedFingerprinter {
     tables: PerAnyTable<TableTree>,
-}
-
-/// A [`VersionedFingerprinter`] for version 1.
-#[derive(Clone, Debug)]
-pub struct Fingerprinter {
-    header: Option<Header>,
-    rows: VersionedFingerprinter,
-}
-
-/// The digests of a snapshot's rows. [`Fingerprint::new`](super::Fingerprint::new) adds the other
-/// fields of a document.
-#[derive(Clone, Debug)]
-pub struct RowPrints {
-    /// The header of the snapshot; `None` if the decoder reported none.
-    pub header: Option<Header>,
-    /// The digest of all rows of all tables.
-    pub content: ContentDigest,
-    /// The digests of each table.
-    pub tables: PerTable<TablePrint>,
 }
 
 impl VersionedFingerprinter {
@@ -104,38 +61,6 @@ impl VersionedFingerprinter {
     #[must_use]
     pub fn finish(self) -> Tables<TablePrint> {
         self.tables.finish(TableTree::finish)
-    }
-}
-
-impl Fingerprinter {
-    /// As [`VersionedFingerprinter::new`], for format version 1 only.
-    #[deprecated = "use `VersionedFingerprinter::new`, which supports every format version"]
-    #[must_use]
-    pub fn new(focus: Focus) -> Self {
-        let rows = VersionedFingerprinter::new(match focus {
-            Focus::All => None,
-            Focus::Range(table, prefix) => Some((AnyTable::Objects(table), prefix)),
-        });
-        Self { header: None, rows }
-    }
-
-    /// Adds the next event of a decoder.
-    pub fn event(&mut self, event: &Event<'_>) {
-        if let Event::Header(header) = event {
-            self.header = Some(**header);
-        }
-        self.rows.item(&Item::Event(*event));
-    }
-
-    /// Returns the digests. Call this after the last event.
-    #[must_use]
-    pub fn finish(self) -> RowPrints {
-        let tables = self.rows.finish();
-        RowPrints {
-            header: self.header,
-            content: content_of(&tables, FormatVersion::V1),
-            tables: tables.objects,
-        }
     }
 }
 

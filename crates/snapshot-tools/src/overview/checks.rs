@@ -6,6 +6,9 @@ use serde::Serialize;
 use snapshot_format::{Framing, Table};
 
 use super::{MOST_POOLS, Overview, Pools, Suspect, Suspects, VersionedOverview};
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use crate::compat::checks;
 use crate::header::Origin;
 use crate::statistics::TableStatistics;
 use crate::text::Count;
@@ -63,10 +66,8 @@ pub fn worst<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Level {
     levels.max().unwrap_or(Level::Good)
 }
 
-/// As [`checks_versioned`], without the marks.
-#[deprecated = "use `checks_versioned`, which supports every format version"]
-#[must_use]
-pub fn checks(overview: &Overview) -> Vec<Check> {
+/// Checks the header and the three tables.
+pub(crate) fn check_tables(overview: &Overview) -> Vec<Check> {
     vec![
         whole(overview),
         epoch(overview),
@@ -82,8 +83,7 @@ pub fn checks(overview: &Overview) -> Vec<Check> {
 /// Checks a snapshot that was decoded without an error, including the marks of format version 2.
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
-    #[expect(deprecated, reason = "the marks are checked below")]
-    let mut all = checks(&overview.base);
+    let mut all = check_tables(&overview.base);
     // Marks count as rows, as in every other output.
     let (tables, marks) = (overview.base.rows(), overview.marks.as_ref());
     if let Some(check) = all.iter_mut().find(|it| **it == good(Count(tables, "row"))) {

@@ -8,6 +8,9 @@ use snapshot_format::PerTable;
 
 use super::checks::{Check, bad, doubt, good};
 use super::{KeyRanges, Overview, VersionedOverview};
+#[doc(hidden)]
+#[expect(deprecated, reason = "earlier programs use this name")]
+pub use crate::compat::divergence;
 use crate::groups::{by_key, largest_first};
 use crate::header::HeaderFacts;
 use crate::table::AnyTable;
@@ -94,15 +97,6 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
-/// As [`divergence_versioned`], without the marks.
-#[deprecated = "use `divergence_versioned`, which supports every format version"]
-#[must_use]
-pub fn divergence(overviews: &[&Overview]) -> Divergence {
-    divergence_with(overviews, |index| {
-        overviews.get(index).map(|overview| &overview.ranges)
-    })
-}
-
 /// Compares snapshots of one epoch and of any version. The marks count only if all snapshots have
 /// them; the second result is then the first bytes of the blob IDs whose marks differ.
 #[must_use]
@@ -123,7 +117,7 @@ pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Op
 }
 
 /// `rows_of` returns what identifies the rows of the snapshot with an index.
-fn divergence_with<K: PartialEq>(
+pub(crate) fn divergence_with<K: PartialEq>(
     overviews: &[&Overview],
     rows_of: impl Fn(usize) -> K,
 ) -> Divergence {

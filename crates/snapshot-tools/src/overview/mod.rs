@@ -208,11 +208,6 @@ impl Collector {
         }
     }
 
-    /// Adds the next event of a decoder.
-    pub fn event(&mut self, event: &Event<'_>) {
-        self.item(&Item::Event(*event));
-    }
-
     /// Adds the next item of a decoder for any version. [`Self::finish_versioned`] must follow.
     pub fn item(&mut self, item: &Item<'_>) {
         self.statistics.item(item);
@@ -222,14 +217,6 @@ impl Collector {
         if let Some(Event::Entry(entry)) = item.event() {
             self.entry(&entry);
         }
-    }
-
-    /// As [`Self::finish_versioned`], but `None` if the snapshot has marks.
-    #[deprecated = "use `finish_versioned`, which supports every format version"]
-    #[must_use]
-    pub fn finish(self) -> Option<Overview> {
-        let overview = self.finish_versioned()?;
-        overview.marks.is_none().then_some(overview.base)
     }
 
     /// Returns the overview, including the marks; `None` if there was no header. Call this after

@@ -1,0 +1,175 @@
+//! Deprecated names that released programs use. Each is an adapter to a current function, and
+//! handles only format version 1. They are hidden from the documentation.
+
+use std::io::{self, Read, Write};
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use snapshot_format::{Event, FormatVersion, Item, SealedHeader, Versioned, VersionedDecoder};
+#[cfg(feature = "blob-id")]
+use snapshot_trust::{BlobMetadata, Network, Statement};
+
+#[cfg(feature = "blob-id")]
+use crate::blob_id::statement_versioned;
+use crate::boundary::BoundaryRecord;
+use crate::chunks::{ChunkFile, ChunkFileError, ChunkOptions, ChunkWriter, join_versioned};
+use crate::progress::Progress;
+use crate::publish::PublishWarning;
+use crate::summary::SnapshotSummary;
+use crate::verify::{
+    Hashing, ReadError, SnapshotReader, VerifyError, decode_file_with, decode_reader,
+};
+
+impl SnapshotReader {
+    /// As [`Self::decode_versioned`], for version 1 only.
+    #[doc(hidden)]
+    #[deprecated = "use `decode_versioned`, which supports every format version"]
+    pub fn decode(
+        self,
+        hashing: Hashing,
+        progress: &Progress,
+        mut on_event: impl FnMut(Event<'_>) -> ControlFlow<()>,
+    ) -> Result<SnapshotSummary, VerifyError> {
+        let on_item = |item: Item<'_>| {
+            item.event()
+                .map_or(ControlFlow::Continue(()), &mut on_event)
+        };
+        Ok(self
+            .decode_with(decoder(), hashing, progress, on_item)?
+            .base)
+    }
+}
+
+/// As [`verify_file_versioned`](crate::verify_file_versioned), for version 1 only.
+#[doc(hidden)]
+#[deprecated = "use `verify_file_versioned`, which supports every format version"]
+#[expect(deprecated, reason = "it calls another adapter")]
+pub fn verify_file(path: &Path, progress: &Progress) -> Result<SnapshotSummary, VerifyError> {
+    decode_file(path, Hashing::File, progress, |_| {})
+}
+
+/// As [`decode_file_versioned`](crate::decode_file_versioned), for version 1 only.
+#[doc(hidden)]
+#[deprecated = "use `decode_file_versioned`, which supports every format version"]
+pub fn decode_file(
+    path: &Path,
+    hashing: Hashing,
+    progress: &Progress,
+    on_event: impl FnMut(Event<'_>),
+) -> Result<SnapshotSummary, VerifyError> {
+    Ok(decode_file_with(decoder(), path, hashing, progress, events(on_event))?.base)
+}
+
+/// As [`decode_versioned`](crate::decode_versioned), for version 1 only.
+#[doc(hidden)]
+#[deprecated = "use `decode_versioned`, which supports every format version"]
+pub fn decode(
+    reader: impl Read,
+    hashing: Hashing,
+    progress: &Progress,
+    on_event: impl FnMut(Event<'_>),
+) -> Result<SnapshotSummary, ReadError> {
+    Ok(decode_reader(decoder(), reader, hashing, progress, events(on_event))?.base)
+}
+
+fn decoder() -> VersionedDecoder {
+    VersionedDecoder::new().up_to(FormatVersion::V1)
+}
+
+fn events(mut on_event: impl FnMut(Event<'_>)) -> impl FnMut(Item<'_>) {
+    move |item| {
+        if let Some(event) = item.event() {
+            on_event(event);
+        }
+    }
+}
+
+/// As [`statement_versioned`], for a snapshot of version 1.
+#[cfg(feature = "blob-id")]
+#[doc(hidden)]
+#[deprecated = "use `statement_versioned`, which supports every format version"]
+#[must_use]
+pub fn statement(
+    network: Network,
+    summary: &SnapshotSummary,
+    metadata: &BlobMetadata,
+) -> Statement {
+    statement_versioned(network, &Versioned::v1(*summary), metadata)
+}
+
+impl BoundaryRecord {
+    /// As [`Self::read_versioned`], without the format version.
+    #[doc(hidden)]
+    #[deprecated = "use `read_versioned`, which supports every format version"]
+    pub fn read(checkpoint: &Path) -> io::Result<Option<Self>> {
+        Ok(Self::read_versioned(checkpoint)?.map(|(record, _)| record))
+    }
+
+    /// As [`Self::encode_versioned`], for format version 1 only.
+    #[doc(hidden)]
+    #[deprecated = "use `encode_versioned`, which supports every format version"]
+    pub fn encode(&self) -> io::Result<Vec<u8>> {
+        self.encode_versioned(FormatVersion::V1)
+    }
+}
+
+/// Chunk files that have appeared, in order.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct WrittenChunks {
+    pub chunks: Vec<ChunkFile>,
+    pub warnings: Vec<PublishWarning>,
+}
+
+impl ChunkWriter {
+    /// As [`Self::new_versioned`], for format version 1 only.
+    #[doc(hidden)]
+    #[deprecated = "use `new_versioned`, which supports every format version"]
+    pub fn new(
+        header: &SealedHeader,
+        count: u32,
+        whole: &Path,
+        options: ChunkOptions,
+    ) -> Result<Self, ChunkFileError> {
+        Self::new_versioned(header, FormatVersion::V1, count, whole, options)
+    }
+
+    /// As [`Self::finish_versioned`], without the numbers of marks.
+    #[doc(hidden)]
+    #[deprecated = "use `finish_versioned`, which supports every format version"]
+    pub fn finish(self) -> Result<WrittenChunks, ChunkFileError> {
+        let (chunks, warnings) = self.finish_versioned()?;
+        let chunks = chunks.into_iter().map(|chunk| chunk.base).collect();
+        Ok(WrittenChunks { chunks, warnings })
+    }
+}
+
+/// As [`join_versioned`], for format version 1 only. `progress` advances in bytes, and starts over
+/// with each file.
+#[doc(hidden)]
+#[deprecated = "use `join_versioned`, which supports every format version"]
+#[expect(deprecated, reason = "it calls other adapters")]
+pub fn join(
+    files: &[PathBuf],
+    out: impl Write,
+    progress: &Progress,
+) -> Result<SnapshotSummary, ChunkFileError> {
+    join_with(files, out, |path, on_event| {
+        decode_file(path, Hashing::File, progress, on_event)
+    })
+}
+
+/// As [`join_versioned`], for format version 1 only.
+#[doc(hidden)]
+#[deprecated = "use `join_versioned`, which supports every format version"]
+pub fn join_with(
+    files: &[PathBuf],
+    out: impl Write,
+    mut read: impl FnMut(&Path, &mut dyn FnMut(Event<'_>)) -> Result<SnapshotSummary, VerifyError>,
+) -> Result<SnapshotSummary, ChunkFileError> {
+    let joined = join_versioned(files, out, |path, on_item| {
+        let on_event = &mut |event: Event<'_>| on_item(Item::Event(event));
+        read(path, on_event).map(Versioned::v1)
+    })?;
+    Ok(joined.base)
+}
