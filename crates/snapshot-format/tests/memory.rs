@@ -1,7 +1,6 @@
 //! SF-090: memory is bounded, whatever the size of the snapshot. Alone in its process, because it
 //! looks at the memory of the process.
 #![cfg(target_os = "linux")]
-#![allow(deprecated, reason = "tests may call the adapters")]
 
 use std::convert::Infallible;
 
@@ -75,7 +74,7 @@ fn encode_and_decode(entries: u64) -> u64 {
         };
         encoder.mark(&mark).unwrap();
     }
-    let encoded = encoder.finish().unwrap();
+    let encoded = encoder.finish_versioned().unwrap().base;
     let mut decoder = encoded.sink.0;
     assert_eq!(decoder.push(&[], |_event| {}), Ok(Status::Complete));
     let decoded = decoder.end().unwrap();

@@ -7,12 +7,13 @@ use std::path::Path;
 use lab::bench::{baseline, upstream};
 use lab::node::bench_db::{BenchDb, BenchPlan, EPOCH, make_bench_db};
 use node_tables::ColumnFamily;
-use snapshot_file::{Progress, SnapshotSummary, encode_blob, verify_file};
+use snapshot_file::{Progress, SnapshotSummary, encode_blob, verify_file_versioned};
 use snapshot_format::{
     BlobId, CountedHeader, Epoch, EventId, FormatVersion, Header, SealedHeader, TransactionDigest,
+    Versioned,
 };
 use snapshot_store::check::{CheckOptions, check_versioned};
-use snapshot_store::{CreateOptions, Database, OpenOptions, create_file, create_file_versioned};
+use snapshot_store::{CreateOptions, Database, OpenOptions, create_file_versioned};
 use snapshot_trust::ShardCount;
 
 const ROWS: u64 = 12_345;
@@ -25,11 +26,19 @@ fn header() -> SealedHeader {
     SealedHeader::offline(Epoch(31))
 }
 
-fn ours(db: &Path, path: &Path) -> SnapshotSummary {
+fn ours(db: &Path, path: &Path) -> Versioned<SnapshotSummary> {
     let database = Database::open(db, &OpenOptions::default()).expect("the database is whole");
     let header = Header::Sealed(header());
     let options = CreateOptions::default();
-    create_file(&database, &header, path, &options, &Progress::new()).expect("the rows are sound")
+    create_file_versioned(
+        &database,
+        &header,
+        FormatVersion::V1,
+        path,
+        &options,
+        &Progress::new(),
+    )
+    .expect("the rows are sound")
 }
 
 #[test]
@@ -54,7 +63,7 @@ fn the_baseline_writes_reads_and_loads_the_same_rows() {
     );
 
     assert_eq!(
-        verify_file(&their_path, &Progress::new()).expect("a snapshot"),
+        verify_file_versioned(&their_path, &Progress::new()).expect("a snapshot"),
         summary
     );
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use lab::node::bench_db::{BenchDb, BenchPlan, EPOCH, make_bench_db};
 use node_tables::ColumnFamily;
 use snapshot_file::Progress;
-use snapshot_format::PerObjectBlobInfo;
-use snapshot_store::check::{CheckOptions, check};
+use snapshot_format::{FormatVersion, PerObjectBlobInfo};
+use snapshot_store::check::{CheckOptions, check_versioned};
 use snapshot_store::{Database, OpenOptions};
 
 use crate::support::{Rows, dir, dump, tables};
@@ -65,8 +65,14 @@ fn bench_db_passes_check() {
             epoch: Some(EPOCH),
             scratch: dir.path().to_path_buf(),
         };
-        let report = check(&database, &options, &Progress::new(), |it| panic!("{it}"))
-            .expect("the tables are readable");
+        let report = check_versioned(
+            &database,
+            &options,
+            FormatVersion::V1,
+            &Progress::new(),
+            |it| panic!("{it}"),
+        )
+        .expect("the tables are readable");
         assert_eq!(report.rows, made.tables);
         assert_eq!(report.aggregate_rows, rows + rows / 20);
         assert_eq!(report.invalid_rows, report.aggregate_rows.div_ceil(10_000));

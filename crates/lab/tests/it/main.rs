@@ -3,8 +3,6 @@
 //!
 //! All tests are in one program, since each program has to link RocksDB.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
-
 mod baseline;
 mod bench_db;
 mod blob_snapshot;

@@ -220,7 +220,7 @@ async fn a_checkpoint_of_another_boundary_is_replaced() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let hook = node.hook(Mode::Checkpoint);
-        let outcome = hook.hook.on_epoch_boundary(other).await;
+        let outcome = hook.capture(other).await;
         assert_eq!(outcome, Outcome::Taken);
         hook.hook.idle().await;
         write_rows(&node.db, 400, 410);

@@ -17,7 +17,7 @@ use crate::common::{
 };
 use node_hook::{BlobInfoSnapshotConfig, DIRECTORY, Mode, Network, Outcome, Step};
 use rustix::process::{Signal, getpid, kill_process};
-use snapshot_file::{Progress, verify_file};
+use snapshot_file::{Progress, verify_file_versioned};
 use snapshot_format::{Epoch, Framing};
 use snapshot_store::Db;
 use snapshot_store::node::RocksDbStore;
@@ -34,7 +34,7 @@ const LIST: &str = "snapshot_epoch_7.invalid-blobs";
 
 /// What is to be said of the snapshot at `path`.
 fn statement(path: &Path) -> Statement {
-    let summary = verify_file(path, &Progress::new()).expect("sound");
+    let summary = verify_file_versioned(path, &Progress::new()).expect("sound");
     let bytes = fs::read(path).expect("there");
     let shards = ShardCount::new(SHARDS).expect("enough");
     let spill = Mutex::new(Vec::new());
@@ -133,7 +133,7 @@ async fn a_signer_that_hangs_holds_up_neither_a_boundary_nor_the_end() {
         let (hand, hangs, let_go) = Hand::hanging();
         let hook = signing(&node, mode, hand);
         for epoch in [7, 8] {
-            let outcome = hook.hook.on_epoch_boundary(boundary(epoch)).await;
+            let outcome = hook.capture(boundary(epoch)).await;
             assert_eq!(outcome, Outcome::Taken);
             // It is never let go, and asked for the next snapshot all the same.
             hangs.recv().expect("asked to sign");
@@ -160,7 +160,7 @@ async fn an_attestation_that_fails_as_the_node_stops_is_left_to_the_next_start()
     });
     let config = with_blob_ids(Mode::Snapshot);
     let hook = signing_as(config, &node, Hand::Signs, Some(Arc::new(probe)));
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     is_reached.recv().expect("it is signed");
     let mut shutdown = pin!(hook.hook.shutdown());

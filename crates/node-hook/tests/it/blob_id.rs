@@ -166,7 +166,7 @@ async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
         let hook = node.hook_on(only_blob_ids(mode), node.store(), Some(gate));
-        let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+        let outcome = hook.capture(boundary(7)).await;
         assert_eq!(outcome, Outcome::Taken);
         keeper.wait();
         // The file is there and counted, and the one who computes its ID does not move until the
@@ -234,11 +234,11 @@ async fn blob_id_job_pauses_during_checkpoint() {
         .build()
         .expect("a new registry");
     let hook = Hook { hook, registry };
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
     store.on_checkpoint(Act::Hang);
-    let mut at_boundary = pin!(hook.hook.on_epoch_boundary(boundary(8)));
+    let mut at_boundary = pin!(hook.capture(boundary(8)));
     begin(at_boundary.as_mut()).await;
     hanging.wait();
     keeper.open();

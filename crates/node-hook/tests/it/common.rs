@@ -26,7 +26,7 @@ use snapshot_format::{
 };
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::node::RocksDbStore;
-use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create, options};
+use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create_versioned, options};
 use tempfile::TempDir;
 use test_support::rows;
 
@@ -220,7 +220,16 @@ impl Node {
         let database = Database::open(checkpoint, &OpenOptions::default()).expect("whole");
         let mut bytes = Vec::new();
         let options = CreateOptions::default();
-        create(&database, header, &mut bytes, &options, &Progress::new()).expect("sound");
+        create_versioned(
+            &database,
+            header,
+            FormatVersion::V1,
+            &mut bytes,
+            None,
+            &options,
+            &Progress::new(),
+        )
+        .expect("sound");
         bytes
     }
 
@@ -263,11 +272,16 @@ impl Hook {
         self.hook.idle().await;
     }
 
+    /// Gets through a boundary in format version 1, without waiting for the background work.
+    pub(crate) async fn capture(&self, boundary: EpochBoundary) -> Outcome {
+        self.hook
+            .on_epoch_boundary_versioned(boundary, FormatVersion::V1)
+            .await
+    }
+
     /// Gets through a boundary and what follows in the background.
     pub(crate) async fn boundary(&self, epoch: u32) -> Outcome {
-        let outcome = self.hook.on_epoch_boundary(boundary(epoch)).await;
-        self.hook.idle().await;
-        outcome
+        self.boundary_versioned(epoch, FormatVersion::V1).await
     }
 
     /// As [`boundary`](Self::boundary), with a format version.

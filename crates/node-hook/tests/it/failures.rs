@@ -82,7 +82,7 @@ async fn timed_out(hook: &crate::common::Hook, epoch: u32, hanging: Hanging) -> 
         tokio::time::advance(Duration::from_secs(2)).await;
         hanging
     };
-    tokio::join!(hook.hook.on_epoch_boundary(boundary(epoch)), limit_passes)
+    tokio::join!(hook.capture(boundary(epoch)), limit_passes)
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +182,7 @@ async fn a_checkpoint_with_the_right_content_is_published_after_the_time_limit()
         tokio::time::advance(Duration::from_secs(61)).await;
         keeper
     };
-    let at_boundary = hook.hook.on_epoch_boundary(boundary(7));
+    let at_boundary = hook.capture(boundary(7));
     let (outcome, keeper) = tokio::join!(at_boundary, limit_passes);
     assert_eq!(outcome, Outcome::Taken);
     assert_eq!(node.names(), ["checkpoint_epoch_7.tmp"]);
@@ -202,7 +202,7 @@ async fn a_boundary_that_is_cancelled_leaves_nothing() {
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
     store.on_checkpoint(Act::Hang);
     {
-        let mut at_boundary = pin!(hook.hook.on_epoch_boundary(boundary(7)));
+        let mut at_boundary = pin!(hook.capture(boundary(7)));
         let mut context = Context::from_waker(Waker::noop());
         assert!(at_boundary.as_mut().poll(&mut context).is_pending());
         hanging.wait();
@@ -419,7 +419,7 @@ fn a_hook_without_a_runtime_fails_but_does_not_panic() {
     let hook = node.hook(Mode::Checkpoint);
     hook.hook.start();
     assert_eq!(hook.failures_in("start"), 1.0);
-    let mut at_boundary = pin!(hook.hook.on_epoch_boundary(boundary(7)));
+    let mut at_boundary = pin!(hook.capture(boundary(7)));
     let polled = at_boundary
         .as_mut()
         .poll(&mut Context::from_waker(Waker::noop()));
@@ -436,7 +436,7 @@ fn a_runtime_without_a_timer_fails_but_does_not_panic() {
     let hook = node.hook(Mode::Checkpoint);
     runtime.block_on(hook.start());
     assert_eq!(hook.failures_in("start"), 1.0);
-    let outcome = runtime.block_on(hook.hook.on_epoch_boundary(boundary(7)));
+    let outcome = runtime.block_on(hook.capture(boundary(7)));
     assert_eq!(outcome, Outcome::Failed(Stage::Checkpoint));
     assert_eq!(hook.failures_in("checkpoint"), 1.0);
     drop(runtime);

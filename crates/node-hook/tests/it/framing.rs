@@ -7,7 +7,7 @@ use crate::common::{
     Hook, Node, boundary, config, header, identity, metric, scraped, write_rows, written,
 };
 use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, Mode, Outcome, Step};
-use snapshot_file::{Progress, verify_file};
+use snapshot_file::{Progress, verify_file_versioned};
 use snapshot_format::{CountedHeader, Framing, Header};
 
 /// The modes that write a file.
@@ -101,7 +101,7 @@ async fn with_counted_files_the_metrics_are_those_of_released_nodes_too() {
     for epoch in [19, 20] {
         assert_eq!(hook.boundary(epoch).await, Outcome::Taken);
         let path = node.path(&format!("snapshot_epoch_{epoch}.bin"));
-        let summary = verify_file(&path, &Progress::new()).expect("whole");
+        let summary = verify_file_versioned(&path, &Progress::new()).expect("whole");
         digests.push(summary.digest.0.cast_signed() as f64);
         assert_eq!(hook.metric("size_bytes"), Some(summary.size as f64));
     }

@@ -58,7 +58,7 @@ async fn it_is_that_of_the_boundary_and_the_node_does_not_wait_for_it() {
         let (node, expected) = node();
         let (gate, keeper) = Gate::at(Step::WriteSnapshot);
         let hook = node.hook_with_probe(mode, gate);
-        let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+        let outcome = hook.capture(boundary(7)).await;
         assert_eq!(outcome, Outcome::Taken);
         keeper.wait();
         // The node goes on, and neither file is begun.

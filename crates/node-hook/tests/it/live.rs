@@ -21,7 +21,7 @@ async fn the_file_has_the_rows_of_the_boundary_and_the_node_goes_on() {
     let expected = node.snapshot_now(&boundary(7));
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
     // No checkpoint is there, and events go on.
@@ -61,13 +61,13 @@ fn the_next_boundary_gives_up_the_view_before() {
     let (gate, keeper) = Gate::at(Step::AppendSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
     let log = logged(async {
-        let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+        let outcome = hook.capture(boundary(7)).await;
         assert_eq!(outcome, Outcome::Taken);
         keeper.wait();
         write_rows(&node.db, 400, 500);
         let expected = node.snapshot_now(&boundary(8));
         // It does not wait for the file of epoch 7, which is still being written.
-        let outcome = hook.hook.on_epoch_boundary(boundary(8)).await;
+        let outcome = hook.capture(boundary(8)).await;
         assert_eq!(outcome, Outcome::Taken);
         keeper.open();
         hook.hook.idle().await;
@@ -96,7 +96,7 @@ async fn a_node_that_shuts_down_can_open_its_database_again() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::AppendSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
     {
@@ -171,7 +171,7 @@ async fn the_content_digest_is_that_of_the_file_that_appeared_while_the_start_re
     let hook = node.hook_with_probe(Mode::Live, gate);
     hook.hook.start();
     keeper.wait();
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     // The older file goes once the newer one is there.
     keeper.wait_for(Step::Removed);
@@ -217,7 +217,7 @@ async fn a_view_that_comes_too_late_is_dropped() {
     store.on_view(Act::Hang);
     let hook = node.hook_with_store(Mode::Live, store);
     {
-        let mut waiting = std::pin::pin!(hook.hook.on_epoch_boundary(boundary(7)));
+        let mut waiting = std::pin::pin!(hook.capture(boundary(7)));
         std::future::poll_fn(|context| {
             assert!(waiting.as_mut().poll(context).is_pending());
             std::task::Poll::Ready(())

@@ -170,8 +170,8 @@ fn the_digest_is_logged_as_operators_compare_it() {
         hook.boundary(7).await;
     });
     let path = node.path("snapshot_epoch_7.bin");
-    let summary =
-        snapshot_file::verify_file(&path, &snapshot_file::Progress::new()).expect("sound");
+    let summary = snapshot_file::verify_file_versioned(&path, &snapshot_file::Progress::new())
+        .expect("sound");
     let digest = format!("digest={}", summary.digest);
     let line = log.iter().find(|line| line.contains(&digest));
     assert!(line.is_some_and(|line| line.starts_with("INFO")), "{log:?}");
@@ -184,13 +184,13 @@ fn the_content_digest_is_logged_in_full_and_gives_way_to_the_next_boundary() {
     let (gate, keeper) = Gate::at(Step::ReadRows);
     let hook = node.hook_with_probe(Mode::Checkpoint, gate);
     let log = logged(async {
-        hook.hook.on_epoch_boundary(boundary(7)).await;
+        hook.capture(boundary(7)).await;
         let waiting = tokio::task::spawn_blocking(move || {
             keeper.wait();
             keeper
         });
         let keeper = waiting.await.expect("no panic");
-        let outcome = hook.hook.on_epoch_boundary(boundary(8)).await;
+        let outcome = hook.capture(boundary(8)).await;
         assert_eq!(outcome, Outcome::Taken);
         keeper.open();
         hook.hook.idle().await;
@@ -198,11 +198,11 @@ fn the_content_digest_is_logged_in_full_and_gives_way_to_the_next_boundary() {
     let mut hasher = snapshot_format::ContentHasher::new();
     let snapshot = node.snapshot_now(&boundary(8));
     let progress = snapshot_file::Progress::new();
-    snapshot_file::decode(
+    snapshot_file::decode_versioned(
         &*snapshot,
         snapshot_file::Hashing::File,
         &progress,
-        |event| hasher.event(&event),
+        |item| hasher.item(&item),
     )
     .expect("sound");
     let content = hasher.finish();

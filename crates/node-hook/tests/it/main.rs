@@ -2,8 +2,6 @@
 //!
 //! One program for all of it, since each would link RocksDB again.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
-
 mod again;
 mod attestation;
 mod blob_id;
@@ -24,6 +22,7 @@ mod newer_node;
 mod node_types;
 mod offered;
 mod prepare;
+mod released;
 mod retention;
 mod shutdown;
 mod skips;

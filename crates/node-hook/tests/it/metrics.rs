@@ -7,8 +7,8 @@ use crate::common::probe::Recorder;
 use crate::common::{Node, boundary, config, metric, scraped, write_rows, written};
 use node_hook::{BlobInfoSnapshotConfig, BuildError, Framing, Mode, Outcome, SnapshotHook, Step};
 use prometheus::Registry;
-use snapshot_file::{Hashing, Progress, verify_file};
-use snapshot_format::ContentHasher;
+use snapshot_file::{Hashing, Progress, verify_file_versioned};
+use snapshot_format::{ContentHasher, FormatVersion};
 
 fn now() -> f64 {
     SystemTime::now()
@@ -47,7 +47,7 @@ async fn mode_snapshot_exports_all_of_the_latest_snapshot_and_no_other() {
         write_rows(&node.db, 400, 400 + epoch);
         assert_eq!(hook.boundary(epoch).await, Outcome::Taken);
         let path = node.path(&format!("snapshot_epoch_{epoch}.bin"));
-        let summary = verify_file(&path, &Progress::new()).expect("sound");
+        let summary = verify_file_versioned(&path, &Progress::new()).expect("sound");
 
         let mut expected: Vec<String> = vec![
             "boundary_pause_seconds".into(),
@@ -120,8 +120,8 @@ async fn mode_checkpoint_exports_the_checkpoint() {
 /// The content digest of a snapshot, as it is exported: its first 13 digits.
 fn exported_content(snapshot: &[u8]) -> Option<f64> {
     let mut hasher = ContentHasher::new();
-    snapshot_file::decode(snapshot, Hashing::File, &Progress::new(), |event| {
-        hasher.event(&event);
+    snapshot_file::decode_versioned(snapshot, Hashing::File, &Progress::new(), |item| {
+        hasher.item(&item);
     })
     .expect("sound");
     let printed = hasher.finish().to_string();
@@ -214,7 +214,11 @@ async fn the_node_adds_its_own_prefix() {
         node.store(),
     );
     let hook = hook.build().expect("a new registry");
-    assert_eq!(hook.on_epoch_boundary(boundary(7)).await, Outcome::Taken);
+    assert_eq!(
+        hook.on_epoch_boundary_versioned(boundary(7), FormatVersion::V1)
+            .await,
+        Outcome::Taken
+    );
     hook.idle().await;
     assert_eq!(
         metric(&registry, "walrus_blob_info_snapshot_last_epoch"),
@@ -233,7 +237,11 @@ async fn a_registry_in_a_wrapper_takes_them_with_the_namespace_of_the_node() {
     let register = |metric| registry.register(metric);
     let builder = SnapshotHook::builder_with(config, node.storage(), register, node.store());
     let hook = builder.namespace("walrus").build().expect("new names");
-    assert_eq!(hook.on_epoch_boundary(boundary(7)).await, Outcome::Taken);
+    assert_eq!(
+        hook.on_epoch_boundary_versioned(boundary(7), FormatVersion::V1)
+            .await,
+        Outcome::Taken
+    );
     hook.idle().await;
     let last_epoch = metric(&registry, "walrus_blob_info_snapshot_last_epoch");
     assert_eq!(last_epoch, Some(7.0));

@@ -7,10 +7,10 @@ use crate::common::probe::{Gate, Recorder};
 use crate::common::{
     Node, boundary, config, database_options, families, handled, header, write_rows, written,
 };
-use node_hook::{DIRECTORY, Mode, Outcome, SkipReason, SnapshotHook, Step};
+use node_hook::{DIRECTORY, FormatVersion, Mode, Outcome, SkipReason, SnapshotHook, Step};
 use prometheus::Registry;
 use rocksdb::{DBWithThreadMode, MultiThreaded, OptimisticTransactionDB, SingleThreaded};
-use snapshot_file::{Progress, verify_file};
+use snapshot_file::{Progress, verify_file_versioned};
 use snapshot_store::Db;
 use snapshot_store::node::RocksDbStore;
 
@@ -85,7 +85,7 @@ async fn mode_snapshot_writes_what_create_writes_of_the_checkpoint() {
     assert_eq!(node.names(), written(7));
     let path = node.path("snapshot_epoch_7.bin");
     assert!(fs::read(&path).expect("there") == expected);
-    let summary = verify_file(&path, &Progress::new()).expect("sound");
+    let summary = verify_file_versioned(&path, &Progress::new()).expect("sound");
     assert_eq!(summary.header, header(&boundary(7)));
 
     write_rows(&node.db, 400, 450);
@@ -103,7 +103,7 @@ async fn rows_written_after_the_boundary_are_not_in_its_snapshot() {
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
     let hook = node.hook_with_probe(Mode::Snapshot, gate);
     // The boundary is through, and the snapshot is not even begun.
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
@@ -138,13 +138,18 @@ macro_rules! on {
                 SnapshotHook::builder(config(Mode::Snapshot), storage.path(), &registry, store);
             let hook = hook.build().expect("a new registry");
             assert!(matches!(
-                hook.on_epoch_boundary(boundary(6)).await,
+                hook.on_epoch_boundary_versioned(boundary(6), FormatVersion::V1)
+                    .await,
                 Outcome::Skipped(SkipReason::Reprocessing {
                     latest_handled: 699,
                     ..
                 })
             ));
-            assert_eq!(hook.on_epoch_boundary(boundary(7)).await, Outcome::Taken);
+            assert_eq!(
+                hook.on_epoch_boundary_versioned(boundary(7), FormatVersion::V1)
+                    .await,
+                Outcome::Taken
+            );
             hook.idle().await;
             let path = storage.path().join(DIRECTORY).join("snapshot_epoch_7.bin");
             assert!(fs::read(path).expect("there") == expected);
@@ -170,7 +175,10 @@ fn a_node_can_share_the_hook_and_spawn_its_handler() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     is_shared(&hook.hook);
-    is_spawned(&hook.hook.on_epoch_boundary(boundary(7)));
+    let handler = hook
+        .hook
+        .on_epoch_boundary_versioned(boundary(7), FormatVersion::V1);
+    is_spawned(&handler);
     assert!(
         node.names().is_empty(),
         "nothing is done before it is awaited"

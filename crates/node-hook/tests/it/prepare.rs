@@ -91,7 +91,7 @@ async fn a_flush_that_fails_or_hangs_costs_the_boundary_nothing() {
     hanging.wait();
     // One at a time.
     hook.hook.prepare(boundary(7));
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     hanging.go_on(Act::Pass);
     hook.hook.idle().await;
@@ -146,7 +146,7 @@ async fn a_flush_ends_when_a_boundary_comes_or_the_node_shuts_down() {
     hook.hook.prepare(boundary(7));
     assert!(goes_on());
     {
-        let mut at_boundary = pin!(hook.hook.on_epoch_boundary(boundary(7)));
+        let mut at_boundary = pin!(hook.capture(boundary(7)));
         begin(at_boundary.as_mut()).await;
         keeper.wait();
         assert!(!goes_on());

@@ -26,7 +26,7 @@ fn at_work(node: Node, mode: Mode, step: Step) -> (Node, Runtime, crate::common:
     let (gate, keeper) = Gate::at(step);
     let hook = node.hook_with_probe(mode, gate);
     let runtime = runtime();
-    let outcome = runtime.block_on(hook.hook.on_epoch_boundary(boundary(7)));
+    let outcome = runtime.block_on(hook.capture(boundary(7)));
     assert_eq!(outcome, Outcome::Taken);
     // The job is handed to a thread by the runtime.
     let keeper = runtime.block_on(async {
@@ -158,7 +158,7 @@ fn jobs_that_were_not_begun_are_left_to_the_next_start() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     let runtime = runtime();
-    let outcome = runtime.block_on(hook.hook.on_epoch_boundary(boundary(7)));
+    let outcome = runtime.block_on(hook.capture(boundary(7)));
     assert_eq!(outcome, Outcome::Taken);
     drop(hook);
     drop(runtime);

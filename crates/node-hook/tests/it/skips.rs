@@ -41,7 +41,7 @@ async fn genesis_and_catching_up_are_skipped_without_asking_the_store() {
             ..boundary(7)
         };
         assert_eq!(
-            hook.hook.on_epoch_boundary(behind).await,
+            hook.capture(behind).await,
             Outcome::Skipped(SkipReason::CatchingUp)
         );
         assert!(!node.directory().exists());

@@ -188,7 +188,7 @@ async fn boundaries_may_be_one_event_apart() {
         event_index: boundary(7).event_index + 1,
         ..boundary(8)
     };
-    assert_eq!(hook.hook.on_epoch_boundary(next).await, Outcome::Taken);
+    assert_eq!(hook.capture(next).await, Outcome::Taken);
     hook.hook.idle().await;
     let hook = node.hook(Mode::Snapshot);
     hook.start().await;
@@ -419,7 +419,7 @@ async fn a_boundary_does_not_wait_for_the_clean_up_of_the_start() {
     let hook = node.hook_with_probe(Mode::Checkpoint, gate);
     hook.hook.start();
     keeper.wait();
-    let outcome = hook.hook.on_epoch_boundary(boundary(7)).await;
+    let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     assert_eq!(
         node.names(),
@@ -443,7 +443,7 @@ async fn an_epoch_that_gets_no_snapshot_since_the_next_one_came_is_told() {
         hook.hook.start();
         keeper.wait();
         for epoch in [7, 8] {
-            let outcome = hook.hook.on_epoch_boundary(boundary(epoch)).await;
+            let outcome = hook.capture(boundary(epoch)).await;
             assert_eq!(outcome, Outcome::Taken);
         }
         keeper.open();
@@ -467,7 +467,7 @@ async fn a_boundary_does_not_wait_for_a_snapshot_that_is_resumed() {
     keeper.wait();
     write_rows(&node.db, 400, 420);
     let expected = node.snapshot_now(&boundary(8));
-    let outcome = hook.hook.on_epoch_boundary(boundary(8)).await;
+    let outcome = hook.capture(boundary(8)).await;
     assert_eq!(outcome, Outcome::Taken);
     assert_eq!(
         node.names(),
@@ -503,7 +503,7 @@ async fn the_boundary_that_comes_again_during_its_own_resumption_is_kept() {
         let hook = node.hook_with_probe(Mode::Snapshot, gate);
         hook.hook.start();
         keeper.wait();
-        let at_boundary = hook.hook.on_epoch_boundary(boundary(7));
+        let at_boundary = hook.capture(boundary(7));
         let opened = async {
             if matches!(step, Step::RenameOld | Step::Remove) {
                 // Its own checkpoint is being removed, so this one has to wait.
@@ -527,7 +527,7 @@ async fn leftovers_of_snapshots_go_while_a_checkpoint_of_their_epoch_is_made() {
     fs::write(node.path("snapshot_epoch_7.bin.tmp"), "half").expect("written");
     let (gate, keeper) = Gate::at(Step::MakeCheckpoint);
     let hook = node.hook_with_probe(Mode::Checkpoint, gate);
-    let mut at_boundary = pin!(hook.hook.on_epoch_boundary(boundary(7)));
+    let mut at_boundary = pin!(hook.capture(boundary(7)));
     begin(at_boundary.as_mut()).await;
     keeper.wait();
     hook.hook.start();
@@ -545,10 +545,7 @@ async fn leftovers_of_the_boundary_that_comes_first_go_too() {
     fs::write(node.path("snapshot_epoch_6.bin.tmp"), "half").expect("written");
     let hook = node.hook(Mode::Checkpoint);
     // A node that calls in the wrong order.
-    assert_eq!(
-        hook.hook.on_epoch_boundary(boundary(7)).await,
-        Outcome::Taken
-    );
+    assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
     hook.start().await;
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
     assert!(!names(&node.path("checkpoint_epoch_7")).contains(&"999999.sst".to_owned()));

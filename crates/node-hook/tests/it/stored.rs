@@ -40,10 +40,7 @@ async fn what_a_released_hook_left_is_kept_and_exported() {
             assert_eq!(hook.metric("last_epoch"), Some(11.0), "{commit}, {mode}");
             assert_eq!(hook.failures(), 0.0, "{commit}, {mode}");
             // The same boundary comes again after a crash.
-            assert_eq!(
-                hook.hook.on_epoch_boundary(boundary()).await,
-                Outcome::Taken
-            );
+            assert_eq!(hook.capture(boundary()).await, Outcome::Taken);
             hook.hook.idle().await;
             assert_eq!(identity(&node.path(file)), before, "{commit}, {mode}");
             // With the list of invalid blobs, which earlier commits did not write.

@@ -8,11 +8,11 @@ use std::time::Duration;
 use node_hook::FormatVersion::{V1, V2};
 use node_hook::SnapshotFileError::{self, CheckpointMode, Failed, NotFound, Skipped, Stopped};
 use node_hook::{
-    BlobInfoSnapshotConfig, BuildError, DurableSnapshot, Epoch, Framing, Mode, Outcome, SkipReason,
-    SnapshotHook, SnapshotHookConfig, Stage, Step,
+    BlobInfoSnapshotConfig, BuildError, DurableSnapshot, Epoch, FormatVersion, Framing, Mode,
+    Outcome, SkipReason, SnapshotHook, SnapshotHookConfig, Stage, Step,
 };
 use prometheus::{IntGauge, Registry};
-use snapshot_file::{Progress, verify_file, with_causes};
+use snapshot_file::{Progress, verify_file_versioned, with_causes};
 
 use crate::common::probe::{Gate, Recorder};
 use crate::common::signer::with_blob_ids;
@@ -30,10 +30,6 @@ async fn file(hook: &Hook, epoch: u32) -> Result<DurableSnapshot, SnapshotFileEr
     hook.hook.snapshot_file(Epoch(epoch), LIMIT).await
 }
 
-async fn capture(hook: &Hook, epoch: u32) -> Outcome {
-    hook.hook.on_epoch_boundary(boundary(epoch)).await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_file_waits_until_the_name_is_synced() {
     for mode in FILE_MODES {
@@ -41,7 +37,7 @@ async fn snapshot_file_waits_until_the_name_is_synced() {
         let expected = node.snapshot_now(&boundary(7));
         let (gate, keeper) = Gate::at(Step::SyncSnapshotName);
         let hook = node.hook_with_probe(mode, gate);
-        assert_eq!(capture(&hook, 7).await, Outcome::Taken);
+        assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
         keeper.wait();
         assert!(node.path(SNAPSHOT).exists());
         let limit = Duration::ZERO;
@@ -53,7 +49,7 @@ async fn snapshot_file_waits_until_the_name_is_synced() {
         let file = task.await.expect("no panic").expect("a file");
         assert_eq!(file.path, node.path(SNAPSHOT));
         assert!(fs::read(&file.path).expect("readable") == expected);
-        let summary = verify_file(&file.path, &Progress::new()).expect("valid");
+        let summary = verify_file_versioned(&file.path, &Progress::new()).expect("valid");
         assert_eq!((file.size, file.digest), (summary.size, summary.digest.0));
         assert_eq!((file.epoch, file.version), (Epoch(7), V1));
         assert!(file.took.is_some());
@@ -67,7 +63,7 @@ async fn snapshot_file_does_not_wait_for_the_list_or_derived_values() {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
         let hook = node.hook_on(with_blob_ids(mode), node.store(), Some(gate));
-        assert_eq!(capture(&hook, 7).await, Outcome::Taken);
+        assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
         keeper.wait();
         assert!(file(&hook, 7).await.is_ok());
         keeper.open();
@@ -77,7 +73,7 @@ async fn snapshot_file_does_not_wait_for_the_list_or_derived_values() {
         fs::remove_file(node.path("snapshot_epoch_7.invalid-blobs")).expect("a list");
         let (gate, keeper) = Gate::at(Step::WriteSnapshot);
         let hook = node.hook_with_probe(mode, gate);
-        assert_eq!(capture(&hook, 7).await, Outcome::Taken);
+        assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
         keeper.wait();
         assert_eq!(file(&hook, 7).await.expect("a file").took, None);
         keeper.open();
@@ -90,7 +86,7 @@ async fn snapshot_file_returns_the_cause_of_a_failure() {
     for mode in FILE_MODES {
         let node = Node::new();
         let hook = node.hook_with_probe(mode, Recorder::failing(Step::RenameSnapshot, 1));
-        assert_eq!(capture(&hook, 7).await, Outcome::Taken);
+        assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
         let result = file(&hook, 7).await;
         let Err(Failed {
             stage: Stage::Serialize,
@@ -109,7 +105,10 @@ async fn snapshot_file_returns_the_cause_of_a_failure() {
         let hook = node.hook_with_store(mode, store.clone());
         store.on_checkpoint(Act::Panic);
         store.on_view(Act::Panic);
-        assert_eq!(capture(&hook, 8).await, Outcome::Failed(Stage::Checkpoint));
+        assert_eq!(
+            hook.capture(boundary(8)).await,
+            Outcome::Failed(Stage::Checkpoint)
+        );
         let result = file(&hook, 8).await;
         assert!(
             matches!(
@@ -160,7 +159,10 @@ async fn snapshot_file_is_resumed_after_a_crash_with_its_version() {
         let hook = node.hook(Mode::Snapshot);
         hook.hook.start();
         if is_replayed {
-            assert!(matches!(capture(&hook, 7).await, Outcome::Skipped(_)));
+            assert!(matches!(
+                hook.capture(boundary(7)).await,
+                Outcome::Skipped(_)
+            ));
         }
         let found = file(&hook, 7).await.expect("a file");
         assert_eq!((found.path, found.version), (node.path(SNAPSHOT), V2));
@@ -180,7 +182,7 @@ async fn snapshot_file_ends_at_shutdown() {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::AppendSnapshot);
         let hook = node.hook_with_probe(mode, gate);
-        assert_eq!(capture(&hook, 7).await, Outcome::Taken);
+        assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
         keeper.wait();
         let mut shutdown = pin!(hook.hook.shutdown());
         begin(shutdown.as_mut()).await;
@@ -299,7 +301,11 @@ async fn metrics_of_the_node_are_left_to_it() {
                 .build()
         };
         let hook = build(counted_with_blob_ids()).expect("taken names are skipped");
-        assert_eq!(hook.on_epoch_boundary(boundary(7)).await, Outcome::Taken);
+        assert_eq!(
+            hook.on_epoch_boundary_versioned(boundary(7), FormatVersion::V1)
+                .await,
+            Outcome::Taken
+        );
         hook.idle().await;
         let text = scraped(&registry);
         for name in &all {

@@ -4,7 +4,6 @@
 //! in `completions`. The other modules test what several commands share, and `support` runs the
 //! binary. They are one test program, because each program would link RocksDB again.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
 #![cfg_attr(
     not(all(feature = "database", feature = "parquet", feature = "transport")),
     allow(unused, reason = "the tests of the missing features use it")

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use snapshot_format::{
-    BlobId, Decoder, Encoder, Epoch, Event, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo,
-    Record, SealedHeader, StoragePoolInfo,
+    BlobId, Encoder, Epoch, Event, FormatVersion, Item, ObjectId, PerObjectBlobInfo,
+    PerObjectPooledBlobInfo, Record, SealedHeader, StoragePoolInfo, VersionedDecoder,
 };
 
 #[cfg(feature = "database")]
@@ -25,26 +25,27 @@ pub(crate) fn altered(
     mut change: impl FnMut(usize, &Record) -> Option<Record>,
 ) -> Vec<u8> {
     let header = SealedHeader::offline(Epoch(epoch));
-    let mut encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
+    let mut encoder =
+        Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("a header");
     for (index, (key, record)) in rows().iter().enumerate() {
         if let Some(record) = change(index, record) {
             encoder.record(key, &record).expect("a row");
         }
     }
-    encoder.finish().expect("whole").sink
+    encoder.finish_versioned().expect("whole").base.sink
 }
 
 /// The rows of the sealed fixture.
 pub(crate) fn rows() -> Vec<(ObjectId, Record)> {
     let mut rows = Vec::new();
-    let on_event = |event: Event<'_>| {
-        if let Event::Entry(entry) = event {
+    let on_item = |item: Item<'_>| {
+        if let Item::Event(Event::Entry(entry)) = item {
             rows.push((entry.key, entry.record().expect("valid")));
         }
     };
-    let mut decoder = Decoder::new();
+    let mut decoder = VersionedDecoder::new();
     decoder
-        .push(&fixture_bytes("sealed.bin"), on_event)
+        .push(&fixture_bytes("sealed.bin"), on_item)
         .expect("sound");
     rows
 }

@@ -16,8 +16,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use snapshot_file::{Hashing, Progress, decode_file};
-use snapshot_format::{ContentHasher, Event};
+use snapshot_file::{Hashing, Progress, decode_file_versioned};
+use snapshot_format::{ContentHasher, Item};
 use test_support::sweep;
 
 use crate::outputs::unwritable::{as_nobody, set_mode};
@@ -409,8 +409,8 @@ fn a_check_tells_that_a_restore_was_interrupted() {
 fn the_rows_that_are_vouched_for_are_proof() {
     let dir = temp_dir();
     let mut content = ContentHasher::new();
-    let count = |event: Event<'_>| content.event(&event);
-    decode_file(
+    let count = |item: Item<'_>| content.item(&item);
+    decode_file_versioned(
         &fixture("sealed.bin"),
         Hashing::File,
         &Progress::new(),

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use snapshot_format::{ContentHasher, Decoder, TransactionDigest};
+use snapshot_format::{ContentHasher, TransactionDigest, VersionedDecoder};
 pub(crate) use tempfile::TempDir;
 
 /// How the binary ended.
@@ -256,9 +256,9 @@ pub(crate) fn counted_digest() -> String {
 
 /// The content digest of the fixtures: of either file, and of either database.
 pub(crate) fn content_digest() -> String {
-    let mut decoder = Decoder::new();
+    let mut decoder = VersionedDecoder::new();
     let mut content = ContentHasher::new();
-    let decoded = decoder.push(&fixture_bytes("counted.bin"), |event| content.event(&event));
+    let decoded = decoder.push(&fixture_bytes("counted.bin"), |item| content.item(&item));
     decoded.expect("a snapshot");
     content.finish().to_string()
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use snapshot_format::{ChunkPosition, Encoder, Epoch, SealedHeader};
+use snapshot_format::{ChunkPosition, Encoder, Epoch, FormatVersion, SealedHeader};
 
 use crate::support::{
     Outcome, blob_snapshot, checkpoint, content_digest, counted_digest, fixture, fixture_bytes,
@@ -22,8 +22,10 @@ pub(crate) fn write_chunk(path: &Path) {
         chunk: ChunkPosition { index: 1, count: 3 },
         ..SealedHeader::offline(Epoch(11))
     };
-    let encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
-    std::fs::write(path, encoder.finish().expect("no entries").sink).expect("write");
+    let encoder =
+        Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("a header");
+    let encoded = encoder.finish_versioned().expect("no entries");
+    std::fs::write(path, encoded.base.sink).expect("write");
 }
 
 #[test]

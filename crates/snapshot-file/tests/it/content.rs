@@ -2,10 +2,10 @@
 
 use std::io::{self, Read};
 
-use snapshot_file::{Hashing, Progress, ReadError, SnapshotSummary, decode};
+use snapshot_file::{Hashing, Progress, ReadError, SnapshotSummary, decode_versioned};
 use snapshot_format::{
-    ContentDigest, ContentHasher, CountedHeader, Encoder, Epoch, EventId, ObjectId, Record,
-    SealedHeader, Table, TransactionDigest,
+    ContentDigest, ContentHasher, CountedHeader, Encoder, Epoch, EventId, FormatVersion, ObjectId,
+    Record, SealedHeader, Table, TransactionDigest, Versioned,
 };
 use test_support::rows;
 
@@ -22,9 +22,11 @@ fn snapshots() -> ([Vec<u8>; 2], ContentDigest) {
         },
         next_event_index: 1,
     };
+    let sealed = SealedHeader::offline(Epoch(7));
     let mut encoders = [
-        Encoder::sealed(Vec::new(), &SealedHeader::offline(Epoch(7))).expect("a header"),
-        Encoder::counted_later(Vec::new(), &counted).expect("a header"),
+        Encoder::sealed_versioned(Vec::new(), &sealed, FormatVersion::V1).expect("a header"),
+        Encoder::counted_later_versioned(Vec::new(), &counted, FormatVersion::V1)
+            .expect("a header"),
     ];
     let mut content = ContentHasher::new();
     for number in 0..ROWS {
@@ -36,7 +38,7 @@ fn snapshots() -> ([Vec<u8>; 2], ContentDigest) {
             encoder.record(&key.into(), &record).expect("a row");
         }
     }
-    let files = encoders.map(|encoder| encoder.finish().expect("complete").sink);
+    let files = encoders.map(|encoder| encoder.finish_versioned().expect("complete").base.sink);
     (files, content.finish())
 }
 
@@ -53,9 +55,9 @@ impl Read for InPieces<'_> {
     }
 }
 
-fn read(rest: &[u8], piece: usize) -> Result<SnapshotSummary, ReadError> {
+fn read(rest: &[u8], piece: usize) -> Result<Versioned<SnapshotSummary>, ReadError> {
     let reader = InPieces { rest, piece };
-    decode(reader, Hashing::FileAndContent, &Progress::new(), |_| {})
+    decode_versioned(reader, Hashing::FileAndContent, &Progress::new(), |_| {})
 }
 
 #[test]

@@ -5,14 +5,17 @@ use std::io::Write as _;
 
 use snapshot_file::compression::OutputFile;
 use snapshot_file::publish::{AtomicFile, Replace};
-use snapshot_file::{Progress, ReadBackError, SnapshotSummary, WriteSink, read_back, verify_file};
-use snapshot_format::{Encoder, Epoch, Header, SealedHeader};
+use snapshot_file::{
+    Progress, ReadBackError, SnapshotSummary, WriteSink, read_back, verify_file_versioned,
+};
+use snapshot_format::{Encoder, Epoch, FormatVersion, Header, SealedHeader};
 
 /// A snapshot without rows, and what it is.
 fn snapshot(epoch: u32) -> (Vec<u8>, SnapshotSummary) {
     let header = SealedHeader::offline(Epoch(epoch));
-    let encoder = Encoder::sealed(WriteSink(Vec::new()), &header).unwrap();
-    let encoded = encoder.finish().unwrap();
+    let encoder =
+        Encoder::sealed_versioned(WriteSink(Vec::new()), &header, FormatVersion::V1).unwrap();
+    let encoded = encoder.finish_versioned().unwrap().base;
     let summary = SnapshotSummary::encoded(Header::Sealed(header), None, &encoded);
     (encoded.sink.0, summary)
 }
@@ -27,7 +30,7 @@ fn progress_counts_bytes_of_the_file_compressed_or_not() {
         output.write_all(&bytes).unwrap();
         output.commit().unwrap();
         let progress = Progress::new();
-        verify_file(&path, &progress).unwrap();
+        verify_file_versioned(&path, &progress).unwrap();
         let length = fs::metadata(&path).unwrap().len();
         assert_eq!((progress.done(), progress.total()), (length, length));
     }

@@ -1,8 +1,9 @@
 //! Sets of chunks, and decoders that go on from where another was.
 
 use snapshot_format::{
-    BlobId, ChunkError, ChunkPlan, ChunkPosition, ChunkSet, CountedHeader, Decoder, Encoder, Epoch,
-    Event, EventCursor, EventId, Header, ObjectId, SealedHeader, Table, TransactionDigest, size,
+    BlobId, ChunkError, ChunkPlan, ChunkPosition, ChunkSet, CountedHeader, Encoder, Epoch, Event,
+    EventCursor, EventId, FormatVersion, Header, ObjectId, SealedHeader, Table, TransactionDigest,
+    VersionedDecoder, size,
 };
 use test_support::rows;
 
@@ -27,25 +28,26 @@ fn chunk(index: u32, header: SealedHeader, keys: &[u8]) -> Vec<u8> {
         index,
         ..header.chunk
     };
-    let mut encoder = Encoder::sealed(Vec::new(), &SealedHeader { chunk, ..header }).unwrap();
+    let header = SealedHeader { chunk, ..header };
+    let mut encoder = Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).unwrap();
     let pool = rows::pool_row(1, 9);
     for key in keys {
         encoder
             .entry(Table::StoragePoolInfo, &[*key; 32], &pool.encode())
             .unwrap();
     }
-    encoder.finish().unwrap().sink
+    encoder.finish_versioned().unwrap().base.sink
 }
 
 fn join(chunks: &[Vec<u8>]) -> Result<SealedHeader, ChunkError> {
     let mut set = ChunkSet::new();
     for bytes in chunks {
         let mut refused = None;
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         decoder
-            .push(bytes, |event| {
+            .push(bytes, |item| {
                 if refused.is_none() {
-                    refused = set.admit(&event).err();
+                    refused = set.admit_item(&item).err();
                 }
             })
             .unwrap();
@@ -146,10 +148,10 @@ fn counted_files_and_tables_out_of_order_are_refused() {
     let mut set = ChunkSet::new();
     let mut errors = Vec::new();
     for _ in 0..2 {
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         decoder
-            .push(&bytes, |event| {
-                if let Event::Entry(_) = event {
+            .push(&bytes, |item| {
+                if let Some(event @ Event::Entry(_)) = item.event() {
                     errors.extend(set.admit(&event).err());
                 }
             })
@@ -169,25 +171,25 @@ fn a_clone_goes_on_from_where_the_decoder_was() {
     for name in ["sealed-typical", "counted-typical"] {
         let bytes = file(name);
         let mut whole = Vec::new();
-        let mut decoder = Decoder::new();
+        let mut decoder = VersionedDecoder::new();
         decoder
-            .push(&bytes, |event| whole.push(format!("{event:?}")))
+            .push(&bytes, |item| whole.push(format!("{item:?}")))
             .unwrap();
         let decoded = decoder.end().unwrap();
         for cut in 0..=bytes.len() {
             let (front, back) = bytes.split_at(cut);
-            let mut first = Decoder::new();
-            let mut events = Vec::new();
+            let mut first = VersionedDecoder::new();
+            let mut items = Vec::new();
             first
-                .push(front, |event| events.push(format!("{event:?}")))
+                .push(front, |item| items.push(format!("{item:?}")))
                 .unwrap();
             let mut second = first.clone();
             assert_eq!(second.received(), cut as u64);
             second
-                .push(back, |event| events.push(format!("{event:?}")))
+                .push(back, |item| items.push(format!("{item:?}")))
                 .unwrap();
             assert_eq!(second.end().unwrap(), decoded);
-            assert_eq!(events, whole, "{name} cut at {cut}");
+            assert_eq!(items, whole, "{name} cut at {cut}");
         }
     }
 }
@@ -204,7 +206,7 @@ fn a_chunk_ends_where_the_next_entry_would_make_it_too_long() {
     assert_eq!(size(&[9, 9]), chunk(0, HEADER, &[1, 2]).len() as u64);
     let values = [9, 89, 85, 115, 9, 9, 111];
     for limit in size(&[115])..=size(&values) {
-        let mut plan = ChunkPlan::new(&header, limit).unwrap();
+        let mut plan = ChunkPlan::new_versioned(&header, FormatVersion::V1, limit).unwrap();
         let (mut chunk, mut chunks) = (Vec::new(), 1);
         for value in values {
             chunk.push(value);
@@ -220,7 +222,7 @@ fn a_chunk_ends_where_the_next_entry_would_make_it_too_long() {
     for values in [&[][..], &[115]] {
         let needed = size(values);
         let plan = |limit| {
-            let mut plan = ChunkPlan::new(&header, limit)?;
+            let mut plan = ChunkPlan::new_versioned(&header, FormatVersion::V1, limit)?;
             values
                 .iter()
                 .try_for_each(|value| plan.admit(*value).map(drop))

@@ -3,7 +3,7 @@
 
 use crate::common::{Owned, cause, decode, transcript, vectors};
 use snapshot_format::{
-    ChunkPosition, DecodeError, Decoder, Epoch, Event, FallibleCallback, FormatVersion, Framing,
+    ChunkPosition, DecodeError, Epoch, Event, FallibleCallback, FormatVersion, Framing, Item,
     Location, NotWhole, ObjectId, Section, Status, Table, VersionedDecoder,
 };
 
@@ -33,19 +33,16 @@ fn a_decoder_that_expects_a_framing_rejects_the_other() {
         (Framing::Counted, "sealed-typical"),
     ];
     for (expected, other) in cases {
-        let mut decoder = Decoder::expecting(expected);
-        let error = decoder.push(&file(other)[..9], |_event| {}).unwrap_err();
+        let mut decoder = VersionedDecoder::expecting(expected);
+        let error = decoder.push(&file(other)[..9], |_item| {}).unwrap_err();
         let got = decode(&file(other)).unwrap().header.framing();
         let at = Location {
             section: Section::Header,
             offset: 8,
         };
         assert_eq!(error, DecodeError::WrongFraming { at, expected, got });
-        let mut decoder = Decoder::expecting(got);
-        assert_eq!(
-            decoder.push(&file(other), |_event| {}),
-            Ok(Status::Complete)
-        );
+        let mut decoder = VersionedDecoder::expecting(got);
+        assert_eq!(decoder.push(&file(other), |_item| {}), Ok(Status::Complete));
     }
 }
 
@@ -116,9 +113,9 @@ fn the_status_says_when_the_snapshot_is_complete() {
     for vector in vectors::accepted() {
         let (last, head) = vector.bytes.split_last().unwrap();
         let mut decoder = VersionedDecoder::new();
-        assert_eq!(decoder.push(&[], |_event| {}), Ok(Status::NeedMore));
+        assert_eq!(decoder.push(&[], |_item| {}), Ok(Status::NeedMore));
         assert_eq!(
-            decoder.push(head, |_event| {}),
+            decoder.push(head, |_item| {}),
             Ok(Status::NeedMore),
             "{}",
             vector.file
@@ -130,14 +127,14 @@ fn the_status_says_when_the_snapshot_is_complete() {
         );
         assert_eq!(early.location().offset, head.len() as u64);
         assert_eq!(
-            decoder.push(&[*last], |_event| {}),
+            decoder.push(&[*last], |_item| {}),
             Ok(Status::Complete),
             "{}",
             vector.file
         );
-        assert_eq!(decoder.push(&[], |_event| {}), Ok(Status::Complete));
+        assert_eq!(decoder.push(&[], |_item| {}), Ok(Status::Complete));
         assert!(decoder.clone().end().is_ok());
-        let late = decoder.push(&[0], |_event| {}).unwrap_err();
+        let late = decoder.push(&[0], |_item| {}).unwrap_err();
         let at = Location {
             section: Section::End,
             offset: vector.bytes.len() as u64,
@@ -153,9 +150,9 @@ fn a_decoder_that_failed_gives_its_error_again() {
     let sound = file("sealed-typical");
     for vector in vectors::rejected() {
         let mut decoder = VersionedDecoder::new();
-        if let Err(error) = decoder.push(&vector.bytes, |_event| {}) {
-            assert_eq!(decoder.push(&sound, |_event| {}), Err(error.clone()));
-            assert_eq!(decoder.push(&[], |_event| {}), Err(error.clone()));
+        if let Err(error) = decoder.push(&vector.bytes, |_item| {}) {
+            assert_eq!(decoder.push(&sound, |_item| {}), Err(error.clone()));
+            assert_eq!(decoder.push(&[], |_item| {}), Err(error.clone()));
             assert_eq!(decoder.end(), Err(error));
         }
     }
@@ -189,7 +186,7 @@ fn claimed_lengths_are_refused_at_once() {
         let len = if vector.bytes[8] == 0 { 4 } else { 5 };
         let mut decoder = VersionedDecoder::new();
         let error = decoder
-            .push(&vector.bytes[..offset + len], |_event| {})
+            .push(&vector.bytes[..offset + len], |_item| {})
             .unwrap_err();
         assert!(
             matches!(cause(&error), DecodeError::LengthLimit { .. }),
@@ -238,12 +235,12 @@ fn headers_say_the_same_in_both_framings() {
 #[test]
 fn a_callback_is_not_called_after_it_failed() {
     let mut calls = 0;
-    let mut callback = FallibleCallback::new(|_event| {
+    let mut callback = FallibleCallback::of_items(|_item| {
         calls += 1;
         if calls < 3 { Ok(()) } else { Err(calls) }
     });
-    let mut decoder = Decoder::new();
-    let status = decoder.push(&file("sealed-typical"), |event| callback.call(event));
+    let mut decoder = VersionedDecoder::new();
+    let status = decoder.push(&file("sealed-typical"), |item| callback.item(item));
     assert_eq!((status, callback.finish()), (Ok(Status::Complete), Err(3)));
     assert_eq!(calls, 3);
 }
@@ -251,9 +248,9 @@ fn a_callback_is_not_called_after_it_failed() {
 #[test]
 fn entries_give_their_records() {
     let mut pools = Vec::new();
-    let mut decoder = Decoder::new();
-    let on_event = |event: Event<'_>| {
-        if let Event::Entry(entry) = event
+    let mut decoder = VersionedDecoder::new();
+    let on_item = |item: Item<'_>| {
+        if let Item::Event(Event::Entry(entry)) = item
             && entry.table == Table::StoragePoolInfo
         {
             pools.push((
@@ -262,7 +259,7 @@ fn entries_give_their_records() {
             ));
         }
     };
-    decoder.push(&file("sealed-by-hand"), on_event).unwrap();
+    decoder.push(&file("sealed-by-hand"), on_item).unwrap();
     let expected = serde_json::json!({"V1": {"start_epoch": 2, "end_epoch": 28}});
     assert_eq!(pools, [(ObjectId::new([0x44; 32]), expected)]);
 }

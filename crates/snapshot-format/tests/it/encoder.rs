@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use crate::common::{Refused, decode};
 use snapshot_format::{
     AmendableSink, ChunkPosition, CountedHeader, EncodeError, Encoded, Encoder, Entry, EntryBlock,
-    EntryError, Epoch, EventId, Framing, ObjectId, PerObjectBlobInfo, PerTable, Record,
-    SealedHeader, Sink, Table, TransactionDigest, ValueError,
+    EntryError, Epoch, EventId, FormatVersion, Framing, ObjectId, PerObjectBlobInfo, PerTable,
+    Record, SealedHeader, Sink, Table, TransactionDigest, ValueError, Versioned,
 };
 use test_support::rows;
 
@@ -15,11 +15,15 @@ const OBJECTS: Table = Table::PerObjectBlobInfo;
 const POOLED: Table = Table::PerObjectPooledBlobInfo;
 
 fn sealed() -> Encoder<Vec<u8>> {
-    Encoder::sealed(Vec::new(), &SealedHeader::offline(Epoch(7))).unwrap()
+    sealed_into(Vec::new()).unwrap()
+}
+
+fn sealed_into<S: Sink>(sink: S) -> Result<Encoder<S>, EncodeError<S::Error>> {
+    Encoder::sealed_versioned(sink, &SealedHeader::offline(Epoch(7)), FormatVersion::V1)
 }
 
 fn counted(counts: PerTable<u64>) -> Encoder<Vec<u8>> {
-    Encoder::counted(Vec::new(), &counted_header(), counts).unwrap()
+    Encoder::counted_versioned(Vec::new(), &counted_header(), Versioned::v1(counts)).unwrap()
 }
 
 fn counted_header() -> CountedHeader {
@@ -69,7 +73,10 @@ fn assert_poisoned(mut encoder: Encoder<Vec<u8>>) {
         Err(EncodeError::Poisoned)
     );
     assert_eq!(encoder.append(&block), Err(EncodeError::Poisoned));
-    assert_eq!(encoder.finish().unwrap_err(), EncodeError::Poisoned);
+    assert_eq!(
+        encoder.finish_versioned().unwrap_err(),
+        EncodeError::Poisoned
+    );
 }
 
 // SF-093: order
@@ -240,7 +247,7 @@ fn counts_that_do_not_hold_are_refused() {
             expected: announced,
             got: u64::from(given),
         };
-        assert_eq!(encoder.finish().unwrap_err(), expected);
+        assert_eq!(encoder.finish_versioned().unwrap_err(), expected);
     }
     // The mismatch shows when the section closes, not only at the end.
     let mut encoder = counted(PerTable::from_fn(|_table| 1));
@@ -274,7 +281,8 @@ fn chunks_out_of_range_are_refused() {
             chunk: ChunkPosition { index, count },
             ..SealedHeader::offline(Epoch(7))
         };
-        let refused: Refused = Encoder::sealed(Vec::new(), &header).unwrap_err();
+        let refused: Refused =
+            Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).unwrap_err();
         assert!(
             matches!(refused, EncodeError::InvalidHeader(_)),
             "{refused}"
@@ -302,16 +310,18 @@ fn a_sink_that_fails_is_not_asked_again() {
     let mut failures = 0;
     for writes_left in 0..20 {
         let mut sink = Full { writes_left };
-        let outcome =
-            Encoder::sealed(&mut sink, &SealedHeader::offline(Epoch(7))).and_then(|mut encoder| {
-                let entry = encoder.entry(POOLS, &key(1), &pool());
-                if let Err(error) = entry {
-                    assert_eq!(error, EncodeError::Sink("full"));
-                    assert_eq!(encoder.finish().unwrap_err(), EncodeError::Poisoned);
-                    return Err(error);
-                }
-                encoder.finish().map(|encoded| encoded.size)
-            });
+        let outcome = sealed_into(&mut sink).and_then(|mut encoder| {
+            let entry = encoder.entry(POOLS, &key(1), &pool());
+            if let Err(error) = entry {
+                assert_eq!(error, EncodeError::Sink("full"));
+                assert_eq!(
+                    encoder.finish_versioned().unwrap_err(),
+                    EncodeError::Poisoned
+                );
+                return Err(error);
+            }
+            encoder.finish_versioned().map(|encoded| encoded.size)
+        });
         match outcome {
             Ok(_size) => assert!(failures > 0),
             Err(error) => {
@@ -335,14 +345,13 @@ fn entries_are_collected_for_the_sink() {
             Ok(())
         }
     }
-    let header = SealedHeader::offline(Epoch(7));
-    let mut encoder = Encoder::sealed(Writes::default(), &header).unwrap();
+    let mut encoder = sealed_into(Writes::default()).unwrap();
     for number in 0..10_000_u32 {
         let mut key = [0; 32];
         key[..4].copy_from_slice(&number.to_be_bytes());
         encoder.entry(POOLS, &key, &pool()).unwrap();
     }
-    let Writes(writes) = encoder.finish().unwrap().sink;
+    let Writes(writes) = encoder.finish_versioned().unwrap().base.sink;
     // Entries have 50 bytes, and all that is no entry is shorter.
     let entries: Vec<usize> = writes.into_iter().filter(|len| *len > 100).collect();
     assert_eq!(entries, [[65_550; 7].as_slice(), &[41_150]].concat());
@@ -368,12 +377,13 @@ fn nothing_is_patched_afterwards() {
         let sink = Shared::default();
         let count = 10_000;
         let mut encoder = match framing {
-            Framing::Sealed => {
-                Encoder::sealed(sink.clone(), &SealedHeader::offline(Epoch(7))).unwrap()
-            }
-            Framing::Counted => {
-                Encoder::counted(sink.clone(), &counted_header(), pools(count)).unwrap()
-            }
+            Framing::Sealed => sealed_into(sink.clone()).unwrap(),
+            Framing::Counted => Encoder::counted_versioned(
+                sink.clone(),
+                &counted_header(),
+                Versioned::v1(pools(count)),
+            )
+            .unwrap(),
         };
         let mut stages = vec![sink.0.borrow().clone()];
         for number in 0..count {
@@ -384,7 +394,7 @@ fn nothing_is_patched_afterwards() {
                 stages.push(sink.0.borrow().clone());
             }
         }
-        let encoded = encoder.finish().unwrap();
+        let encoded = encoder.finish_versioned().unwrap().base;
         let file = sink.0.borrow();
         assert_eq!(encoded.size, file.len() as u64);
         assert!(stages.windows(2).any(|pair| pair[0].len() < pair[1].len()));
@@ -437,14 +447,14 @@ fn counted_later(
         lost,
         slice,
     };
-    let mut encoder = Encoder::counted_later(disk, &counted_header())?;
+    let mut encoder = Encoder::counted_later_versioned(disk, &counted_header(), FormatVersion::V1)?;
     encoder.record(&ObjectId::new([5; 32]), &object())?;
     for number in 0..300_u16 {
         let mut key = [0; 32];
         key[..2].copy_from_slice(&number.to_be_bytes());
         encoder.entry(POOLS, &key, &pool())?;
     }
-    encoder.finish()
+    encoder.finish_versioned().map(|encoded| encoded.base)
 }
 
 #[test]
@@ -461,7 +471,7 @@ fn counts_that_come_later_make_the_same_snapshot() {
         key[..2].copy_from_slice(&number.to_be_bytes());
         encoder.entry(POOLS, &key, &pool()).unwrap();
     }
-    let at_once = encoder.finish().unwrap();
+    let at_once = encoder.finish_versioned().unwrap().base;
     // Slices that cut every count everywhere, too.
     for slice in [1, 2, 3, 7, 8, 64, 1000, usize::MAX] {
         let later = counted_later(None, slice).unwrap();

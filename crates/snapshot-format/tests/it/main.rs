@@ -1,7 +1,5 @@
 //! The public interface: bytes, errors and texts, and what holds for any input.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
-
 mod chunks;
 mod common;
 mod content;
@@ -13,6 +11,7 @@ mod invalid_blobs;
 mod marks;
 mod mutations;
 mod properties;
+mod released;
 mod sections;
 mod text;
 mod values;

@@ -1,5 +1,4 @@
-//! Format version 2: the section with the marks, chunks with marks, and the entry points that only
-//! know version 1.
+//! Format version 2: the section with the marks, and chunks with marks.
 //!
 //! The properties in `properties.rs` and `content.rs` hold for both versions.
 
@@ -7,13 +6,13 @@ use std::fmt::Write as _;
 
 use proptest::prelude::*;
 use snapshot_format::{
-    BlobId, ChunkError, ChunkPlan, ChunkPosition, ChunkSet, ContentHasher, DecodeError, Decoder,
-    EncodeError, Encoder, Epoch, EventId, FormatVersion, Framing, Header, InvalidBlob, Location,
-    PerTable, SealedHeader, Section, Table, TransactionDigest, Versioned,
+    BlobId, ChunkError, ChunkPlan, ChunkPosition, ChunkSet, ContentHasher, EncodeError, Encoder,
+    Epoch, EventId, FormatVersion, Framing, Header, InvalidBlob, PerTable, SealedHeader, Table,
+    TransactionDigest, Versioned,
 };
 
-use crate::common::strategies::{content, counted_header, marks, sealed_header, sliced_file};
-use crate::common::{Content, Owned, Refused, begin, decode, decode_slices, transcript, vectors};
+use crate::common::strategies::{content, counted_header, marks, sealed_header};
+use crate::common::{Content, Refused, begin, decode, decode_slices, vectors};
 
 fn mark(id: u8) -> InvalidBlob {
     InvalidBlob {
@@ -45,35 +44,6 @@ fn encoder(
     )
 }
 
-/// The error of a decoder of version 1 about a file of version 2.
-const UNKNOWN_VERSION: DecodeError = DecodeError::UnknownVersion {
-    at: Location {
-        section: Section::Preamble,
-        offset: 4,
-    },
-    got: 2,
-};
-
-// SF-072
-#[test]
-fn old_decoder_rejects_version_2_before_any_event() {
-    let mut files = vectors::all();
-    files.retain(|vector| vector.bytes.get(4..8) == Some(&[0, 0, 0, 2]));
-    assert!(
-        files
-            .iter()
-            .any(|vector| vector.file == "v1/reject/sealed-version-2.bin")
-    );
-    for vector in files {
-        let expecting = Decoder::expecting(Framing::from_byte_8(vector.bytes[8]));
-        for mut decoder in [Decoder::new(), expecting, Decoder::of_validated()] {
-            let pushed = decoder.push(&vector.bytes, |event| panic!("{event:?}"));
-            assert_eq!(pushed, Err(UNKNOWN_VERSION), "{}", vector.file);
-            assert_eq!(decoder.end(), Err(UNKNOWN_VERSION));
-        }
-    }
-}
-
 #[test]
 fn errors_in_section_4_name_section_and_blob() {
     let mut messages = String::new();
@@ -97,7 +67,10 @@ fn mark_fails_in_version_1() {
         let mut encoder = encoder(header, FormatVersion::V1, 0).unwrap();
         assert_eq!(encoder.mark(&mark(1)), Err(EncodeError::MarkInVersion1));
         // A caller that ignores the error must not get a file without the mark.
-        assert_eq!(encoder.finish().unwrap_err(), EncodeError::Poisoned);
+        assert_eq!(
+            encoder.finish_versioned().unwrap_err(),
+            EncodeError::Poisoned
+        );
     }
     let announced = encoder(&headers[1], FormatVersion::V1, 1);
     assert_eq!(announced.unwrap_err(), EncodeError::MarkInVersion1);
@@ -113,7 +86,10 @@ fn mark_rejects_unsorted_and_duplicate_blob_ids() {
             let (previous, blob_id) = (mark(2).blob_id, mark(id).blob_id);
             let error = EncodeError::MarksNotIncreasing { previous, blob_id };
             assert_eq!(encoder.mark(&mark(id)), Err(error));
-            assert_eq!(encoder.finish().unwrap_err(), EncodeError::Poisoned);
+            assert_eq!(
+                encoder.finish_versioned().unwrap_err(),
+                EncodeError::Poisoned
+            );
         }
     }
 }
@@ -145,7 +121,7 @@ fn counted_encoder_rejects_wrong_number_of_marks() {
             expected,
             got: got.into(),
         };
-        assert_eq!(encoder.finish().unwrap_err(), error);
+        assert_eq!(encoder.finish_versioned().unwrap_err(), error);
     }
 }
 
@@ -297,18 +273,5 @@ proptest! {
             (later.sink, later.digest, later.size),
             (ahead.sink, ahead.digest, ahead.size)
         );
-    }
-
-    #[test]
-    fn old_decoder_agrees_unless_version_is_2((file, _cuts) in sliced_file()) {
-        let (mut decoder, mut events) = (Decoder::new(), Vec::new());
-        let _ = decoder.push(&file, |event| events.push(Owned::from(event)));
-        let (items, outcome) = transcript([file.as_slice()]);
-        let expected = match items.split_first() {
-            Some((Owned::Version(FormatVersion::V2), _)) => (&[][..], Err(UNKNOWN_VERSION)),
-            first =>
-                (first.map_or(&[][..], |(_, events)| events), outcome.map(|decoded| decoded.base)),
-        };
-        prop_assert_eq!((events.as_slice(), decoder.end()), expected);
     }
 }

@@ -306,7 +306,7 @@ fn encode_rows(
     for (table, key, value) in rows {
         encoder.entry(*table, key, value)?;
     }
-    encoder.finish().map(|encoded| encoded.sink)
+    encoder.finish_versioned().map(|encoded| encoded.base.sink)
 }
 
 /// The bytes of `docs/format.md` around rows that nobody checks.

@@ -1,16 +1,23 @@
 //! Databases for tests: those a real node's storage code made, and small ones made here.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use node_tables::ColumnFamily;
 use rocksdb::{ColumnFamilyDescriptor, Options, WriteBatch};
+use snapshot_file::{Progress, SnapshotSummary};
 use snapshot_format::{
-    Epoch, EventId, PerObjectBlobInfo, PerObjectBlobInfoV1, Table, TransactionDigest,
+    Epoch, EventId, FormatVersion, Header, PerObjectBlobInfo, PerObjectBlobInfoV1, Table,
+    TransactionDigest, Versioned,
 };
+use snapshot_store::check::{CheckError, CheckOptions, CheckReport, Violation, check_versioned};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::wal::read_manifest;
-use snapshot_store::{Db, options};
+use snapshot_store::{
+    CreateError, CreateOptions, Database, Db, TableView, create_file_versioned, create_versioned,
+    options,
+};
 use tempfile::TempDir;
 use test_support::rows;
 
@@ -156,4 +163,50 @@ pub(crate) fn write_database(path: &Path, rows: impl IntoIterator<Item = Row>) {
             }
         }
     }
+}
+
+/// Writes a snapshot of format version 1 to `out`.
+pub(crate) fn create_v1(
+    view: &dyn TableView,
+    header: &Header,
+    out: impl Write,
+    options: &CreateOptions,
+) -> Result<Versioned<SnapshotSummary>, CreateError> {
+    let progress = Progress::new();
+    create_versioned(
+        view,
+        header,
+        FormatVersion::V1,
+        out,
+        None,
+        options,
+        &progress,
+    )
+}
+
+/// Writes a snapshot of format version 1 to the file at `path`.
+pub(crate) fn create_file_v1(
+    view: &dyn TableView,
+    header: &Header,
+    path: &Path,
+    options: &CreateOptions,
+) -> Result<Versioned<SnapshotSummary>, CreateError> {
+    let progress = Progress::new();
+    create_file_versioned(view, header, FormatVersion::V1, path, options, &progress)
+}
+
+/// Checks a database, with the content digest of format version 1.
+pub(crate) fn check_v1(
+    database: &Database,
+    options: &CheckOptions,
+    on_violation: impl FnMut(&Violation),
+) -> Result<CheckReport, CheckError> {
+    let progress = Progress::new();
+    check_versioned(
+        database,
+        options,
+        FormatVersion::V1,
+        &progress,
+        on_violation,
+    )
 }

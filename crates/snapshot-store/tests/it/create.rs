@@ -4,17 +4,15 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::{fs, io};
 
-use crate::common::{Fixture, epoch_row, pool_row, write_database};
+use crate::common::{Fixture, create_file_v1, create_v1, epoch_row, pool_row, write_database};
 use proptest::prelude::*;
 use snapshot_file::publish::Replace;
-use snapshot_file::{OutputError, Progress, SnapshotSummary, verify_file, with_causes};
+use snapshot_file::{OutputError, Progress, SnapshotSummary, verify_file_versioned, with_causes};
 use snapshot_format::{
-    ContentHasher, CountedHeader, Decoder, Epoch, EventId, Header, SealedHeader, Table,
-    TransactionDigest,
+    ContentHasher, CountedHeader, Encoder, Epoch, EventId, FormatVersion, Header, SealedHeader,
+    Table, TransactionDigest, VersionedDecoder,
 };
-use snapshot_store::{
-    CreateError, CreateOptions, Database, OpenOptions, ScanError, create, create_file,
-};
+use snapshot_store::{CreateError, CreateOptions, Database, OpenOptions, ScanError};
 
 fn threads(n: usize) -> CreateOptions {
     CreateOptions {
@@ -30,13 +28,12 @@ fn open(path: &Path) -> Database {
 
 fn bytes(database: &Database, header: &Header, options: &CreateOptions) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let summary = create(database, header, &mut bytes, options, &Progress::new())
-        .expect("the rows are sound");
+    let summary = create_v1(database, header, &mut bytes, options).expect("the rows are sound");
     assert_eq!(summary.size, bytes.len() as u64);
-    let mut decoder = Decoder::new();
+    let mut decoder = VersionedDecoder::new();
     let mut content = ContentHasher::new();
     decoder
-        .push(&bytes, |event| content.event(&event))
+        .push(&bytes, |item| content.item(&item))
         .expect("a snapshot");
     let expected = options.content.then(|| content.finish());
     assert_eq!(summary.content, expected);
@@ -91,17 +88,18 @@ fn a_file_has_the_bytes_of_a_stream() {
                 replace: Replace::Allow,
                 ..threads(n)
             };
-            let in_file = create_file(&database, &header, &path, &options, &Progress::new());
+            let in_file = create_file_v1(&database, &header, &path, &options);
             let in_file = in_file.expect("the directory is writable");
             assert!(fs::read(&path).expect("it is there") == expected);
-            let streamed = create(&database, &header, io::sink(), &options, &Progress::new());
+            let streamed = create_v1(&database, &header, io::sink(), &options);
             assert_eq!(in_file, streamed.expect("nothing fails"));
+            let without_content = in_file.map(|summary| SnapshotSummary {
+                content: None,
+                ..summary
+            });
             assert_eq!(
-                SnapshotSummary {
-                    content: None,
-                    ..in_file
-                },
-                verify_file(&path, &Progress::new()).expect("sound")
+                without_content,
+                verify_file_versioned(&path, &Progress::new()).expect("sound")
             );
         }
     }
@@ -119,11 +117,11 @@ fn a_file_appears_whole_and_verifies() {
             replace,
             ..CreateOptions::default()
         };
-        create_file(&database, &header, &path, &options, &Progress::new())
+        create_file_v1(&database, &header, &path, &options)
     };
     let summary = made(Replace::Refuse).expect("the directory is empty");
     assert_eq!(
-        verify_file(&path, &Progress::new()).expect("sound"),
+        verify_file_versioned(&path, &Progress::new()).expect("sound"),
         summary
     );
     assert_eq!(summary.digest.to_string(), "5d8b87a0090c796d");
@@ -186,33 +184,21 @@ fn a_sink_that_fails_ends_the_job_wherever_it_fails() {
     let whole = bytes(&database, &header, &CreateOptions::default()).len();
     for room in [0, 100, whole / 3, whole / 2, whole - 1] {
         for n in [1, 2, 4] {
-            let result = create(
-                &database,
-                &header,
-                Full(room),
-                &threads(n),
-                &Progress::new(),
-            );
+            let result = create_v1(&database, &header, Full(room), &threads(n));
             assert!(
                 matches!(result, Err(CreateError::Output(OutputError::Write(_)))),
                 "{room} {n}: {result:?}"
             );
         }
     }
-    let result = create(
-        &database,
-        &header,
-        Full(whole),
-        &threads(2),
-        &Progress::new(),
-    );
+    let result = create_v1(&database, &header, Full(whole), &threads(2));
     assert!(result.is_ok());
 }
 
 #[test]
 fn create_v2_stops_scanning_marks_when_the_output_fails() {
     use node_tables::{BlobInfo, BlobInfoV1, ValidBlobInfoV1};
-    use snapshot_format::{FormatVersion, PerTable};
+    use snapshot_format::PerTable;
     use snapshot_store::{Extent, KeyRange, Row, RowCursor, TableView, create_versioned};
 
     /// A database whose `aggregate_blob_info` never ends, so that this test ends only if the scan
@@ -279,13 +265,7 @@ fn a_value_that_is_not_canonical_is_named() {
     value.push(0);
     write_database(dir.path(), [(table, key, value)]);
     let header = Header::Sealed(SealedHeader::offline(Epoch(1)));
-    let result = create(
-        &open(dir.path()),
-        &header,
-        io::sink(),
-        &threads(1),
-        &Progress::new(),
-    );
+    let result = create_v1(&open(dir.path()), &header, io::sink(), &threads(1));
     let message = with_causes(&result.expect_err("a byte too many"));
     assert!(message.contains("per_object_blob_info"), "{message}");
     assert!(message.contains("0x0000000000000007"), "{message}");
@@ -300,13 +280,7 @@ fn a_table_that_was_not_opened_is_an_error() {
     let database = Database::open_column_families(&fixture.checkpoint(), &families, &options)
         .expect("the database is whole");
     let header = Header::Sealed(SealedHeader::offline(Epoch(1)));
-    let result = create(
-        &database,
-        &header,
-        io::sink(),
-        &threads(2),
-        &Progress::new(),
-    );
+    let result = create_v1(&database, &header, io::sink(), &threads(2));
     assert!(
         matches!(
             &result,
@@ -345,11 +319,11 @@ proptest! {
         let mut sorted = all;
         sorted.sort();
         let mut encoder =
-            snapshot_format::Encoder::sealed(Vec::new(), &header).expect("no I/O");
+            Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("no I/O");
         for (table, key, value) in &sorted {
             encoder.entry(*table, key, value).expect("sorted rows");
         }
-        let expected = encoder.finish().expect("no I/O").sink;
+        let expected = encoder.finish_versioned().expect("no I/O").base.sink;
 
         let database = open(dir.path());
         prop_assert!(bytes(&database, &Header::Sealed(header), &threads(n)) == expected);

@@ -15,11 +15,11 @@ use snapshot_format::{
 use snapshot_store::node::{NodeStore as _, RocksDbStore};
 use snapshot_store::{
     CreateOptions, Database, Db, InvalidBlobsScanError, OpenOptions, ScanError, TableView,
-    create_file, invalid_blobs, invalid_blobs_of_snapshot,
+    invalid_blobs, invalid_blobs_of_snapshot,
 };
 use test_support::rows;
 
-use crate::common::create_database;
+use crate::common::{create_database, create_file_v1};
 
 const EPOCH: Epoch = Epoch(7);
 
@@ -122,7 +122,7 @@ fn snapshot(database: &Database, path: PathBuf, chunk: ChunkPosition) -> PathBuf
         ..SealedHeader::offline(EPOCH)
     });
     let options = CreateOptions::default();
-    create_file(database, &header, &path, &options, &Progress::new()).expect("created");
+    create_file_v1(database, &header, &path, &options).expect("created");
     path
 }
 

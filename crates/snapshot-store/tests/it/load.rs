@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use rocksdb::Options;
 use snapshot_file::{Progress, VerifyError};
 use snapshot_format::{
-    ChunkPosition, Decoder, Encoder, Epoch, Event, Header, ObjectId, SealedHeader, StoragePoolInfo,
-    StoragePoolInfoV1, Table,
+    ChunkPosition, Encoder, Epoch, Event, FormatVersion, Header, Item, ObjectId, SealedHeader,
+    StoragePoolInfo, StoragePoolInfoV1, Table, VersionedDecoder,
 };
 use snapshot_store::load::bulk_load;
 use snapshot_store::restore::RestoreError;
-use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create};
+use snapshot_store::{CreateOptions, Database, Db, OpenOptions};
 use test_support::rows;
+
+use crate::common::create_v1;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -24,14 +26,7 @@ fn fixture(name: &str) -> PathBuf {
 fn snapshot_of(path: &Path, header: &Header) -> Vec<u8> {
     let database = Database::open(path, &OpenOptions::default()).expect("a whole database");
     let mut bytes = Vec::new();
-    create(
-        &database,
-        header,
-        &mut bytes,
-        &CreateOptions::default(),
-        &Progress::new(),
-    )
-    .expect("sound rows");
+    create_v1(&database, header, &mut bytes, &CreateOptions::default()).expect("sound rows");
     bytes
 }
 
@@ -80,11 +75,11 @@ fn the_rows_are_as_a_node_reads_them() {
     bulk_load(&fixture("counted.bin"), &db, &Progress::new()).expect("a sound snapshot");
     let names = Db::list_cf(&Options::default(), &db).expect("a database");
     let read = Db::open_cf_for_read_only(&Options::default(), &db, names, false).expect("opens");
-    let mut decoder = Decoder::new();
+    let mut decoder = VersionedDecoder::new();
     let mut rows = 0;
     let bytes = fs::read(fixture("counted.bin")).expect("a fixture");
-    let check = |event: Event<'_>| {
-        if let Event::Entry(entry) = event {
+    let check = |item: Item<'_>| {
+        if let Item::Event(Event::Entry(entry)) = item {
             let family = read.cf_handle(entry.table.name()).expect("the table");
             let value = read.get_cf(family, entry.key.as_bytes()).expect("readable");
             assert_eq!(value.as_deref(), Some(entry.value));
@@ -108,7 +103,8 @@ fn empty_tables_have_no_files_and_large_ones_have_several() {
         })
         .encode()
     };
-    let mut encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
+    let mut encoder =
+        Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("a header");
     // 41 bytes each, so a file of 64 MiB ends within.
     for number in 0..1_700_000_u32 {
         let mut key = [0; 32];
@@ -118,7 +114,7 @@ fn empty_tables_have_no_files_and_large_ones_have_several() {
             .entry(Table::StoragePoolInfo, &key, &value)
             .expect("in order");
     }
-    let bytes = encoder.finish().expect("a snapshot").sink;
+    let bytes = encoder.finish_versioned().expect("a snapshot").base.sink;
     fs::write(&path, &bytes).expect("write");
 
     let db = dir.path().join("db");
@@ -167,13 +163,18 @@ fn nothing_is_left_of_a_snapshot_that_is_refused() {
 
     let mut header = SealedHeader::offline(Epoch(3));
     header.chunk = ChunkPosition { index: 0, count: 2 };
-    let mut encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
+    let mut encoder =
+        Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("a header");
     let key = ObjectId::new([1; 32]);
     let value = rows::pool_row(1, 9);
     encoder
         .entry(Table::StoragePoolInfo, key.as_bytes(), &value.encode())
         .expect("in order");
-    fs::write(&path, encoder.finish().expect("a chunk").sink).expect("write");
+    fs::write(
+        &path,
+        encoder.finish_versioned().expect("a chunk").base.sink,
+    )
+    .expect("write");
     let refused = bulk_load(&path, &db, &Progress::new());
     assert!(
         matches!(refused, Err(RestoreError::Chunks(_))),

@@ -2,8 +2,6 @@
 //!
 //! One program for all of it, since each would link RocksDB again.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
-
 mod common;
 mod compression;
 mod create;
@@ -16,6 +14,7 @@ mod memory;
 mod merge;
 mod node;
 mod opening;
+mod released;
 mod restore;
 mod running;
 mod view;

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Fixture, create_database};
+use crate::common::{Fixture, create_database, create_v1};
 use rocksdb::Options;
-use snapshot_file::Progress;
 use snapshot_format::{Header, SealedHeader};
 use snapshot_store::restore::condition;
 use snapshot_store::wal::{WalError, read_manifest};
-use snapshot_store::{CreateOptions, Database, Db, OpenError, OpenOptions, OpenWarning, create};
+use snapshot_store::{CreateOptions, Database, Db, OpenError, OpenOptions, OpenWarning};
 
 /// What became of opening a database and creating a snapshot of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +39,7 @@ fn outcome(path: &Path, fixture: &Fixture) -> Outcome {
     let mut bytes = Vec::new();
     let header = Header::Sealed(SealedHeader::offline(fixture.epoch));
     let options = CreateOptions::default();
-    let created = create(&database, &header, &mut bytes, &options, &Progress::new()).is_ok();
+    let created = create_v1(&database, &header, &mut bytes, &options).is_ok();
     match (database.warnings(), created, bytes == fixture.sealed()) {
         ([], true, true) => Outcome::Same,
         ([], true, false) => Outcome::Other,

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, io, thread};
 
-use crate::common::{create_database, epoch_row};
+use crate::common::{check_v1, create_database, create_v1, epoch_row};
 use node_tables::ColumnFamily;
 use rocksdb::WriteBatch;
 use rustix::fs::{Advice, fadvise};
 use snapshot_file::Progress;
-use snapshot_format::{Encoder, Epoch, Header, SealedHeader, Table};
-use snapshot_store::check::{CheckOptions, check};
+use snapshot_format::{Encoder, Epoch, FormatVersion, Header, SealedHeader, Table};
+use snapshot_store::check::CheckOptions;
 use snapshot_store::wal::read_manifest;
-use snapshot_store::{CreateOptions, Database, OpenOptions, RestoreOptions, create, restore};
+use snapshot_store::{CreateOptions, Database, OpenOptions, RestoreOptions, restore};
 use test_support::sweep;
 
 const DATABASE: &str = "SNAPSHOT_STORE_TEST_DATABASE";
@@ -109,7 +109,8 @@ fn cached_fraction(path: &Path) -> f64 {
 /// Writes a snapshot with evenly distributed keys into `dir`, and returns its path.
 fn write_snapshot(dir: &Path) -> PathBuf {
     let header = SealedHeader::offline(Epoch(1));
-    let mut encoder = Encoder::sealed(Vec::new(), &header).expect("a header");
+    let mut encoder =
+        Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("a header");
     let key_distance = u64::MAX / u64::from(ROWS);
     for n in 0..ROWS {
         let (table, key, value) = epoch_row(n, u64::from(n) * key_distance);
@@ -118,7 +119,7 @@ fn write_snapshot(dir: &Path) -> PathBuf {
 
     let path = dir.join("snapshot.bin");
     let mut file = File::create(&path).expect("created");
-    file.write_all(&encoder.finish().expect("all rows").sink)
+    file.write_all(&encoder.finish_versioned().expect("all rows").base.sink)
         .expect("written");
     // Only clean pages can be evicted.
     file.sync_all().expect("synced");
@@ -159,7 +160,7 @@ fn restores_and_checks() {
         epoch: None,
         scratch: path.to_path_buf(),
     };
-    let report = check(&database, &options, &Progress::new(), |_| {}).expect("it can be read");
+    let report = check_v1(&database, &options, |_| {}).expect("it can be read");
     assert_eq!(report.rows.total(), u64::from(ROWS));
     std::fs::remove_dir_all(&target).expect("removed");
     println!("{MARK}{}", status_kib("VmHWM:") - before);
@@ -199,8 +200,7 @@ fn creates_slowly() {
         ..CreateOptions::default()
     };
     let out = SlowToStart { started: false };
-    let summary =
-        create(&database, &header, out, &options, &Progress::new()).expect("the rows are sound");
+    let summary = create_v1(&database, &header, out, &options).expect("the rows are sound");
     assert_eq!(summary.counts.total(), u64::from(ROWS));
     println!("{MARK}{}", status_kib("VmHWM:") - before);
 }

@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use crate::common::{Fixture, TRASH, create_database, epoch_row, pool_row, write_database};
+use crate::common::{
+    Fixture, TRASH, create_database, create_v1, epoch_row, pool_row, write_database,
+};
 use node_tables::ColumnFamily;
 use rocksdb::{ColumnFamilyDescriptor, DBPath, Options, WaitForCompactOptions};
-use snapshot_file::Progress;
 use snapshot_format::{Header, SealedHeader, Table};
 use snapshot_store::wal::{Fault, WalError, read_manifest};
 use snapshot_store::{
     CreateOptions, Database, Db, OpenError, OpenOptions, OpenStep, OpenWarning, WalRecovery,
-    create, next_event_index,
+    next_event_index,
 };
 
 const NODE_LOG: &str = "000022.log";
@@ -40,7 +41,7 @@ fn snapshot(database: &Database, fixture: &Fixture) -> Vec<u8> {
     let mut bytes = Vec::new();
     let header = Header::Sealed(SealedHeader::offline(fixture.epoch));
     let options = CreateOptions::default();
-    create(database, &header, &mut bytes, &options, &Progress::new()).expect("rows");
+    create_v1(database, &header, &mut bytes, &options).expect("rows");
     bytes
 }
 

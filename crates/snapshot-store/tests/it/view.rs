@@ -4,13 +4,12 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::common::{epoch_row, pool_row, write_database};
+use crate::common::{create_v1, epoch_row, pool_row, write_database};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
 use rocksdb::{
     ColumnFamilyDescriptor, DBWithThreadMode, MergeOperands, MultiThreaded,
     OptimisticTransactionDB, Options, SingleThreaded,
 };
-use snapshot_file::Progress;
 use snapshot_format::{
     BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, Header, SealedHeader, Table,
     TransactionDigest,
@@ -18,7 +17,7 @@ use snapshot_format::{
 use snapshot_store::merge::{MergeFailures, note_skipped, note_skipped_operand};
 use snapshot_store::node::{NodeStore, RocksDbStore};
 use snapshot_store::{
-    CreateError, CreateOptions, Database, OpenOptions, ScanError, TableView, create, options,
+    CreateError, CreateOptions, Database, OpenOptions, ScanError, TableView, options,
 };
 
 const EPOCH: Epoch = Epoch(7);
@@ -49,7 +48,7 @@ fn bytes(view: &dyn TableView, header: &Header, threads: usize) -> Result<Vec<u8
         ..CreateOptions::default()
     };
     let mut bytes = Vec::new();
-    create(view, header, &mut bytes, &options, &Progress::new())?;
+    create_v1(view, header, &mut bytes, &options)?;
     Ok(bytes)
 }
 

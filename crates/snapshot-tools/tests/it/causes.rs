@@ -8,11 +8,11 @@ use snapshot_tools::diff::{Cause, Reading};
 use snapshot_tools::header::HeaderField;
 use snapshot_tools::side::Side;
 
-use crate::support::{EPOCH, Numbers, Tables, differences, sealed_header, versioned_differences};
+use crate::support::{EPOCH, Numbers, Tables, differences, sealed_header};
 
 /// The causes that `diff` names for two nodes, whose rows must add up to all differences.
 pub(crate) fn reading(a: &Tables, b: &Tables) -> Reading {
-    let (_, summary) = versioned_differences(&a.sealed(), &b.sealed());
+    let (_, summary) = differences(&a.sealed(), &b.sealed());
     let reading = summary.reading();
     let explained: u64 = reading.causes.iter().map(Cause::rows).sum();
     assert_eq!(
@@ -200,13 +200,14 @@ fn a_range_of_rows_is_lost() {
             (lost.first(), lost.last())
         );
     }
-    // The lost range may also be at the end of a table, where no row follows it. The version 1
-    // interface has no separate cause for that.
+    // The lost range may also be at the end of a table, where no row follows it. The base of
+    // the summary alone has no separate cause for that.
     let mut b = a.clone();
     let lost = b
         .pooled
         .split_off(&a.pooled.keys().nth(480).copied().expect("a row"));
-    let cause = differences(&b.sealed(), &a.sealed()).1.reading().causes;
+    let (_, summary) = differences(&b.sealed(), &a.sealed());
+    let cause = summary.base.reading().causes;
     assert!(
         matches!(cause[..],
             [Cause::RangeMissing { side: Side::A, table: Table::PerObjectPooledBlobInfo, run }]

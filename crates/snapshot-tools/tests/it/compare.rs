@@ -1,25 +1,37 @@
 //! Compares fingerprints, and follows them to the row that differs.
 
 use snapshot_format::{Epoch, EventCursor, Header, SealedHeader, Table};
-use snapshot_tools::compare::{Located, TableDifference, compare};
+use snapshot_tools::compare::{Located, VersionedDifference, VersionedEpoch, compare_versioned};
 use snapshot_tools::fields::{FieldName, FieldValue};
-use snapshot_tools::fingerprint::{Fingerprint, Focus, InputKind, MOST_KEYS, Prefix};
+use snapshot_tools::fingerprint::{InputKind, MOST_KEYS, Prefix, VersionedFingerprint};
 use snapshot_tools::groups::{by_epoch, by_key, largest_first};
 use snapshot_tools::header::HeaderField;
 use snapshot_tools::side::Sides;
+use snapshot_tools::table::AnyTable;
 
-use crate::support::{EPOCH, Numbers, Tables, fingerprint, named};
+use crate::support::{ALL_KEYS, EPOCH, Numbers, Tables, fingerprint, focus_on, named};
 
 const OBJECTS: Table = Table::PerObjectBlobInfo;
 
+/// Whether all inputs are of one epoch, and agree.
+fn agree(comparison: &[VersionedEpoch]) -> bool {
+    matches!(comparison, [epoch] if epoch.agree())
+}
+
+/// The range to take fingerprints of next; `None` if the difference is known completely.
+pub(crate) fn next_range(difference: &VersionedDifference) -> Option<(AnyTable, Prefix)> {
+    let prefix = difference.located.next()?;
+    Some((difference.table, prefix))
+}
+
 /// Expects two groups that differ in one table, and returns that difference.
-fn the_difference(prints: &[Fingerprint]) -> TableDifference {
-    let comparison = compare(prints);
-    assert!(!comparison.agree());
-    let [epoch] = comparison.epochs.as_slice() else {
+fn the_difference(prints: &[VersionedFingerprint]) -> VersionedDifference {
+    let comparison = compare_versioned(prints);
+    assert!(!agree(&comparison));
+    let [epoch] = comparison.as_slice() else {
         panic!("one epoch: {comparison:?}");
     };
-    let [first, second] = epoch.groups.as_slice() else {
+    let [first, second] = epoch.vote.groups.as_slice() else {
         panic!("two groups: {epoch:?}");
     };
     assert_eq!(first.tables, []);
@@ -31,13 +43,13 @@ fn the_difference(prints: &[Fingerprint]) -> TableDifference {
 
 /// Takes closer and closer fingerprints until the difference is known completely. Returns it with
 /// the number of rounds.
-pub(crate) fn exchange(one: &[u8], other: &[u8]) -> (TableDifference, usize) {
-    let mut focus = Focus::All;
+pub(crate) fn exchange(one: &[u8], other: &[u8]) -> (VersionedDifference, usize) {
+    let mut focus = ALL_KEYS;
     for round in 1.. {
         let prints = [one, other].map(|snapshot| fingerprint(snapshot, focus));
         let difference = the_difference(&prints);
-        match difference.next() {
-            Some(next) => focus = next,
+        match next_range(&difference) {
+            Some(range) => focus = Some(range),
             None => return (difference, round),
         }
     }
@@ -51,35 +63,36 @@ fn one_of_three_is_found_out_whatever_the_framing() {
     let key = tables.keys()[700];
     other.object(&key).deletable ^= true;
     let prints = [
-        named(&other.sealed(), Focus::All, "odd"),
-        named(&tables.sealed(), Focus::All, "a"),
-        named(&tables.counted(), Focus::All, "b"),
+        named(&other.sealed(), ALL_KEYS, "odd"),
+        named(&tables.sealed(), ALL_KEYS, "a"),
+        named(&tables.counted(), ALL_KEYS, "b"),
     ];
-    let comparison = compare(&prints);
-    let [epoch] = comparison.epochs.as_slice() else {
+    let comparison = compare_versioned(&prints);
+    let [epoch] = comparison.as_slice() else {
         panic!("one epoch: {comparison:?}");
     };
     assert_eq!(epoch.epoch, Some(EPOCH));
-    assert!(epoch.has_majority);
+    assert!(epoch.vote.has_majority);
     let members: Vec<&[usize]> = epoch
+        .vote
         .groups
         .iter()
         .map(|group| &group.members[..])
         .collect();
     assert_eq!(members, [&[1, 2][..], &[0]]);
-    let [table] = epoch.groups[1].tables.as_slice() else {
+    let [table] = epoch.vote.groups[1].tables.as_slice() else {
         panic!("one table: {epoch:?}");
     };
-    assert_eq!(table.table, OBJECTS);
+    assert_eq!(table.table, AnyTable::Objects(OBJECTS));
     assert_eq!(table.rows, Sides { a: 1500, b: 1500 });
     let first = Prefix::new(&key.as_bytes()[..1]).expect("a prefix");
-    assert_eq!(table.next(), Some(Focus::Range(OBJECTS, first)));
+    assert_eq!(next_range(table), focus_on(OBJECTS, first));
 
-    assert!(compare(&prints[1..]).agree());
+    assert!(agree(&compare_versioned(&prints[1..])));
     // Two snapshots that differ have no majority.
-    let comparison = compare(&prints[..2]);
-    assert!(!comparison.epochs[0].has_majority);
-    assert_eq!(comparison.epochs[0].groups[0].members, [0]);
+    let comparison = compare_versioned(&prints[..2]);
+    assert!(!comparison[0].vote.has_majority);
+    assert_eq!(comparison[0].vote.groups[0].members, [0]);
 }
 
 #[test]
@@ -92,7 +105,7 @@ fn an_exchange_names_the_field() {
     let Located::Row { key: at, fields } = &found.located else {
         panic!("a row: {found:?}");
     };
-    assert_eq!((*at, found.table), (key, OBJECTS));
+    assert_eq!((*at, found.table), (key, AnyTable::Objects(OBJECTS)));
     let [field] = fields.as_slice() else {
         panic!("one field: {fields:?}");
     };
@@ -112,16 +125,16 @@ fn an_exchange_names_a_row_that_is_missing() {
             Table::StoragePoolInfo => other.pools.pop_last().map(|(key, _)| key),
         }
         .expect("a row");
-        let mut focus = Focus::All;
+        let mut focus = ALL_KEYS;
         let only = loop {
             let prints = [&other, &tables].map(|it| fingerprint(&it.sealed(), focus));
             let difference = the_difference(&prints);
-            assert_eq!(difference.table, table);
+            assert_eq!(difference.table, AnyTable::Objects(table));
             if let Located::Keys { only, differ } = &difference.located {
                 assert_eq!(differ, &[]);
                 break only.clone();
             }
-            focus = difference.next().expect("more to look at");
+            focus = Some(next_range(&difference).expect("more to look at"));
         };
         assert_eq!(only.a, []);
         assert_eq!(only.b, [key]);
@@ -133,7 +146,7 @@ fn the_same_row_looked_at_on_one_side_alone_is_said_to_be_there_alone() {
     let tables = Tables::at_boundary(24, 300);
     let mut other = tables.clone();
     let (key, _) = other.pools.pop_first().expect("a pool");
-    let focus = Focus::Range(Table::StoragePoolInfo, key.into());
+    let focus = focus_on(Table::StoragePoolInfo, key.into());
     let prints = [&tables, &other].map(|it| fingerprint(&it.sealed(), focus));
     let located = the_difference(&prints).located;
     let only = Sides {
@@ -160,7 +173,7 @@ fn keys_against_ranges_still_lead_on() {
     let mut other = tables.clone();
     let key = other.add_object(&mut numbers, |_| {});
     for (one, another) in [(&tables, &other), (&other, &tables)] {
-        let prints = [one, another].map(|it| fingerprint(&it.sealed(), Focus::All));
+        let prints = [one, another].map(|it| fingerprint(&it.sealed(), ALL_KEYS));
         let found = the_difference(&prints);
         let Located::Ranges { differing, .. } = &found.located else {
             panic!("ranges: {found:?}");
@@ -179,20 +192,20 @@ fn fingerprints_that_look_elsewhere_say_so() {
     let mut other = tables.clone();
     let key = tables.keys()[0];
     other.object(&key).deleted = true;
-    let far = Focus::Range(OBJECTS, "ff".parse().expect("a prefix"));
+    let far = focus_on(OBJECTS, "ff".parse().expect("a prefix"));
     let [a, b] = [&tables, &other].map(|it| fingerprint(&it.sealed(), far));
-    let c = fingerprint(&other.sealed(), Focus::All);
+    let c = fingerprint(&other.sealed(), ALL_KEYS);
     let found = the_difference(&[a.clone(), b.clone()]);
     assert!(
         matches!(found.located, Located::Elsewhere { .. }),
         "{found:?}"
     );
-    assert_eq!(found.next(), Some(Focus::Range(OBJECTS, Prefix::EMPTY)));
+    assert_eq!(next_range(&found), focus_on(OBJECTS, Prefix::EMPTY));
     let found = the_difference(&[a.clone(), c.clone()]);
     assert_eq!(found.located, Located::Unknown);
-    assert_eq!(found.next(), Some(Focus::Range(OBJECTS, Prefix::EMPTY)));
+    assert_eq!(next_range(&found), focus_on(OBJECTS, Prefix::EMPTY));
     // The fingerprint that examines the range most closely is chosen from its group.
-    let d = fingerprint(&tables.sealed(), Focus::All);
+    let d = fingerprint(&tables.sealed(), ALL_KEYS);
     let found = the_difference(&[a, b, c, d]);
     assert!(matches!(found.located, Located::Ranges { .. }), "{found:?}");
     assert_eq!(found.inputs, Sides { a: 3, b: 2 });
@@ -204,19 +217,22 @@ fn parts_that_agree_do_not_hide_that_a_range_differs() {
     let mut other = tables.clone();
     let key = tables.keys()[9];
     other.object(&key).deleted = true;
-    let [a, mut b] = [&tables, &other].map(|it| fingerprint(&it.sealed(), Focus::All));
-    let part = a.tables[OBJECTS]
+    let [a, mut b] = [&tables, &other].map(|it| fingerprint(&it.sealed(), ALL_KEYS));
+    let part = a.tables.objects[OBJECTS]
         .range
         .as_ref()
         .map(|range| range.part.clone());
-    let range = b.tables[OBJECTS].range.as_mut().expect("a close look");
+    let range = b.tables.objects[OBJECTS]
+        .range
+        .as_mut()
+        .expect("a close look");
     range.part = part.expect("a close look");
     let found = the_difference(&[a, b]);
     assert!(
         matches!(&found.located, Located::Ranges { differing, .. } if differing.is_empty()),
         "{found:?}"
     );
-    assert_eq!(found.next(), None);
+    assert_eq!(next_range(&found), None);
 }
 
 #[test]
@@ -224,14 +240,13 @@ fn other_epochs_are_apart_and_an_unknown_one_goes_with_the_rest() {
     let tables = Tables::at_boundary(27, 300);
     let at = |epoch| {
         let header = Header::Sealed(SealedHeader::offline(epoch));
-        fingerprint(&tables.snapshot(&header), Focus::All)
+        fingerprint(&tables.snapshot(&header), ALL_KEYS)
     };
-    let comparison = compare(&[at(Epoch(24)), at(EPOCH), at(EPOCH)]);
-    assert!(!comparison.agree());
+    let comparison = compare_versioned(&[at(Epoch(24)), at(EPOCH), at(EPOCH)]);
+    assert!(!agree(&comparison));
     let epochs: Vec<(Option<Epoch>, &[usize])> = comparison
-        .epochs
         .iter()
-        .map(|of| (of.epoch, &of.groups[0].members[..]))
+        .map(|of| (of.epoch, &of.vote.groups[0].members[..]))
         .collect();
     assert_eq!(
         epochs,
@@ -240,9 +255,9 @@ fn other_epochs_are_apart_and_an_unknown_one_goes_with_the_rest() {
 
     let mut unknown = at(Epoch(0));
     unknown.kind = InputKind::Database;
-    assert!(compare(&[at(EPOCH), unknown.clone()]).agree());
+    assert!(agree(&compare_versioned(&[at(EPOCH), unknown.clone()])));
     unknown.kind = InputKind::File;
-    assert!(!compare(&[at(EPOCH), unknown]).agree());
+    assert!(!agree(&compare_versioned(&[at(EPOCH), unknown])));
 }
 
 #[test]
@@ -256,24 +271,27 @@ fn headers_that_contradict_each_other_are_no_agreement() {
             },
             ..SealedHeader::offline(EPOCH)
         };
-        fingerprint(&tables.snapshot(&Header::Sealed(header)), Focus::All)
+        fingerprint(&tables.snapshot(&Header::Sealed(header)), ALL_KEYS)
     };
-    let counted = fingerprint(&tables.counted(), Focus::All);
+    let counted = fingerprint(&tables.counted(), ALL_KEYS);
     // The counted header also has index 12004.
-    assert!(compare(&[counted.clone(), with_index(12_004)]).agree());
-    let comparison = compare(&[counted, with_index(12_005)]);
-    assert!(!comparison.agree());
-    let [outlier] = comparison.epochs[0].headers.as_slice() else {
+    assert!(agree(&compare_versioned(&[
+        counted.clone(),
+        with_index(12_004)
+    ])));
+    let comparison = compare_versioned(&[counted, with_index(12_005)]);
+    assert!(!agree(&comparison));
+    let [outlier] = comparison[0].headers.as_slice() else {
         panic!("one outlier: {comparison:?}");
     };
     assert_eq!((outlier.input, outlier.fields.len()), (1, 1));
     assert_eq!(outlier.fields[0].field, HeaderField::NextEventIndex);
 
     // A snapshot made offline lacks the cursor, which is therefore not compared.
-    let offline = fingerprint(&tables.sealed(), Focus::All);
-    let comparison = compare(&[with_index(1), offline]);
-    assert!(comparison.agree());
-    let [unsaid] = comparison.epochs[0].unsaid.as_slice() else {
+    let offline = fingerprint(&tables.sealed(), ALL_KEYS);
+    let comparison = compare_versioned(&[with_index(1), offline]);
+    assert!(agree(&comparison));
+    let [unsaid] = comparison[0].unsaid.as_slice() else {
         panic!("one of them: {comparison:?}");
     };
     assert_eq!(unsaid.input, 1);

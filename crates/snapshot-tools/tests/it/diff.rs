@@ -3,11 +3,12 @@
 
 use std::convert::Infallible;
 
-use snapshot_format::{Entry, Framing, Header, ObjectId, SealedHeader, Table};
-use snapshot_tools::diff::{Collector, DiffError, RowDifference, diff};
+use snapshot_format::{Entry, Framing, Header, ObjectId, SealedHeader, Table, VersionedDecoder};
+use snapshot_tools::diff::{Collector, DiffError, Difference, diff_versioned};
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::{Interrupted, RowReceiver, Rows, channel, passes};
 use snapshot_tools::side::{Side, Sides};
+use snapshot_tools::table::AnyTable;
 
 use crate::support::{EPOCH, Numbers, Tables, differences};
 
@@ -24,13 +25,18 @@ fn a_snapshot_does_not_differ_from_itself_in_any_framing() {
         let (found, summary) = differences(a, b);
         assert_eq!(found, []);
         assert!(summary.is_same(), "{summary:?}");
-        assert_eq!(summary.tables[Table::PerObjectBlobInfo].rows.a, 3750);
-        assert_eq!(summary.tables[Table::StoragePoolInfo].rows.b, 250);
+        assert_eq!(summary.base.tables[Table::PerObjectBlobInfo].rows.a, 3750);
+        assert_eq!(summary.base.tables[Table::StoragePoolInfo].rows.b, 250);
     }
 }
 
 /// A row that differs, and the side that has it if the other one lacks it.
-type Planted = (Table, ObjectId, Option<Side>);
+type Planted = (AnyTable, ObjectId, Option<Side>);
+
+/// The side that has the row, if the other one lacks it.
+fn only_side(difference: &Difference) -> Option<Side> {
+    difference.only().map(|(side, _row)| side)
+}
 
 /// Makes the tables of two nodes that differ in some rows, and the list of these rows.
 fn planted(seed: u64) -> (Tables, Tables, Vec<Planted>) {
@@ -61,7 +67,10 @@ fn planted(seed: u64) -> (Tables, Tables, Vec<Planted>) {
     let (first_pool, _) = b.pools.pop_first().expect("a pool");
     expected.push((Table::StoragePoolInfo, first_pool, Some(Side::A)));
     expected.sort();
-    (a, b, expected)
+    let expected = expected
+        .into_iter()
+        .map(|(table, key, side)| (AnyTable::Objects(table), key, side));
+    (a, b, expected.collect())
 }
 
 #[test]
@@ -72,7 +81,7 @@ fn each_difference_is_found_once_and_in_order() {
         let (in_sealed_order, summary) = differences(&a.sealed(), &counted);
         let found: Vec<_> = in_sealed_order
             .iter()
-            .map(|row| (row.table, row.key, row.only()))
+            .map(|row| (row.table, row.key, only_side(row)))
             .collect();
         assert_eq!(found, expected);
         assert_eq!(summary.differences(), expected.len() as u64);
@@ -81,7 +90,7 @@ fn each_difference_is_found_once_and_in_order() {
         let (mut found, other_summary) = differences(&a.counted(), &sealed);
         found.sort_by_key(|row| (row.table, row.key));
         assert_eq!(found, in_sealed_order);
-        assert_eq!(other_summary.tables, summary.tables);
+        assert_eq!(other_summary.base.tables, summary.base.tables);
     }
 }
 
@@ -92,7 +101,7 @@ fn the_other_way_round_is_the_mirror_image() {
     let (back, summary) = differences(&b.sealed(), &a.sealed());
     assert_eq!(back.len(), expected.len());
     for table in Table::ALL {
-        let (one, other) = (&there.tables[table], &summary.tables[table]);
+        let (one, other) = (&there.base.tables[table], &summary.base.tables[table]);
         assert_eq!((one.only.a, one.only.b), (other.only.b, other.only.a));
         assert_eq!((one.rows.a, one.rows.b), (other.rows.b, other.rows.a));
         assert_eq!((one.differ, &one.fields), (other.differ, &other.fields));
@@ -122,7 +131,7 @@ fn fields_are_named_and_counted() {
     let text = found[0].fields[0].to_string();
     let before = a.objects[&keys[1]].registered_epoch.0;
     assert_eq!(text, format!("registered_epoch {before} -> {}", before ^ 1));
-    let counts: Vec<(&str, u64)> = summary.tables[Table::PerObjectBlobInfo]
+    let counts: Vec<(&str, u64)> = summary.base.tables[Table::PerObjectBlobInfo]
         .fields
         .iter()
         .map(|(field, rows)| (field.as_str(), *rows))
@@ -139,7 +148,7 @@ fn empty_snapshots_and_tables_are_no_exception() {
     let (found, summary) = differences(&empty.sealed(), &full.counted());
     let rows = full.rows(Framing::Sealed).len();
     assert_eq!(found.len(), rows);
-    assert!(found.iter().all(|row| row.only() == Some(Side::B)));
+    assert!(found.iter().all(|row| only_side(row) == Some(Side::B)));
     assert_eq!(summary.differences(), rows as u64);
     let (found, summary) = differences(&empty.counted(), &empty.sealed());
     assert_eq!(found.len(), 0);
@@ -150,7 +159,7 @@ fn empty_snapshots_and_tables_are_no_exception() {
 fn compare<F>(
     a: &mut impl Rows<Error = Interrupted>,
     b: &mut impl Rows<Error = Interrupted>,
-    on_difference: fn(&RowDifference) -> Result<(), F>,
+    on_difference: fn(&Difference) -> Result<(), F>,
 ) -> Result<(), DiffError<Interrupted, F>> {
     let header = (Header::Sealed(SealedHeader::offline(EPOCH)), Origin::Found);
     let headers = Sides {
@@ -158,7 +167,7 @@ fn compare<F>(
         b: header,
     };
     let mut collector = Collector::new(headers, Framing::Sealed);
-    diff(a, b, Framing::Sealed, &mut collector, on_difference)
+    diff_versioned(a, b, Framing::Sealed, &mut collector, on_difference)
 }
 
 /// A cursor over no rows.
@@ -212,9 +221,9 @@ fn whoever_takes_differences_can_stop() {
     let (mut sender, mut rows) = channel();
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            let mut decoder = snapshot_format::Decoder::new();
+            let mut decoder = VersionedDecoder::new();
             decoder
-                .push(&bytes, |event| sender.event(&event, &Table::ALL))
+                .push(&bytes, |item| sender.item(&item, &Table::ALL, true))
                 .expect("a sound snapshot");
             sender.finish();
         });

@@ -3,18 +3,19 @@
 use serde_json::{Value, json};
 use snapshot_format::{Digest, ObjectId, PerTable, Table};
 use snapshot_tools::fingerprint::{
-    DocumentError, Fingerprint, Focus, InputKind, MAX_DOCUMENT, MOST_KEYS, Part, Prefix,
-    RangeDigest, RangePrint, RowPrint, ShortDigest, SubRange, TablePrint, VersionedFingerprint,
+    DocumentError, InputKind, MAX_DOCUMENT, MOST_KEYS, Part, Prefix, RangeDigest, RangePrint,
+    RowPrint, ShortDigest, SubRange, TablePrint, VersionedFingerprint,
 };
 use test_support::changes::try_document;
 
-use crate::support::{Tables, document, fingerprint, sealed_header};
+use crate::support::{ALL_KEYS, Tables, document, fingerprint, focus_on, sealed_header};
 
 /// The permitted size of a document, in bytes.
 const SMALL: usize = 16 * 1024;
 
 fn refused(value: &Value) -> String {
-    let error = Fingerprint::parse(value.to_string().as_bytes()).expect_err("a contradiction");
+    let error =
+        VersionedFingerprint::parse(value.to_string().as_bytes()).expect_err("a contradiction");
     match error {
         DocumentError::Json(cause) => cause.to_string(),
         other => panic!("{other}"),
@@ -27,20 +28,20 @@ fn documents_are_small_and_read_back() {
     let snapshot = tables.counted();
     let key = tables.keys()[3];
     let table = Table::PerObjectBlobInfo;
-    let focus = |text: &str| Focus::Range(table, text.parse().expect("a prefix"));
+    let focus = |text: &str| focus_on(table, text.parse().expect("a prefix"));
     let focuses = [
-        Focus::All,
+        ALL_KEYS,
         focus(""),
         focus("ab"),
         focus("abcd"),
         focus(&key.to_string()),
-        Focus::Range(Table::StoragePoolInfo, "00".parse().expect("a prefix")),
+        focus_on(Table::StoragePoolInfo, "00".parse().expect("a prefix")),
     ];
     for focus in focuses {
         let print = fingerprint(&snapshot, focus);
         let bytes = document(&print);
         assert!(bytes.len() < SMALL, "{focus:?}: {} bytes", bytes.len());
-        let read = Fingerprint::parse(&bytes).expect("what was written");
+        let read = VersionedFingerprint::parse(&bytes).expect("what was written");
         assert_eq!(read, print);
         assert_eq!(read.focus(), focus);
     }
@@ -96,7 +97,7 @@ fn document_size_is_bounded_in_the_worst_case() {
 
 #[test]
 fn contradictions_are_refused() {
-    let print = fingerprint(&Tables::at_boundary(13, 3000).sealed(), Focus::All);
+    let print = fingerprint(&Tables::at_boundary(13, 3000).sealed(), ALL_KEYS);
     let sound: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     let objects = "per_object_blob_info";
     let edit = |change: &dyn Fn(&mut Value)| {
@@ -159,10 +160,10 @@ fn contradictions_of_keys_and_rows_are_refused() {
     let tables = Tables::at_boundary(14, 200);
     let snapshot = tables.sealed();
     let table = Table::StoragePoolInfo;
-    let print = fingerprint(&snapshot, Focus::All);
+    let print = fingerprint(&snapshot, ALL_KEYS);
     let sound: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     assert!(matches!(
-        &print.tables[table].range,
+        &print.tables.objects[table].range,
         Some(range) if matches!(&range.part, Part::Keys(keys) if keys.len() == 10)
     ));
     type Edit = fn(&mut Vec<Value>);
@@ -179,7 +180,7 @@ fn contradictions_of_keys_and_rows_are_refused() {
     }
 
     let key = *tables.pools.keys().next().expect("a pool");
-    let print = fingerprint(&snapshot, Focus::Range(table, key.into()));
+    let print = fingerprint(&snapshot, focus_on(table, key.into()));
     let sound: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     let range = &sound["tables"][table.name()]["range"];
     let value = range["value"].as_str().expect("a value").to_owned();
@@ -190,21 +191,22 @@ fn contradictions_of_keys_and_rows_are_refused() {
 
 #[test]
 fn other_versions_other_json_and_long_input_are_told_apart() {
-    let print = fingerprint(&Tables::at_boundary(15, 10).sealed(), Focus::All);
+    let print = fingerprint(&Tables::at_boundary(15, 10).sealed(), ALL_KEYS);
     let mut value: Value = serde_json::from_slice(&document(&print)).expect("JSON");
-    value["fingerprint"] = json!(2);
+    value["fingerprint"] = json!(3);
     value["new"] = json!("field");
-    let error = Fingerprint::parse(value.to_string().as_bytes()).expect_err("another version");
+    let error =
+        VersionedFingerprint::parse(value.to_string().as_bytes()).expect_err("another version");
     assert!(
-        matches!(error, DocumentError::Version { got: 2 }),
+        matches!(error, DocumentError::Version { got: 3 }),
         "{error}"
     );
     for text in ["", "{}", "{\"fingerprint\":\"1\"}", "[1]", "null"] {
-        let error = Fingerprint::parse(text.as_bytes()).expect_err(text);
+        let error = VersionedFingerprint::parse(text.as_bytes()).expect_err(text);
         assert!(matches!(error, DocumentError::Json(_)), "{error}");
     }
     let long = vec![b' '; MAX_DOCUMENT + 1];
-    let error = Fingerprint::parse(&long).expect_err("too long");
+    let error = VersionedFingerprint::parse(&long).expect_err("too long");
     assert!(matches!(error, DocumentError::TooLong), "{error}");
 }
 
@@ -212,9 +214,9 @@ fn other_versions_other_json_and_long_input_are_told_apart() {
 fn a_changed_document_is_refused_or_another() {
     let tables = Tables::at_boundary(16, 20);
     let key = *tables.pools.keys().next().expect("a pool");
-    for focus in [Focus::All, Focus::Range(Table::StoragePoolInfo, key.into())] {
+    for focus in [ALL_KEYS, focus_on(Table::StoragePoolInfo, key.into())] {
         let print = fingerprint(&tables.counted(), focus);
-        let read = |json: &[u8]| Fingerprint::parse(json).ok();
+        let read = |json: &[u8]| VersionedFingerprint::parse(json).ok();
         let outcomes = try_document(&document(&print), read, document);
         println!("fingerprint, {focus:?}: {outcomes}");
     }

@@ -1,15 +1,20 @@
 //! The digests of fingerprints, and what they depend on.
 
 use snapshot_format::{ContentDigest, Framing, ObjectId, PerTable, Record, Table};
-use snapshot_tools::fingerprint::{Focus, MOST_KEYS, Part, Prefix, RangePrint, range, row};
+use snapshot_tools::fingerprint::{
+    MOST_KEYS, Part, Prefix, RangePrint, VersionedFingerprint, range, row,
+};
 
-use crate::support::{Tables, counted_header, fingerprint, sealed_header};
+use crate::support::{ALL_KEYS, Tables, counted_header, fingerprint, focus_on, sealed_header};
 
 /// The digests of the range of keys that begin with `prefix`.
 fn close_up(snapshot: &[u8], table: Table, prefix: &str) -> RangePrint {
     let prefix = prefix.parse().expect("a prefix");
-    let print = fingerprint(snapshot, Focus::Range(table, prefix));
-    print.tables[table].range.clone().expect("a close look")
+    let print = fingerprint(snapshot, focus_on(table, prefix));
+    print.tables.objects[table]
+        .range
+        .clone()
+        .expect("a close look")
 }
 
 /// The keys and encoded values of a table.
@@ -24,8 +29,8 @@ fn rows(tables: &Tables, table: Table) -> Vec<(ObjectId, Vec<u8>)> {
 fn framing_and_header_do_not_show() {
     let tables = Tables::at_boundary(1, 3000);
     let (sealed, counted) = (tables.sealed(), tables.counted());
-    let one = fingerprint(&sealed, Focus::All);
-    let other = fingerprint(&counted, Focus::All);
+    let one = fingerprint(&sealed, ALL_KEYS);
+    let other = fingerprint(&counted, ALL_KEYS);
     assert_eq!(one.content, other.content);
     assert_eq!(one.tables, other.tables);
     assert_ne!(one.digests, other.digests);
@@ -36,17 +41,17 @@ fn framing_and_header_do_not_show() {
 #[test]
 fn any_change_of_any_row_shows_in_its_table_and_range_only() {
     let tables = Tables::at_boundary(2, 3000);
-    let before = fingerprint(&tables.sealed(), Focus::All);
+    let before = fingerprint(&tables.sealed(), ALL_KEYS);
     for key in tables.keys().into_iter().step_by(499) {
         let mut changed = tables.clone();
         changed.object(&key).deleted = true;
-        let after = fingerprint(&changed.sealed(), Focus::All);
+        let after = fingerprint(&changed.sealed(), ALL_KEYS);
         assert_ne!(after.content, before.content);
         for table in [Table::PerObjectPooledBlobInfo, Table::StoragePoolInfo] {
-            assert_eq!(after.tables[table], before.tables[table]);
+            assert_eq!(after.tables.objects[table], before.tables.objects[table]);
         }
-        let ranges = |print: &snapshot_tools::fingerprint::Fingerprint| {
-            let range = print.tables[Table::PerObjectBlobInfo].range.clone();
+        let ranges = |print: &VersionedFingerprint| {
+            let range = print.tables.objects[Table::PerObjectBlobInfo].range.clone();
             match range.expect("a close look").part {
                 Part::Ranges(ranges) => ranges,
                 other => panic!("not ranges: {other:?}"),
@@ -64,7 +69,7 @@ fn any_change_of_any_row_shows_in_its_table_and_range_only() {
 #[test]
 fn the_digests_of_a_walk_are_those_of_the_definition() {
     let tables = Tables::at_boundary(3, 3000);
-    let print = fingerprint(&tables.counted(), Focus::All);
+    let print = fingerprint(&tables.counted(), ALL_KEYS);
     for table in Table::ALL {
         let rows = rows(&tables, table);
         let pairs = |prefix: Prefix| {
@@ -72,7 +77,7 @@ fn the_digests_of_a_walk_are_those_of_the_definition() {
                 .filter(move |(key, _)| prefix.contains(key))
                 .map(|(key, value)| (key, value.as_slice()))
         };
-        let of_table = &print.tables[table];
+        let of_table = &print.tables.objects[table];
         assert_eq!(of_table.rows, rows.len() as u64);
         assert_eq!(
             of_table.digest,
@@ -92,7 +97,12 @@ fn the_digests_of_a_walk_are_those_of_the_definition() {
             assert_eq!(part.rows, pairs(prefix).count() as u64);
         }
     }
-    let all = PerTable::from_fn(|table| (print.tables[table].rows, print.tables[table].digest.0));
+    let all = PerTable::from_fn(|table| {
+        (
+            print.tables.objects[table].rows,
+            print.tables.objects[table].digest.0,
+        )
+    });
     assert_eq!(print.content, ContentDigest::of_tables(&all));
 }
 
@@ -151,10 +161,13 @@ fn few_rows_are_shown_key_by_key_and_one_more_is_not() {
 #[test]
 fn empty_ranges_and_tables_have_digests_too() {
     let empty = Tables::default();
-    let print = fingerprint(&empty.sealed(), Focus::All);
+    let print = fingerprint(&empty.sealed(), ALL_KEYS);
     assert_eq!(print.rows(), 0);
     for table in Table::ALL {
-        assert_eq!(print.tables[table].digest, range(table, &Prefix::EMPTY, []));
+        assert_eq!(
+            print.tables.objects[table].digest,
+            range(table, &Prefix::EMPTY, [])
+        );
     }
     let tables = Tables::at_boundary(6, 100);
     let nothing = close_up(&tables.sealed(), Table::StoragePoolInfo, "0000000000");

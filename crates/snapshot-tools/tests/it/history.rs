@@ -5,7 +5,7 @@ use snapshot_tools::diff::Cause;
 use snapshot_tools::side::Side;
 
 use crate::causes::{assert_cause, reading, the_cause};
-use crate::support::{EPOCH, Numbers, Tables, mark, versioned_differences};
+use crate::support::{EPOCH, Numbers, Tables, differences, mark};
 
 /// A node with 2 marks of each epoch from 1 to 20. The mark with index `n` has epoch `1 + n % 20`.
 fn node() -> Tables {
@@ -96,7 +96,7 @@ fn diff_counts_a_mark_of_the_new_epoch_as_taken_after_the_boundary() {
 fn diff_names_different_versions_and_compares_the_three_tables() {
     let (a, mut b) = (node(), Tables::at_boundary(60, 2000));
     assert_cause(&a, &b, |side| Cause::DifferentVersions { side });
-    let (found, summary) = versioned_differences(&a.counted(), &b.sealed());
+    let (found, summary) = differences(&a.counted(), &b.sealed());
     assert_eq!(
         (found.len(), summary.is_same(), summary.marks),
         (0, false, None)
@@ -113,7 +113,7 @@ fn diff_names_different_versions_and_compares_the_three_tables() {
 fn diff_across_epochs_accepts_only_new_marks_and_the_switch_to_version_2() {
     let causes = |before: &Tables, after: &Tables| {
         let next = Header::Sealed(SealedHeader::offline(Epoch(EPOCH.0 + 1)));
-        let reading = versioned_differences(&before.sealed(), &after.snapshot(&next))
+        let reading = differences(&before.sealed(), &after.snapshot(&next))
             .1
             .reading();
         assert_eq!(reading.unexplained, 0);

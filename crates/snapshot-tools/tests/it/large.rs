@@ -1,14 +1,19 @@
 //! Exchanging fingerprints is enough to find one row that differs among 2,000,000.
 
 use snapshot_format::{
-    Decoder, Encoder, ObjectId, PerObjectBlobInfo, Record, SealedHeader, Sink, Table,
+    Encoder, FormatVersion, Item, ObjectId, PerObjectBlobInfo, Record, SealedHeader, Sink, Table,
+    VersionedDecoder,
 };
-use snapshot_tools::compare::{Located, compare};
+use snapshot_tools::compare::{Located, compare_versioned};
 use snapshot_tools::fields::FieldName;
-use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind};
+use snapshot_tools::fingerprint::{
+    AnyFocus, Digests, InputKind, VersionedFingerprint, VersionedFingerprinter,
+};
+use snapshot_tools::table::AnyTable;
 use test_support::sweep;
 
-use crate::support::{EPOCH, Numbers, document, object};
+use crate::compare::next_range;
+use crate::support::{ALL_KEYS, EPOCH, Numbers, document, object};
 
 fn row_count() -> u64 {
     sweep::size(100_000, 2_000_000)
@@ -19,8 +24,8 @@ const BUDGET: usize = 16 * 1024;
 
 /// Takes the fingerprint of a snapshot while it is encoded, so that the test needs no file.
 struct Fingerprinting {
-    decoder: Decoder,
-    fingerprinter: Fingerprinter,
+    decoder: VersionedDecoder,
+    fingerprinter: VersionedFingerprinter,
 }
 
 impl Sink for Fingerprinting {
@@ -28,8 +33,8 @@ impl Sink for Fingerprinting {
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Self::Error> {
         let fingerprinter = &mut self.fingerprinter;
-        let on_event = |event: snapshot_format::Event<'_>| fingerprinter.event(&event);
-        self.decoder.push(bytes, on_event).map(drop)
+        let on_item = |item: Item<'_>| fingerprinter.item(&item);
+        self.decoder.push(bytes, on_item).map(drop)
     }
 }
 
@@ -45,12 +50,14 @@ fn row(number: u64) -> (ObjectId, Record) {
 }
 
 /// The fingerprint of a node. In the row with the number `wrong`, if any, one bit differs.
-fn node(focus: Focus, wrong: Option<u64>) -> Fingerprint {
+fn node(focus: AnyFocus, wrong: Option<u64>) -> VersionedFingerprint {
     let sink = Fingerprinting {
-        decoder: Decoder::new(),
-        fingerprinter: Fingerprinter::new(focus),
+        decoder: VersionedDecoder::new(),
+        fingerprinter: VersionedFingerprinter::new(focus),
     };
-    let mut encoder = Encoder::sealed(sink, &SealedHeader::offline(EPOCH)).expect("a header");
+    let header = SealedHeader::offline(EPOCH);
+    let mut encoder =
+        Encoder::sealed_versioned(sink, &header, FormatVersion::V1).expect("a header");
     for number in 0..row_count() {
         let (key, record) = row(number);
         let mut value = record.encode();
@@ -62,7 +69,7 @@ fn node(focus: Focus, wrong: Option<u64>) -> Fingerprint {
             .entry(Table::PerObjectBlobInfo, key.as_bytes(), &value)
             .expect("rows in order");
     }
-    let encoded = encoder.finish().expect("a snapshot");
+    let encoded = encoder.finish_versioned().expect("a snapshot").base;
     let digests = Digests {
         sealed: Some(encoded.digest),
         counted: None,
@@ -70,25 +77,31 @@ fn node(focus: Focus, wrong: Option<u64>) -> Fingerprint {
     let decoded = encoded.sink.decoder.end().expect("a sound snapshot");
     let prints = encoded.sink.fingerprinter.finish();
     let (name, kind) = ("snapshot_epoch_25.bin".to_owned(), InputKind::File);
-    Fingerprint::new(name, kind, decoded.header, digests, prints)
+    let mut print = VersionedFingerprint::new(name, kind, decoded.header, prints);
+    print.digests = digests;
+    print
 }
 
 #[test]
 fn one_row_of_two_million_is_found_by_fingerprints_alone() {
     let wrong = 1_234_567 % row_count();
     let (key, _) = row(wrong);
-    let mut focus = Focus::All;
+    let mut focus = ALL_KEYS;
     let mut exchanged = 0;
     for round in 1..=4 {
         // Write and read the documents, as in a real exchange.
         let documents = [None, Some(wrong)].map(|wrong| document(&node(focus, wrong)));
         exchanged += documents[0].len().max(documents[1].len());
-        let prints = documents.map(|bytes| Fingerprint::parse(&bytes).expect("a document"));
-        let comparison = compare(&prints);
-        let difference = comparison.epochs[0].groups[1].tables[0].clone();
-        assert_eq!(difference.table, Table::PerObjectBlobInfo);
-        if let Some(next) = difference.next() {
-            focus = next;
+        let prints =
+            documents.map(|bytes| VersionedFingerprint::parse(&bytes).expect("a document"));
+        let comparison = compare_versioned(&prints);
+        let difference = comparison[0].vote.groups[1].tables[0].clone();
+        assert_eq!(
+            difference.table,
+            AnyTable::Objects(Table::PerObjectBlobInfo)
+        );
+        if let Some(range) = next_range(&difference) {
+            focus = Some(range);
             continue;
         }
         let Located::Row { key: at, fields } = &difference.located else {

@@ -1,7 +1,5 @@
 //! Tests of fingerprints, overviews and comparisons through the public interface.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
-
 mod causes;
 mod compare;
 mod diff;
@@ -11,6 +9,7 @@ mod history;
 mod large;
 mod marks;
 mod overview;
+mod released;
 mod succession;
 mod support;
 mod vectors;

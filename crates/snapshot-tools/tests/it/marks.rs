@@ -5,18 +5,17 @@ use std::convert::Infallible;
 use serde_json::{Value, json};
 use snapshot_format::{ContentHasher, Epoch, Framing, VersionedDecoder};
 use snapshot_tools::compare::{Located, compare_versioned};
-use snapshot_tools::diff::{Collector, DiffError, diff};
+use snapshot_tools::diff::{Collector, DiffError, diff_versioned};
 use snapshot_tools::fields::FieldName;
 use snapshot_tools::fingerprint::{
-    AnyFocus, DocumentError, Fingerprint, Focus, InputKind, VersionedFingerprint,
-    VersionedFingerprinter,
+    AnyFocus, InputKind, VersionedFingerprint, VersionedFingerprinter,
 };
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::side_by_side;
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::table::AnyTable;
 
-use crate::support::{Tables, document, fingerprint, sealed_header, send, versioned_differences};
+use crate::support::{Tables, differences, sealed_header, send};
 
 /// Takes a fingerprint, and passes it through its document.
 fn print(tables: &Tables, focus: AnyFocus) -> VersionedFingerprint {
@@ -49,25 +48,6 @@ fn fingerprint_has_the_content_digest_of_its_version() {
         print(&tables, None).content
     });
     assert!(all[0] != all[1] && all[1] != all[2]);
-}
-
-#[test]
-fn fingerprint_of_version_1_is_the_same_document_in_both_interfaces() {
-    let tables = Tables::at_boundary(70, 200);
-    let old = fingerprint(&tables.sealed(), Focus::All);
-    let mut new = print(&tables, None);
-    new.digests = old.digests;
-    assert_eq!(serde_json::to_vec(&new).expect("JSON"), document(&old));
-}
-
-#[test]
-fn fingerprint_of_version_2_is_rejected_by_the_version_1_reader() {
-    let text = serde_json::to_vec(&print(&node(0), None)).expect("JSON");
-    assert!(matches!(
-        Fingerprint::parse(&text),
-        Err(DocumentError::Version { got: 2 })
-    ));
-    assert!(serde_json::from_slice::<Fingerprint>(&text).is_err());
 }
 
 #[test]
@@ -176,7 +156,7 @@ fn diff_finds_marks_across_batches_and_framings() {
     let mut expected = [a.marks().remove(8000), b.marks().remove(10)].map(|mark| mark.key());
     expected.sort();
     for (a, b) in [(a.sealed(), b.counted()), (a.counted(), b.sealed())] {
-        let (found, summary) = versioned_differences(&a, &b);
+        let (found, summary) = differences(&a, &b);
         assert_eq!(Vec::from_iter(found.iter().map(|row| row.key)), expected);
         let marks = summary.marks.expect("version 2");
         assert_eq!(
@@ -199,7 +179,7 @@ fn diff_for_version_1_rejects_marks() {
     let (_, result) = side_by_side(
         |rows| send(&node(0).sealed(), order, rows),
         |rows| send(&node(1).sealed(), order, rows),
-        |a, b| diff(a, b, order, &mut collector, |_| Ok::<(), Infallible>(())),
+        |a, b| diff_versioned(a, b, order, &mut collector, |_| Ok::<(), Infallible>(())),
     )
     .expect("two threads");
     assert!(matches!(result, Err(DiffError::Marks { side: Side::B })));

@@ -1,16 +1,16 @@
 //! Overviews: pools, differences between snapshots of one epoch, and growth from epoch to epoch.
 
 use snapshot_format::{
-    BlobId, Decoder, Epoch, EventCursor, Framing, Header, ObjectId, PerObjectPooledBlobInfoV1,
-    SealedHeader, StoragePoolInfoV1,
+    BlobId, Epoch, EventCursor, Framing, Header, ObjectId, PerObjectPooledBlobInfoV1, SealedHeader,
+    StoragePoolInfoV1, VersionedDecoder,
 };
 use snapshot_tools::columns::Columns;
 use snapshot_tools::fields::{Field, FieldValue, fields};
 use snapshot_tools::header::Origin;
-use snapshot_tools::overview::checks::{Level, checks};
-use snapshot_tools::overview::compare::divergence;
+use snapshot_tools::overview::checks::{Level, checks_versioned};
+use snapshot_tools::overview::compare::{Divergence, divergence_versioned};
 use snapshot_tools::overview::series::growth;
-use snapshot_tools::overview::{Collector, MOST_POOLS, Overview};
+use snapshot_tools::overview::{Collector, MOST_POOLS, Overview, VersionedOverview};
 
 use crate::support::{Numbers, Tables};
 
@@ -21,7 +21,7 @@ fn id(number: u64) -> ObjectId {
 }
 
 /// The overview of a snapshot with an object in each of `pools`, and with the pools in `existing`.
-fn overview(epoch: u32, pools: &[u64], existing: std::ops::Range<u64>) -> Overview {
+fn overview(epoch: u32, pools: &[u64], existing: std::ops::Range<u64>) -> VersionedOverview {
     let mut tables = Tables::default();
     for (key, pool) in (1_000_000..).zip(pools) {
         let row = PerObjectPooledBlobInfoV1 {
@@ -40,16 +40,22 @@ fn overview(epoch: u32, pools: &[u64], existing: std::ops::Range<u64>) -> Overvi
     tables.pools = existing.map(|number| (id(number), pool)).collect();
     let file = tables.snapshot(&Header::Sealed(SealedHeader::offline(Epoch(epoch))));
     let mut collector = Collector::new(Origin::Found);
-    let mut decoder = Decoder::new();
-    let pushed = decoder.push(&file, |event| collector.event(&event));
+    let mut decoder = VersionedDecoder::new();
+    let pushed = decoder.push(&file, |item| collector.item(&item));
     pushed.expect("a sound snapshot");
     decoder.end().expect("a whole snapshot");
-    collector.finish().expect("a header")
+    collector.finish_versioned().expect("a header")
+}
+
+fn divergence_of(overviews: &[&VersionedOverview]) -> Divergence {
+    let (divergence, _differing_marks) = divergence_versioned(overviews);
+    divergence
 }
 
 #[test]
 fn a_blob_in_no_pool_is_bad_and_the_others_end_with_theirs() {
-    let overview = overview(7, &[0, 0, 0, 1, 5], 0..3);
+    let versioned = overview(7, &[0, 0, 0, 1, 5], 0..3);
+    let overview = &versioned.base;
     let counts = overview.pools.largest.iter().map(|pool| pool.blobs);
     assert_eq!(Vec::from_iter(counts), [3, 1, 1]);
     assert_eq!(overview.pools.blobs_without_pool, Some(1));
@@ -58,7 +64,7 @@ fn a_blob_in_no_pool_is_bad_and_the_others_end_with_theirs() {
         (Some(id(5)), Some(1))
     );
     assert_eq!(overview.ends.per_object_pooled_blob_info.ahead[2], 4);
-    let bad = checks(&overview)
+    let bad = checks_versioned(&versioned)
         .into_iter()
         .filter(|check| check.level == Level::Bad);
     let texts: Vec<String> = bad.map(|check| check.text).collect();
@@ -74,7 +80,7 @@ fn more_pools_than_are_told_apart_lose_no_large_one() {
     let many = MOST_POOLS as u64 + 10;
     let mut pools: Vec<u64> = (0..many).collect();
     pools.extend([3; 5000]);
-    let overview = overview(7, &pools, 0..many);
+    let overview = overview(7, &pools, 0..many).base;
     let largest = overview.pools.largest.first().expect("a pool");
     assert_eq!(largest.pool, id(3));
     assert!(
@@ -92,16 +98,16 @@ fn more_pools_than_are_told_apart_lose_no_large_one() {
 #[test]
 fn two_that_agree_are_a_group_and_the_range_that_differs_is_named() {
     let (a, b) = (overview(7, &[0, 1], 0..3), overview(7, &[0, 2], 0..3));
-    let found = divergence(&[&b, &a, &a]);
+    let found = divergence_of(&[&b, &a, &a]);
     assert_eq!(found.groups, [vec![1, 2], vec![0]]);
     assert_eq!(found.differing.per_object_pooled_blob_info.len(), 1);
     assert_eq!(found.differing.storage_pool_info.len(), 0);
     let check = found.check(&["b", "a", "c"]);
     let text = "b differs from the other 2, which have the same rows";
     assert_eq!((check.level, check.text.as_str()), (Level::Bad, text));
-    assert!(divergence(&[&a, &a]).agree());
+    assert!(divergence_of(&[&a, &a]).agree());
     // Without a majority, the check does not say which snapshots are wrong.
-    let text = divergence(&[&a, &b, &a, &b])
+    let text = divergence_of(&[&a, &b, &a, &b])
         .check(&["1", "2", "3", "4"])
         .text;
     assert!(
@@ -115,7 +121,7 @@ fn a_cursor_that_one_header_lacks_contradicts_nothing() {
     let offline = overview(7, &[0], 0..1);
     let with_cursor = |element_index| {
         let mut overview = offline.clone();
-        overview.header = Header::Sealed(SealedHeader {
+        overview.base.header = Header::Sealed(SealedHeader {
             event_cursor: EventCursor {
                 event_id: None,
                 element_index,
@@ -125,15 +131,15 @@ fn a_cursor_that_one_header_lacks_contradicts_nothing() {
         overview
     };
     let (one, other) = (with_cursor(5), with_cursor(6));
-    assert!(divergence(&[&offline, &one]).agree());
-    let found = divergence(&[&one, &other]);
+    assert!(divergence_of(&[&offline, &one]).agree());
+    let found = divergence_of(&[&one, &other]);
     assert_eq!(found.header, ["next event index"]);
     assert_eq!(found.check(&["a", "b"]).level, Level::Doubt);
 }
 
 #[test]
 fn a_table_that_jumps_is_doubtful_and_steady_growth_is_not() {
-    let of = |epoch, rows| overview(epoch, &vec![0; rows], 0..1);
+    let of = |epoch, rows| overview(epoch, &vec![0; rows], 0..1).base;
     let (first, second, jump) = (of(7, 1000), of(8, 1900), of(9, 4000));
     let levels = |series: &[&Overview]| -> Vec<Level> {
         growth(series).iter().map(|check| check.level).collect()

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use snapshot_format::{
-    BlobId, CountedHeader, Decoder, Encoder, Epoch, EventId, FormatVersion, Framing, Header,
-    InvalidBlob, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
+    BlobId, CountedHeader, Encoder, Epoch, EventId, FormatVersion, Framing, Header, InvalidBlob,
+    ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
     PerObjectPooledBlobInfoV1, PerTable, Record, SealedHeader, StoragePoolInfo, StoragePoolInfoV1,
     Table, TransactionDigest, Versioned, VersionedDecoder,
 };
-use snapshot_tools::diff::{
-    Collector, DiffSummary, Difference, RowDifference, VersionedSummary, diff, diff_versioned,
+use snapshot_tools::diff::{Collector, Difference, VersionedSummary, diff_versioned};
+use snapshot_tools::fingerprint::{
+    AnyFocus, Digests, InputKind, Prefix, VersionedFingerprint, VersionedFingerprinter,
 };
-use snapshot_tools::fingerprint::{Digests, Fingerprint, Fingerprinter, Focus, InputKind};
 use snapshot_tools::header::Origin;
 use snapshot_tools::rows::{RowSender, passes, side_by_side};
 use snapshot_tools::side::Sides;
+use snapshot_tools::table::AnyTable;
 
 /// The epoch of the snapshots.
 pub(crate) const EPOCH: Epoch = Epoch(25);
@@ -258,18 +259,26 @@ pub(crate) fn counted_header() -> Header {
     })
 }
 
+/// The focus on all keys of all tables.
+pub(crate) const ALL_KEYS: AnyFocus = None;
+
+/// The focus on the keys of `table` that begin with `prefix`.
+pub(crate) fn focus_on(table: Table, prefix: Prefix) -> AnyFocus {
+    Some((AnyTable::Objects(table), prefix))
+}
+
 /// The fingerprint of a snapshot.
-pub(crate) fn fingerprint(snapshot: &[u8], focus: Focus) -> Fingerprint {
+pub(crate) fn fingerprint(snapshot: &[u8], focus: AnyFocus) -> VersionedFingerprint {
     named(snapshot, focus, "a.bin")
 }
 
-pub(crate) fn named(snapshot: &[u8], focus: Focus, name: &str) -> Fingerprint {
-    let mut fingerprinter = Fingerprinter::new(focus);
-    let mut decoder = Decoder::new();
+pub(crate) fn named(snapshot: &[u8], focus: AnyFocus, name: &str) -> VersionedFingerprint {
+    let mut fingerprinter = VersionedFingerprinter::new(focus);
+    let mut decoder = VersionedDecoder::new();
     // The slices are cut at arbitrary places, within entries too.
     for slice in snapshot.chunks(10_007) {
         decoder
-            .push(slice, |event| fingerprinter.event(&event))
+            .push(slice, |item| fingerprinter.item(&item))
             .expect("a sound snapshot");
     }
     let decoded = decoder.end().expect("a whole snapshot");
@@ -284,50 +293,14 @@ pub(crate) fn named(snapshot: &[u8], focus: Focus, name: &str) -> Fingerprint {
         },
     };
     let (name, kind) = (name.to_owned(), InputKind::File);
-    Fingerprint::new(name, kind, decoded.header, digests, fingerprinter.finish())
+    let mut print = VersionedFingerprint::new(name, kind, decoded.header, fingerprinter.finish());
+    print.digests = digests;
+    print
 }
 
 /// The JSON of a fingerprint, as operators exchange it.
-pub(crate) fn document(print: &Fingerprint) -> Vec<u8> {
+pub(crate) fn document(print: &VersionedFingerprint) -> Vec<u8> {
     serde_json::to_vec(print).expect("a document")
-}
-
-/// Compares two snapshots, in the order of the framing of `a`.
-pub(crate) fn differences(a: &[u8], b: &[u8]) -> (Vec<RowDifference>, DiffSummary) {
-    let order = framing(a);
-    let feed = |bytes| {
-        move |mut sender: RowSender| {
-            for pass in passes(framing(bytes), order) {
-                let mut decoder = Decoder::new();
-                decoder
-                    .push(bytes, |event| sender.event(&event, &pass))
-                    .expect("a sound snapshot");
-                decoder.end().expect("a whole snapshot");
-            }
-            sender.finish();
-        }
-    };
-    let (_, result) = side_by_side(feed(a), feed(b), |a, b| {
-        // As for a database, whose epoch may be unknown.
-        let with_origin = |header: Header| match header.epoch() {
-            Epoch(0) => (header, Origin::Assumed),
-            _ => (header, Origin::Found),
-        };
-        let headers = Sides {
-            a: with_origin(a.header().expect("a header")),
-            b: with_origin(b.header().expect("a header")),
-        };
-        let mut collector = Collector::new(headers, order);
-        let mut found = Vec::new();
-        diff(a, b, order, &mut collector, |row| {
-            found.push(row.clone());
-            Ok::<(), std::convert::Infallible>(())
-        })
-        .expect("both can be read");
-        (found, collector.finish())
-    })
-    .expect("two threads");
-    result
 }
 
 /// Sends a snapshot of any version, with its tables in the order of the framing `order`.
@@ -339,40 +312,51 @@ pub(crate) fn send(snapshot: &[u8], order: Framing, mut sender: RowSender) {
         decoder
             .push(snapshot, |item| sender.item(&item, pass, is_last))
             .expect("a valid snapshot");
+        decoder.end().expect("a complete snapshot");
     }
     sender.finish();
 }
 
-/// As [`differences`], for any version.
-pub(crate) fn versioned_differences(a: &[u8], b: &[u8]) -> (Vec<Difference>, VersionedSummary) {
+/// Compares two snapshots, in the order of the framing of `a`.
+pub(crate) fn differences(a: &[u8], b: &[u8]) -> (Vec<Difference>, VersionedSummary) {
     let order = framing(a);
-    let [first, second] = [a, b].map(|snapshot| {
-        let mut decoder = VersionedDecoder::new();
-        decoder.push(snapshot, |_| {}).expect("a valid snapshot");
-        decoder.end().expect("a complete snapshot")
-    });
-    let headers = Sides {
-        a: (first.header, Origin::Found),
-        b: (second.header, Origin::Found),
+    let versions = Sides {
+        a: version(a),
+        b: version(b),
     };
-    let mut collector = Collector::new(headers, order);
-    collector.set_versions(Sides {
-        a: first.version,
-        b: second.version,
-    });
-    let mut found = Vec::new();
-    let on_difference = |row: &Difference| {
-        found.push(row.clone());
-        Ok::<(), std::convert::Infallible>(())
+    // As for a database, whose epoch may be unknown.
+    let with_origin = |header: Header| match header.epoch() {
+        Epoch(0) => (header, Origin::Assumed),
+        _ => (header, Origin::Found),
     };
+
     let (_, result) = side_by_side(
         |rows| send(a, order, rows),
         |rows| send(b, order, rows),
-        |a, b| diff_versioned(a, b, order, &mut collector, on_difference),
+        |a, b| {
+            let headers = Sides {
+                a: with_origin(a.header().expect("a header")),
+                b: with_origin(b.header().expect("a header")),
+            };
+            let mut collector = Collector::new(headers, order);
+            collector.set_versions(versions);
+            let mut found = Vec::new();
+            diff_versioned(a, b, order, &mut collector, |row| {
+                found.push(row.clone());
+                Ok::<(), std::convert::Infallible>(())
+            })
+            .expect("both can be read");
+            (found, collector.finish_versioned())
+        },
     )
     .expect("two threads");
-    result.expect("both can be read");
-    (found, collector.finish_versioned())
+    result
+}
+
+fn version(snapshot: &[u8]) -> FormatVersion {
+    let mut decoder = VersionedDecoder::new();
+    decoder.push(snapshot, |_| {}).expect("a valid snapshot");
+    decoder.end().expect("a complete snapshot").version
 }
 
 fn framing(snapshot: &[u8]) -> Framing {

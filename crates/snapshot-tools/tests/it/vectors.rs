@@ -2,9 +2,9 @@
 //! the text of that page.
 
 use snapshot_format::{Epoch, Header, ObjectId, SealedHeader, StoragePoolInfoV1, Table};
-use snapshot_tools::fingerprint::{Fingerprint, Focus, Part};
+use snapshot_tools::fingerprint::{Part, VersionedFingerprint};
 
-use crate::support::{Tables, document, fingerprint, named};
+use crate::support::{ALL_KEYS, Tables, document, fingerprint, focus_on, named};
 
 const DOCS: &str = include_str!("../../../../docs/fingerprint.md");
 
@@ -35,16 +35,19 @@ fn vector(what: &str) -> &'static str {
 #[test]
 fn the_digests_are_those_of_the_document() {
     let snapshot = snapshot();
-    let print = fingerprint(&snapshot, Focus::All);
+    let print = fingerprint(&snapshot, ALL_KEYS);
     for table in Table::ALL {
         let expected = vector(&format!("`{table}`, prefix empty"));
-        assert_eq!(print.tables[table].digest.to_string(), expected);
+        assert_eq!(print.tables.objects[table].digest.to_string(), expected);
     }
     assert_eq!(print.content.to_string(), vector("the content"));
     let pools = Table::StoragePoolInfo;
-    let ab = Focus::Range(pools, "ab".parse().expect("a prefix"));
+    let ab = focus_on(pools, "ab".parse().expect("a prefix"));
     let print = fingerprint(&snapshot, ab);
-    let range = print.tables[pools].range.as_ref().expect("a close look");
+    let range = print.tables.objects[pools]
+        .range
+        .as_ref()
+        .expect("a close look");
     assert_eq!(
         range.digest.to_string(),
         vector("`storage_pool_info`, prefix `ab`")
@@ -66,9 +69,9 @@ fn the_digests_are_those_of_the_document() {
 fn the_document_is_that_of_the_document() {
     let (_, rest) = DOCS.split_once("```json\n").expect("a document");
     let (expected, _) = rest.split_once("\n```").expect("the end of it");
-    let print = named(&snapshot(), Focus::All, "pools.bin");
+    let print = named(&snapshot(), ALL_KEYS, "pools.bin");
     let text = String::from_utf8(document(&print)).expect("JSON is UTF-8");
     assert_eq!(text, expected);
-    let read = Fingerprint::parse(expected.as_bytes()).expect("a fingerprint");
+    let read = VersionedFingerprint::parse(expected.as_bytes()).expect("a fingerprint");
     assert_eq!(read, print);
 }

@@ -9,7 +9,7 @@ use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_format::{
     BlobId, Encoder, Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest, ObjectId,
-    PerObjectBlobInfo, PerObjectBlobInfoV1, PerTable, Record, Table,
+    PerObjectBlobInfo, PerObjectBlobInfoV1, PerTable, Record, Table, Versioned,
 };
 use snapshot_transport::{
     CATALOG, Catalog, DirectoryStore, Event, FetchError, FetchedInvalidBlobs, Files as Names,
@@ -120,7 +120,8 @@ fn a_list_that_a_bucket_denies_is_not_there() {
 fn blobs_of_another_network_are_found_in_a_list() {
     let mut counts = PerTable::default();
     counts[Table::PerObjectBlobInfo] = 2;
-    let mut encoder = Encoder::counted(Vec::new(), &header(EPOCH), counts).expect("a header");
+    let mut encoder = Encoder::counted_versioned(Vec::new(), &header(EPOCH), Versioned::v1(counts))
+        .expect("a header");
     for (byte, certified_epoch) in [(1, Some(Epoch(1))), (2, None)] {
         let object = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
             certified_epoch,
@@ -132,7 +133,7 @@ fn blobs_of_another_network_are_found_in_a_list() {
         added.expect("in order");
     }
     let mut file = tempfile::tempfile().expect("a file");
-    let snapshot = encoder.finish().expect("all rows").sink;
+    let snapshot = encoder.finish_versioned().expect("all rows").base.sink;
     file.write_all(&snapshot).expect("written");
     let foreign = |byte| foreign_blobs(&list(byte), &file, &Progress::new()).expect("a snapshot");
     assert_eq!(foreign(1), []);

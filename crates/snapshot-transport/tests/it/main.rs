@@ -1,8 +1,6 @@
 //! Tests fetching from real servers on loopback, which fail and lie in every way: the file with the
 //! final name must be the right one, or not exist.
 
-#![allow(deprecated, reason = "tests may call the adapters")]
-
 mod aggregators;
 mod answers;
 mod caches;

@@ -4,8 +4,10 @@ use std::io::Write as _;
 use std::num::NonZeroUsize;
 use std::sync::OnceLock;
 
-use snapshot_file::{Progress, SnapshotSummary, encode_blob, statement, verify_file};
-use snapshot_format::{BlobId, Epoch, EventId};
+use snapshot_file::{
+    Progress, SnapshotSummary, encode_blob, statement_versioned, verify_file_versioned,
+};
+use snapshot_format::{BlobId, Epoch, EventId, Versioned};
 use snapshot_transport::{CATALOG, Catalog, CatalogEntry, Files as Names, Proof};
 use snapshot_trust::{
     Attestation, Certificate, Committee, Member, Network, SecretKey, ShardCount, Signer as _,
@@ -67,7 +69,7 @@ pub(crate) fn make(epoch: u32, rows: u32) -> Made {
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
     file.write_all(&bytes).expect("written");
     let progress = Progress::new();
-    let summary = verify_file(file.path(), &progress).expect("a sound snapshot");
+    let summary = verify_file_versioned(file.path(), &progress).expect("a sound snapshot");
     let scratch = std::env::temp_dir();
     let threads = NonZeroUsize::MIN;
     let metadata = encode_blob(file.as_file(), shards(), &scratch, threads, &progress);
@@ -98,12 +100,12 @@ pub(crate) fn make(epoch: u32, rows: u32) -> Made {
 }
 
 fn certify(
-    summary: &SnapshotSummary,
+    summary: &Versioned<SnapshotSummary>,
     metadata: &snapshot_trust::BlobMetadata,
 ) -> (Certificate, Committee) {
     let key =
         SecretKey::from_key_file(b"BBlm7tRefoPuaKoVoxVtnUBBDCfy+BGPREM8B6oSkOEj").expect("a key");
-    let statement = statement(Network::MAINNET, summary, metadata);
+    let statement = statement_versioned(Network::MAINNET, summary, metadata);
     let attestation = Attestation::sign(statement, &key).expect("signed");
     let member = Member {
         name: "the only one".to_owned(),

@@ -161,6 +161,7 @@ fn tls_client_certificate_is_explained() {
     let ca = dir.path().join("ca.pem");
     let mut roots = RootCertStore::empty();
     roots.add(certificate(dir.path(), "ca")).expect("a CA");
+    #[expect(deprecated, reason = "the test server can use the default provider")]
     let clients = WebPkiClientVerifier::builder(roots.into())
         .build()
         .expect("a verifier");

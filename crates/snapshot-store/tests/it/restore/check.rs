@@ -3,17 +3,16 @@
 use std::path::Path;
 
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, ValidBlobInfoV1};
-use snapshot_file::Progress;
 use snapshot_format::{
     BlobId, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, Table,
 };
-use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation, check};
+use snapshot_store::check::{CheckOptions, CheckReport, Problem, Violation};
 use snapshot_store::{Database, Db, OpenOptions};
 use test_support::rows;
 
 use super::model::{self, Numbers, Row};
 use super::support::{event, restored, rows, snapshot_file, told};
-use crate::common::{Fixture, create_database};
+use crate::common::{Fixture, check_v1, create_database};
 
 fn checked(path: &Path, epoch: Option<u32>) -> (CheckReport, Vec<Violation>) {
     let scratch = tempfile::tempdir().unwrap();
@@ -24,7 +23,7 @@ fn checked(path: &Path, epoch: Option<u32>) -> (CheckReport, Vec<Violation>) {
         scratch: scratch.path().to_path_buf(),
     };
     let mut found = Vec::new();
-    let report = check(&database, &options, &Progress::new(), |violation| {
+    let report = check_v1(&database, &options, |violation| {
         found.push(violation.clone());
     })
     .unwrap();

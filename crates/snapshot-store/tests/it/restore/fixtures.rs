@@ -8,13 +8,12 @@ use node_tables::{
     BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, PermanentBlobInfo, StoredEventCursor,
     ValidBlobInfoV2,
 };
-use snapshot_file::Progress;
 use snapshot_format::{Epoch, EventId, Header, SealedHeader, TransactionDigest};
 use snapshot_store::restore::{Action, RestoreOptions, RestoreWarning};
-use snapshot_store::{CreateOptions, Database, OpenOptions, create};
+use snapshot_store::{CreateOptions, Database, OpenOptions};
 
 use super::support::{all_rows, restored, rows, snapshot_tables, told};
-use crate::common::Fixture;
+use crate::common::{Fixture, create_v1};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -185,7 +184,7 @@ fn rows_from_after_the_boundary_cause_a_warning() {
     for (epoch, is_late) in [(11, false), (10, true)] {
         let header = Header::Sealed(SealedHeader::offline(Epoch(epoch)));
         let (mut bytes, options) = (Vec::new(), CreateOptions::default());
-        create(&database, &header, &mut bytes, &options, &Progress::new()).expect("created");
+        create_v1(&database, &header, &mut bytes, &options).expect("created");
         let (file, target) = (
             dir.path().join("snapshot"),
             dir.path().join(epoch.to_string()),

@@ -12,7 +12,7 @@ use rocksdb::Options;
 use snapshot_file::Progress;
 use snapshot_file::RestoreRecord;
 use snapshot_format::{Epoch, InvalidBlobs};
-use snapshot_store::check::{CheckOptions, Problem, check};
+use snapshot_store::check::{CheckOptions, Problem};
 use snapshot_store::restore::{
     Action, Condition, Finding, Obstacle, Plan, RestoreError, RestoreOptions, RestoreReport,
     RestoreWarning, Source, condition,
@@ -22,7 +22,7 @@ use snapshot_store::{Database, OpenOptions};
 use super::real_node::{fixture, unpack};
 use super::replace::{contents, options, snapshot};
 use super::support::{all_rows, names, restored, rows};
-use crate::common::create_database;
+use crate::common::{check_v1, create_database};
 
 fn replacing() -> RestoreOptions {
     RestoreOptions {
@@ -245,18 +245,13 @@ fn check_reports_an_unreadable_row_and_derives_nothing_from_it() {
             scratch: dir.path().to_path_buf(),
         };
         let mut reported = Vec::new();
-        check(
-            &database.unwrap(),
-            &options,
-            &Progress::new(),
-            |violation| {
-                assert!(
-                    matches!(violation.problem, Problem::Value(_)),
-                    "{violation}"
-                );
-                reported.push(violation.key.clone());
-            },
-        )
+        check_v1(&database.unwrap(), &options, |violation| {
+            assert!(
+                matches!(violation.problem, Problem::Value(_)),
+                "{violation}"
+            );
+            reported.push(violation.key.clone());
+        })
         .unwrap();
         assert!(!keys.is_empty());
         assert_eq!(reported, keys);
@@ -319,10 +314,7 @@ fn restore_and_check_accept_a_wiped_database() {
             epoch: None,
             scratch: dir.path().to_path_buf(),
         };
-        check(&database, &options, &Progress::new(), |violation| {
-            panic!("{violation}")
-        })
-        .unwrap()
+        check_v1(&database, &options, |violation| panic!("{violation}")).unwrap()
     };
     assert_eq!(checked().awaiting_collection, stored.len() as u64);
     let report = replace(&db).unwrap();

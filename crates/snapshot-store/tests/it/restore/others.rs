@@ -6,14 +6,14 @@ use std::path::Path;
 
 use node_tables::{ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
 use rocksdb::{ColumnFamilyDescriptor, IteratorMode, MergeOperands, Options};
-use snapshot_file::Progress;
-use snapshot_store::check::{CheckError, CheckOptions, check};
+use snapshot_store::check::{CheckError, CheckOptions};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::restore::{Finding, OtherFamilies, RestoreError, RestoreOptions};
 use snapshot_store::{Database, Db, OpenError, OpenOptions, options};
 
 use super::replace::{OTHER, node_database, options, snapshot};
 use super::support::{names, restored};
+use crate::common::check_v1;
 
 const MERGED: &str = "merged";
 const ORDERED: &str = "ordered";
@@ -177,7 +177,7 @@ fn a_database_that_lacks_one_of_their_files_is_not_called_sound() {
         let database = Database::open_column_families(&target, &families, &options).unwrap();
         let (epoch, scratch) = (None, dir.path().to_path_buf());
         let options = CheckOptions { epoch, scratch };
-        check(&database, &options, &Progress::new(), |_| {})
+        check_v1(&database, &options, |_| {})
     };
     checked().unwrap();
     let blobs = names(&target);

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use node_tables::ColumnFamily;
 use rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
 use snapshot_file::Progress;
-use snapshot_format::{Encoder, Epoch, EventId, Record, SealedHeader, Table, TransactionDigest};
+use snapshot_format::{
+    Encoder, Epoch, EventId, FormatVersion, Record, SealedHeader, Table, TransactionDigest,
+};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::restore::{
     Plan, RestoreError, RestoreOptions, RestoreReport, Source, ToldCursor, recover,
@@ -87,13 +89,14 @@ pub(crate) fn told(next_event_index: u64) -> RestoreOptions {
 pub(crate) fn snapshot_of(header: &SealedHeader, rows: &[([u8; 32], Record)]) -> Vec<u8> {
     let mut sorted: Vec<_> = rows.to_vec();
     sorted.sort_by_key(|(key, record)| (record.table(), *key));
-    let mut encoder = Encoder::sealed(Vec::new(), header).expect("a header");
+    let mut encoder =
+        Encoder::sealed_versioned(Vec::new(), header, FormatVersion::V1).expect("a header");
     for (key, record) in &sorted {
         encoder
             .entry(record.table(), key, &record.encode())
             .expect("in order");
     }
-    encoder.finish().expect("a snapshot").sink
+    encoder.finish_versioned().expect("a snapshot").base.sink
 }
 
 /// A sealed snapshot of these rows as a file in `dir`.
