@@ -140,6 +140,7 @@ pub struct Fingerprint {
     pub tables: PerTable<TablePrint>,
 }
 
+#[doc(hidden)]
 impl Fingerprint {
     /// As [`VersionedFingerprint::new`], with the digests of a [`Fingerprinter`].
     #[deprecated = "use `VersionedFingerprint::new`, which supports every format version"]

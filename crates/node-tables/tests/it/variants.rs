@@ -5,6 +5,8 @@ use node_tables::{BlobInfo, ColumnFamily, VariantError, check_variants};
 use serde::{Deserialize, Serialize};
 use snapshot_format::{StoragePoolInfo, Table, ValueError, validate};
 
+use crate::common::EVENT_5;
+
 /// The variant indexes of one byte at which `read` does not report an unknown variant.
 fn known(read: impl Fn(u8) -> Option<ValueError>) -> Vec<u8> {
     let is_known = |index: &u8| !matches!(read(*index), Some(ValueError::UnknownVariant { .. }));
@@ -58,6 +60,73 @@ fn variants_of_operands_match_the_manual() {
             documented(name),
             "src/merge/mod.rs (left) and docs/tables.md (right) disagree on {name}, in the \
              operands of {family} that start with {prefix:?}"
+        );
+    }
+}
+
+/// The epoch in all sample operands, and in the mark that they are applied to.
+const EPOCH: [u8; 4] = [6, 0, 0, 0];
+
+/// The bytes of one operand of each variant, in the order of their indexes.
+fn sample_operands(family: ColumnFamily) -> Vec<Vec<u8>> {
+    let (id, event) = (&[7; 32][..], &EVENT_5.concat()[..]);
+    let change = &[id, &[1], &EPOCH, &EPOCH, event].concat()[..];
+    let pooled = &[id, &EPOCH, id, event].concat()[..];
+    let samples: &[&[&[u8]]] = match family {
+        ColumnFamily::PerObjectPooledBlobInfo => &[&[&[0, 0], pooled]],
+        ColumnFamily::StoragePoolInfo => &[&[&[0], &EPOCH, &EPOCH], &[&[1], &EPOCH]],
+        ColumnFamily::AggregateBlobInfo => &[
+            &[&[0, 1]],
+            &[&[1], &EPOCH, event],
+            &[&[2, 0], change],
+            &[&[3, 1]],
+            &[&[4, 1]],
+            &[&[5, 0], pooled],
+            &[&[6], id, &[1]],
+        ],
+        other => panic!("the operands of {other} have no variants"),
+    };
+    samples.iter().map(|parts| parts.concat()).collect()
+}
+
+#[test]
+fn variants_of_operands_have_a_sample_of_the_right_length() {
+    for family in [
+        ColumnFamily::PerObjectPooledBlobInfo,
+        ColumnFamily::StoragePoolInfo,
+        ColumnFamily::AggregateBlobInfo,
+    ] {
+        let error_of = |operand: &[u8]| read_error(merge(family, None, [operand]));
+        let samples = sample_operands(family);
+        let indexes: Vec<u8> = samples.iter().map(|sample| sample[0]).collect();
+        assert_eq!(
+            indexes,
+            known(|index| error_of(&[index])),
+            "add the new operand of {family} to `sample_operands`"
+        );
+
+        for sample in samples {
+            assert_eq!(error_of(&sample), None, "{sample:?}");
+            assert!(error_of(&sample[..sample.len() - 1]).is_some());
+            assert!(error_of(&[&sample[..], &[0]].concat()).is_some());
+        }
+    }
+}
+
+/// Lists of invalid blobs, the votes on marks, a repair and `diff` all rely on this.
+#[test]
+fn variants_of_operands_never_change_a_mark() {
+    let family = ColumnFamily::AggregateBlobInfo;
+    // The first byte is the row's version, which an operand may raise.
+    let mark = [&[0, 0][..], &EPOCH, &EVENT_5.concat()].concat();
+
+    for operand in sample_operands(family) {
+        let merged = merge(family, Some(&mark), [&operand[..]]).expect("a row");
+        assert_eq!(
+            merged[1..],
+            mark[1..],
+            "operand {} changes a mark: see \"A new merge operand\" in CONTRIBUTING.md",
+            operand[0]
         );
     }
 }
