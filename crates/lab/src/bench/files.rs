@@ -15,8 +15,9 @@ impl Bench {
         let db = self.database()?;
         let tasks = [Task::Create(db.into()), Task::BaselineCreate(db.into())];
         let [ours, baseline] = self.compare_briefly(3, db, &tasks)?;
-        let mut table =
-            vec![Row::as_fast("create vs baseline", &ours, &baseline).targets(5.0, 7.0)];
+        let mut table = vec![
+            Row::as_fast("create vs baseline (one thread)", &ours, &baseline).targets(5.0, 7.0),
+        ];
         if self.is_thorough() {
             let write = Task::Write(self.sealed_snapshot()?.into());
             let [ours, write] = self.compare(db, &[Task::Create(db.into()), write])?;
@@ -53,7 +54,7 @@ impl Bench {
         let file = &self.sealed_snapshot()?;
         let tasks = [Task::Load(file.into()), Task::BaselineLoad(file.into())];
         let [ours, baseline] = self.compare_briefly(3, file, &tasks)?;
-        let row = Row::as_fast("restore three tables vs baseline", &ours, &baseline);
+        let row = Row::as_fast("bulk load vs baseline (one thread)", &ours, &baseline);
         Ok(vec![row.targets(5.0, 6.0)])
     }
 

@@ -4,12 +4,16 @@ use std::fmt;
 use std::time::Instant;
 
 use anyhow::Result;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike as _;
 use serde::{Deserialize, Serialize};
 
 /// The resources that one run used. Only work in a separate process has `peak_mib` and `read_mib`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Usage {
     pub seconds: f64,
+    /// User and system time of all threads and child processes.
+    pub cpu_seconds: f64,
     /// Peak resident memory.
     pub peak_mib: f64,
     /// Bytes that `read` and similar calls returned, including those from the page cache.
@@ -18,12 +22,24 @@ pub struct Usage {
 
 /// Measures the time of `work`, without the time for dropping its result.
 pub fn time<T>(work: impl FnOnce() -> Result<T>) -> Result<Usage> {
+    let cpu_before = cpu_seconds()?;
     let start = Instant::now();
     let _result = work()?;
     Ok(Usage {
         seconds: start.elapsed().as_secs_f64(),
+        cpu_seconds: cpu_seconds()? - cpu_before,
         ..Usage::default()
     })
+}
+
+/// The CPU time of this process, and of the children that it has waited for.
+fn cpu_seconds() -> Result<f64> {
+    let mut micros = 0;
+    for who in [UsageWho::RUSAGE_SELF, UsageWho::RUSAGE_CHILDREN] {
+        let usage = getrusage(who)?;
+        micros += (usage.user_time() + usage.system_time()).num_microseconds();
+    }
+    Ok(micros as f64 / 1e6)
 }
 
 /// Calls `work` with the index of each side, once per round. Each round starts with another side,
@@ -52,6 +68,11 @@ impl Samples {
         median(self.0.iter().map(|run| run.seconds))
     }
 
+    /// The median CPU time.
+    pub fn cpu_seconds(&self) -> f64 {
+        median(self.0.iter().map(|run| run.cpu_seconds))
+    }
+
     /// The highest peak of all runs.
     pub fn peak_mib(&self) -> f64 {
         percentile(self.0.iter().map(|run| run.peak_mib), 1.0)
@@ -69,6 +90,7 @@ impl Samples {
     pub fn plus(&self, factor: f64, other: &Self) -> Self {
         let sum = |(ours, other): (&Usage, &Usage)| Usage {
             seconds: ours.seconds + factor * other.seconds,
+            cpu_seconds: ours.cpu_seconds + factor * other.cpu_seconds,
             ..Usage::default()
         };
         Self(self.0.iter().zip(&other.0).map(sum).collect())

@@ -36,13 +36,15 @@ use crate::remove;
 /// A part of the table. The steps up to `Live` run by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 enum Step {
+    /// The time and memory of the main commands
+    Commands,
     /// Creating a snapshot, against the baseline; format version 2 against version 1
     Create,
     /// Verifying a snapshot
     Verify,
     /// The blob ID of a snapshot, against a plain program
     BlobId,
-    /// Restoring into a new database, against the baseline
+    /// A bulk load into a new database, against the baseline
     Restore,
     /// Commands on nodes with many shards and many table files
     Shards,
@@ -102,6 +104,7 @@ impl Bench {
             }
             eprintln!("{:>4} s  {step:?}", start.elapsed().as_secs());
             table.extend(match step {
+                Step::Commands => self.commands()?,
                 Step::Create => self.create()?,
                 Step::Verify => self.verify()?,
                 Step::BlobId => self.blob_id()?,

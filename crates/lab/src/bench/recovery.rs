@@ -22,6 +22,38 @@ const ROWS_PER_SLIVER_FILE: u64 = 40;
 const AGGREGATOR_DELAY: Duration = Duration::from_secs(1);
 
 impl Bench {
+    /// What each of the main commands costs, for a snapshot as nodes write it.
+    pub(super) fn commands(&self) -> Result<Vec<Row>> {
+        let (db, snapshot) = (self.database()?, &self.node_snapshot()?);
+        publish_to_peers(snapshot)?;
+        let cursor = format!(
+            "--event-tx-digest={} --event-seq=0 --next-event-index=1",
+            tasks::EVENT.tx_digest
+        );
+        let format = "--format-version=2 --framing=counted";
+
+        let mut table = Vec::new();
+        for (name, input, arguments) in [
+            (
+                "create",
+                db,
+                format!("{db} --epoch={EPOCH} {cursor} {format} -o {OUTPUT}"),
+            ),
+            ("verify", snapshot, snapshot.clone()),
+            ("diff", snapshot, format!("{snapshot} {snapshot}")),
+            ("restore", snapshot, format!("{snapshot} --db {OUTPUT}")),
+            (
+                "bootstrap",
+                "peer-b",
+                format!("--db {OUTPUT} --peer peer-b --peer peer-c"),
+            ),
+        ] {
+            let [runs] = self.compare(input, &[Task::Program(format!("{name} {arguments}"))])?;
+            table.push(Row::cost(name, runs));
+        }
+        Ok(table)
+    }
+
     /// The cost of shards for `restore --replace-tables`, and the cost of other families' files for
     /// four commands.
     pub(super) fn shards(&self) -> Result<Vec<Row>> {
@@ -110,8 +142,7 @@ impl Bench {
     /// Compares the peers' word with a blob ID that the operator gives, with the same two stores as
     /// mirrors.
     fn peers(&self, snapshot: &str, blob_id: BlobId) -> Result<Row> {
-        fs::create_dir("peer-b").and_then(|()| fs::create_dir("peer-c"))?;
-        Task::Program(format!("publish {snapshot} --to peer-b --to peer-c")).run_in_child()?;
+        publish_to_peers(snapshot)?;
         let lines = [
             format!("bootstrap --db {OUTPUT} --peer peer-b --peer peer-c"),
             format!(
@@ -172,6 +203,14 @@ impl Bench {
         let row = Row::new(what, read / size, Unit::Times).target(0.01);
         Ok(row.details(format!("{read:.2} of {size:.0} MiB, in {later}")))
     }
+}
+
+/// Publishes `snapshot` to the stores `peer-b` and `peer-c`, unless they have it already.
+fn publish_to_peers(snapshot: &str) -> Result<()> {
+    fs::create_dir_all("peer-b")?;
+    fs::create_dir_all("peer-c")?;
+    Task::Program(format!("publish {snapshot} --to peer-b --to peer-c")).run_in_child()?;
+    Ok(())
 }
 
 /// Starts a full node whose chain has certified `snapshot`.

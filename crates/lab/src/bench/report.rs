@@ -7,10 +7,6 @@ use serde::Serialize;
 use crate::bench::machine::Machine;
 use crate::bench::measure::Samples;
 
-/// A ratio that misses its target by at most this share counts as met, because shared machines are
-/// that noisy.
-const TOLERANCE: f64 = 0.1;
-
 /// With more cores than this busy with other work, times are unreliable. The kernel's work for the
 /// benchmark stays below it.
 const MAX_NOISE: f64 = 0.2;
@@ -22,6 +18,7 @@ pub enum Unit {
     /// Any ratio for which lower is better.
     Times,
     MibPerSecond,
+    Seconds,
     Millis,
     Micros,
     Mib,
@@ -39,6 +36,7 @@ impl Unit {
             Self::TimesAsFast => "x faster",
             Self::Times => "x",
             Self::MibPerSecond => " MiB/s",
+            Self::Seconds => " s",
             Self::Millis => " ms",
             Self::Micros => " us",
             Self::Mib => " MiB",
@@ -52,7 +50,6 @@ impl Unit {
 pub enum Verdict {
     NoTarget,
     Missed,
-    WithinTolerance,
     Met,
     Stretch,
 }
@@ -86,10 +83,22 @@ impl Row {
         }
     }
 
+    /// The elapsed time of a command, with its CPU time and its memory.
+    pub fn cost(what: &str, runs: Samples) -> Self {
+        let (cpu, memory) = (runs.cpu_seconds(), runs.peak_mib());
+        let row = Self::new(what, runs.seconds(), Unit::Seconds);
+        Self {
+            details: format!("CPU {cpu:.2} s; memory {memory:.0} MiB"),
+            samples: vec![runs],
+            ..row
+        }
+    }
+
     /// How many times as long as `other` our side takes.
     pub fn as_long(what: impl Into<String>, ours: &Samples, other: &Samples) -> Self {
+        let (our_cpu, other_cpu) = (ours.cpu_seconds(), other.cpu_seconds());
         Self {
-            details: format!("{ours} vs {other}"),
+            details: format!("{ours} vs {other}; CPU {our_cpu:.2} s vs {other_cpu:.2} s"),
             samples: vec![ours.clone(), other.clone()],
             ..Self::new(what, ours.times_as_long_as(other), Unit::Times)
         }
@@ -110,12 +119,9 @@ impl Row {
     }
 
     pub fn target(mut self, target: f64) -> Self {
-        let is_ratio = matches!(self.unit, Unit::TimesAsFast | Unit::Times);
         self.target = Some(target);
-        self.verdict = if self.reaches(target, 0.0) {
+        self.verdict = if self.reaches(target) {
             Verdict::Met
-        } else if is_ratio && self.reaches(target, TOLERANCE) {
-            Verdict::WithinTolerance
         } else {
             Verdict::Missed
         };
@@ -125,17 +131,17 @@ impl Row {
     pub fn targets(self, target: f64, stretch: f64) -> Self {
         let mut row = self.target(target);
         row.stretch = Some(stretch);
-        if row.reaches(stretch, 0.0) {
+        if row.reaches(stretch) {
             row.verdict = Verdict::Stretch;
         }
         row
     }
 
-    fn reaches(&self, target: f64, tolerance: f64) -> bool {
+    fn reaches(&self, target: f64) -> bool {
         if self.unit.higher_is_better() {
-            self.value >= target * (1.0 - tolerance)
+            self.value >= target
         } else {
-            self.value <= target * (1.0 + tolerance)
+            self.value <= target
         }
     }
 
@@ -144,7 +150,6 @@ impl Row {
         let verdict = match self.verdict {
             Verdict::NoTarget => "",
             Verdict::Missed => "MISSED",
-            Verdict::WithinTolerance => "met (within 10%)",
             Verdict::Met => "met",
             Verdict::Stretch => "met (stretch)",
         };
@@ -194,14 +199,6 @@ impl fmt::Display for Report {
         let heading = ["what", "result", "target", "verdict", "measured"];
         let mut lines = vec![heading.map(str::to_owned).into()];
         lines.extend(self.table.iter().map(Row::cells));
-        let targets = self.table.iter().filter(|row| row.target.is_some());
-        let met = targets.clone().filter(|row| row.verdict != Verdict::Missed);
-        let table = crate::table(&lines);
-        writeln!(
-            f,
-            "\n{table}\n{} of {} targets met",
-            met.count(),
-            targets.count()
-        )
+        write!(f, "\n{}", crate::table(&lines))
     }
 }

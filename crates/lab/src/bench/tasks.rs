@@ -57,7 +57,7 @@ pub(super) enum Task {
     /// Writes and syncs a file of the same size.
     Write(PathBuf),
     Verify(PathBuf),
-    /// Restores the three tables of a snapshot.
+    /// Loads the snapshot's rows into a database, from which no node can start.
     Load(PathBuf),
     BaselineLoad(PathBuf),
     /// Restores all tables, and reads them back.

@@ -6,6 +6,7 @@ use lab::bench::report::{Row, Unit, Verdict};
 fn samples(seconds: &[f64]) -> Samples {
     let usage = |&seconds: &f64| Usage {
         seconds,
+        cpu_seconds: 2.0 * seconds,
         ..Usage::default()
     };
     Samples(seconds.iter().map(usage).collect())
@@ -30,7 +31,7 @@ fn rounds_start_with_each_side_in_turn() {
     assert_eq!(order, "abbaab");
     let row = Row::as_fast("x", &measured[0], &measured[1]).targets(2.0, 5.0);
     assert_eq!((row.value, row.verdict), (4.0, Verdict::Met));
-    assert_eq!(row.details, "1.00 s vs 4.00 s");
+    assert_eq!(row.details, "1.00 s vs 4.00 s; CPU 2.00 s vs 8.00 s");
 }
 
 #[test]
@@ -43,17 +44,17 @@ fn ratio_is_unaffected_by_a_machine_that_slows_down() {
 }
 
 #[test]
-fn verdict_allows_ten_percent_for_ratios_only() {
-    use Verdict::{Met, Missed, NoTarget, Stretch, WithinTolerance};
+fn verdict_is_missed_however_narrowly() {
+    use Verdict::{Met, Missed, NoTarget, Stretch};
     let verdicts = |unit, target, stretch, values: [f64; 4]| {
         values.map(|value| Row::new("x", value, unit).targets(target, stretch).verdict)
     };
-    let all = [Missed, WithinTolerance, Met, Stretch];
+    let all = [Missed, Missed, Met, Stretch];
     assert_eq!(
-        verdicts(Unit::TimesAsFast, 5.0, 8.0, [4.4, 4.6, 5.0, 8.1]),
+        verdicts(Unit::TimesAsFast, 5.0, 8.0, [4.4, 4.99, 5.0, 8.1]),
         all
     );
-    assert_eq!(verdicts(Unit::Times, 1.5, 1.2, [1.66, 1.64, 1.5, 0.9]), all);
+    assert_eq!(verdicts(Unit::Times, 1.5, 1.2, [1.66, 1.51, 1.5, 0.9]), all);
     assert_eq!(
         verdicts(Unit::Mib, 64.0, 32.0, [f64::NAN, 65.0, 64.0, 32.0]),
         [Missed, Missed, Met, Stretch]

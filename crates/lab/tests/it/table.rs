@@ -35,11 +35,6 @@ fn bench(args: &[&str]) -> Vec<Value> {
         assert!(row["value"].as_f64().is_some_and(f64::is_finite), "{row}");
         assert!(text.contains(what), "{what} in {text}");
     }
-    let targets = rows.iter().filter(|row| row["target"].is_number()).count();
-    assert!(
-        text.ends_with(&format!(" of {targets} targets met\n")),
-        "{text}"
-    );
     rows
 }
 
@@ -51,7 +46,12 @@ fn names(rows: &[Value]) -> Vec<&str> {
 
 /// The rows of the default run, with their targets.
 const HEADLINE: &[(&str, Option<f64>)] = &[
-    ("create vs baseline", Some(5.0)),
+    ("create", None),
+    ("verify", None),
+    ("diff", None),
+    ("restore", None),
+    ("bootstrap", None),
+    ("create vs baseline (one thread)", Some(5.0)),
     (
         "create version 2 vs version 1 + 1.1 aggregate scans",
         Some(1.0),
@@ -59,7 +59,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("verify, one core", Some(2048.0)),
     ("blob-id vs a plain program", Some(2.0)),
     ("memory of blob-id", Some(64.0)),
-    ("restore three tables vs baseline", Some(5.0)),
+    ("bulk load vs baseline (one thread)", Some(5.0)),
     ("restore --replace-tables, 100 shards vs 3", Some(1.5)),
     ("restore --replace-tables, per file of 50", None),
     ("check, per file of 50", None),
@@ -90,7 +90,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
 #[test]
 fn bench_default_prints_the_headline_rows() {
     let (steps, expected) = sweep::size(
-        (["--only=create", "--only=verify"], &HEADLINE[..3]),
+        (["--only=create", "--only=verify"], &HEADLINE[5..8]),
         (["--all", "--growth"], HEADLINE),
     );
     let rows = bench(&[["--rows", "2000"], steps].concat());
