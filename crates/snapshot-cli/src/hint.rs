@@ -304,20 +304,18 @@ pub(crate) fn quoted(path: &str) -> String {
     if path.starts_with('-') && path != "-" {
         return quoted(&format!("./{path}"));
     }
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,%".contains(c);
-    if !path.is_empty() && path.chars().all(is_plain) {
-        return path.to_owned();
-    }
 
-    let mut text = String::from("'");
+    // A control character would act on the terminal, whatever quotes surround it.
+    let mut printable = String::new();
     for character in path.chars() {
-        match character {
-            '\'' => text.push_str(r"'\''"),
-            _ if character.is_control() => text.extend(character.escape_default()),
-            _ => text.push(character),
+        if character.is_control() {
+            printable.extend(character.escape_default());
+        } else {
+            printable.push(character);
         }
     }
-    text + "'"
+    let word = shlex::try_quote(&printable).expect("NUL is a control character, and was escaped");
+    word.into_owned()
 }
 
 pub(crate) fn quoted_path(path: &Path) -> String {

@@ -2,8 +2,7 @@
 //! (`docs/adr/0009-grpc-over-reqwest.md`).
 //!
 //! A call is one HTTP/2 `POST` request. Each direction carries one Protocol Buffers message after a
-//! 5-byte prefix, and the call's status is in the trailers. There is no generated code: [`field`]
-//! picks values out of a message by their field numbers.
+//! 5-byte prefix, and the call's status is in the trailers.
 
 use std::cell::Cell;
 use std::str::FromStr;
@@ -11,7 +10,6 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Collected, Limited};
-use prost::encoding::{self, DecodeContext, WireType};
 use reqwest::header::{CONTENT_TYPE, DATE, HeaderMap, TE};
 use reqwest::{Body, Client, Response};
 use snapshot_file::with_causes;
@@ -220,163 +218,4 @@ fn message_in(body: &[u8]) -> Result<Vec<u8>, Failure> {
 fn frame_prefix(message: &[u8]) -> [u8; 5] {
     let [a, b, c, d] = (message.len() as u32).to_be_bytes();
     [0, a, b, c, d]
-}
-
-/// Encodes a `GetObjectRequest` for the fields `paths` of an object.
-pub(super) fn object_request(id: &str, paths: &[&str]) -> Vec<u8> {
-    // The field numbers in a `FieldMask`, and in the request.
-    const PATHS: u32 = 1;
-    const OBJECT_ID: u32 = 1;
-    const READ_MASK: u32 = 3;
-
-    let mut mask = Vec::new();
-    for path in paths {
-        encoding::string::encode(PATHS, &(*path).to_owned(), &mut mask);
-    }
-
-    let mut request = Vec::new();
-    encoding::string::encode(OBJECT_ID, &id.to_owned(), &mut request);
-    encoding::bytes::encode(READ_MASK, &mask, &mut request);
-    request
-}
-
-/// The encoded values of the field `number` in a Protocol Buffers message. Strings, bytes and
-/// messages come without their length.
-pub(super) fn fields(mut message: &[u8], number: u32) -> Result<Vec<&[u8]>, String> {
-    let invalid = |error| format!("the answer is invalid: {error}");
-    let mut values = Vec::new();
-    while !message.is_empty() {
-        let (found, wire_type) = encoding::decode_key(&mut message).map_err(invalid)?;
-
-        // The value is the bytes that skipping the field consumes.
-        let start = message;
-        encoding::skip_field(wire_type, found, &mut message, DecodeContext::default())
-            .map_err(invalid)?;
-        let mut value = &start[..start.len() - message.len()];
-        if wire_type == WireType::LengthDelimited {
-            // Skip the length.
-            encoding::decode_varint(&mut value).map_err(invalid)?;
-        }
-
-        if found == number {
-            values.push(value);
-        }
-    }
-    Ok(values)
-}
-
-/// The value at `path` in nested messages. If a field is repeated, its last value counts.
-pub(super) fn field<'a>(message: &'a [u8], path: &[u32]) -> Result<&'a [u8], String> {
-    path.iter().try_fold(message, |message, number| {
-        fields(message, *number)?
-            .pop()
-            .ok_or_else(|| format!("the answer does not have the field {path:?}"))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-    use proptest::sample::Index;
-    use proptest::test_runner::RngSeed;
-
-    use super::*;
-
-    /// A field, encoded by hand so that the test does not share a mistake with `prost`.
-    #[derive(Clone, Debug)]
-    struct Field {
-        number: u32,
-        wire_type: u32,
-        value: Vec<u8>,
-    }
-
-    const LENGTH_DELIMITED: u32 = 2;
-
-    fn varint(mut number: u64) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        while number >= 0x80 {
-            bytes.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        bytes.push(number as u8);
-        bytes
-    }
-
-    fn encode(fields: &[Field]) -> Vec<u8> {
-        let mut message = Vec::new();
-        for field in fields {
-            message.extend(varint(u64::from(field.number << 3 | field.wire_type)));
-            if field.wire_type == LENGTH_DELIMITED {
-                message.extend(varint(field.value.len() as u64));
-            }
-            message.extend(&field.value);
-        }
-        message
-    }
-
-    fn any_field() -> impl Strategy<Value = Field> {
-        let number = prop_oneof![4 => 1_u32..4, 1 => 1_u32..1 << 29];
-        let value = prop_oneof![
-            (Just(0), any::<u64>().prop_map(varint)),
-            (Just(1), vec(any::<u8>(), 8)),
-            (Just(LENGTH_DELIMITED), vec(any::<u8>(), 0..200)),
-            (Just(5), vec(any::<u8>(), 4)),
-        ];
-        (number, value).prop_map(|(number, (wire_type, value))| Field {
-            number,
-            wire_type,
-            value,
-        })
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig {
-            cases: 2_000,
-            rng_seed: RngSeed::Fixed(1),
-            ..ProptestConfig::default()
-        })]
-
-        #[test]
-        fn grpc_fields_are_found_in_order_and_the_last_one_counts(
-            all in vec(any_field(), 0..8),
-            number in 1_u32..4,
-        ) {
-            let message = encode(&all);
-            let wanted = all.iter().filter(|field| field.number == number);
-            let expected: Vec<&[u8]> = wanted.map(|field| &field.value[..]).collect();
-            prop_assert_eq!(fields(&message, number), Ok(expected.clone()));
-
-            let outer = encode(&[Field { number: 7, wire_type: LENGTH_DELIMITED, value: message }]);
-            prop_assert_eq!(field(&outer, &[7, number]).ok(), expected.last().copied());
-        }
-
-        #[test]
-        fn grpc_fields_of_a_truncated_message_are_rejected(
-            before in vec(any_field(), 0..4),
-            last in any_field(),
-            kept: Index,
-        ) {
-            let last = encode(&[last]);
-            let mut message = encode(&before);
-            message.extend(&last[..=kept.index(last.len() - 1)]);
-            prop_assert!(fields(&message, 1).is_err());
-        }
-
-        #[test]
-        fn grpc_fields_of_a_corrupt_message_are_parts_of_it(
-            all in vec(any_field(), 1..8),
-            changes in vec(any::<(Index, u8)>(), 1..4),
-        ) {
-            let mut message = encode(&all);
-            for (position, byte) in changes {
-                *position.get_mut(&mut message) = byte;
-            }
-
-            // Each field has a key, and no two values overlap.
-            let values = fields(&message, 1).unwrap_or_default();
-            let length: usize = values.iter().map(|value| value.len() + 1).sum();
-            prop_assert!(length <= message.len());
-        }
-    }
 }

@@ -10,11 +10,13 @@
 
 mod failure;
 mod grpc;
+mod messages;
 
 use std::fmt::Write as _;
+use std::io;
 use std::time::{Duration, Instant};
-use std::{io, str};
 
+use prost::Message as _;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use snapshot_file::Progress;
 use snapshot_format::{Epoch, ObjectId};
@@ -24,7 +26,11 @@ use url::{Position, Url};
 
 pub use self::failure::ChainFault;
 use self::failure::{Failure, check_age};
-use self::grpc::{Answer, FullNode, NOT_FOUND, field, fields, object_request};
+use self::grpc::{Answer, FullNode, NOT_FOUND};
+use self::messages::{
+    FieldMask, GetObjectRequest, GetObjectResponse, GetServiceInfoResponse, Object, Package,
+    decode, required,
+};
 use crate::location::Location;
 use crate::net;
 
@@ -261,9 +267,10 @@ impl Chain {
 
     /// Rejects a full node of another chain, and one that lags.
     fn check_service(&self, answer: Answer) -> Result<(), Failure> {
-        let info = answer.message.ok_or_else(|| Failure::of_grpc(NOT_FOUND))?;
+        let message = answer.message.ok_or_else(|| Failure::of_grpc(NOT_FOUND))?;
+        let info: GetServiceInfoResponse = decode(&message)?;
         if let Some(public) = public(self.network)
-            && field(&info, CHAIN_ID)? != public.chain_id.as_bytes()
+            && required(info.chain_id, "chain_id")? != public.chain_id
         {
             return Err(ChainFault::Other.because(format!(
                 "the full node belongs to another chain, not to {}",
@@ -271,8 +278,7 @@ impl Chain {
             )));
         }
 
-        let seconds = prost::encoding::decode_varint(&mut field(&info, CHECKPOINT_SECONDS)?)
-            .map_err(|error| error.to_string())?;
+        let seconds = required(info.timestamp, "timestamp")?.seconds;
         check_age(Duration::from_secs(seconds), answer.date)
     }
 }
@@ -307,33 +313,26 @@ fn public(network: Network) -> Option<&'static PublicNetwork> {
         .find(|public| public.network == network)
 }
 
-// A path has one Protocol Buffers field number for each level of nested messages.
-
-// The paths of fields in a `GetServiceInfoResponse`.
-const CHAIN_ID: &[u32] = &[1];
-const CHECKPOINT_SECONDS: &[u32] = &[5, 1];
-
-// The paths of fields in a `GetObjectResponse`.
-const OBJECT_TYPE: &[u32] = &[1, 6];
-const CONTENTS: &[u32] = &[1, 8, 2];
-const PACKAGE: &[u32] = &[1, 9];
-
-// The repeated field of a `Package`, and the paths in each of its `TypeOrigin`s.
-const TYPE_ORIGINS: u32 = 5;
-const ORIGIN_MODULE: &[u32] = &[1];
-const ORIGIN_TYPE: &[u32] = &[2];
-const ORIGIN_PACKAGE: &[u32] = &[3];
-
-/// Requests the fields `paths` of an object, and returns the encoded `GetObjectResponse`. `None` if
-/// the object does not exist.
+/// Requests the fields `paths` of an object. `None` if the object does not exist.
 async fn get_object(
     node: &FullNode<'_>,
     id: ObjectId,
     paths: &[&str],
-) -> Result<Option<Vec<u8>>, Failure> {
-    let request = object_request(&id.to_string(), paths);
-    node.call("GetObject", &request, |answer| Ok(answer.message))
-        .await
+) -> Result<Option<Object>, Failure> {
+    let paths = paths.iter().map(|path| (*path).to_owned()).collect();
+    let request = GetObjectRequest {
+        object_id: id.to_string(),
+        read_mask: Some(FieldMask { paths }),
+    };
+
+    let read = |answer: Answer| {
+        let Some(message) = answer.message else {
+            return Ok(None);
+        };
+        let response: GetObjectResponse = decode(&message)?;
+        Ok(Some(required(response.object, "object")?))
+    };
+    node.call("GetObject", &request.encode_to_vec(), read).await
 }
 
 fn missing(what: &str) -> Failure {
@@ -343,10 +342,10 @@ fn missing(what: &str) -> Failure {
 async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, Failure> {
     let object = get_object(node, id, &["object_type", "contents"]).await?;
     let object = object.ok_or_else(|| missing(&format!("system object {id}")))?;
-    if !field(&object, OBJECT_TYPE)?.ends_with(b"::system::System") {
+    if !required(object.object_type.as_ref(), "object_type")?.ends_with("::system::System") {
         return Err(format!("{id} is not the system object of a Walrus network").into());
     }
-    System::decode(id, field(&object, CONTENTS)?).map_err(|error| error.to_string().into())
+    System::decode(id, &object.into_contents()?).map_err(|error| error.to_string().into())
 }
 
 /// Reads the inner state; `None` if it is not where `system` says.
@@ -357,7 +356,7 @@ async fn read_inner_state(
     let Some(object) = get_object(node, system.inner_state_id(), &["contents"]).await? else {
         return Ok(None);
     };
-    let inner = InnerState::decode(system, field(&object, CONTENTS)?);
+    let inner = InnerState::decode(system, &object.into_contents()?);
     Ok(Some(inner.map_err(|error| error.to_string())?))
 }
 
@@ -368,14 +367,14 @@ async fn read_snapshots(
 ) -> Result<Option<SnapshotState>, Failure> {
     let package = get_object(node, system.package_id, &["package.type_origins"]).await?;
     let package = package.ok_or_else(|| missing("package of the contract"))?;
-    let Some(key_package) = package_of_key(field(&package, PACKAGE)?)? else {
+    let Some(key_package) = package_of_key(required(package.package, "package")?)? else {
         return Ok(None);
     };
 
     let id = system.snapshot_state_id(&key_package);
     let object = get_object(node, id, &["contents"]).await?;
     let object = object.ok_or_else(|| missing("snapshot state"))?;
-    let state = SnapshotState::decode(id, field(&object, CONTENTS)?);
+    let state = SnapshotState::decode(id, &object.into_contents()?);
     Ok(Some(state.map_err(|error| error.to_string())?))
 }
 
@@ -383,21 +382,19 @@ async fn read_snapshots(
 ///
 /// The snapshot state is a dynamic field, whose object ID is derived from the type of its key. That
 /// type is named after the package that first defined it.
-fn package_of_key(package: &[u8]) -> Result<Option<ObjectId>, Failure> {
-    let origins = fields(package, TYPE_ORIGINS)?;
-    if origins.is_empty() {
+fn package_of_key(package: Package) -> Result<Option<ObjectId>, Failure> {
+    if package.type_origins.is_empty() {
         // Every version of the contract defines types.
         return Err(missing("type origins of the contract"));
     }
 
-    for origin in origins {
-        let is_key = field(origin, ORIGIN_MODULE)? == KEY_MODULE.as_bytes()
-            && field(origin, ORIGIN_TYPE)? == KEY_TYPE.as_bytes();
+    for origin in package.type_origins {
+        let is_key = required(origin.module_name, "module_name")? == KEY_MODULE
+            && required(origin.datatype_name, "datatype_name")? == KEY_TYPE;
         if is_key {
-            let id = str::from_utf8(field(origin, ORIGIN_PACKAGE)?).ok();
-            return match id.and_then(|id| id.parse().ok()) {
-                Some(id) => Ok(Some(id)),
-                None => Err("the answer has an invalid package ID".to_owned().into()),
+            return match required(origin.package_id, "package_id")?.parse() {
+                Ok(id) => Ok(Some(id)),
+                Err(_) => Err("the answer has an invalid package ID".to_owned().into()),
             };
         }
     }
