@@ -8,14 +8,16 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ColorChoice, ValueEnum};
 use snapshot_format::{FormatVersion, Framing, ParseIdError};
 
+use crate::short_help::ShortHelp as _;
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Output options", next_display_order = 900)]
 pub(crate) struct GlobalArgs {
     /// Print results as JSON, and warnings and errors as JSON lines on standard error
-    #[arg(long, global = true)]
+    #[arg(long, global = true, short_help = "Print results as JSON")]
     pub(crate) json: bool,
     /// Hide progress and notes; results, warnings and errors are still printed
-    #[arg(long, short, global = true)]
+    #[arg(long, short, global = true, short_help = "Hide progress and notes")]
     pub(crate) quiet: bool,
     /// When to use colors (NO_COLOR is respected)
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]
@@ -40,7 +42,7 @@ pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DatabaseArg {
     /// Checkpoint, or database of a stopped node
-    #[arg(value_name = "DB", required = true)]
+    #[arg(value_name = "DB", required = true, in_short_help())]
     path: Option<PathBuf>,
     /// The same, as `restore` names its database.
     #[arg(

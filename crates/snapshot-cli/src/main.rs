@@ -34,6 +34,7 @@ mod output;
 #[cfg(feature = "transport")]
 mod peers;
 mod recovery;
+mod short_help;
 mod source;
 
 use std::env;

@@ -27,6 +27,7 @@ use crate::input::{
     unusable,
 };
 use crate::output::{DocumentArgs, Output, quoted};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The signature states that your node wrote exactly this file at this epoch boundary. Attest \
@@ -51,12 +52,15 @@ const MAX_KEY_FILE: usize = 256;
 pub(crate) struct AttestArgs {
     /// Snapshot file or list of invalid blobs that your node wrote; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot file or list of invalid blobs that your node wrote")]
     file: InputPath,
     /// File with the node's protocol key
     #[arg(long, value_name = "KEYFILE", value_hint = ValueHint::FilePath)]
+    #[arg(in_short_help())]
     key: PathBuf,
     /// Walrus network of the node: mainnet, testnet, or the ID of its system object
     #[arg(long, value_name = "NETWORK")]
+    #[arg(short_help = "Walrus network of the node")]
     network: Network,
     /// Number of shards of the network
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards())]

@@ -10,6 +10,7 @@ use crate::decimal;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Blob, Bytes, InputPath, shards};
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte \
@@ -30,15 +31,17 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct BlobIdArgs {
     /// Files; use - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Files")]
     files: Vec<InputPath>,
     /// Number of shards of the Walrus network, on which blob IDs depend
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards())]
     n_shards: ShardCount,
     /// Do not decompress files: compute the ID of the compressed bytes
-    #[arg(long)]
+    #[arg(long, short_help = "Do not decompress files")]
     as_is: bool,
     /// Also write the blob's metadata to this file, as storage nodes serve it
     #[arg(long, value_name = "OUT")]
+    #[arg(short_help = "Also write the blob's metadata to this file")]
     metadata: Option<OutputPath>,
     #[command(flatten)]
     force: ForceArg,

@@ -19,6 +19,7 @@ use crate::error::{Result, with_exit_codes};
 use crate::input::Proof;
 use crate::output::{Escaped, Output, bytes};
 use crate::recovery::{self, Mirrors, Outcome, Request, RestoreInput};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
@@ -47,13 +48,15 @@ pub(crate) const HELP: &str = with_exit_codes!(
 #[command(group(ArgGroup::new("database").args(["config", "db"]).required(true).multiple(true)))]
 pub(crate) struct BootstrapArgs {
     /// Database to create or repair [default with --config: the node's storage_path]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", short_help = "Database to create or repair")]
     db: Option<PathBuf>,
     /// Do nothing if a node can start on the database; the network is not contacted
     #[arg(long, conflicts_with = "replace_tables")]
+    #[arg(short_help = "Do nothing if a node can start on the database")]
     if_absent: bool,
     /// Expected digest of the list of invalid blobs, 64 hex digits; ignored for format version 2
     #[arg(long, value_name = "HEX")]
+    #[arg(short_help = "Expected digest of the list of invalid blobs, 64 hex digits")]
     expect_invalid_blobs: Option<InvalidBlobsDigest>,
     #[command(flatten)]
     recovery: RecoveryArgs,

@@ -16,6 +16,7 @@ use crate::input::{
     InputPath, is_about_list, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
 };
 use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "A certificate shows that storage nodes with more than two thirds of all shards wrote the same \
@@ -37,9 +38,11 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct CertifyArgs {
     /// Attestations, and certificates to merge with them
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "Attestations")]
     files: Vec<PathBuf>,
     /// Committee whose signatures count, from a source you trust
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(in_short_help())]
     committee: PathBuf,
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K")]

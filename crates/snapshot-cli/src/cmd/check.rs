@@ -19,6 +19,7 @@ use crate::input::{
     self, ASSUMED_VERSION, epoch_of_checkpoint, open_families, recorded_version, temporary_file,
 };
 use crate::output::{Escaped, Output, counted, require_outside};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Validates each row of the three snapshot tables, and compares the objects of each blob ID \
@@ -40,11 +41,12 @@ pub(crate) struct CheckArgs {
     #[command(flatten)]
     db: DatabaseArg,
     /// Epoch that has just started: also report rows that garbage collection should have deleted
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", short_help = "Epoch that has just started")]
     epoch: Option<Epoch>,
     /// Format version of the content digest [default: the version in the checkpoint's BOUNDARY
     /// file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
+    #[arg(short_help = "Format version of the content digest")]
     format_version: Option<FormatVersion>,
     /// Only check that no file is missing and no restore is unfinished, without opening the
     /// database
@@ -53,9 +55,11 @@ pub(crate) struct CheckArgs {
         conflicts_with_all =
             ["epoch", "format_version", "scratch_dir", "wal_recovery", "allow_live", "threads"]
     )]
+    #[arg(short_help = "Only check that no file is missing and no restore is unfinished")]
     files: bool,
     /// Directory for temporary files, 41 bytes for each object [default: $TMPDIR]
     #[arg(long, value_name = "DIR")]
+    #[arg(short_help = "Directory for temporary files, 41 bytes for each object")]
     scratch_dir: Option<PathBuf>,
     #[command(flatten)]
     open: OpenArgs,

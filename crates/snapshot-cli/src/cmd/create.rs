@@ -22,6 +22,7 @@ use crate::input::{HeaderArgs, Input, InputPath, open_database};
 use crate::output::{
     Content, Escaped, OUTPUT_DISK, Output, OutputPath, WriteArgs, WrittenReport, seconds,
 };
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The file is read back and verified before it is renamed into place, so an interrupted run \
@@ -55,9 +56,11 @@ pub(crate) struct CreateArgs {
     /// Output file, compressed if the name ends in .zst; use - for standard output [default:
     /// snapshot_epoch_<N>.bin]
     #[arg(long, short, value_name = "FILE")]
+    #[arg(short_help = "Output file, compressed if the name ends in .zst")]
     output: Option<OutputPath>,
     /// Split a larger snapshot into chunk files of at most this size, for example 100MiB
     #[arg(long, value_name = "SIZE")]
+    #[arg(short_help = "Split a larger snapshot into chunk files of at most this size")]
     max_chunk_size: Option<ByteSize>,
     #[command(flatten)]
     write: WriteArgs,

@@ -22,6 +22,7 @@ use crate::input::{
     note_unproven, open_each, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the \
@@ -48,16 +49,19 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct DiffArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "A", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot file, checkpoint, or database of a stopped node")]
     a: InputPath,
     /// Snapshot file, checkpoint, or database to compare it with
-    #[arg(value_name = "B", value_hint = ValueHint::AnyPath)]
+    #[arg(value_name = "B", value_hint = ValueHint::AnyPath, in_short_help())]
     b: InputPath,
     /// Maximum number of rows to print, or `all`; the summary covers all rows [default: 100, all
     /// with --json]
     #[arg(long, value_name = "N", value_parser = row_limit)]
+    #[arg(short_help = "Maximum number of rows to print, or `all`")]
     limit: Option<u64>,
     /// Print only rows of this table; the summary covers all tables
     #[arg(long, value_name = "TABLE", value_parser = table())]
+    #[arg(short_help = "Print only rows of this table")]
     table: Option<AnyTable>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]

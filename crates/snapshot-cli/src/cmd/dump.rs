@@ -24,6 +24,7 @@ use crate::output::ParquetWriter;
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, counted, extension, open_stdout,
 };
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",
@@ -52,17 +53,20 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct DumpArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot file, checkpoint, or database of a stopped node")]
     source: InputPath,
     /// Output file; use - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
+    #[arg(short_help = "Output file")]
     output: OutputPath,
     /// Output format [default: from the file extension, else jsonl]
-    #[arg(long, value_name = "FORMAT")]
+    #[arg(long, value_name = "FORMAT", short_help = "Output format")]
     format: Option<Format>,
     #[command(flatten)]
     force: ForceArg,
     /// Export only this storage pool and the blobs in it; can be repeated
     #[arg(long = "pool-id", alias = "pool", value_name = "0xHEX")]
+    #[arg(short_help = "Export only this storage pool and the blobs in it")]
     pools: Vec<ObjectId>,
     /// Do not warn that the input is a single chunk of a split snapshot
     #[arg(long)]

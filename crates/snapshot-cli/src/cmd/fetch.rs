@@ -23,6 +23,7 @@ use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotRepo
 use crate::peers::Dispute;
 use crate::recovery::peer_lists::FormerMarks;
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority \
@@ -57,18 +58,18 @@ pub(crate) const HELP: &str = with_exit_codes!(
 #[derive(Debug, Args)]
 pub(crate) struct FetchArgs {
     /// Output file
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE", in_short_help())]
     output: OutputPath,
     #[command(flatten)]
     force: ForceArg,
     /// Find the snapshot and check its proof, but do not download it
-    #[arg(long)]
+    #[arg(long, in_short_help())]
     dry_run: bool,
     /// Index of the first event that the node can still fetch; older snapshots are not used
     #[arg(long, value_name = "INDEX")]
     first_available_event: Option<u64>,
     /// Expected digest of the list of invalid blobs, 64 hex digits
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", in_short_help())]
     expect_invalid_blobs: Option<InvalidBlobsDigest>,
     #[command(flatten)]
     fetching: FetchingArgs,

@@ -25,6 +25,7 @@ use crate::peers::{NodeId, ask};
 use crate::recovery::advice::Purpose;
 use crate::recovery::plan::{Authority, PlanOptions, can_be_peer};
 use crate::recovery::{ChainSource, Mirrors};
+use crate::short_help::ShortHelp as _;
 
 /// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the
 /// last heading.
@@ -45,9 +46,10 @@ pub(crate) struct FetchingArgs {
         value_hint = ValueHint::Url,
         help_heading = SOURCE
     )]
+    #[arg(short_help = "Mirror to fetch from")]
     from: Vec<Location>,
     /// Fetch the snapshot of this epoch only
-    #[arg(long, value_name = "N", help_heading = SOURCE)]
+    #[arg(long, value_name = "N", help_heading = SOURCE, in_short_help())]
     epoch: Option<Epoch>,
     /// Oldest epoch to accept
     #[arg(long, value_name = "N", conflicts_with = "epoch", help_heading = SOURCE)]
@@ -64,10 +66,12 @@ pub(crate) struct FetchingArgs {
         value_hint = ValueHint::Url,
         help_heading = PROOF
     )]
+    #[arg(short_help = "Store of another operator")]
     peer: Vec<Location>,
     /// Use the newest snapshot that the chain has certified; implied by --config without another
     /// proof
     #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
+    #[arg(short_help = "Use the newest snapshot that the chain has certified")]
     certified: bool,
     /// Walrus blob ID of the snapshot, 43 characters, from a source you trust
     #[arg(
@@ -77,6 +81,7 @@ pub(crate) struct FetchingArgs {
         value_parser = parse_expected_blob_id,
         help_heading = PROOF
     )]
+    #[arg(short_help = "Walrus blob ID of the snapshot, 43 characters")]
     expect_blob_id: Option<BlobId>,
     /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(long, value_name = "NUMBER", value_parser = decimal::parse, help_heading = PROOF)]
@@ -92,6 +97,7 @@ pub(crate) struct FetchingArgs {
     n_shards: ShardCount,
     /// Committee whose signatures count, from a source you trust; repeat for more epochs
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = PROOF)]
+    #[arg(short_help = "Committee whose signatures count, from a source you trust")]
     committee: Vec<PathBuf>,
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K", requires = "committee", help_heading = PROOF)]
@@ -112,6 +118,7 @@ pub(crate) struct FetchingArgs {
     min_speed: ByteSize,
     /// Give up after this time; run the same command again to resume
     #[arg(long, value_name = "SECONDS", help_heading = TRANSFER)]
+    #[arg(short_help = "Give up after this time")]
     timeout: Option<u64>,
     /// Progress on standard error: a bar on a terminal, a line of JSON each second, or nothing
     #[arg(long, value_name = "HOW", default_value = "auto", help_heading = TRANSFER)]

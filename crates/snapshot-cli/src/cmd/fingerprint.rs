@@ -16,6 +16,7 @@ use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table, version_for};
 use crate::input::{Input, InputArgs, InputPath, Summary, note_unproven, require_whole};
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line of JSON, at most 18 KiB: the header, digests, row counts, and a digest for \
@@ -37,6 +38,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct FingerprintArgs {
     /// Break down only this table [default: all tables]
     #[arg(long, value_name = "TABLE", value_parser = table())]
+    #[arg(short_help = "Break down only this table")]
     table: Option<AnyTable>,
     /// Break down only keys that start with these hex digits; 64 digits, or a blob ID in
     /// invalid_blobs, select one row
@@ -48,6 +50,7 @@ pub(crate) struct FingerprintArgs {
         allow_hyphen_values = true,
         value_parser = prefix
     )]
+    #[arg(short_help = "Break down only keys that start with these hex digits")]
     prefix: Option<Prefix>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]

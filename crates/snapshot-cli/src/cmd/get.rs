@@ -17,6 +17,7 @@ use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, InputPath, parse_blob_id, warn_of_chunk};
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints each matching row on one line: table, key and fields, or a JSON object with --json. In \
@@ -35,6 +36,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct GetArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot file, checkpoint, or database of a stopped node")]
     source: InputPath,
     #[command(flatten)]
     ids: Ids,
@@ -53,6 +55,7 @@ pub(crate) struct GetArgs {
 struct Ids {
     /// Find the blob object or storage pool with this object ID; can be repeated
     #[arg(long = "object-id", value_name = "0xHEX")]
+    #[arg(short_help = "Find the blob object or storage pool with this object ID")]
     objects: Vec<ObjectId>,
     /// Find all objects of this blob, and its row in invalid_blobs if there is one; can be repeated
     // URL-safe base64 may begin with a hyphen.
@@ -62,9 +65,11 @@ struct Ids {
         allow_hyphen_values = true,
         value_parser = |id: &str| parse_blob_id("--blob-id", id),
     )]
+    #[arg(short_help = "Find all objects of this blob")]
     blobs: Vec<BlobId>,
     /// Find this storage pool and the blobs in it; can be repeated
     #[arg(long = "pool-id", value_name = "0xHEX")]
+    #[arg(short_help = "Find this storage pool and the blobs in it")]
     pools: Vec<ObjectId>,
 }
 

@@ -1,10 +1,8 @@
 //! The list of commands in `--help`, and the short help of `-h`.
 
-mod short;
-
 use std::ffi::OsString;
 
-use clap::{Arg, Command};
+use clap::Command;
 
 /// Commands for one kind of job.
 struct Group {
@@ -90,7 +88,16 @@ pub(super) fn grouped(cli: Command) -> Command {
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
          {list}{header}Options:{header:#}\n{{options}}{{after-help}}"
     );
-    cli.help_template(template)
+    with_whole_comments(cli.help_template(template)).mut_subcommands(with_whole_comments)
+}
+
+/// Makes each option's whole doc comment its only help. If options had two texts, clap would put
+/// the help below each option instead of beside it.
+fn with_whole_comments(command: Command) -> Command {
+    command.mut_args(|arg| match arg.get_long_help().cloned() {
+        Some(comment) => arg.help(comment).long_help(None),
+        None => arg,
+    })
 }
 
 /// Whether the command line `args` asks for the short help. The first request for help counts.
@@ -132,45 +139,16 @@ fn short_list(cli: &Command) -> String {
 
 /// Gives each common option of `command` its one line, and hides the others.
 fn shorten_options(command: Command) -> Command {
-    let name = command.get_name().to_owned();
     command.mut_args(|arg| {
-        let Some(line) = short::line(&name, &key_of(&arg)) else {
-            return arg.hide(true).help_heading(None).long_help(None);
-        };
-        // clap accepts the last two settings only for an option that takes a value.
+        let is_common = arg.get_long_help().is_some();
+        let arg = arg.long_help(None).help_heading(None);
+        if !is_common {
+            return arg.hide(true);
+        }
+
+        // clap accepts these settings only for an option that takes a value.
         let takes_value = arg.get_action().takes_values();
-        arg.help(line)
-            .long_help(None)
-            .help_heading(None)
-            .hide_default_value(takes_value)
+        arg.hide_default_value(takes_value)
             .hide_possible_values(takes_value)
     })
-}
-
-/// The name of `arg` in the tables of `short`.
-fn key_of(arg: &Arg) -> String {
-    if let Some(long) = arg.get_long() {
-        return format!("--{long}");
-    }
-    let value_name = arg.get_value_names().and_then(<[_]>::first);
-    value_name.map(ToString::to_string).unwrap_or_default()
-}
-
-/// The lines of the short help that name no argument of `cli`, as after a rename.
-#[cfg(all(test, feature = "database", feature = "parquet", feature = "transport"))]
-pub(super) fn unused_short_lines(cli: &Command) -> Vec<&'static str> {
-    let has = |command: &Command, key: &str| command.get_arguments().any(|arg| key_of(arg) == key);
-
-    let mut unused = Vec::new();
-    for (key, _) in short::SHARED {
-        if !has(cli, key) && !cli.get_subcommands().any(|command| has(command, key)) {
-            unused.push(*key);
-        }
-    }
-    for (name, lines) in short::BY_COMMAND {
-        let command = cli.find_subcommand(name).expect("a command");
-        let keys = lines.iter().map(|(key, _)| *key);
-        unused.extend(keys.filter(|key| !has(command, key)));
-    }
-    unused
 }

@@ -17,6 +17,7 @@ use crate::input::{
     InputArgs, InputPath, LIST_DIGEST, Proof, blob_id, note_unproven, read_if_list, shards,
 };
 use crate::output::{Escaped, Output, SnapshotReport, bytes, cells, counted};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The entire input is read and verified. It can also be one chunk of a split snapshot, or a \
@@ -35,7 +36,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct InspectArgs {
     /// Also compute the file's Walrus blob ID; this is slower and needs temporary disk space (see
     /// `blob-id`)
-    #[arg(long)]
+    #[arg(long, short_help = "Also compute the file's Walrus blob ID")]
     blob_id: bool,
     /// Number of shards in the network, which the blob ID depends on
     #[arg(

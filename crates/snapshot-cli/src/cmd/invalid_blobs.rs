@@ -19,6 +19,7 @@ use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::node_marks::{self, Gap, not_reached, require_reached};
 use crate::input::{Input, InputPath, ListReport, epoch_of_checkpoint, open_families};
 use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPath};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \
@@ -45,18 +46,21 @@ pub(crate) struct InvalidBlobsArgs {
     #[command(flatten)]
     db: DatabaseArg,
     /// List every invalid blob (recommended); the node can keep running
-    #[arg(long)]
+    #[arg(long, short_help = "List every invalid blob")]
     all: bool,
     /// Snapshot that the list is for; the database can be of the same epoch or any later one
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "Snapshot that the list is for")]
     snapshot: Option<PathBuf>,
     /// Output file, compressed if the name ends in .zst; use - for standard output
     #[arg(long, short, value_name = "FILE")]
+    #[arg(short_help = "Output file, compressed if the name ends in .zst")]
     output: OutputPath,
     #[command(flatten)]
     force: ForceArg,
     /// Epoch of the list [default: from the directory name or the database]
     #[arg(long, value_name = "N", conflicts_with = "snapshot")]
+    #[arg(short_help = "Epoch of the list")]
     epoch: Option<Epoch>,
     #[command(flatten)]
     open: OpenArgs,

@@ -7,6 +7,7 @@ use snapshot_file::{Hashing, decode_file_versioned};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::InputPath;
 use crate::output::{Content, Output, OutputArgs};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Pass all chunks of one snapshot, in any order. They are verified, and nothing is written if a \
@@ -24,6 +25,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct JoinArgs {
     /// Chunk files
     #[arg(required = true, value_name = "CHUNK", value_hint = ValueHint::AnyPath)]
+    #[arg(in_short_help())]
     chunks: Vec<InputPath>,
     #[command(flatten)]
     output: OutputArgs,

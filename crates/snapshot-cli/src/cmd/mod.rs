@@ -243,10 +243,4 @@ mod tests {
             assert_eq!(times, 1, "name {name} in one group of cmd/help.rs");
         }
     }
-
-    #[test]
-    #[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
-    fn short_help_names_only_arguments_that_exist() {
-        assert_eq!(help::unused_short_lines(&Cli::command()), [""; 0]);
-    }
 }

@@ -11,6 +11,7 @@ use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{location, with_store};
 use crate::interrupt;
 use crate::output::{Escaped, Output, joined};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Keeps the newest --keep snapshots, and verifies the newest before it removes any. ",
@@ -30,13 +31,14 @@ pub(crate) const HELP: &str = with_exit_codes!(
 #[derive(Debug, Args)]
 pub(crate) struct PruneArgs {
     /// Directory or bucket to which the snapshots were published
-    #[arg(value_name = "LOCATION", value_parser = location())]
+    #[arg(value_name = "LOCATION", value_parser = location(), in_short_help())]
     location: Location,
     /// Number of newest snapshots to keep
     #[arg(long, value_name = "N", value_parser = positive::<NonZeroUsize>)]
+    #[arg(in_short_help())]
     keep: NonZeroUsize,
     /// Print what would be removed, without removing it
-    #[arg(long)]
+    #[arg(long, in_short_help())]
     dry_run: bool,
 }
 

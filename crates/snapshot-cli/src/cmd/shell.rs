@@ -12,6 +12,7 @@ use snapshot_file::publish::{AtomicFile, Replace};
 use crate::error::{Result, with_exit_codes};
 use crate::interrupt;
 use crate::output::{Escaped, Output};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const COMPLETIONS_HELP: &str = with_exit_codes!(
     "Examples:\n",
@@ -31,14 +32,14 @@ pub(crate) const MAN_HELP: &str = with_exit_codes!(
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
     /// Shell to generate completions for
-    #[arg(value_name = "SHELL")]
+    #[arg(value_name = "SHELL", in_short_help())]
     shell: Shell,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ManArgs {
     /// Output directory, which must exist
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", short_help = "Output directory")]
     out: PathBuf,
 }
 

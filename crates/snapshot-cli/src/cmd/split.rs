@@ -27,6 +27,7 @@ use crate::output::{
     Content, Escaped, Output, OutputPath, SnapshotReport, WriteArgs, check_output, counted,
     is_overwritten, warn_of, would_overwrite, written_size,
 };
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "For --output NAME.bin, the chunks are named NAME.chunk-0-of-3.bin and so on. Each chunk is a \
@@ -45,9 +46,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct SplitArgs {
     /// Maximum chunk size before compression, for example 4096, 64KiB, 100MiB or 1GiB
     #[arg(long, value_name = "SIZE")]
+    #[arg(short_help = "Maximum chunk size before compression")]
     max_chunk_size: ByteSize,
     /// Base output name; chunks are compressed if it ends in .zst
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE", short_help = "Base output name")]
     output: OutputPath,
     #[command(flatten)]
     write: WriteArgs,

@@ -24,6 +24,7 @@ use crate::input::{
     mismatch, note_unproven, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "A file is valid if all of it follows the format and it matches its built-in checksum. A \
@@ -56,11 +57,13 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct VerifyArgs {
     /// Snapshot files or lists of invalid blobs; use - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot files or lists of invalid blobs")]
     files: Vec<InputPath>,
     #[command(flatten)]
     expect: ExpectArgs,
     /// Expected framing of each file
     #[arg(long, value_name = "FRAMING", value_parser = framing())]
+    #[arg(in_short_help())]
     expect_framing: Option<Framing>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]

@@ -20,6 +20,7 @@ use super::node_config::{NodeConfig, NodeNames};
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{Advice, quoted_path};
 use crate::output::{Output, quoted};
+use crate::short_help::ShortHelp as _;
 
 /// The node's configuration in the official installation.
 const DEFAULT_CONFIG: &str = "/opt/walrus/config/walrus-node.yaml";
@@ -35,9 +36,11 @@ pub(crate) struct ChainArgs {
     /// The node's walrus-node.yaml, which names the storage path, the network and its full nodes
     /// [default without other chain options: /opt/walrus/config/walrus-node.yaml]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
+    #[arg(short_help = "The node's walrus-node.yaml")]
     config: Option<PathBuf>,
     /// Walrus network: mainnet or testnet
     #[arg(long, value_name = "NETWORK", help_heading = HEADING)]
+    #[arg(short_help = "Walrus network")]
     network: Option<Network>,
     /// System object of the Walrus network, for example a private one
     #[arg(long, value_name = "ID", conflicts_with = "network", help_heading = HEADING)]
@@ -46,6 +49,7 @@ pub(crate) struct ChainArgs {
     /// gets the header in BLOB_SNAPSHOT_SUI_HEADER, such as 'x-api-key: TOKEN' [default: from the
     /// configuration, or the public full node]
     #[arg(long, value_name = "URL", value_hint = ValueHint::Url, help_heading = HEADING)]
+    #[arg(short_help = "gRPC endpoint of a Sui full node that you trust")]
     sui_rpc: Vec<String>,
     /// The contents of `config`, which may be a pipe or change during a run. Clones share them.
     #[arg(skip)]

@@ -13,6 +13,7 @@ use snapshot_format::{
 use crate::error::{CliError, Result};
 use crate::input::{Input, Proof, Summary};
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 /// The digests and the epoch that each input must have.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,16 +29,17 @@ pub(crate) struct ExpectArgs {
 struct ExpectOptions {
     /// Expected content digest (64 hex digits), which covers only the rows; 16 digits are taken as
     /// a file digest
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", short_help = "Expected content digest")]
     expect_content: Option<AnyDigest>,
     /// Expected file digest (16 hex digits) or content digest (64 hex digits)
     #[arg(long, value_name = "HEX", alias = "expect")]
+    #[arg(short_help = "Expected file digest")]
     expect_digest: Option<AnyDigest>,
     /// Expected digest of the list of invalid blobs, 64 hex digits
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", in_short_help())]
     expect_invalid_blobs: Option<InvalidBlobsDigest>,
     /// Expected epoch
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", in_short_help())]
     expect_epoch: Option<Epoch>,
 }
 

@@ -20,20 +20,23 @@ use crate::args::{format_version, framing};
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::advice_on_access;
 use crate::output::{Escaped, Output, one_line};
+use crate::short_help::ShortHelp as _;
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Header options")]
 pub(crate) struct HeaderArgs {
     /// Framing of the snapshot [default: sealed; for `convert`: the other framing]
-    #[arg(long, value_parser = framing())]
+    #[arg(long, value_parser = framing(), short_help = "Framing of the snapshot")]
     pub(crate) framing: Option<Framing>,
     /// Format version [default: the version of the input files or in the checkpoint's BOUNDARY
     /// file, or else 1]
     #[arg(long, value_name = "VERSION", value_parser = format_version())]
+    #[arg(short_help = "Format version")]
     pub(crate) format_version: Option<FormatVersion>,
     /// Epoch at whose start the snapshot is taken [default: from the directory name,
     /// checkpoint_epoch_<N>]
     #[arg(long, value_name = "N")]
+    #[arg(short_help = "Epoch at whose start the snapshot is taken")]
     pub(crate) epoch: Option<Epoch>,
     #[command(flatten)]
     pub(crate) cursor: CursorArgs,

@@ -7,12 +7,14 @@ use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
 use crate::input::{HeaderArgs, Input, InputPath};
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
 #[derive(Debug, Args)]
 pub(crate) struct InputArgs {
     /// Snapshot file, checkpoint, or database of a stopped node; use - for standard input
     #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot file, checkpoint, or database of a stopped node")]
     pub(crate) source: InputPath,
     #[command(flatten)]
     pub(crate) read: ReadArgs,
@@ -23,6 +25,7 @@ pub(crate) struct InputArgs {
 pub(crate) struct InputsArgs {
     /// Snapshot files, checkpoints, or databases of stopped nodes; use - for standard input
     #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Snapshot files, checkpoints, or databases of stopped nodes")]
     pub(crate) sources: Vec<InputPath>,
     #[command(flatten)]
     pub(crate) read: ReadArgs,

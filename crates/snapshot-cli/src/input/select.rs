@@ -11,6 +11,7 @@ use crate::args::{OpenArgs, format_version};
 use crate::error::{CliError, Result};
 use crate::input::{Input, InputPath, note_unproven, recorded_version};
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 #[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn table() -> impl TypedValueParser<Value = AnyTable> {
@@ -59,14 +60,17 @@ pub(crate) fn require_tables(
 pub(crate) struct FilterArgs {
     /// Only rows of this table; can be repeated
     #[arg(long = "table", value_name = "TABLE", value_parser = table())]
+    #[arg(short_help = "Only rows of this table")]
     pub(crate) tables: Vec<AnyTable>,
     /// Only rows whose end epoch is less than this; leaves out pooled blobs and marks, which have
     /// none
     #[arg(long, value_name = "EPOCH")]
+    #[arg(short_help = "Only rows whose end epoch is less than this")]
     expiring_before: Option<Epoch>,
     /// Only rows whose end epoch is greater than this; leaves out pooled blobs and marks, which
     /// have none
     #[arg(long, value_name = "EPOCH")]
+    #[arg(short_help = "Only rows whose end epoch is greater than this")]
     expiring_after: Option<Epoch>,
     /// Only blob objects that are certified, or that are not; leaves out storage pools and marks
     #[arg(
@@ -74,6 +78,7 @@ pub(crate) struct FilterArgs {
         value_name = "YES|NO",
         value_parser = PossibleValuesParser::new(["yes", "no"]).map(|answer| answer == "yes")
     )]
+    #[arg(short_help = "Only blob objects that are certified, or that are not")]
     certified: Option<bool>,
     /// Format version in which to read a database [default: 2 with --table invalid_blobs, else from
     /// its BOUNDARY file, else 1]
@@ -83,6 +88,7 @@ pub(crate) struct FilterArgs {
         value_parser = format_version(),
         help_heading = "Database options"
     )]
+    #[arg(short_help = "Format version in which to read a database")]
     format_version: Option<FormatVersion>,
 }
 

@@ -25,6 +25,7 @@ use super::checks::{Content, check_output};
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
+use crate::short_help::ShortHelp as _;
 use crate::source::{InputPath, Summary};
 
 #[derive(Clone, Debug)]
@@ -43,6 +44,7 @@ pub(crate) struct ForceArg {
         action = ArgAction::SetTrue,
         value_parser = BoolValueParser::new().map(replace_if)
     )]
+    #[arg(in_short_help())]
     pub(crate) replace: Replace,
 }
 
@@ -60,6 +62,7 @@ pub(crate) struct WriteArgs {
 pub(crate) struct OutputArgs {
     /// Output file, compressed if the name ends in .zst; use - for standard output
     #[arg(long, short, value_name = "FILE")]
+    #[arg(short_help = "Output file, compressed if the name ends in .zst")]
     pub(crate) output: OutputPath,
     #[command(flatten)]
     write: WriteArgs,
@@ -90,6 +93,7 @@ impl OutputArgs {
 pub(crate) struct DocumentArgs {
     /// Output file; use - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
+    #[arg(short_help = "Output file")]
     output: OutputPath,
     #[command(flatten)]
     force: ForceArg,

@@ -30,6 +30,7 @@ use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, WriteArgs, bytes, check_output,
     enclosing_database, require_outside,
 };
+use crate::short_help::ShortHelp as _;
 
 /// Space in bytes for the files that RocksDB adds to a database of any size.
 const MARGIN: u64 = 16 << 20;
@@ -52,17 +53,19 @@ pub(crate) struct BenchArgs {
     db: DatabaseArg,
     /// Keep the snapshot in this file [default: a temporary file]
     #[arg(long, short, value_name = "FILE")]
+    #[arg(short_help = "Keep the snapshot in this file")]
     output: Option<OutputPath>,
     #[command(flatten)]
     force: ForceArg,
     /// Zstandard compression levels to measure, from 1 to 22, or none
     #[arg(long, value_name = "LEVELS", default_value = "1,3,9", value_parser = levels)]
+    #[arg(in_short_help())]
     zstd_levels: Levels,
     /// Skip loading the snapshot into a temporary database
-    #[arg(long)]
+    #[arg(long, in_short_help())]
     skip_bulk_load: bool,
     /// Directory for temporary files
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", in_short_help())]
     scratch_dir: Option<PathBuf>,
     #[command(flatten)]
     header: HeaderArgs,

@@ -21,6 +21,7 @@ use self::report::CompareReport;
 use crate::error::{Exit, Result, with_exit_codes};
 use crate::input::{InputPath, ReadArgs, distinct_nodes, note_not_compared};
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, \
@@ -47,6 +48,7 @@ pub(crate) struct CompareArgs {
     /// Fingerprints, snapshot files, checkpoints, or databases of stopped nodes; use - for standard
     /// input
     #[arg(required = true, num_args = 2.., value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    #[arg(short_help = "Fingerprints, snapshot files, checkpoints or databases")]
     sources: Vec<InputPath>,
     /// Accept a single chunk of a split snapshot
     #[arg(long)]

@@ -27,6 +27,7 @@ use crate::input::{
     epoch_of_checkpoint, known_version, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the content digest, the file digest, the epoch and the path, separated by two \
@@ -62,7 +63,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 #[derive(Debug, Args)]
 pub(crate) struct DigestArgs {
     /// Print and compare file digests instead of content digests
-    #[arg(long, conflicts_with = "expect_content")]
+    #[arg(long, conflicts_with = "expect_content", in_short_help())]
     files: bool,
     #[command(flatten)]
     expect: ExpectArgs,

@@ -11,6 +11,7 @@ use snapshot_trust::ShardCount;
 use crate::args::positive;
 use crate::error::with_exit_codes;
 use crate::input::{CertificateArgs, InputPath, location, shards};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and \
@@ -46,19 +47,23 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct PublishArgs {
     /// Snapshot file; use - for standard input
     #[arg(value_name = "FILE", value_hint = ValueHint::AnyPath, required_unless_present = "config")]
+    #[arg(short_help = "Snapshot file")]
     pub(super) file: Option<InputPath>,
     /// The node's walrus-node.yaml, in place of FILE: publish the node's newest snapshot
     #[arg(
         long, value_name = "FILE", value_hint = ValueHint::FilePath,
         conflicts_with_all = ["file", "invalid_blobs", "epochs", "CertificateArgs"]
     )]
+    #[arg(short_help = "The node's walrus-node.yaml, in place of FILE")]
     pub(super) config: Option<PathBuf>,
     /// List of invalid blobs to publish with a version 1 snapshot [default: the list next to the
     /// snapshot, if any]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "List of invalid blobs to publish with a version 1 snapshot")]
     pub(super) invalid_blobs: Option<PathBuf>,
     /// Where to publish; repeat for more locations
     #[arg(long, value_name = "LOCATION", required = true, value_parser = location())]
+    #[arg(short_help = "Where to publish")]
     pub(super) to: Vec<Location>,
     /// Number of shards of the Walrus network, on which blob IDs depend; --config reads it from the
     /// chain
@@ -70,12 +75,13 @@ pub(crate) struct PublishArgs {
     pub(super) n_shards: Option<ShardCount>,
     /// Number of epochs for which a Walrus publisher stores the snapshot
     #[arg(long, value_name = "N", default_value = "2", value_parser = positive::<NonZeroU32>)]
+    #[arg(in_short_help())]
     pub(super) epochs: NonZeroU32,
     /// Replace a different snapshot, list or certificate of the same epoch
-    #[arg(long, short)]
+    #[arg(long, short, short_help = "Replace a different snapshot")]
     pub(super) force: bool,
     /// Print what would be sent, without sending it
-    #[arg(long)]
+    #[arg(long, in_short_help())]
     pub(super) dry_run: bool,
     #[command(flatten)]
     pub(super) certificates: CertificateArgs,

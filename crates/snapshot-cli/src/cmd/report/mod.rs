@@ -35,6 +35,7 @@ use crate::input::{
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput,
 };
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are \
@@ -60,7 +61,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 #[derive(Debug, Args)]
 pub(crate) struct ReportArgs {
     /// Output HTML file; use - for standard output
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE", short_help = "Output HTML file")]
     output: OutputPath,
     #[command(flatten)]
     force: ForceArg,

@@ -11,6 +11,7 @@ use crate::args::{WalMode, threads};
 use crate::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::input::{CursorArgs, Signers};
 use crate::recovery::{ListRequest, Request, RestoreInput};
+use crate::short_help::ShortHelp as _;
 
 /// Options that are flattened after these need a heading of their own, or clap puts them under the
 /// last one here.
@@ -18,13 +19,13 @@ use crate::recovery::{ListRequest, Request, RestoreInput};
 pub(crate) struct RecoveryArgs {
     /// Replace the blob info tables of a stopped node, and its recovery state; slivers and metadata
     /// stay
-    #[arg(long)]
+    #[arg(long, short_help = "Replace the blob info tables of a stopped node")]
     pub(crate) replace_tables: bool,
     /// Keep the previous database as <DIR>.old
-    #[arg(long, requires = "replace_tables")]
+    #[arg(long, requires = "replace_tables", in_short_help())]
     pub(crate) keep_old: bool,
     /// Run the preflight checks, and change nothing
-    #[arg(long)]
+    #[arg(long, short_help = "Run the preflight checks")]
     pub(crate) dry_run: bool,
     /// Replace the tables even if the snapshot has almost none of the node's blobs; the node then
     /// deletes their slivers
@@ -62,6 +63,7 @@ struct ListArgs {
     /// List of the blobs that were found invalid before the snapshot, as `invalid-blobs --all`
     /// writes it
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "List of the blobs that were found invalid before the snapshot")]
     invalid_blobs: Option<PathBuf>,
     /// Certificate of the list, created by `certify` and signed by the committee
     #[arg(

@@ -17,6 +17,7 @@ use crate::error::{Result, with_exit_codes};
 use crate::input::{ExpectArgs, TrustArgs};
 use crate::output::Output;
 use crate::recovery::{self, RestoreInput};
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is read once and completely verified before anything is installed, so it can \
@@ -66,9 +67,10 @@ pub(crate) struct RestoreArgs {
     /// Snapshot file, `-` for standard input, or all chunks of one snapshot (expected digests then
     /// apply to the complete snapshot)
     #[arg(required = true, value_name = "SNAPSHOT")]
+    #[arg(short_help = "Snapshot file, `-` for standard input, or chunk files")]
     snapshot: Vec<PathBuf>,
     /// Database to create, or with --replace-tables the database of a stopped node
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", short_help = "Database to create")]
     db: PathBuf,
     #[command(flatten)]
     expect: ExpectArgs,

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::hint::quoted_path;
 use crate::input::{ChainArgs, location, location_options};
 use crate::output::quoted;
+use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = "\
 The node can keep running: its directories are only read. The snapshot is compared with the \
@@ -36,29 +37,36 @@ pub(crate) struct StatusArgs {
     /// Directory of the node's snapshots or checkpoints [default: blob_info_snapshots in the
     /// storage path]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    #[arg(short_help = "Directory of the node's snapshots or checkpoints")]
     pub(super) snapshot_dir: Option<PathBuf>,
     /// Store that another operator publishes to; can be repeated
     #[arg(long, value_name = "LOCATION", value_parser = location(), value_hint = ValueHint::Url)]
+    #[arg(short_help = "Store that another operator publishes to")]
     pub(super) peer: Vec<Location>,
     /// File with an epoch and other nodes' digests or blob IDs on each line, at most 16 MiB
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "File with an epoch and other nodes' digests or blob IDs on each line")]
     pub(super) reference: Option<PathBuf>,
     /// Mirror to download the other snapshot from, in addition to the peers; can be repeated
     /// [default: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url)]
+    #[arg(short_help = "Mirror to download the other snapshot from")]
     pub(super) from: Vec<Location>,
     /// Do not download the other snapshot
-    #[arg(long)]
+    #[arg(long, in_short_help())]
     pub(super) no_diff: bool,
     /// Directory for cached results and the downloaded snapshot [default: $STATE_DIRECTORY,
     /// ~/.local/state/blob-snapshot, or /var/tmp/blob-snapshot-<UID>]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    #[arg(short_help = "Directory for cached results and the downloaded snapshot")]
     pub(super) state: Option<PathBuf>,
     /// Write metrics to this file, for node_exporter's textfile collector
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "Write metrics to this file")]
     pub(super) textfile: Option<PathBuf>,
     /// Add the label `node` with this value to the metrics, if the host has several nodes
     #[arg(long, value_name = "NAME", requires = "textfile")]
+    #[arg(short_help = "Add the label `node` with this value to the metrics")]
     pub(super) node_name: Option<String>,
     /// Use the output lines and exit codes of `blob-snapshot-watch`.
     #[arg(long, hide = true, conflicts_with = "textfile")]

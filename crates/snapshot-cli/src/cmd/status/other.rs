@@ -196,7 +196,7 @@ impl Other {
         }
         if found.unexplained > 0 {
             lines.push(format!(
-                "cause unknown for {}; docs/divergence.md lists common causes",
+                "cause unknown for {}; docs/fingerprint.md lists the known causes",
                 differences(found.unexplained)
             ));
         }

@@ -18,6 +18,7 @@ use super::signatures::{judge_list, judge_snapshot, unknown_keys, warn_of_low_th
 use crate::error::{CliError, Exit, Result};
 use crate::file_kind::FileKind;
 use crate::output::Output;
+use crate::short_help::ShortHelp as _;
 
 /// Certificates that are published with a snapshot. Flatten these options last, as [`TrustArgs`].
 #[derive(Debug, Args)]
@@ -25,12 +26,14 @@ use crate::output::Output;
 pub(crate) struct CertificateArgs {
     /// Snapshot's certificate from `certify`; merged with the certificate in the store
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(short_help = "Snapshot's certificate from `certify`")]
     certificate: Option<PathBuf>,
     /// Certificate of the list of invalid blobs, from `certify`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     invalid_blobs_certificate: Option<PathBuf>,
     /// Committee against which the certificates are checked before publishing
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "certificate")]
+    #[arg(in_short_help())]
     committee: Option<PathBuf>,
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K", requires = "committee")]

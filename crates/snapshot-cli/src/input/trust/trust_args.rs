@@ -14,6 +14,7 @@ use crate::decimal;
 use crate::error::{CliError, Result};
 use crate::input::{Proof, shards};
 use crate::output::{Escaped, Output};
+use crate::short_help::ShortHelp as _;
 
 /// Options that prove that a file is the right one. Flatten them last: clap puts the options that
 /// follow under this heading.
@@ -26,6 +27,7 @@ pub(crate) struct TrustArgs {
         long,
         conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"]
     )]
+    #[arg(short_help = "Require the blob ID that the chain has certified")]
     certified: bool,
     /// Expected Walrus blob ID, 43 characters
     #[arg(
@@ -34,6 +36,7 @@ pub(crate) struct TrustArgs {
         allow_hyphen_values = true,
         value_parser = parse_expected_blob_id
     )]
+    #[arg(in_short_help())]
     expect_blob_id: Option<BlobId>,
     /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(
@@ -54,9 +57,11 @@ pub(crate) struct TrustArgs {
     n_shards: ShardCount,
     /// File's certificate from `certify`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "committee")]
+    #[arg(in_short_help())]
     certificate: Option<PathBuf>,
     /// Committee whose signatures count, from a source you trust
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(in_short_help())]
     committee: Option<PathBuf>,
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K", requires = "committee")]
