@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
@@ -59,17 +59,34 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Runs the demo and the tour on a small node, in a temporary directory.
 pub(super) fn test(sh: &Shell) -> Result<()> {
-    let dir = sh.create_temp_dir()?;
-    for tour in [false, true] {
+    let checkout = sh.create_temp_dir()?;
+    let demo = |tour| {
         run(&Options {
             tour,
             entries: 2000,
             seed: 1,
-            dir: Some(dir.path().join("demo")),
+            dir: Some(checkout.path().join("target/demo")),
             yes: false,
-        })?;
-    }
-    Ok(())
+        })
+    };
+
+    demo(false)?;
+    run_readme_commands(sh, checkout.path())?;
+    demo(true)
+}
+
+/// Runs the README's commands for the demo's nodes, as printed, in a `checkout` that has them.
+fn run_readme_commands(sh: &Shell, checkout: &Path) -> Result<()> {
+    let readme = sh.read_file("README.md")?;
+    let section = readme.split("## Compare checkpoints").nth(1);
+    let commands = section
+        .and_then(|section| section.split("```").nth(1)?.strip_prefix("sh"))
+        .context("the README has no commands that compare checkpoints")?;
+
+    let programs = Profile::Dev.directory(sh)?;
+    std::os::unix::fs::symlink(programs, checkout.join("target/debug"))?;
+    let _here = sh.push_dir(checkout);
+    Ok(cmd!(sh, "sh -ec {commands}").run()?)
 }
 
 /// Makes an empty directory to work in. An existing one is deleted only if this task made it.

@@ -56,8 +56,24 @@ fn the_dependencies_in_the_docs_are_those_of_the_example() {
         .skip(1);
     let added: Vec<&str> = added.take_while(|line| !line.is_empty()).collect();
     assert_eq!(added.len(), 2, "{added:?}");
+
+    // The example is in this repository, and a node is not.
+    let [table, dependency] = [added[0], added[1]];
+    let dependency = dependency.replace(
+        r#"path = "../../crates/node-hook""#,
+        r#"git = "REPOSITORY_URL", rev = "COMMIT""#,
+    );
     let docs = blocks(&file("docs/lifecycle.md"), "```toml", "```");
-    assert_eq!(docs, BTreeSet::from([added.join("\n")]));
+    assert_eq!(docs, BTreeSet::from([format!("{table}\n{dependency}")]));
+    let readme = blocks(&file("README.md"), "```toml", "```");
+    assert_eq!(readme, BTreeSet::from([dependency]));
+}
+
+#[test]
+fn readme_shows_a_call_from_the_documentation_test() {
+    let calls = blocks(&file("README.md"), "```rust", "```");
+    let call = calls.first().expect("a block");
+    assert!(file("crates/node-hook/src/lib.rs").contains(call), "{call}");
 }
 
 /// The metrics that a text names.

@@ -15,13 +15,14 @@ mod source;
 use std::path::{Path, PathBuf};
 
 /// The pages that operators read.
-const PAGES: [&str; 10] = [
+const PAGES: [&str; 11] = [
     "README.md",
     "docs/bootstrap.md",
     "docs/certificates.md",
     "docs/chain.md",
     "docs/divergence.md",
     "docs/operations.md",
+    "docs/peers.md",
     "docs/publishing.md",
     "docs/recovery.md",
     "docs/troubleshooting.md",

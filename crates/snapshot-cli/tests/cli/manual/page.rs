@@ -7,7 +7,7 @@ use super::host::{Host, Layout};
 use super::repository;
 
 /// Fenced blocks in these languages contain no commands.
-const NOT_COMMANDS: [&str; 4] = ["text", "yaml", "json", "nginx"];
+const NOT_COMMANDS: [&str; 6] = ["text", "yaml", "json", "nginx", "rust", "toml"];
 
 /// A line of console output that stands for any number of lines.
 const OMITTED: &str = "...";
@@ -83,6 +83,14 @@ impl Page {
         assert!(script.contains(command), "{script}");
         assert!(!script.contains("blob-snapshot "), "{script}");
         println!("not run: `{command}` {reason}");
+    }
+
+    /// Exempts a block that the step `demo` of `cargo xtask test --all` runs.
+    #[track_caller]
+    pub(super) fn leave_to_demo(&mut self, heading: &str, index: usize) {
+        let source = fs::read_to_string(repository().join("xtask/src/tasks/demo.rs"));
+        assert!(source.expect("a file").contains(&format!("## {heading}")));
+        self.cover(heading, index);
     }
 
     /// Runs a block that must succeed, and returns its output.

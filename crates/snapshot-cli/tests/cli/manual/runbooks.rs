@@ -34,25 +34,22 @@ fn manual_pages_without_a_scenario_have_no_commands() {
 #[test]
 fn manual_readme() {
     play("README.md", Layout::sample(), |page, layout| {
-        let (host, top) = (
-            &Host::new(layout),
-            "Blob info snapshots for Walrus storage nodes",
-        );
-        host.become_like_mainnet();
-        page.run(host, top, 0);
-        host.succeeds("empty_disk");
-        page.run(host, top, 1);
-        host.succeeds("has_rows_of $V2");
-        checkpoint(&host.home());
-        page.run(host, top, 2);
-        host.succeeds("blob-snapshot digest snapshot_epoch_11.bin $V1");
-        page.skip("Install", 0, "apt install", DIST);
+        let top = "Blob info snapshots for Walrus storage nodes";
+        page.skip(top, 0, "cargo xtask", "builds and runs this test");
+        page.leave_to_demo("Compare checkpoints", 0);
         page.skip(
-            "Try and test",
+            "Change the format",
             0,
-            "cargo xtask",
-            "builds and runs this test",
+            "regen-golden",
+            "is the step `golden`",
         );
+
+        let host = &Host::new(layout);
+        host.become_like_mainnet();
+        page.run(host, "Operate a node", 0);
+        host.succeeds("empty_disk");
+        page.run(host, "Operate a node", 1);
+        host.succeeds("has_rows_of $V2");
     });
 }
 
@@ -100,7 +97,8 @@ fn manual_operations() {
         checkpoint(&host.home());
         page.run(host, "Create a snapshot", 0);
         host.succeeds("test -s report.html");
-        page.run(host, "Measure your node", 0);
+        let measured = page.run(host, "Measure your node", 0);
+        assert!(measured.contains("129.6 bytes per row"), "{measured}");
     });
 }
 
