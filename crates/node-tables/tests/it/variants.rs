@@ -1,9 +1,15 @@
 //! The variants that `merge` knows, compared with the manual, the format and a node's types.
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
 use node_tables::merge::{BlobInfoOperand, ChangeInfo, MergeError, StoragePoolOperand, merge};
 use node_tables::{BlobInfo, ColumnFamily, VariantError, check_variants};
 use serde::{Deserialize, Serialize};
-use snapshot_format::{StoragePoolInfo, Table, ValueError, validate};
+use snapshot_format::{
+    Event, FormatVersion, Item, StoragePoolInfo, Table, ValueError, VersionedDecoder, validate,
+};
 
 use crate::common::EVENT_5;
 
@@ -129,6 +135,69 @@ fn variants_of_operands_never_change_a_mark() {
             operand[0]
         );
     }
+}
+
+/// The table and the value of each row in the accepted golden vectors, which have every variant.
+fn golden_rows() -> Vec<(Table, Vec<u8>)> {
+    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors");
+    let mut rows = Vec::new();
+    for version in FormatVersion::ALL {
+        for file in fs::read_dir(vectors.join(format!("v{version}/accept"))).expect("vectors") {
+            let path = file.expect("a name").path();
+            if path.extension() != Some("bin".as_ref()) {
+                continue;
+            }
+            let bytes = fs::read(path).expect("a file");
+            let pushed = VersionedDecoder::new().push(&bytes, |item| {
+                if let Item::Event(Event::Entry(entry)) = item {
+                    rows.push((entry.table, entry.value.to_vec()));
+                }
+            });
+            pushed.expect("a valid snapshot");
+        }
+    }
+    rows
+}
+
+/// Operands of which one certifies the uncertified object `value`, or extends the pool.
+fn later_operands(table: Table, value: &[u8]) -> Vec<Vec<u8>> {
+    let event = &EVENT_5.concat()[..];
+    let blob_id = value.get(1..33).unwrap_or_default();
+    match table {
+        Table::PerObjectBlobInfo => {
+            let certify =
+                |deletable: u8| [&[1], blob_id, &[deletable], &EPOCH, &EPOCH, event].concat();
+            vec![certify(0), certify(1)]
+        }
+        Table::PerObjectPooledBlobInfo => {
+            vec![[&[0, 1], blob_id, &EPOCH, &[7; 32], event].concat()]
+        }
+        Table::StoragePoolInfo => vec![[&[1][..], &EPOCH].concat()],
+    }
+}
+
+#[test]
+fn variants_of_snapshot_values_survive_a_merge() {
+    let mut unchanged = BTreeSet::new();
+    let mut changed = BTreeSet::new();
+
+    for (table, value) in golden_rows() {
+        let merged = merge(table.into(), Some(&value), []);
+        assert_eq!(merged.as_ref(), Ok(&value), "a row of {table}");
+        unchanged.insert((table, value[0]));
+
+        for operand in later_operands(table, &value) {
+            if let Ok(merged) = merge(table.into(), Some(&value), [&operand[..]]) {
+                assert_eq!(merged[0], value[0], "the variant of a row of {table}");
+                changed.insert((table, value[0]));
+            }
+        }
+    }
+    assert!(unchanged.len() >= Table::ALL.len());
+    assert_eq!(
+        changed, unchanged,
+        "each variant needs a golden row that is not certified"
+    );
 }
 
 #[test]

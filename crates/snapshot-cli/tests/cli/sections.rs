@@ -3,6 +3,7 @@
 //! These tests name no version, section or variant. They cover a new one as soon as the decoder
 //! accepts it, and then fail for each command that overlooks it.
 
+mod last_field;
 mod vector;
 
 use std::collections::BTreeSet;

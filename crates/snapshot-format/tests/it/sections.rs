@@ -1,9 +1,11 @@
 //! The table of sections, and rows in the form that all sections share.
 
 use snapshot_format::{
-    ContentHasher, EncodeError, Encoder, Epoch, FormatVersion, Framing, ObjectId, RawRow,
-    SealedHeader, SectionId, ValueError, VersionedDecoder,
+    ContentHasher, EncodeError, Encoder, Epoch, FormatVersion, Framing, ObjectId, PerTable, RawRow,
+    SealedHeader, SectionId, ValueError, VersionedDecoder, max_size,
 };
+
+use crate::common::vectors;
 
 #[test]
 fn sections_are_those_of_the_specification() {
@@ -102,4 +104,27 @@ fn unknown_version_errors_name_all_known_versions() {
     ] {
         assert!(message.contains(&expected), "{message}");
     }
+}
+
+#[test]
+fn sections_have_no_golden_value_that_exceeds_max_size() {
+    // In the counted framing, a row takes its key, its value, and at least a byte for each length.
+    let size_of = |counts: &PerTable<u64>| max_size(Framing::Counted, counts);
+    let mut rows = 0;
+
+    for vector in vectors::accepted() {
+        let pushed = VersionedDecoder::new().push(&vector.bytes, |item| {
+            if let Some(row) = item.row()
+                && let SectionId::Table(table) = row.section
+            {
+                let one_row = PerTable::from_fn(|other| u64::from(other == table));
+                let room = size_of(&one_row) - size_of(&PerTable::default());
+                let needed = (ObjectId::LEN + row.value().len() + 2) as u64;
+                assert!(needed <= room, "a row of {table} in {}", vector.file);
+                rows += 1;
+            }
+        });
+        pushed.expect("a valid snapshot");
+    }
+    assert!(rows > 0);
 }

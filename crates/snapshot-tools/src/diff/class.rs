@@ -56,7 +56,8 @@ impl Difference {
         };
         let [a, b] = [self.rows.a, self.rows.b].map(|row| match row {
             Some(Row::Object(_, record)) => Some(record),
-            _ => None,
+            // A wildcard would turn a new kind of row into a missing row.
+            Some(Row::Mark(_)) | None => None,
         });
         let (key, fields) = (self.key, self.fields.clone());
         Some(RowDifference {
