@@ -10,7 +10,7 @@ use snapshot_format::{
 
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
-    let version = FormatVersion::ALL[usize::from(choices.byte() / 128)];
+    let version = FormatVersion::ALL[usize::from(choices.byte()) * FormatVersion::ALL.len() / 256];
     join(&mut choices, version);
 });
 

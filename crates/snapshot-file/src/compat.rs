@@ -1,5 +1,5 @@
-//! Deprecated names that released programs use. Each is an adapter to a current function, and
-//! handles only format version 1. They are hidden from the documentation.
+//! Deprecated names that released programs use. Each is an adapter to a current function, for a
+//! caller that knows only format version 1. They are hidden from the documentation.
 
 use std::io::{self, Read, Write};
 use std::ops::ControlFlow;

@@ -61,7 +61,7 @@
 //!     let files = [PathBuf::from("snapshot_epoch_11.bin")];
 //!     let report = restore(&files, Path::new("db"), &options, &Progress::new())?;
 //!     for warning in &report.warnings {
-//!         eprintln!("warning: {warning}");
+//!         eprintln!("warning: {warning:?}");
 //!     }
 //!     println!("restored epoch {}", report.snapshot.header.epoch());
 //! #   assert_eq!(report.next_event_index, Some(35_938));

@@ -46,8 +46,8 @@ pub struct VersionedEpoch {
     /// Whether the inputs have different format versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub versions_differ: bool,
-    /// If the versions differ: the version 2 inputs of the first group, grouped by their marks,
-    /// unless these agree.
+    /// If the versions differ: the newer inputs of the first group, grouped by the tables that the
+    /// older inputs lack, such as the marks. `None` if these agree.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub marks: Option<Vote>,
 }
@@ -223,12 +223,8 @@ fn facts(print: &VersionedFingerprint) -> HeaderFacts {
 
 fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
     let versions_differ = by_key(members, |(_, print)| print.version()).len() > 1;
-    let (rows, mut first) = vote(members);
+    let (rows, first) = vote(members);
     let reference = first.first().map(|(_, print)| facts(print));
-    // Inputs of the oldest version have no vote on the tables that it lacks.
-    let oldest = oldest_version(members);
-    first.retain(|(_, print)| print.version() > oldest);
-    let (marks, _) = vote(&first);
     let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
     let (mut headers, mut unsaid) = (Vec::new(), Vec::new());
     for (&(input, _), facts) in members.iter().zip(&all) {
@@ -245,7 +241,24 @@ fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
         headers,
         unsaid,
         versions_differ,
-        marks: (marks.groups.len() > 1).then_some(marks),
+        marks: split_in_newer_tables(first, oldest_version(members)),
+    }
+}
+
+/// The first vote that is not unanimous, among those `members` that are newer than the version in
+/// which all have `agreed`. Each round leaves out the oldest inputs, and so compares more tables.
+fn split_in_newer_tables(mut members: Vec<Member<'_>>, mut agreed: FormatVersion) -> Option<Vote> {
+    loop {
+        members.retain(|(_, print)| print.version() > agreed);
+        if members.is_empty() {
+            return None;
+        }
+
+        let (newer, _) = vote(&members);
+        if newer.groups.len() > 1 {
+            return Some(newer);
+        }
+        agreed = oldest_version(&members);
     }
 }
 

@@ -1,5 +1,5 @@
-//! Deprecated names that released programs use. Each is an adapter to a current item, and
-//! handles only format version 1. They are hidden from the documentation.
+//! Deprecated names that released programs use. Each is an adapter to a current item, for a
+//! caller that knows only format version 1. They are hidden from the documentation.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

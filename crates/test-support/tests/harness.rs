@@ -3,7 +3,7 @@
 use std::{fs, panic, process};
 
 use test_support::fast_clock;
-use test_support::released::update;
+use test_support::released::{update, with_hidden_promises};
 
 const LISTED: &str = "pub mod a\n\
         pub enum a::Closed\n\
@@ -98,4 +98,15 @@ fn fast_clock_reports_a_failure_of_the_child() {
     let panic = outcome.expect_err("the child has failed");
     let message = panic.downcast::<String>().expect("a message");
     assert!(message.contains("failed in its child process"), "{message}");
+}
+
+#[test]
+fn listing_keeps_a_hidden_item_only_if_it_was_released() {
+    let visible = "pub fn a::new()\n";
+    let all = "pub fn a::internal()\npub fn a::new()\npub fn a::old()\n";
+    let listed = "pub fn a::gone()\npub fn a::old()\n";
+    assert_eq!(
+        with_hidden_promises(visible, all, listed),
+        "pub fn a::new()\npub fn a::old()\n"
+    );
 }

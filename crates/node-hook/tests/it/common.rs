@@ -26,7 +26,10 @@ use snapshot_format::{
 };
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::node::RocksDbStore;
-use snapshot_store::{CreateOptions, Database, Db, OpenOptions, create_versioned, options};
+use snapshot_store::{
+    CreateOptions, Database, Db, OpenOptions, RestoreOptions, RestoreReport, create_versioned,
+    options, restore,
+};
 use tempfile::TempDir;
 use test_support::rows;
 
@@ -149,6 +152,26 @@ impl Node {
         write_rows(&db, 200, 400);
         let db = Arc::new(db);
         Self { storage, db }
+    }
+
+    /// A node on the database that `snapshot` is restored to, with all its column families.
+    pub(crate) fn restored_from(snapshot: &Path) -> (Self, RestoreReport) {
+        let storage = tempfile::tempdir().expect("a directory");
+        let path = storage.path().join("db");
+        let options = RestoreOptions::default();
+        let report = restore(&[snapshot.to_owned()], &path, &options, &Progress::new());
+        let report = report.expect("restored");
+
+        let mut families = families();
+        let known = ColumnFamily::ALL.map(ColumnFamily::name);
+        for name in Db::list_cf(&Options::default(), &path).expect("a database") {
+            if name != "default" && !known.contains(&name.as_str()) {
+                families.push(ColumnFamilyDescriptor::new(name, Options::default()));
+            }
+        }
+        let db = Db::open_cf_descriptors(&database_options(), path, families).expect("opened");
+        let db = Arc::new(db);
+        (Self { storage, db }, report)
     }
 
     /// Closes the database.

@@ -24,6 +24,7 @@ async fn the_listing_has_every_metric() {
             // Without the files of the previous version, the same epoch is written again.
             let _ = std::fs::remove_dir_all(node.directory());
             assert_eq!(hook.boundary_versioned(7, version).await, Outcome::Taken);
+            assert!(node.path("snapshot_epoch_7.bin").exists(), "{version}");
             text += &scraped(&hook.registry);
         }
         // The hook adds a counter if the node owns the usual one.

@@ -3,9 +3,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use node_hook::FormatVersion::{self, V1, V2};
-use node_hook::{BlobInfoSnapshotConfig, Framing, Mode, Outcome, Step};
+use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, Framing, Mode, Outcome, Step};
 use snapshot_file::{BoundaryRecord, Hashing, Progress, decode_versioned};
 use snapshot_format::{Epoch, InvalidBlob, Item};
 use snapshot_trust::Certificate;
@@ -231,5 +232,37 @@ async fn version_2_fails_on_an_unreadable_aggregate_row() {
         assert_eq!(hook.boundary_versioned(7, V2).await, Outcome::Taken);
         assert!(!node.path(SNAPSHOT).exists(), "{mode:?}");
         assert_eq!((hook.failures(), hook.failures_in("serialize")), (1.0, 1.0));
+    }
+}
+
+/// A view and a checkpoint are read by different code, and each must know every section.
+#[tokio::test(flavor = "multi_thread")]
+async fn versions_of_the_golden_vectors_are_written_again_in_each_mode() {
+    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors");
+    for &version in FormatVersion::ALL {
+        for mode in FILE_MODES {
+            let vector = vectors.join(format!("v{version}/accept/counted-typical.bin"));
+            let (node, restored) = Node::restored_from(&vector);
+            let boundary = EpochBoundary {
+                epoch: restored.snapshot.header.epoch(),
+                event_id: restored.event_id.expect("a cursor"),
+                event_index: restored.next_event_index.expect("a cursor"),
+                catching_up: false,
+            };
+
+            let config = BlobInfoSnapshotConfig {
+                framing: Framing::Counted,
+                ..config(mode)
+            };
+            let Hook { hook, .. } = node.hook_on(config, node.store(), None);
+            hook.on_epoch_boundary_versioned(boundary, version).await;
+            let file = hook.snapshot_file(boundary.epoch, Duration::from_secs(600));
+            let written = fs::read(file.await.expect("a file").path).expect("readable");
+            assert!(
+                written == fs::read(vector).expect("a vector"),
+                "version {version}, mode {mode}"
+            );
+            hook.shutdown().await;
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! accepts it, and then fail for each command that overlooks it.
 
 mod last_field;
+mod mixed_versions;
 mod vector;
 
 use std::collections::BTreeSet;
@@ -254,26 +255,26 @@ fn sections_are_printed_by_dump_and_get() {
     for_each_vector(|dir, vector| assert_gets_samples(dir, "a.bin", vector));
 }
 
-/// A field that `Row` lacks would be missing from `dump`, `get` and the lines of `diff`.
+/// A field that `Row` lacks would be missing from `dump` and `get`.
 #[test]
 fn sections_have_every_byte_of_a_value_in_a_printed_field() {
     let printed = |vector: &Vector| {
         let mut rows = Vec::new();
         let pushed = VersionedDecoder::new().push(&vector.bytes, |item| {
-            rows.extend(Row::of(&item).map(|row| (row.fields(), row.cells())));
+            rows.extend(Row::of(&item).map(|row| (row.to_string(), json!(row))));
         });
         pushed.expect("a valid snapshot");
-        let (fields, cells): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
-        (fields, cells)
+        let (text, json): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+        (text, json)
     };
 
     for_each_vector(|dir, vector| {
-        let (fields, cells) = printed(vector);
+        let (text, json) = printed(vector);
         for (row, _) in samples(dir, vector) {
             for changed in vector.changes_of(row) {
-                let (changed_fields, changed_cells) = printed(&changed);
-                assert!(changed_fields != fields, "no field shows {}", changed.name);
-                assert!(changed_cells != cells, "no column shows {}", changed.name);
+                let (changed_text, changed_json) = printed(&changed);
+                assert!(changed_text != text, "no text shows {}", changed.name);
+                assert!(changed_json != json, "no JSON shows {}", changed.name);
             }
         }
     });
@@ -287,6 +288,16 @@ fn sections_are_counted_by_inspect_fingerprint_and_report() {
         command(dir, "report a.bin -o page.html");
         let page = fs::read_to_string(dir.join("page.html")).expect("a page");
         assert_counts(&inspected, vector);
+        let has_objects = inspected["counts"]["per_object_blob_info"] != 0;
+        if has_objects && vector.rows().count() > 1 {
+            let report = command(dir, "--json report a.bin -f -o page.html").json();
+            let total = format!("\"{} rows\"", vector.rows().count());
+            assert!(
+                report["snapshots"][0]["checks"]
+                    .to_string()
+                    .contains(&total)
+            );
+        }
         assert_eq!(fingerprint["content"], inspected["content"]);
         assert_eq!(fingerprint["fingerprint"], json!(vector.version));
 
@@ -334,8 +345,13 @@ fn sections_with_a_changed_row_differ_in_every_comparison() {
             }
 
             let report = command(dir, "--json report a.bin b.bin -f -o page.html").exits(1);
-            let groups = &report.json()["comparisons"][0]["divergence"]["groups"];
-            assert_eq!(*groups, json!([[0], [1]]));
+            let comparison = &report.json()["comparisons"][0];
+            assert_eq!(comparison["divergence"]["groups"], json!([[0], [1]]));
+            let ranges = match dumped["table"].as_str().expect("a name") {
+                "invalid_blobs" => &comparison["differing_marks"],
+                table => &comparison["divergence"]["differing"][table],
+            };
+            assert_eq!(*ranges, json!([row.key[0]]));
             let page = fs::read_to_string(dir.join("page.html")).expect("a page");
             let differing_range = format!("{:02x}: differs", row.key[0]);
             assert_eq!(page.matches(&differing_range).count(), 1);
@@ -360,6 +376,12 @@ fn sections_survive_restore_and_create() {
         let restored = json_of(dir, &line);
         assert_counts(&restored, vector);
 
+        let families = restored["restored"]["tables"].to_string();
+        for section in restored["counts"].as_object().expect("counts").keys() {
+            // The marks are rows of `aggregate_blob_info`.
+            assert!(section == "invalid_blobs" || families.contains(section));
+        }
+
         // No snapshot shows whether an object has reached `aggregate_blob_info`.
         let mut objects = json_lines(&command(dir, "dump a.bin").exits(0));
         objects.retain(|row| !row["registered_epoch"].is_null() && row["deleted"] != true);
@@ -375,6 +397,9 @@ fn sections_survive_restore_and_create() {
         // Some vectors have rows that `check` rejects, so its exit code varies.
         let checked = command(dir, &format!("--json check db --format-version {version}"));
         assert_eq!(checked.json()["content"], content);
+        let checked = command(dir, &format!("check db --format-version {version}")).text();
+        let total = format!("({} row", vector.rows().count());
+        assert!(checked.contains(&total), "{checked}");
         assert_gets_samples(dir, "db", vector);
     });
 }

@@ -160,3 +160,24 @@ fn id_of(name: &str, manifest: &Manifest) -> u32 {
     let found = families.find(|(_, family)| family.name == name);
     found.map_or(0, |(id, _)| *id)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With another list, the copies that released versions wrote would no longer be found.
+    #[test]
+    fn record_copy_is_named_after_the_released_column_families() {
+        let released = [
+            "per_object_blob_info",
+            "per_object_pooled_blob_info",
+            "storage_pool_info",
+            "aggregate_blob_info",
+            "latest_handled_event_index",
+            "event_cursor",
+            "node_status",
+            "garbage_collector_last_completed_epoch",
+        ];
+        assert_eq!(Vec::from_iter(node_wide_families()), released);
+    }
+}

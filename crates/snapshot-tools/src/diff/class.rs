@@ -302,11 +302,14 @@ impl Succession {
     /// added.
     #[must_use]
     pub fn explains(&self, difference: &Difference) -> bool {
-        match difference.only() {
-            Some((side, Row::Mark(mark))) => side != self.earlier && mark.epoch >= self.from,
-            _ => difference
+        match difference.table {
+            AnyTable::Objects(_) => difference
                 .of_objects()
                 .is_some_and(|row| self.step(&row) == Step::Regular),
+            AnyTable::Marks => match difference.only() {
+                Some((side, Row::Mark(mark))) => side != self.earlier && mark.epoch >= self.from,
+                _ => false,
+            },
         }
     }
 

@@ -84,10 +84,11 @@ pub(crate) fn check_tables(overview: &Overview) -> Vec<Check> {
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
     let mut all = check_tables(&overview.base);
-    // Marks count as rows, as in every other output.
-    let (tables, marks) = (overview.base.rows(), overview.marks.as_ref());
-    if let Some(check) = all.iter_mut().find(|it| **it == good(Count(tables, "row"))) {
-        *check = good(Count(tables + marks.map_or(0, |it| it.rows), "row"));
+    // The rows of all tables count, as in every other output.
+    let base_rows = good(Count(overview.base.rows(), "row"));
+    if let Some(check) = all.iter_mut().find(|it| **it == base_rows) {
+        let rows = overview.tables().iter().map(|(_, table)| table.rows).sum();
+        *check = good(Count(rows, "row"));
     }
     all.extend(overview.marks.as_ref().map(|marks| {
         match marks.start_epoch.zip(overview.base.epoch()) {

@@ -72,17 +72,17 @@ impl CompareReport {
             None => f.write_str("epoch unknown: ")?,
         }
 
-        // If the versions differ, the three common tables and the marks have separate votes.
+        // If the versions differ, the common tables and the newer tables have separate votes.
         if compared.versions_differ {
             self.write_versions(&compared.vote, f)?;
-            f.write_str("without the invalid blobs: ")?;
+            f.write_str("in the common tables: ")?;
             self.write_vote(&compared.vote, "tables", f)?;
         } else {
             self.write_vote(&compared.vote, "rows", f)?;
         }
-        if let Some(marks) = &compared.marks {
-            f.write_str("version 2 inputs of the largest group: ")?;
-            self.write_vote(marks, "marks", f)?;
+        if let Some(newer) = &compared.marks {
+            f.write_str("newer inputs of the largest group: ")?;
+            self.write_vote(newer, "rows", f)?;
         }
 
         let reference = self.name(compared.vote.groups[0].members[0]);

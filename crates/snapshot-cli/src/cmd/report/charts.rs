@@ -157,6 +157,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn chart_colors_are_in_the_style_sheet() {
+        let style = include_str!("style.css");
+        for class in COLORS {
+            assert!(style.contains(&format!("svg .{class} ")), "{class}");
+            assert!(style.contains(&format!("i.{class} ")), "{class}");
+        }
+    }
+
+    #[test]
     fn lines_stand_at_round_numbers() {
         let step = |most| grid_step(most, Unit::Rows);
         let steps = [0, 1, 4, 5, 9, 234, 4000].map(step);

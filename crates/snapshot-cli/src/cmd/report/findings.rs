@@ -265,13 +265,16 @@ impl EpochComparison {
             .map(|member| self.members[*member])
             .filter(|index| Some(version_of(index)) > oldest)
             .collect();
-        let mut newer = Self::new(self.epoch, newer_inputs, inputs);
-        if newer.divergence.groups.len() < 2 {
+        let newer = Self::new(self.epoch, newer_inputs, inputs).into_reported(inputs);
+        let mut splits = newer
+            .into_iter()
+            .filter(|it| it.divergence.groups.len() > 1);
+        let Some(mut split) = splits.next() else {
             return vec![self];
-        }
+        };
 
-        newer.check.text.insert_str(0, "newer format version: ");
-        vec![self, newer]
+        split.check.text.insert_str(0, "newer format version: ");
+        vec![self, split]
     }
 
     /// The index of the first input of a group.
