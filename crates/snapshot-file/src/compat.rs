@@ -114,8 +114,8 @@ impl BoundaryRecord {
 }
 
 /// Chunk files that have appeared, in order.
-#[doc(hidden)]
 #[derive(Debug)]
+#[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct WrittenChunks {
     pub chunks: Vec<ChunkFile>,
     pub warnings: Vec<PublishWarning>,

@@ -13,7 +13,6 @@ use crate::version::{FormatVersion, Versioned};
 
 /// A decoder that emits [`Event`]s and accepts only version 1, because events cannot represent the
 /// marks of invalid blobs. Otherwise it behaves like [`VersionedDecoder`].
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Decoder {
     inner: VersionedDecoder,

@@ -1,6 +1,8 @@
 //! Deprecated names that released programs use. Each is an adapter to a current item, for a
 //! caller that knows only format version 1. They are hidden from the documentation.
 
+#![expect(missing_docs, reason = "the current items describe the fields")]
+
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::{
@@ -26,7 +28,6 @@ use crate::statistics::{Statistics, TableStatistics};
 use crate::table::{AnyTable, Tables};
 
 /// The result of [`compare`]. Inputs are given by their index in the list of fingerprints.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Comparison {
     /// One comparison for each epoch, that with the most inputs first. Inputs of unknown epoch are
@@ -35,7 +36,6 @@ pub struct Comparison {
 }
 
 /// The comparison of inputs of one epoch.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct OfEpoch {
     /// The epoch; `None` if it is unknown.
@@ -52,7 +52,6 @@ pub struct OfEpoch {
 }
 
 /// Inputs with the same rows.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Group {
     /// The content digest, which covers all rows.
@@ -63,7 +62,6 @@ pub struct Group {
 }
 
 /// A table that differs between the first group, side `a`, and another group, side `b`.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TableDifference {
     pub table: Table,
@@ -126,7 +124,6 @@ pub fn compare(prints: &[Fingerprint]) -> Comparison {
 }
 
 /// The fingerprint of a version 1 snapshot. For any version, use [`VersionedFingerprint`].
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The name of the snapshot or database, as its operator gave it.
@@ -232,7 +229,6 @@ pub const VERSION: u32 = 1;
 
 /// The keys that a fingerprint examines closely: it has a digest for each part of their range, or
 /// for each row.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Focus {
     /// All keys of all tables.
@@ -254,7 +250,6 @@ impl Focus {
 }
 
 /// A [`VersionedFingerprinter`] for version 1.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Fingerprinter {
     header: Option<Header>,
@@ -263,7 +258,6 @@ pub struct Fingerprinter {
 
 /// The digests of a snapshot's rows. [`Fingerprint::new`](Fingerprint::new) adds the other
 /// fields of a document.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct RowPrints {
     /// The header of the snapshot; `None` if the decoder reported none.
@@ -375,7 +369,7 @@ impl RowSender {
     }
 }
 
-/// As [`divergence_versioned`], without the marks.
+/// As `divergence_versioned`, without the marks.
 #[doc(hidden)]
 #[deprecated = "use `divergence_versioned`, which supports every format version"]
 #[must_use]
