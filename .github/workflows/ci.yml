@@ -27,7 +27,8 @@ jobs:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt --no-self-update
-      - run: apt-get update
+      # The cache's version depends on whether zstd is installed, so that must not change between restoring and saving.
+      - run: apt-get update && apt-get install --yes --no-install-recommends zstd
       # `.ci/run` installs the tools that Debian does not have with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:

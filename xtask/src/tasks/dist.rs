@@ -46,7 +46,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut needs = setup::PACKAGING.to_vec();
     needs.push(setup::CARGO_AUDITABLE);
     if options.test {
-        needs.extend([setup::DEBOOTSTRAP, setup::LINTIAN, setup::QEMU]);
+        needs.extend(setup::HOSTS);
+        needs.extend([setup::LINTIAN, setup::QEMU]);
     }
     setup::run(Install::ask_unless(options.yes), &needs)?;
 

@@ -115,12 +115,25 @@ pub(crate) const PACKAGING: [Need; 2] = [
     },
 ];
 
-/// Needed for the test of a package.
-pub(crate) const DEBOOTSTRAP: Need = Need {
-    package: "debootstrap",
-    what: "debootstrap, which makes the Debian that the package is tested in",
-    probe: "debootstrap --version",
-};
+/// Needed to boot the hosts on which a package is tested.
+pub(crate) const HOSTS: [Need; 4] = [
+    Need {
+        package: "debootstrap",
+        what: "debootstrap, which makes the Debian that the package is tested in",
+        probe: "debootstrap --version",
+    },
+    Need {
+        package: "iproute2",
+        what: "ip, which connects the hosts",
+        probe: "ip -Version",
+    },
+    Need {
+        package: "procps",
+        what: "pgrep, which finds each host's systemd",
+        probe: "pgrep --version",
+    },
+    JQ,
+];
 
 /// Needed for the test of a release's package.
 pub(crate) const LINTIAN: Need = Need {

@@ -297,7 +297,7 @@ fn package(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
 }
 
 fn hosts(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
-    setup::run(Install::ask_unless(*yes), &[setup::DEBOOTSTRAP])?;
+    setup::run(Install::ask_unless(*yes), &setup::HOSTS)?;
     dist::test_on_hosts(sh, Profile::Dev)
 }
 
