@@ -23,7 +23,7 @@ pub struct DurableSnapshot {
     pub version: FormatVersion,
     /// Its size in bytes.
     pub size: u64,
-    /// Its 64-bit digest.
+    /// Its file digest. `blob-snapshot` prints it as 16 hex digits.
     pub digest: u64,
     /// How long it took to write, or `None` if it existed already.
     pub took: Option<Duration>,

@@ -30,7 +30,10 @@
 //!     let store = StoreWithOptions::new(RocksDbStore::new(database), options);
 //!
 //!     let builder = SnapshotHook::builder(config, storage_path, registry, Arc::new(store));
-//!     let hook = builder.node_votes(true).build()?;
+//!     let builder = builder.node_votes(true);
+//!     // Without this check, a wrong setting is only logged, and the node starts.
+//!     builder.check()?;
+//!     let hook = builder.build()?;
 //!     hook.start();
 //!     Ok(hook)
 //! }
@@ -88,7 +91,12 @@
 //! ```
 //!
 //! Await [`SnapshotHook::shutdown`] before the node closes its database. The node must use the same
-//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate.
+//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate. To try the hook
+//! without a node, take the options from `snapshot_store::options::writer_options`.
+//!
+//! A version 1 file gets its list of invalid blobs beside it, with the extension `invalid-blobs`.
+//! The hook writes the marks that the node has, so a node that was restored without them must be
+//! repaired before it writes version 2.
 //!
 //! # Which configuration type to use
 //!

@@ -14,6 +14,7 @@ pub struct SnapshotSummary {
     pub digest: Digest,
     /// Length in bytes.
     pub size: u64,
+    /// The rows of the three tables, without the marks.
     pub counts: PerTable<u64>,
 }
 

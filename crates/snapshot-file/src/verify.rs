@@ -189,7 +189,8 @@ impl SnapshotReader {
     }
 }
 
-/// Verifies the snapshot file at `path`: structure, values, order, counts and checksum.
+/// Verifies the snapshot file at `path`: structure, values, order, counts and checksum. The result
+/// has no content digest; [`decode_file_versioned`] can compute it.
 ///
 /// # Errors
 ///

@@ -148,7 +148,8 @@ impl InvalidBlobs {
         })
     }
 
-    /// Creates a version 2 list: every blob that was found invalid before `epoch`.
+    /// Creates a complete list: every blob that was found invalid before `epoch`. Its own version
+    /// number is 2, but it accompanies a snapshot of format version 1.
     ///
     /// # Errors
     ///

@@ -30,8 +30,8 @@ const BLOBS_PER_PASS: usize = 1 << 17;
 /// Makes the complete list for the snapshot of `epoch`: every blob that was found invalid in an
 /// earlier epoch.
 ///
-/// `view` must include `aggregate_blob_info`, and its node must have reached `epoch`. The node may
-/// have processed any number of events since.
+/// `view` must include `aggregate_blob_info`, so open a checkpoint as for format version 2. Its
+/// node must have reached `epoch`, and may have processed any number of events since.
 ///
 /// # Errors
 ///

@@ -72,12 +72,13 @@
 //!
 //! This creates a new database. [`RestoreOptions::replace_tables`] repairs a stopped node's
 //! database instead. A version 1 snapshot has no marks of invalid blobs, which the report warns
-//! about; [`restore::Plan::with_invalid_blobs`] adds them from a list.
+//! about. Such a database gives wrong version 2 snapshots, so [add a list](mod@restore).
 //!
 //! # Contents
 //!
 //! - [`Database`] opens tables read-only, and refuses corrupt ones.
 //! - [`create_versioned`] writes a snapshot to any writer.
+//! - [`all_invalid_blobs`] makes the list of invalid blobs that accompanies a version 1 snapshot.
 //! - [`mod@restore`] has the single stages of a restore.
 //! - [`mod@check`] checks whether the tables of a database agree with each other.
 //! - [`node_tables`] defines the column families and their merge rules.

@@ -33,9 +33,9 @@ pub struct CreateOptions {
     /// The number of scanning threads. By default there is one for each processor, up to
     /// [`MAX_THREADS`].
     pub threads: Option<NonZeroUsize>,
-    /// Whether to compute the content digest too.
+    /// Whether to compute the content digest too; `false` by default.
     pub content: bool,
-    /// What [`create_file_versioned`] does if the file exists.
+    /// What [`create_file_versioned`] does if the file exists. By default it fails.
     pub replace: Replace,
 }
 
@@ -220,6 +220,9 @@ fn advance(progress: &Progress, block: &EntryBlock) -> Result<(), CreateError> {
 ///
 /// A special file such as `/dev/null` or a pipe is written directly. If the name ends in `.zst`,
 /// the file is compressed; digest and size are those of the uncompressed snapshot.
+///
+/// If the database [lacks marks](crate::restore::lacks_marks), its version 2 snapshot differs from
+/// other nodes' snapshots. This function does not check that.
 ///
 /// # Errors
 ///

@@ -1,5 +1,5 @@
-//! Every small change to a file or document: one list for all formats (`docs/testing.md`,
-//! "Corruption").
+//! Every small change to a file or document: one list for all formats. The result must be
+//! rejected, or be another valid file that encodes to the changed bytes.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,7 @@
 //! Injects an error or a kill at each file operation of a program, and checks the files that
 //! remain.
 //!
-//! `cargo xtask faults` runs this campaign, and `docs/testing.md` lists its faults and
-//! requirements.
+//! `cargo xtask faults` runs this campaign, and `docs/testing.md` lists its requirements.
 
 mod campaign;
 mod commands;

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::Command;
+use clap::{Arg, Command};
 
 /// Commands for one kind of job.
 struct Group {
@@ -88,16 +88,17 @@ pub(super) fn grouped(cli: Command) -> Command {
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
          {list}{header}Options:{header:#}\n{{options}}{{after-help}}"
     );
-    with_whole_comments(cli.help_template(template)).mut_subcommands(with_whole_comments)
+    in_full(cli.help_template(template))
 }
 
-/// Makes each option's whole doc comment its only help. If options had two texts, clap would put
-/// the help below each option instead of beside it.
-fn with_whole_comments(command: Command) -> Command {
-    command.mut_args(|arg| match arg.get_long_help().cloned() {
+/// Makes each option's whole doc comment its only help, in `command` and its subcommands. If
+/// options had two texts, clap would put the help below each option instead of beside it.
+pub(super) fn in_full(command: Command) -> Command {
+    let whole_comment = |arg: Arg| match arg.get_long_help().cloned() {
         Some(comment) => arg.help(comment).long_help(None),
         None => arg,
-    })
+    };
+    command.mut_args(whole_comment).mut_subcommands(in_full)
 }
 
 /// Whether the command line `args` asks for the short help. The first request for help counts.

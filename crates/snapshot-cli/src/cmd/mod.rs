@@ -223,8 +223,10 @@ impl Command {
             Self::Convert(args) => convert::run(&args, out),
             Self::Split(args) => split::run(&args, out),
             Self::Join(args) => join::run(&args, out),
-            Self::Completions(args) => shell::completions(&args, Cli::command(), out),
-            Self::Man(args) => shell::man(&args, Cli::command(), out),
+            Self::Completions(args) => {
+                shell::completions(&args, help::in_full(Cli::command()), out)
+            }
+            Self::Man(args) => shell::man(&args, help::in_full(Cli::command()), out),
         }
     }
 }

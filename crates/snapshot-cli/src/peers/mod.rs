@@ -1,4 +1,4 @@
-//! The other operators' nodes: who votes, and who wins (`docs/trust.md`, "Peers").
+//! The other operators' nodes: who votes, and who wins (`docs/peers.md`).
 //!
 //! `status`, `bootstrap` and `fetch` get every voter and majority from here, so that they cannot
 //! disagree.

@@ -16,7 +16,42 @@
 //! The *target* is the database's directory. An *obstacle*, or [`Finding`], is a failed
 //! precondition; they are collected, so that the user sees all at once. A *mark* records that a
 //! blob is invalid. A snapshot of format version 1 has no marks, so they come from a list or from
-//! the replaced database.
+//! the replaced database. This program runs the stages with the list that the hook writes beside a
+//! version 1 snapshot:
+//!
+//! ```
+//! use std::error::Error;
+//! use std::fs;
+//! use std::path::{Path, PathBuf};
+//!
+//! use snapshot_file::Progress;
+//! use snapshot_format::InvalidBlobs;
+//! use snapshot_store::restore::{Plan, RestoreOptions, Source, recover};
+//!
+//! fn main() -> Result<(), Box<dyn Error>> {
+//! #   for _example in test_support::example::each_version() {
+//! #   use snapshot_store::{all_invalid_blobs, node::open_checkpoint_versioned};
+//! #   let (checkpoint, version) = ("checkpoint_epoch_11".as_ref(), "2".parse()?);
+//! #   let node = open_checkpoint_versioned(checkpoint, version, &Default::default())?;
+//! #   let list = all_invalid_blobs(&node, snapshot_format::Epoch(11), &Progress::new())?;
+//! #   fs::write("snapshot_epoch_11.invalid-blobs", list.encode())?;
+//!     let files = [PathBuf::from("snapshot_epoch_11.bin")];
+//!     let list = InvalidBlobs::decode(&fs::read("snapshot_epoch_11.invalid-blobs")?)?;
+//!     let (target, options) = (Path::new("db"), RestoreOptions::default());
+//!     let progress = Progress::new();
+//!
+//!     recover(&files, target, &options)?;
+//!     let report = Plan::new(Source::open(&files)?, target, &options)?
+//!         .with_invalid_blobs(list)
+//!         .build(&progress)?
+//!         .build_aggregate(&progress)?
+//!         .install(&progress)?;
+//!     println!("restored epoch {}", report.snapshot.header.epoch());
+//! #   assert!(!snapshot_store::restore::lacks_marks(target));
+//! #   }
+//!     Ok(())
+//! }
+//! ```
 //!
 //! A node that links this crate calls [`condition`] before it opens its database, and passes the
 //! options of column families with a custom comparator as [`RestoreOptions::other_families`].

@@ -83,7 +83,7 @@ impl fmt::Debug for OtherFamilies {
 pub struct ToldCursor {
     /// The event that began the epoch.
     pub event_id: Option<EventId>,
-    /// The index of the next event to process.
+    /// The index of the event after it, as in a snapshot's header.
     pub next_event_index: Option<u64>,
 }
 

@@ -75,7 +75,6 @@ impl CompareReport {
         // If the versions differ, the common tables and the newer tables have separate votes.
         if compared.versions_differ {
             self.write_versions(&compared.vote, f)?;
-            f.write_str("in the common tables: ")?;
             self.write_vote(&compared.vote, "tables", f)?;
         } else {
             self.write_vote(&compared.vote, "rows", f)?;

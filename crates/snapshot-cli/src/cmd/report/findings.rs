@@ -273,7 +273,10 @@ impl EpochComparison {
             return vec![self];
         };
 
-        split.check.text.insert_str(0, "newer format version: ");
+        split
+            .check
+            .text
+            .insert_str(0, "tables that only the newer inputs have: ");
         vec![self, split]
     }
 

@@ -45,7 +45,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "impossible changes. The exit code is 1 if a problem is found. Inputs that cannot be read ",
     "are listed on the page, and the others are compared. If the format versions differ, the page \
      has a warning, and ",
-    "the marks of invalid blobs are not compared.\n",
+    "the marks of invalid blobs are compared only among the inputs that have them.\n",
     "\n",
     "The page has the Walrus blob ID of each file. Computing it needs temporary space in TMPDIR or \
      /tmp: ",
