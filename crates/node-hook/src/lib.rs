@@ -91,8 +91,8 @@
 //! ```
 //!
 //! Await [`SnapshotHook::shutdown`] before the node closes its database. The node must use the same
-//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate. To try the hook
-//! without a node, take the options from `snapshot_store::options::writer_options`.
+//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate. To try the
+//! hook without a node, take the options from `snapshot_store::options::writer_options`.
 //!
 //! A version 1 file gets its list of invalid blobs beside it, with the extension `invalid-blobs`.
 //! The hook writes the marks that the node has, so a node that was restored without them must be

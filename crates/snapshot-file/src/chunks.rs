@@ -84,7 +84,8 @@ pub struct ChunkOptions {
 }
 
 /// Writes the entries of a snapshot to chunk files, which appear together when this is
-/// [finished](Self::finish_versioned). If it is dropped before, no chunk appears, and existing ones stay.
+/// [finished](Self::finish_versioned). If it is dropped before, no chunk appears, and existing
+/// ones stay.
 pub struct ChunkWriter {
     header: SealedHeader,
     version: FormatVersion,

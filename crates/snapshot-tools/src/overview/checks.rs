@@ -61,8 +61,8 @@ pub(super) fn bad(text: impl fmt::Display) -> Check {
 
 /// The worst verdict of several checks; [`Level::Good`] without checks.
 #[must_use]
-pub fn worst<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Level {
-    let levels = checks.into_iter().map(|check| check.level);
+pub fn worst<'a>(all: impl IntoIterator<Item = &'a Check>) -> Level {
+    let levels = all.into_iter().map(|check| check.level);
     levels.max().unwrap_or(Level::Good)
 }
 
