@@ -109,11 +109,11 @@ pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Op
 
     let versions = overviews.iter().map(|overview| overview.tables().version());
     let oldest = versions.min().unwrap_or_default();
-    let divergence = divergence_with(&bases, |index| {
+    let found = divergence_with(&bases, |index| {
         let ranges = |table| overviews.get(index).map(|overview| overview.ranges(table));
         AnyTable::of_version(oldest).map(ranges).collect::<Vec<_>>()
     });
-    (divergence, marks.map(differing))
+    (found, marks.map(differing))
 }
 
 /// `rows_of` returns what identifies the rows of the snapshot with an index.
