@@ -36,7 +36,7 @@
 //!     fs::create_dir_all("store")?;
 //!     let store = DirectoryStore::open("store".into(), &progress)?;
 //!     let parcel = Parcel { epoch, snapshot, metadata, certificate: None };
-//!     publish(&store, &parcel, Options::default())?;
+//!     publish(&store, &parcel, Options { replace: Replace::Refuse, dry_run: false })?;
 //!
 //!     // Another node takes the blob ID from a source that it trusts, and never from the store.
 //!     let proof = Proof::BlobId { blob_id: metadata.blob_id(), shards };
