@@ -12,7 +12,7 @@ use snapshot_file::{
     BoundaryRecord, Hashing, Progress, SnapshotReader, VerifyError, decode_versioned, read_back,
     space,
 };
-use snapshot_format::{Epoch, FormatVersion, Header, max_size};
+use snapshot_format::{Epoch, FormatVersion, Header, SectionId, max_size};
 use snapshot_store::node::NodeView;
 use snapshot_store::{CreateOptions, TableView, create_versioned};
 
@@ -241,6 +241,10 @@ fn require_room(
     token: &Token,
 ) -> Result<()> {
     let require = |bytes: u64| space::require(path, bytes.saturating_add(ROOM_FOR_THE_NODE));
+    if !version.sections(header.framing()).all(is_estimated) {
+        return Ok(require(exact_size(view, header, version, token)?)?);
+    }
+
     let estimate = max_size(header.framing(), &view.estimated_counts());
     match require(estimate) {
         Err(SpaceError::TooLittle { .. }) => {
@@ -248,6 +252,12 @@ fn require_room(
         }
         other => Ok(other?),
     }
+}
+
+/// Whether the estimate of a file's size allows for `section`. The few marks fit into
+/// [`ROOM_FOR_THE_NODE`].
+const fn is_estimated(section: SectionId) -> bool {
+    matches!(section, SectionId::Table(_) | SectionId::Marks)
 }
 
 fn exact_size(

@@ -68,6 +68,12 @@ fn sections_show_their_last_field_in_diff() {
         assert_ne!(difference["a"], difference["b"]);
         assert_eq!(summary["tables"][table]["fields"], json!({ field: 1 }));
 
+        // Between epochs, `diff` would call any change of a field that it does not know expected.
+        assert!(
+            ["deleted", "end_epoch", "event"].contains(&field),
+            "decide in diff/class.rs whether an event can change {field}, and add it here"
+        );
+
         // Both sides have the row, and a cause must not blame a field that is equal.
         for cause in summary["causes"].as_array().expect("causes") {
             assert_ne!(cause["cause"], "rows_missing");
