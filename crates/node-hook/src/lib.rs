@@ -25,7 +25,8 @@
 //!     storage_path: &Path,
 //!     registry: &prometheus::Registry,
 //! ) -> Result<SnapshotHook, Box<dyn Error>> {
-//!     let (is_enabled, n_shards) = (true, 1000);
+//!     let is_enabled = true;
+//!     let n_shards = 1000;
 //!     let config = SnapshotHookConfig::default().for_node(is_enabled, n_shards);
 //!     let store = StoreWithOptions::new(RocksDbStore::new(database), options);
 //!
@@ -67,7 +68,8 @@
 //! #     for example in test_support::example::each_version() {
 //! #         let options = node_tables::ColumnFamily::ALL
 //! #             .map(|it| (it.name().to_owned(), writer_options(it, &MergeFailures::new())));
-//! #         let (path, mut families) = ("checkpoint_epoch_11", std::collections::BTreeMap::new());
+//! #         let path = "checkpoint_epoch_11";
+//! #         let mut families = std::collections::BTreeMap::new();
 //! #         for name in rocksdb::DB::list_cf(&Default::default(), path)? {
 //! #             families.insert(name, Default::default());
 //! #         }

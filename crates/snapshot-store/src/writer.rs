@@ -35,7 +35,7 @@ pub struct CreateOptions {
     pub threads: Option<NonZeroUsize>,
     /// Whether to compute the content digest too; `false` by default.
     pub content: bool,
-    /// What [`create_file_versioned`] does if the file exists. By default it fails.
+    /// Whether [`create_file_versioned`] replaces an existing file. By default it fails instead.
     pub replace: Replace,
 }
 

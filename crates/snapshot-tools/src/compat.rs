@@ -45,7 +45,7 @@ pub struct OfEpoch {
     pub groups: Vec<Group>,
     /// Whether more than half of the inputs are in the first group.
     pub has_majority: bool,
-    /// Inputs whose header contradicts that of the first input of the first group.
+    /// Inputs whose header contradicts the header of the first input of the first group.
     pub headers: Vec<HeaderOutlier>,
     /// Inputs whose header lacks a field that another input's header has.
     pub unsaid: Vec<Unsaid>,

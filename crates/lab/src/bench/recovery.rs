@@ -22,7 +22,7 @@ const ROWS_PER_SLIVER_FILE: u64 = 40;
 const AGGREGATOR_DELAY: Duration = Duration::from_secs(1);
 
 impl Bench {
-    /// What each of the main commands costs, for a snapshot as nodes write it.
+    /// Measures the time and memory of the main commands, with a snapshot in the nodes' format.
     pub(super) fn commands(&self) -> Result<Vec<Row>> {
         let (db, snapshot) = (self.database()?, &self.node_snapshot()?);
         publish_to_peers(snapshot)?;

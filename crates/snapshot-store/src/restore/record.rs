@@ -178,6 +178,7 @@ mod tests {
             "node_status",
             "garbage_collector_last_completed_epoch",
         ];
-        assert_eq!(Vec::from_iter(node_wide_families()), released);
+        let families: Vec<&str> = node_wide_families().collect();
+        assert_eq!(families, released);
     }
 }

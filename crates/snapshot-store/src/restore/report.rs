@@ -85,7 +85,7 @@ pub enum RestoreWarning {
     GoesBack { database: Epoch, snapshot: Epoch },
     /// Of `known` sampled blobs of the replaced database that should still exist in the snapshot's
     /// epoch, fewer than 5% were `found` in the snapshot, which is probably from another network.
-    /// Such a snapshot is installed only after
+    /// The restore refuses the snapshot, unless the caller has used
     /// [`Plan::allowing_other_blobs`](super::Plan::allowing_other_blobs).
     OtherBlobs { known: u64, found: u64 },
     /// The snapshot has none of the sampled blobs of the replaced database, but nearly all of them
