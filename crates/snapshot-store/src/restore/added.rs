@@ -1,17 +1,18 @@
 //! The journal of the files that a restore moves into a database before the switch.
 //!
 //! After an interrupted restore, a node may have created files with the same names. So the journal
-//! also has the size and the modification time of each file, and the cleanup removes a file only if
-//! both still match.
+//! also has the size of each file and a hash of its end, and the cleanup removes a file only if both
+//! still match. Unlike a modification time, both survive a copy of the database.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use snapshot_file::filesystem;
+use twox_hash::XxHash3_64;
 
 use super::legacy;
 use crate::database::WORKING;
@@ -19,6 +20,10 @@ use crate::files::{if_exists, numbered_files};
 
 /// The name of the journal in the working directory.
 const JOURNAL: &str = "added";
+
+/// How many bytes at the end of a file are hashed. An SST file ends with its properties, which
+/// include a random ID of the session that wrote it.
+const HASHED_BYTES: u64 = 16 << 10;
 
 /// Creates the empty journal in the `working` directory. The caller syncs that directory.
 pub(super) fn start(working: &Path) -> io::Result<()> {
@@ -31,7 +36,7 @@ pub(super) fn start(working: &Path) -> io::Result<()> {
 pub(super) fn record(working: &Path, from: &Path, names: &[String]) -> io::Result<()> {
     let mut text = String::new();
     for name in names {
-        text += &line(name, &fs::metadata(from.join(name))?);
+        text += &line(from, name)?;
         text.push('\n');
     }
 
@@ -48,21 +53,43 @@ pub(super) fn find(target: &Path, first: u64) -> io::Result<BTreeSet<OsString>> 
         return legacy::added_files(target, first);
     };
     let journal = String::from_utf8_lossy(&journal);
-    let lines: BTreeSet<&str> = journal.lines().collect();
+    let mut lines = BTreeMap::new();
+    for line in journal.lines() {
+        if let Some((name, _)) = line.split_once(' ') {
+            lines.insert(name, line);
+        }
+    }
 
     let mut added = BTreeSet::new();
-    for (number, name) in numbered_files(target)? {
+    for (number, file) in numbered_files(target)? {
+        let name = file.to_string_lossy();
         if number >= first
-            && let Some(metadata) = if_exists(fs::symlink_metadata(target.join(&name)))?
-            && lines.contains(line(&name.to_string_lossy(), &metadata).as_str())
+            && let Some(recorded) = lines.get(&*name)
+            && if_exists(is_unchanged(target, &name, recorded))? == Some(true)
         {
-            added.insert(name);
+            added.insert(file);
         }
     }
     Ok(added)
 }
 
-fn line(name: &str, file: &Metadata) -> String {
-    let modified = format!("{}.{:09}", file.mtime(), file.mtime_nsec());
-    format!("{name} {} {modified}", file.len())
+/// Whether `name` in `target` is still the file that the `recorded` line describes.
+fn is_unchanged(target: &Path, name: &str, recorded: &str) -> io::Result<bool> {
+    let metadata = fs::symlink_metadata(target.join(name))?;
+    if !metadata.is_file() {
+        return Ok(false);
+    }
+    Ok(recorded == legacy::journal_line(name, &metadata) || recorded == line(target, name)?)
+}
+
+/// The line of the journal for the file `name` in `dir`.
+fn line(dir: &Path, name: &str) -> io::Result<String> {
+    let file = File::open(dir.join(name))?;
+    let size = file.metadata()?.len();
+
+    let length = size.min(HASHED_BYTES);
+    let mut end = vec![0; length as usize];
+    file.read_exact_at(&mut end, size - length)?;
+
+    Ok(format!("{name} {size} {:016x}", XxHash3_64::oneshot(&end)))
 }

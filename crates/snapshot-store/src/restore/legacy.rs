@@ -8,12 +8,14 @@
 //!   in the target, and the original in `<database>.restore.tmp/old`. The *marker* is the file
 //!   [`UNFINISHED_FILE`] in that working directory. It is empty until the clone is complete, and
 //!   then has one line, which ends in ` keep` if the old database is to be kept.
-//! - Releases up to 0.5 kept no journal of the files that they added to the database.
+//! - Releases up to 0.5 kept no journal of the files that they added to the database. Commits
+//!   between 0.5 and 0.6 kept one with modification times.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File, Metadata, TryLockError};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
@@ -48,6 +50,12 @@ pub(super) fn added_files(target: &Path, first: u64) -> io::Result<BTreeSet<OsSt
         added.insert(name);
     }
     Ok(added)
+}
+
+/// The line for a file in a journal that has modification times.
+pub(super) fn journal_line(name: &str, file: &Metadata) -> String {
+    let modified = format!("{}.{:09}", file.mtime(), file.mtime_nsec());
+    format!("{name} {} {modified}", file.len())
 }
 
 /// Removes the markers of a restore in place from the locked database, whose tables are

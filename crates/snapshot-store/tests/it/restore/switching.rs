@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::SystemTime;
 
 use rustix::process::geteuid;
 use snapshot_file::RestoreRecord;
@@ -19,6 +20,7 @@ use snapshot_store::restore::{
 };
 use snapshot_store::wal::read_manifest;
 use snapshot_store::{Database, OpenError, OpenOptions, OpenWarning};
+use twox_hash::XxHash3_64;
 
 use super::released::{keep_old, node};
 use super::replace::{assert_replaced, contents, options};
@@ -447,45 +449,59 @@ fn dry_run_leaves_no_lock_file_in_a_backup() {
     assert_eq!(names(&target), before);
 }
 
-/// Leaves the working directory of a run that has recorded the files `added` of `target`.
-fn leave_journal(target: &Path, added: &[&str]) {
-    let mut journal = String::new();
-    for name in added {
-        let file = fs::metadata(target.join(name)).unwrap();
-        let (seconds, nanos) = (file.mtime(), file.mtime_nsec());
-        journal += &format!("{name} {} {seconds}.{nanos:09}\n", file.len());
-    }
+/// Leaves the working directory of a run that has written this `journal`.
+fn leave_journal(target: &Path, journal: &str) {
     let staging = target.join(STAGING);
     fs::create_dir(&staging).unwrap();
     fs::write(staging.join("restore"), "2000\n").unwrap();
     fs::write(staging.join("added"), journal).unwrap();
 }
 
+/// The journal's line for a small file.
+fn line_with_hash(target: &Path, name: &str) -> String {
+    let content = fs::read(target.join(name)).unwrap();
+    let hash = XxHash3_64::oneshot(&content);
+    format!("{name} {} {hash:016x}\n", content.len())
+}
+
+/// The line that commits before release 0.6 wrote.
+fn line_with_time(target: &Path, name: &str) -> String {
+    let file = fs::metadata(target.join(name)).unwrap();
+    let (seconds, nanos) = (file.mtime(), file.mtime_nsec());
+    format!("{name} {} {seconds}.{nanos:09}\n", file.len())
+}
+
 #[test]
 fn cleanup_removes_only_the_files_in_its_journal() {
-    let (_dir, target, _) = node();
-    let added = ["002001.sst", "002002.sst"];
-    for name in added {
-        fs::write(target.join(name), "of the restore").unwrap();
-    }
-    leave_journal(&target, &added);
-    // A node was killed while it opened the database. It has used one of the names again.
-    for name in ["002002.sst", "002003.sst", "MANIFEST-002004"] {
-        fs::write(target.join(name), "of the node").unwrap();
-    }
+    for line in [line_with_hash, line_with_time] {
+        let (_dir, target, _) = node();
+        let mut journal = String::new();
+        for name in ["002001.sst", "002002.sst"] {
+            fs::write(target.join(name), "of the restore").unwrap();
+            let file = fs::File::open(target.join(name)).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            journal += &line(&target, name);
+        }
+        leave_journal(&target, &journal);
+        // A node was killed while it opened the database. It has used one of the names again, for
+        // a file of the same size.
+        for name in ["002002.sst", "002003.sst", "MANIFEST-002004"] {
+            fs::write(target.join(name), "of a real node").unwrap();
+        }
 
-    let mut expected = files(&target);
-    expected.retain(|name| name != "002001.sst");
-    snapshot_store::restore::recover(&[], &target, &options(true)).unwrap();
-    assert_eq!(files(&target), expected);
-    assert!(!target.join(STAGING).exists());
+        let mut expected = files(&target);
+        expected.retain(|name| name != "002001.sst");
+        snapshot_store::restore::recover(&[], &target, &options(true)).unwrap();
+        assert_eq!(files(&target), expected);
+        assert!(!target.join(STAGING).exists());
+    }
 }
 
 #[test]
 fn cleanup_keeps_the_files_of_a_node_that_has_lost_current_since() {
     for has_journal in [true, false] {
         let (_dir, target, file) = node();
-        leave_journal(&target, &[]);
+        leave_journal(&target, "");
         // The interrupted run was creating a new database, so every number is one of its own.
         fs::write(target.join(STAGING).join("restore"), "1\n").unwrap();
         if !has_journal {
