@@ -136,7 +136,9 @@ const SITUATIONS: [Situation; 19] = [
         /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], absent: &["chown"], ..NEW },
     Situation { prepare: "mkdir 'a b'; ln -s 'a b' db; printf '/dev/sdz %s/a\\\\040b xfs\\n' $PWD \
         > t; mount --bind t /etc/fstab", exits: [3, 3], stderr: &["is not mounted"], ..NEW },
-    Situation { prepare: "mkdir db; echo \"# /dev/sdz $PWD/db ext4\" > t; mount --bind t \
+    // In an ordinary user's namespace, `/tmp` seems to belong to another user, who might be the
+    // node's. The group's access prevents the warning about that.
+    Situation { prepare: "mkdir -m 2770 db; echo \"# /dev/sdz $PWD/db ext4\" > t; mount --bind t \
         /etc/fstab", ..NEW },
 ];
 
