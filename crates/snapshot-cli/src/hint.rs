@@ -305,17 +305,17 @@ pub(crate) fn quoted(path: &str) -> String {
         return quoted(&format!("./{path}"));
     }
 
-    // A control character would act on the terminal, whatever quotes surround it.
-    let mut printable = String::new();
-    for character in path.chars() {
-        if character.is_control() {
-            printable.extend(character.escape_default());
-        } else {
-            printable.push(character);
-        }
+    if path.contains(char::is_control) {
+        return quoted_with_escapes(path);
     }
-    let word = shlex::try_quote(&printable).expect("NUL is a control character, and was escaped");
+    let word = shlex::try_quote(path).expect("only NUL cannot be quoted, a control character");
     word.into_owned()
+}
+
+/// A word in the shell's `$'...'` quotes. Within other quotes, a control character would have to
+/// stand as it is, and would act on the terminal.
+fn quoted_with_escapes(word: &str) -> String {
+    format!("$'{}'", word.as_bytes().escape_ascii())
 }
 
 pub(crate) fn quoted_path(path: &Path) -> String {

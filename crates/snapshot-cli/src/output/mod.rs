@@ -468,6 +468,18 @@ mod tests {
     }
 
     #[test]
+    fn quoting_keeps_control_characters_for_the_shell_but_prints_none() {
+        for path in ["a\tb", "it's\n$HOME\\n", "\u{1b}[31m\"\u{e9}\u{85}1"] {
+            let word = Escaped(quoted(path)).to_string();
+            assert!(!word.contains(char::is_control), "{word:?}");
+
+            let mut shell = std::process::Command::new("bash");
+            let printed = shell.args(["-c", &format!("printf %s {word}")]).output();
+            assert_eq!(printed.expect("bash runs").stdout, path.as_bytes());
+        }
+    }
+
+    #[test]
     fn nothing_from_outside_is_markup() {
         let text = Plain("<a href=\"x\">&\n\u{202e}\u{e9}").render();
         let expected = "&lt;a href=&quot;x&quot;&gt;&amp;\\n\\u{202e}\u{e9}";
