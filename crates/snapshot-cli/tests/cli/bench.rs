@@ -197,3 +197,12 @@ fn bench_leaves_space_for_the_node() {
         nearly_full(option).refused(3, &["must stay free for the node"]);
     }
 }
+
+#[test]
+fn bench_refuses_an_output_that_it_cannot_read_back() {
+    let dir = temp_dir();
+    checkpoint(dir.path());
+    for output in ["-", "/dev/null"] {
+        bench_in(dir.path(), &["--output", output]).refused(3, &["its output", "name a file"]);
+    }
+}

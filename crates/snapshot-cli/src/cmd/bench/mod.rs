@@ -138,7 +138,9 @@ impl Display for BenchReport {
             writeln!(
                 f,
                 "\nThese times measure another disk: the files were not written to the database's \
-                 file system.\nTo choose the disk, pass --scratch-dir or --output."
+                 file system.\nTo choose the disk, pass --scratch-dir or --output. Both must be \
+                 outside the database's directory,\nso a disk that is mounted there cannot be \
+                 measured."
             )?;
         }
         Ok(())
@@ -237,7 +239,12 @@ impl BenchArgs {
             let kind = check_output(&output.path, Content::Snapshot, slice::from_ref(&source))?;
             // The later steps read the output again.
             if matches!(kind, Kind::Stdout | Kind::Special) {
-                return Err(CliError::not_a_file(output.path.display()));
+                let message = format!(
+                    "{} is not a regular file, but the benchmark must read its output back",
+                    output.path.display()
+                );
+                return Err(CliError::new(FailureKind::Snapshot, message)
+                    .advise("name a file, or omit --output"));
             }
         }
         Ok(())
