@@ -23,6 +23,9 @@ const WRONG: &str = "abababababababababababababababababababababababababababababa
 /// `wrong.bin` of epoch 11.
 struct Node(TempDir);
 
+/// Without this option, `status` warns that a [`Node`] has no database.
+const ONLY_SNAPSHOTS: &str = "--snapshot-dir db/blob_info_snapshots";
+
 impl Node {
     fn new() -> Self {
         let node = Self(temp_dir());
@@ -236,7 +239,7 @@ fn status_tally_distinguishes_no_quorum_from_difference() {
         let mut description = node.chain(11, &[]);
         description["tally"] = json!({ "epoch": epoch, "weights": [[other, theirs], [own, ours]] });
         servers.describe(description);
-        node.status(&chain)
+        node.status(&format!("{chain} {ONLY_SNAPSHOTS}"))
     };
     let open = vote(11, 2, 3).exits(0);
     let weights =

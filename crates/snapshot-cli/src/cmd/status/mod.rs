@@ -158,6 +158,16 @@ fn warn_of_risks(check: &Check<'_>, verdict: &Verdict, readiness: &Readiness, ou
     if database::lacks_marks(&check.node.db) {
         explain::warn_of_missing_list(check, verdict, out);
     }
+
+    // A directory that `--snapshot-dir` names need not be inside a database.
+    let has_lost_database = check.args.snapshot_dir.is_none()
+        && matches!(check.node.db.join("CURRENT").try_exists(), Ok(false));
+    if has_lost_database && !check.node.present.is_empty() {
+        out.warn(
+            "storage_path has no database, so only the snapshots that are left there are judged: \
+             check storage_path, or recover the node (docs/recovery.md, \"A lost database\")",
+        );
+    }
 }
 
 fn write_metrics(

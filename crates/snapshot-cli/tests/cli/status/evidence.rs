@@ -137,6 +137,27 @@ fn status_advises_only_an_available_proof_for_a_lost_disk() {
     }
 }
 
+#[cfg(feature = "database")]
+#[test]
+fn status_warns_of_snapshots_whose_database_is_gone() {
+    let node = Node::new();
+    node.publish("11.bin", "peer");
+    node.run("restore 11.bin --db real").exits(0);
+    let real = node.dir().join("real");
+    fs::remove_file(real.join("TABLES_ORIGIN")).expect("removed");
+    fs::remove_dir_all(real.join("blob_info_snapshots")).expect("removed");
+    let db = node.dir().join("db");
+    let snapshots = "blob_info_snapshots";
+    fs::rename(db.join(snapshots), real.join(snapshots)).expect("moved");
+    fs::rename(&real, &db).expect("replaced");
+
+    let warnings = |options| text(&node.is("agrees", options)["warnings"]);
+    assert!(!warnings("--peer peer").contains("has no database"));
+
+    fs::remove_file(db.join("CURRENT")).expect("removed");
+    assert!(warnings("--peer peer").contains("storage_path has no database"));
+}
+
 #[test]
 fn status_does_not_guess_without_the_header() {
     let node = Node::new();

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use super::Node;
+use super::{Node, ONLY_SNAPSHOTS};
 use crate::scripted::{Scripted, file};
 use crate::support::{cleaned, run};
 
@@ -99,7 +99,7 @@ fn textfiles_of_two_nodes_have_distinct_series() {
     );
     let report = node.is(
         "agrees",
-        r#"--peer store --textfile b.prom --node-name b"\"#,
+        &format!(r#"{ONLY_SNAPSHOTS} --peer store --textfile b.prom --node-name b"\"#),
     );
     assert_eq!(report["warnings"].to_string(), "[]");
     for line in node
@@ -131,7 +131,9 @@ fn textfile_says_whether_a_lost_disk_could_be_recovered() {
     let cause = "retired has epoch 10 and has stopped publishing";
     assert!(outcome.stderr.contains(cause), "{outcome:?}");
 
-    let (value, outcome) = gauge("--peer b --peer c --peer retired");
+    let (value, outcome) = gauge(&format!(
+        "{ONLY_SNAPSHOTS} --peer b --peer c --peer retired"
+    ));
     assert_eq!((value.as_deref(), &*outcome.stderr), (Some("1"), ""));
     assert!(outcome.text().contains(&format!("2 of 3 peers; {cause}")));
 
