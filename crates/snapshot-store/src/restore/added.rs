@@ -1,8 +1,8 @@
 //! The journal of the files that a restore moves into a database before the switch.
 //!
 //! After an interrupted restore, a node may have created files with the same names. So the journal
-//! also has the size of each file and a hash of its end, and the cleanup removes a file only if both
-//! still match. Unlike a modification time, both survive a copy of the database.
+//! also has the size of each file and a hash of its end, and the cleanup removes a file only if
+//! both still match. Unlike a modification time, both survive a copy of the database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
