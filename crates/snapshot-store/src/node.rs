@@ -26,7 +26,7 @@ use crate::options::MergeRules;
 use crate::rocks::{Db, NodeDatabase};
 use crate::scan::{LiveView, TableView};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
-use snapshot_file::{Progress, filesystem};
+use snapshot_file::{Progress, filesystem, space};
 use snapshot_format::{FormatVersion, Framing, SectionId, Table};
 
 /// A failure of the node's store.
@@ -79,7 +79,8 @@ pub trait NodeStore: Send + Sync + 'static {
     /// database's file system.
     ///
     /// The parent directory is empty, so RocksDB can use `<path>.tmp`. The caller removes an
-    /// incomplete checkpoint.
+    /// incomplete checkpoint. The call must fail instead of starting a flush that would fill the
+    /// disk, as [`create_checkpoint`] does.
     fn create_checkpoint(&self, path: &Path) -> Result<(), StoreError>;
 
     /// The index of the latest event that changed the tables, if there was any.
@@ -284,33 +285,70 @@ pub fn check<D: NodeDatabase>(database: &D, need: Need<'_>) -> Result<(), StoreE
 }
 
 /// [`NodeStore::begin_flush`] for a database inside the node's own wrapper type. It flushes all
-/// open column families, because a checkpoint would.
+/// open column families, because a checkpoint would. Fails if the disk has no room for that.
 pub fn begin_flush<D: NodeDatabase>(
     database: &D,
     go_on: &dyn Fn() -> bool,
 ) -> Result<(), StoreError> {
-    let failed = |source| StoreError::new("flush the memtables", source);
+    let families = open_families(database)?;
+    require_room_for_flush(database, &families)?;
+
     let mut options = FlushOptions::default();
     // RocksDB's own threads do the work, and postpone a flush that would delay writers.
     options.set_wait(false);
-    // An open database has no method that lists its column families.
-    for name in Db::list_cf(&Options::default(), database.directory()).map_err(failed)? {
+    for family in &families {
         if !go_on() {
             break;
         }
-        if let Some(family) = database.family(&name) {
-            database.flush(&family, &options).map_err(failed)?;
-        }
+        let flushed = database.flush(family, &options);
+        flushed.map_err(|source| StoreError::new(FLUSH, source))?;
     }
     Ok(())
 }
 
 /// [`NodeStore::create_checkpoint`] for a database inside the node's own wrapper type. Fails if the
-/// files would be copied.
+/// files would be copied, or if the disk has no room for the checkpoint's flush.
 pub fn create_checkpoint<D: NodeDatabase>(database: &D, path: &Path) -> Result<(), StoreError> {
     make_link(database.directory(), path).map_err(|error| no_links(database, path, &error))?;
+    require_room_for_flush(database, &open_families(database)?)?;
+
     let made = database.checkpoint(path);
     made.map_err(|source| StoreError::new(CREATE_CHECKPOINT, source))
+}
+
+fn open_families<D: NodeDatabase>(database: &D) -> Result<Vec<D::Family<'_>>, StoreError> {
+    // An open database has no method that lists its column families.
+    let names = Db::list_cf(&Options::default(), database.directory());
+    let names = names.map_err(|source| StoreError::new("list the column families", source))?;
+    Ok(names
+        .iter()
+        .filter_map(|name| database.family(name))
+        .collect())
+}
+
+/// Checks that the memtables of `families`, and a checkpoint's copy of the manifest, fit on the
+/// disk. After a flush that runs out of space, RocksDB rejects all writes of the node.
+fn require_room_for_flush<D: NodeDatabase>(
+    database: &D,
+    families: &[D::Family<'_>],
+) -> Result<(), StoreError> {
+    /// Bytes for what the node writes during the flush.
+    const MARGIN: u64 = 64 << 20;
+
+    let directory = database.directory();
+    let unflushed: u64 = families
+        .iter()
+        .map(|family| database.property(family, "rocksdb.cur-size-all-mem-tables"))
+        .sum();
+    let needed = unflushed + manifest_size(directory) + MARGIN;
+    space::require(directory, needed).map_err(|source| StoreError::new(FLUSH, source))
+}
+
+/// The size of the current manifest, or 0 if RocksDB is replacing it with a small one.
+fn manifest_size(directory: &Path) -> u64 {
+    let current = fs::read_to_string(directory.join("CURRENT"));
+    let manifest = current.and_then(|name| fs::metadata(directory.join(name.trim_end())));
+    manifest.map_or(0, |manifest| manifest.len())
 }
 
 /// [`NodeStore::latest_handled_event_index`] for a database inside the node's own wrapper type.
@@ -407,6 +445,8 @@ pub fn check_checkpoint(path: &Path) -> Result<Vec<OpenWarning>, OpenError> {
 }
 
 const CREATE_CHECKPOINT: &str = "create a checkpoint";
+
+const FLUSH: &str = "flush the memtables";
 
 const TAKE_VIEW: &str = "take a view of the tables";
 
