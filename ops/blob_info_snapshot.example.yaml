@@ -1,14 +1,15 @@
-# The hook's section of the storage node's configuration, with every setting at its default. See docs/lifecycle.md.
+# The hook's optional section of the storage node's configuration. See docs/lifecycle.md.
+# It has the recommended mode, and every other setting at its default.
 blob_info_snapshot_hook:
-  # How to capture each boundary: `snapshot` writes a file from a RocksDB checkpoint, `live`
-  # writes it from the running database, and `checkpoint` keeps only the checkpoint. A voting
-  # node needs a file.
-  mode: snapshot
+  # How to capture each boundary: `live` writes a file from the running database, and is
+  # recommended. `snapshot`, the default, writes it from a RocksDB checkpoint, and `checkpoint`
+  # keeps only the checkpoint.
+  mode: live
   # The file format: `counted` is identical to Walrus's own files, and `sealed` adds a checksum.
-  # A voting node needs `counted`.
+  # A node that encodes the file or votes needs `counted`.
   framing: counted
-  # The number of seconds after which event processing continues without a snapshot of this
-  # epoch.
+  # The number of seconds that the handler waits for the capture, and again for the file, before
+  # it continues without the hook's snapshot.
   checkpoint_timeout_secs: 60
   # Whether to compute the content digest after each boundary, in the background.
   content_digest: true

@@ -13,9 +13,8 @@ use std::time::Duration;
 use snapshot_file::{Hashing, Progress, encode_blob, space, statement_versioned};
 use snapshot_trust::{Attestation, BlobMetadata, Network, ShardCount, Signer, Statement};
 
-use crate::artifacts::derived::at_lowest_priority;
-use crate::artifacts::snapshot::{ROOM_FOR_THE_NODE, read};
-use crate::artifacts::{Artifacts, Summary, if_exists, snapshot_name};
+use crate::artifacts::snapshot::read;
+use crate::artifacts::{Artifacts, ROOM_FOR_THE_NODE, Summary, if_exists, snapshot_name};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
 use crate::error::{BlobIdError, BuildError, HookError, Result};
 use crate::probe::Step;
@@ -82,10 +81,7 @@ impl BlobIds {
         token: &Token,
     ) -> Result<BlobMetadata> {
         let (artifacts, shards, progress) = (Arc::clone(artifacts), self.shards, token.progress());
-        let encode =
-            move || at_lowest_priority(|| encode(&artifacts, &snapshot, shards, &progress));
-        let encoded = token.run_detached(Duration::MAX, encode)?;
-        encoded.ok_or(HookError::Stopped)
+        token.at_lowest_priority(move || encode(&artifacts, &snapshot, shards, &progress))
     }
 
     /// Returns `None` if the node has no signer.

@@ -6,21 +6,22 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize};
 use snapshot_format::Framing;
 
-/// The section `blob_info_snapshot_hook`, for a node that keeps its own section
-/// `blob_info_snapshot`. The defaults suit a node that votes. Unknown keys are rejected.
+/// The hook's settings. Start from the default, and set `mode` to [`Mode::Live`].
+///
+/// A node may read them from a section `blob_info_snapshot_hook`. Unknown keys are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct SnapshotHookConfig {
-    /// How to capture each boundary: `snapshot` writes a file from a RocksDB checkpoint, `live`
-    /// writes it from the running database, and `checkpoint` keeps only the checkpoint. A voting
-    /// node needs a file.
+    /// How to capture each boundary: `live` writes a file from the running database, and is
+    /// recommended. `snapshot`, the default, writes it from a RocksDB checkpoint, and `checkpoint`
+    /// keeps only the checkpoint.
     pub mode: Mode,
     /// The file format: `counted` is identical to Walrus's own files, and `sealed` adds a checksum.
-    /// A voting node needs `counted`.
+    /// A node that encodes the file or votes needs `counted`.
     pub framing: Framing,
-    /// The number of seconds after which event processing continues without a snapshot of this
-    /// epoch.
+    /// The number of seconds that the handler waits for the capture, and again for the file, before
+    /// it continues without the hook's snapshot.
     pub checkpoint_timeout_secs: NonZeroU64,
     /// Whether to compute the content digest after each boundary, in the background.
     pub content_digest: bool,
@@ -89,8 +90,8 @@ impl Default for BlobInfoSnapshotConfig {
     }
 }
 
-/// Replaces the type of the same name in a Walrus v1.56 node whose own writer is removed. From
-/// v1.58 on, that type also holds `certify` and must stay: use [`SnapshotHookConfig`] instead.
+/// Replaces the type of the same name in a Walrus v1.56 node. A new integration leaves the node's
+/// type as it is, and uses [`SnapshotHookConfig`].
 ///
 /// It has the settings of [`BlobInfoSnapshotConfig`] and ignores unknown keys. By default the hook
 /// writes a counted file at each boundary and, with the feature `blob-id`, computes its blob ID.
@@ -140,9 +141,9 @@ pub enum Mode {
     /// Takes a checkpoint, writes a snapshot file from it in the background, and then removes the
     /// checkpoint.
     Snapshot,
-    /// Writes a snapshot file in the background from a view of the running database. Event
-    /// processing pauses only for microseconds, but the snapshot is lost if the node stops before
-    /// the file is complete.
+    /// Writes a snapshot file from a view of the running database, which takes microseconds and no
+    /// disk space. This is the recommended mode. If the node stops before the file is complete, only
+    /// a replay of the boundary writes it again.
     Live,
 }
 

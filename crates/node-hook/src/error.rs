@@ -59,7 +59,8 @@ pub enum SnapshotFileError {
     /// The hook has logged and counted the cause.
     #[error("the snapshot failed in stage {}: {cause}", stage.name())]
     Failed { stage: Stage, cause: String },
-    /// The hook continues to write the file.
+    /// After [`snapshot_file`](crate::SnapshotHook::snapshot_file), the hook continues to write the
+    /// file. After [`write_snapshot`](crate::SnapshotHook::write_snapshot), it has given up.
     #[error("the snapshot is not complete after {limit:?}; check the disk, or raise the limit")]
     Timeout { limit: Duration },
     #[error(
@@ -152,8 +153,8 @@ pub(crate) enum HookError {
     #[error(transparent)]
     Misconfigured(Box<BuildError>),
     #[error(
-        "{0} was not written by this hook: the node's own serializer is still active; remove its \
-         call at the epoch boundary"
+        "{0} was not written by this hook: the node's own serializer ran too; call it only if \
+         the hook's write_snapshot fails"
     )]
     OtherWriter(PathBuf),
     #[error("cannot write {0}: the path exists and is not a regular file; move it away")]
@@ -179,10 +180,30 @@ pub(crate) enum HookError {
     #[error("epoch {epoch} has no snapshot: epoch {by} started before the file was complete")]
     Overtaken { epoch: Epoch, by: Epoch },
     #[error(
-        "epoch {epoch} has no snapshot: the node stopped while writing it in mode live; use mode \
-         snapshot to resume after a restart"
+        "epoch {epoch} has no snapshot: the node stopped while writing it in mode live; a node \
+         that waits for the file in its handler writes it again after a restart"
     )]
     GivenUp { epoch: Epoch },
+    #[error(
+        "the snapshot of epoch {epoch} took longer than {limit:?} and is left to the node's own \
+         writer; check the disk, or raise checkpoint_timeout_secs"
+    )]
+    TooSlow { epoch: Epoch, limit: Duration },
+    #[error(
+        "leaving epoch {epoch} alone: the process ended twice while the hook worked on it; look for \
+         a panic or a kill in the node's log, and to try again, remove {marker} and restart"
+    )]
+    Crashed { epoch: Epoch, marker: PathBuf },
+    #[error(
+        "removing {path}, which keeps deleted files of the database on the disk: only {free} bytes \
+         are free; free some space, or use mode live"
+    )]
+    DiskLow { path: PathBuf, free: u64 },
+    /// The checkpoint was removed while it was in use. That was reported as [`Self::DiskLow`].
+    #[error("the checkpoint of epoch {0} was removed because the disk is nearly full")]
+    Released(Epoch),
+    #[error("the hook was shut down; build a new one")]
+    ShutDown,
     #[cfg(feature = "blob-id")]
     #[error(transparent)]
     BlobId(#[from] BlobIdError),
@@ -194,7 +215,7 @@ pub(crate) enum HookError {
     NoThread(#[source] io::Error),
     #[error(transparent)]
     Skipped(#[from] SkipReason),
-    /// The handler stopped waiting before the tables were captured, and has reported that.
+    /// The handler stopped waiting for the capture or for the file, and has reported that.
     #[error("abandoned")]
     Abandoned,
     /// The hook was dropped, or its runtime shut down. This is not a failure, because the next

@@ -24,15 +24,17 @@ use crate::artifacts::Artifacts;
 use crate::blob_id::{Attester, BlobIds};
 use crate::boundary::{EpochBoundary, Outcome, SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
+use crate::disk_watch::DiskWatch;
 use crate::durable::{DurableSnapshot, Promise, Sources};
 use crate::error::{BuildError, HookError, SnapshotFileError};
-use crate::locks::{ArtifactLocks, CaptureClaim, Waiting};
+use crate::lease::SharedStore;
+use crate::locks::{CaptureClaim, Waiting};
 use crate::metrics::{Group, Metrics};
 use crate::panics::{self, lock};
 use crate::pipeline::{BoundaryJob, Pipeline};
 use crate::probe::{NoProbe, Probe};
 use crate::report::{self, Report};
-use crate::scheduler::{self, Queue, Scheduler};
+use crate::scheduler::{self, Scheduler};
 use crate::startup::{self, Interrupted};
 
 type Register<'a> = Box<dyn Fn(Box<dyn Collector>) -> Result<(), prometheus::Error> + 'a>;
@@ -66,6 +68,10 @@ impl<'a> SnapshotHookBuilder<'a> {
 impl SnapshotHookBuilder<'_> {
     /// Declares that the node encodes each snapshot file itself. The hook then never exports
     /// `blob_info_snapshot_blob_id`, `_encode_duration_seconds` or `_encode_error_total`.
+    ///
+    /// A sealed file has another blob ID than the files of other nodes. So
+    /// [`check`](Self::check) rejects that framing, and [`SnapshotHook::snapshot_file`] never
+    /// returns a sealed file.
     pub fn node_encodes(mut self) -> Self {
         self.node_encodes = true;
         self
@@ -133,17 +139,15 @@ impl SnapshotHookBuilder<'_> {
     /// # Errors
     ///
     /// Fails if the settings prevent a voting node from voting correctly. If the hook is enabled,
-    /// it also fails if the storage path is not a writable directory, the store does not support
-    /// the mode, or blob IDs cannot be computed.
+    /// it also fails if the node would encode a sealed file, the storage path is not a writable
+    /// directory, the store does not support the mode, or blob IDs cannot be computed.
     pub fn check(&self) -> Result<(), BuildError> {
         self.misconfigurations().into_iter().try_for_each(Err)
     }
 
     fn misconfigurations(&self) -> Vec<BuildError> {
         let config = &self.config;
-        let sealed = (config.framing == Framing::Sealed).then_some(SnapshotFileError::Sealed);
-        let vote = require_files(config).err().or(sealed);
-        let vote = vote.filter(|_| self.node_votes).map(BuildError::CannotVote);
+        let vote = self.unusable_file().map(BuildError::CannotVote);
         if !config.enabled {
             return Vec::from_iter(vote);
         }
@@ -153,6 +157,19 @@ impl SnapshotHookBuilder<'_> {
         #[cfg(not(feature = "blob-id"))]
         let blob_ids = config.blob_id.then_some(BuildError::BlobIdNotBuilt);
         [storage, blob_ids, vote].into_iter().flatten().collect()
+    }
+
+    /// Why the node cannot encode the hook's file, or vote for it.
+    fn unusable_file(&self) -> Option<SnapshotFileError> {
+        if let Err(no_file) = require_files(&self.config) {
+            return self.node_votes.then_some(no_file);
+        }
+        let is_sealed = self.config.framing == Framing::Sealed;
+        (is_sealed && self.needs_counted()).then_some(SnapshotFileError::Sealed)
+    }
+
+    const fn needs_counted(&self) -> bool {
+        self.node_encodes || self.node_votes
     }
 
     /// Builds the hook. Errors of [`check`](Self::check) are logged and counted, and do not stop
@@ -173,29 +190,35 @@ impl SnapshotHookBuilder<'_> {
             let groups = metrics.register(&self.register)?;
             registered = self.registry.map(|registry| (registry.clone(), groups));
         }
-        let report = Report { metrics, config };
+        let report = Arc::new(Report::new(metrics, config));
         for error in self.misconfigurations() {
             report.failed(Stage::Start, &HookError::Misconfigured(Box::new(error)));
         }
+
+        let needs_counted = self.needs_counted();
         let rules = self.store.merge_rules();
         let artifacts = Artifacts::new(self.storage_path, rules, Arc::clone(&self.probe));
+        let artifacts = Arc::new(artifacts);
+        let locks = Arc::default();
+        let scheduler = Scheduler::new(self.probe);
         let pipeline = Pipeline {
             config,
-            artifacts: Arc::new(artifacts),
+            disk_watch: DiskWatch::new(&artifacts, &locks, &report, &scheduler),
+            artifacts,
             report,
-            scheduler: Scheduler::new(self.probe),
+            scheduler,
             #[cfg(feature = "blob-id")]
             blob_ids: BlobIds::new(&config, self.attester).unwrap_or_default(),
-            locks: ArtifactLocks::default(),
+            locks,
             writing: Mutex::default(),
             exported: Mutex::default(),
             has_reported_other_writer: AtomicBool::default(),
         };
         Ok(SnapshotHook {
             pipeline: Arc::new(pipeline),
-            store: self.store,
+            store: SharedStore::new(self.store),
             registered,
-            node_votes: self.node_votes,
+            needs_counted,
             sources: Mutex::default(),
             interrupted: Arc::default(),
             is_flushing: Arc::default(),
@@ -213,10 +236,11 @@ impl SnapshotHookBuilder<'_> {
 /// new one.
 pub struct SnapshotHook {
     pipeline: Arc<Pipeline>,
-    store: Arc<dyn NodeStore>,
+    store: SharedStore,
     /// The metrics to unregister when the hook is dropped.
     registered: Option<(Registry, Vec<Group>)>,
-    node_votes: bool,
+    /// Whether the node encodes the files or votes for them.
+    needs_counted: bool,
     sources: Mutex<Sources>,
     interrupted: Arc<Interrupted>,
     /// Whether `prepare` is flushing. A store that hangs is not asked again.
@@ -226,8 +250,8 @@ pub struct SnapshotHook {
 impl SnapshotHook {
     /// Starts building a hook. Dropping the hook removes its metrics from `registry`.
     ///
-    /// `storage_path` is the node's storage directory. It must be on the same mount as the
-    /// database, because checkpoints consist of hard links.
+    /// `storage_path` is the node's storage directory. Except in mode `live`, it must be on the same
+    /// mount as the database, because checkpoints consist of hard links.
     pub fn builder<'a>(
         config: BlobInfoSnapshotConfig,
         storage_path: &'a Path,
@@ -272,15 +296,86 @@ impl SnapshotHook {
         let (pipeline, file) = (&self.pipeline, Promise::default());
         lock(&self.sources).startup = Some(file.subscribe());
         if !pipeline.config.enabled && Handle::try_current().is_ok() {
-            return pipeline.enqueue(Queue::Files, |it| startup::warn_of_leftovers(&it));
+            return pipeline.enqueue(Stage::Start, |pipeline| {
+                startup::warn_of_leftovers(pipeline)
+            });
         }
-        // If a missing timer aborts the node, that should happen now and not at a boundary.
-        if pipeline.stage(&file, Stage::Start, scheduler::require_runtime) == Outcome::Taken {
-            let (store, interrupted) = (Arc::clone(&self.store), Arc::clone(&self.interrupted));
-            pipeline.enqueue(Queue::Files, move |pipeline| {
-                let run = || startup::run(&pipeline, store, &interrupted, &file);
+        pipeline.stage(&file, Stage::Start, || {
+            // If a missing timer aborts the node, that should happen now and not at a boundary.
+            scheduler::require_runtime()?;
+            let store = self.store.lease().map_err(|_| HookError::Stopped)?;
+            let interrupted = Arc::clone(&self.interrupted);
+            let file = file.clone();
+            pipeline.enqueue(Stage::Start, move |pipeline| {
+                let run = || startup::run(pipeline, store, &interrupted, &file);
                 pipeline.stage(&file, Stage::Start, run);
             });
+            Ok(())
+        });
+    }
+
+    /// Writes the snapshot of an epoch boundary, in front of the node's own writer. Await this in
+    /// the handler of `EpochChangeStart`, where that writer would start. Mode `live` is the fastest.
+    ///
+    /// It returns once the file is verified and durable, and does not wait for the list of invalid
+    /// blobs or for digests. It waits at most `checkpoint_timeout_secs` for the capture, and as
+    /// long again for the file.
+    ///
+    /// # Errors
+    ///
+    /// Unless the boundary was [skipped](SnapshotFileError::Skipped), run the node's own writer
+    /// after an error. The hook has logged and counted its failure, and does not write or rename
+    /// that epoch's file any more. It also leaves the file to the node if the future is dropped.
+    pub async fn write_snapshot(
+        &self,
+        boundary: EpochBoundary,
+        version: FormatVersion,
+    ) -> Result<DurableSnapshot, SnapshotFileError> {
+        let started = Instant::now();
+        let mut fallback = Fallback {
+            pipeline: &self.pipeline,
+            epoch: Some(boundary.epoch),
+        };
+
+        let file = self.capture_and_wait(boundary, version).await;
+        // After a skipped boundary, the node's writer has nothing to do either.
+        let is_skipped = matches!(file, Err(SnapshotFileError::Skipped(_)));
+        if !is_skipped {
+            self.pipeline.report.waited(started.elapsed());
+        }
+        if is_skipped || file.is_ok() {
+            fallback.epoch = None;
+        }
+        file
+    }
+
+    async fn capture_and_wait(
+        &self,
+        boundary: EpochBoundary,
+        version: FormatVersion,
+    ) -> Result<DurableSnapshot, SnapshotFileError> {
+        let Pipeline { config, report, .. } = &*self.pipeline;
+        // The node would use a sealed file as if its own writer had written it.
+        let refuse_sealed = || {
+            let error = BuildError::CannotVote(SnapshotFileError::Sealed);
+            report.failed(Stage::Decide, &HookError::Misconfigured(Box::new(error)));
+            Err(SnapshotFileError::Sealed)
+        };
+        if require_files(config).is_ok() && config.framing == Framing::Sealed {
+            return refuse_sealed();
+        }
+
+        self.on_epoch_boundary_versioned(boundary, version).await;
+        let epoch = boundary.epoch;
+        let limit = Duration::from_secs(config.checkpoint_timeout_secs.get());
+        match self.snapshot_file(epoch, limit).await {
+            Ok(file) if file.framing == Framing::Sealed => refuse_sealed(),
+            Err(SnapshotFileError::Sealed) => refuse_sealed(),
+            Err(timeout @ SnapshotFileError::Timeout { .. }) => {
+                report.failed(Stage::Serialize, &HookError::TooSlow { epoch, limit });
+                Err(timeout)
+            }
+            other => other,
         }
     }
 
@@ -290,25 +385,30 @@ impl SnapshotHook {
     /// It returns immediately and cannot fail. It does nothing in mode `live`, or if the boundary
     /// will be skipped.
     pub fn prepare(&self, boundary: EpochBoundary) {
-        let (pipeline, store) = (Arc::clone(&self.pipeline), Arc::clone(&self.store));
+        let pipeline = Arc::clone(&self.pipeline);
         let is_flushing = Arc::clone(&self.is_flushing);
-        // If there is no runtime, the boundary reports that.
+        // If there is no runtime or store, the boundary reports that.
         if pipeline.config.mode != Mode::Live
             && pipeline.decide(&boundary).is_ok()
             && Handle::try_current().is_ok()
+            && let Ok(store) = self.store.lease()
             && !is_flushing.swap(true, Ordering::AcqRel)
         {
             self.pipeline.scheduler.spawn(move || {
-                let flushed = panics::caught(|| pipeline.flush(&*store, boundary.event_index));
-                report::flushed(boundary.epoch, flushed);
+                pipeline.count_panic(Stage::Checkpoint, || {
+                    report::flushed(
+                        boundary.epoch,
+                        pipeline.flush(&*store, boundary.event_index),
+                    );
+                });
                 is_flushing.store(false, Ordering::Release);
             });
         }
     }
 
-    /// Captures the tables at an epoch boundary. Await this in the handler of `EpochChangeStart`,
-    /// after phase 1 of garbage collection and before the epoch change is executed, with event
-    /// processing blocked.
+    /// Captures the tables at an epoch boundary, for a node that does not wait for the file. Await
+    /// this in the handler of `EpochChangeStart`, after phase 1 of garbage collection and before the
+    /// epoch change is executed, with event processing blocked.
     ///
     /// It returns once the checkpoint or view is taken, or after `checkpoint_timeout_secs`.
     /// Failures are logged and counted. If the boundary is replayed, an existing checkpoint or
@@ -354,6 +454,11 @@ impl SnapshotHook {
     /// comes first.
     async fn capture(&self, job: BoundaryJob) -> Result<Outcome, HookError> {
         scheduler::require_runtime()?;
+        let store = self.store.lease()?;
+        if self.pipeline.scheduler.is_stopped() {
+            return Err(HookError::ShutDown);
+        }
+
         let config = self.pipeline.config;
         let epoch = job.boundary.epoch;
         let claim = Arc::new(CaptureClaim::default());
@@ -362,21 +467,27 @@ impl SnapshotHook {
 
         let (answer, mut answers) = unbounded_channel();
         let pipeline = Arc::clone(&self.pipeline);
-        let store = Arc::clone(&self.store);
+        // This cancels the previous view now, because its job may occupy the only blocking thread.
+        let view = (config.mode == Mode::Live).then(|| pipeline.scheduler.start_view(epoch));
         let work = move || {
             // Sending fails if the handler no longer waits.
             let resume_node = || _ = answer.send(Outcome::Taken);
-            let outcome = match config.mode {
-                Mode::Live => pipeline.capture_view(&*store, &job, &claim, &resume_node),
-                _ => pipeline.capture_checkpoint(&*store, job, &claim),
-            };
+            let mut outcome = Outcome::Failed(Stage::Checkpoint);
+            pipeline.count_panic(Stage::Checkpoint, || {
+                outcome = match &view {
+                    Some(token) => {
+                        pipeline.capture_view(&*store, &job, token, &claim, &resume_node)
+                    }
+                    None => pipeline.capture_checkpoint(&*store, job, &claim),
+                };
+            });
             // Drop the store before answering: the caller may close the database at once.
             drop(store);
             _ = answer.send(outcome);
         };
         match config.mode {
             Mode::Live => self.pipeline.scheduler.spawn(work),
-            // A checkpoint cannot be cancelled, so `shutdown` does not wait for it.
+            // A checkpoint cannot be cancelled, so `idle` does not wait for it.
             _ => drop(spawn_blocking(work)),
         }
 
@@ -403,20 +514,21 @@ impl SnapshotHook {
     ///
     /// # Errors
     ///
-    /// The future returns the reason why the file does not exist, or why a voting node must not use
-    /// it.
+    /// The future returns the reason why the file does not exist, or why a node that encodes or
+    /// votes must not use it.
     pub fn snapshot_file(
         &self,
         epoch: Epoch,
         limit: Duration,
     ) -> impl Future<Output = Result<DurableSnapshot, SnapshotFileError>> + Send + use<> {
-        let (config, node_votes) = (self.pipeline.config, self.node_votes);
+        let config = self.pipeline.config;
+        let needs_counted = self.needs_counted;
         let file = lock(&self.sources).clone().file(epoch);
         async move {
             require_files(&config)?;
             // A runtime without a timer panics. `start` and the boundary have reported that.
             match panics::caught_async(async { Ok(timeout(limit, file).await) }).await {
-                Ok(Ok(Ok(file))) if node_votes && file.framing == Framing::Sealed => {
+                Ok(Ok(Ok(file))) if needs_counted && file.framing == Framing::Sealed => {
                     Err(SnapshotFileError::Sealed)
                 }
                 Ok(result) => result.unwrap_or(Err(SnapshotFileError::Timeout { limit })),
@@ -430,12 +542,32 @@ impl SnapshotHook {
         self.pipeline.scheduler.idle().await;
     }
 
-    /// Cancels all background work and waits for it to end, which takes milliseconds. Await this
-    /// before the node closes its database: in mode `live`, a snapshot that is being written keeps
-    /// the database open.
+    /// Cancels all background work, and waits until the hook holds nothing of the database. Await
+    /// this before the node closes its database. Later boundaries fail.
+    ///
+    /// In mode `live` this takes milliseconds, plus the time of a sync that has begun. In the other
+    /// modes it also waits for a checkpoint, or for the flush of [`prepare`](Self::prepare), even
+    /// after their boundary has timed out. RocksDB cannot cancel them, and under load they take tens
+    /// of seconds. It does not wait for digests or a signer.
     pub async fn shutdown(&self) {
         self.pipeline.scheduler.stop();
+        self.store.release().await;
         self.idle().await;
+    }
+}
+
+/// Leaves the snapshot of `epoch` to the node's own writer when it is dropped.
+struct Fallback<'a> {
+    pipeline: &'a Pipeline,
+    /// `None` if the node's writer is not needed.
+    epoch: Option<Epoch>,
+}
+
+impl Drop for Fallback<'_> {
+    fn drop(&mut self) {
+        if let Some(epoch) = self.epoch {
+            self.pipeline.leave_to_node(epoch);
+        }
     }
 }
 

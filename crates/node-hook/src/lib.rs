@@ -1,40 +1,35 @@
 //! Takes blob info snapshots at a storage node's epoch boundaries. `docs/lifecycle.md` is the
 //! integration guide.
 //!
-//! The node builds a [`SnapshotHook`] at startup and calls [`SnapshotHook::start`] once. Its
-//! handler of `EpochChangeStart` awaits [`SnapshotHook::on_epoch_boundary_versioned`], which pauses
-//! event processing for one RocksDB checkpoint, or for microseconds in mode `live`. The file is
-//! written in the background; [`SnapshotHook::snapshot_file`] waits for it.
+//! The node builds a [`SnapshotHook`] in mode `live` at startup, and calls [`SnapshotHook::start`]
+//! once. Its handler of `EpochChangeStart` awaits [`SnapshotHook::write_snapshot`], and runs its own
+//! writer only if that fails.
 //!
 //! ```
 //! use std::error::Error;
 //! use std::path::{Path, PathBuf};
 //! use std::sync::Arc;
-//! use std::time::Duration;
 //!
 //! use node_hook::{
-//!     Epoch, EpochBoundary, FormatVersion, RocksDbStore, SnapshotHook, SnapshotHookConfig,
-//!     StoreWithOptions,
+//!     Epoch, EpochBoundary, FormatVersion, Mode, RocksDbStore, SnapshotHook, SnapshotHookConfig,
 //! };
 //!
-//! /// Call this at startup, on the node's runtime. `options` has the options with which the node
-//! /// opened each blob info column family, including their merge operators.
+//! /// Call this at startup, on the node's runtime.
 //! fn start_hook(
 //!     database: Arc<rocksdb::DB>,
-//!     options: Vec<(String, rocksdb::Options)>,
 //!     storage_path: &Path,
 //!     registry: &prometheus::Registry,
 //! ) -> Result<SnapshotHook, Box<dyn Error>> {
 //!     let is_enabled = true;
 //!     let n_shards = 1000;
-//!     let config = SnapshotHookConfig::default().for_node(is_enabled, n_shards);
-//!     let store = StoreWithOptions::new(RocksDbStore::new(database), options);
+//!     let mut settings = SnapshotHookConfig::default();
+//!     settings.mode = Mode::Live;
+//!     let settings = settings.for_node(is_enabled, n_shards);
 //!
-//!     let builder = SnapshotHook::builder(config, storage_path, registry, Arc::new(store));
-//!     let builder = builder.node_votes(true);
-//!     // Without this check, a wrong setting is only logged, and the node starts.
-//!     builder.check()?;
-//!     let hook = builder.build()?;
+//!     let store = Arc::new(RocksDbStore::new(database));
+//!     let hook = SnapshotHook::builder(settings, storage_path, registry, store)
+//!         .node_encodes()
+//!         .build()?;
 //!     hook.start();
 //!     Ok(hook)
 //! }
@@ -45,22 +40,23 @@
 //!     hook: &SnapshotHook,
 //!     boundary: EpochBoundary,
 //!     first_epoch_of_version_2: Option<Epoch>,
-//! ) -> Option<PathBuf> {
+//! ) -> Result<PathBuf, Box<dyn Error>> {
 //!     // All nodes must write the same version. Released nodes write only version 1.
 //!     let version = match first_epoch_of_version_2 {
 //!         Some(first) if boundary.epoch >= first => FormatVersion::V2,
 //!         _ => FormatVersion::V1,
 //!     };
-//!     hook.on_epoch_boundary_versioned(boundary, version).await;
 //!
-//!     match hook.snapshot_file(boundary.epoch, Duration::from_secs(600)).await {
-//!         Ok(file) => Some(file.path),
-//!         Err(error) => {
-//!             eprintln!("no vote in epoch {}: {error}", boundary.epoch);
-//!             None
-//!         }
+//!     match hook.write_snapshot(boundary, version).await {
+//!         Ok(file) => Ok(file.path),
+//!         // The hook has logged and counted the cause.
+//!         Err(_) => run_own_writer(boundary).await,
 //!     }
 //! }
+//! #
+//! # async fn run_own_writer(_: EpochBoundary) -> Result<PathBuf, Box<dyn Error>> {
+//! #     Err("the hook has failed".into())
+//! # }
 //! #
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn Error>> {
@@ -73,10 +69,10 @@
 //! #         for name in rocksdb::DB::list_cf(&Default::default(), path)? {
 //! #             families.insert(name, Default::default());
 //! #         }
-//! #         families.extend(options.clone());
+//! #         families.extend(options);
 //! #         let database = rocksdb::DB::open_cf_with_opts(&Default::default(), path, families)?;
 //! #         let (storage, registry) = (std::env::current_dir()?, Default::default());
-//! #         let hook = start_hook(Arc::new(database), options.into(), &storage, &registry)?;
+//! #         let hook = start_hook(Arc::new(database), &storage, &registry)?;
 //! #         let boundary = EpochBoundary {
 //! #             epoch: Epoch(11),
 //! #             event_id: test_support::example::EVENT_ID,
@@ -84,7 +80,7 @@
 //! #             catching_up: false,
 //! #         };
 //! #         let first = example.version.has_marks().then_some(Epoch(11));
-//! #         let file = take_snapshot(&hook, boundary, first).await.ok_or("no file")?;
+//! #         let file = take_snapshot(&hook, boundary, first).await?;
 //! #         assert!(std::fs::read(file)? == example.snapshot);
 //! #         hook.shutdown().await;
 //! #     }
@@ -92,9 +88,12 @@
 //! # }
 //! ```
 //!
+//! A node whose events must not wait for the file calls
+//! [`SnapshotHook::on_epoch_boundary_versioned`] instead, which takes microseconds in mode `live`,
+//! and awaits [`SnapshotHook::snapshot_file`] in a task.
+//!
 //! Await [`SnapshotHook::shutdown`] before the node closes its database. The node must use the same
-//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate. To try the
-//! hook without a node, take the options from `snapshot_store::options::writer_options`.
+//! versions of `rocksdb` (0.22 to 0.25) and `prometheus` (0.13 or 0.14) as this crate.
 //!
 //! A version 1 file gets its list of invalid blobs beside it, with the extension `invalid-blobs`.
 //! The hook writes the marks that the node has, so a node that was restored without them must be
@@ -104,9 +103,9 @@
 //!
 //! | type | use |
 //! | --- | --- |
-//! | [`SnapshotHookConfig`] | **Use this one** in the node's configuration file. |
+//! | [`SnapshotHookConfig`] | **Use this one**, in code or in the node's configuration file. |
 //! | [`BlobInfoSnapshotConfig`] | The builder's argument: the result of `for_node`. |
-//! | [`BlobInfoSnapshotWriterConfig`] | Only for a v1.56 node whose own writer is removed. |
+//! | [`BlobInfoSnapshotWriterConfig`] | Only for a v1.56 node that already uses it. |
 //!
 //! Do not start from the default of [`BlobInfoSnapshotConfig`]: it is disabled, and its mode and
 //! framing do not let a node vote.
@@ -114,13 +113,13 @@
 //! # Failures and the store
 //!
 //! The hook never fails the epoch change. It logs and counts errors and panics, including those of
-//! the node's store. With `panic = "abort"`, a panic ends the process, and the next start recovers
-//! as it does after a crash.
+//! the node's store. With `panic = "abort"`, a panic ends the process. After two such attempts at one
+//! epoch, the hook leaves that epoch alone.
 //!
 //! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a
-//! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. [`StoreWithOptions`] adds
-//! the node's merge operators, and [`check_variants`] tests the node's row and operand types. A
-//! node depends on this crate alone, and runs it only on Linux.
+//! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. The modes with checkpoints
+//! also need [`StoreWithOptions`], which adds the node's merge operators. [`check_variants`] tests
+//! the node's row and operand types. A node depends on this crate alone, and runs it only on Linux.
 
 mod artifacts;
 #[cfg(feature = "blob-id")]
@@ -128,9 +127,12 @@ mod blob_id;
 mod boundary;
 mod compat;
 mod config;
+mod derive;
+mod disk_watch;
 mod durable;
 mod error;
 mod hook;
+mod lease;
 mod locks;
 mod metrics;
 mod panics;

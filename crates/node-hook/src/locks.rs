@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
@@ -63,12 +63,27 @@ impl ArtifactLocks {
 
     /// Locks `name` for removal, unless it is locked already or is the pinned checkpoint.
     pub(crate) fn for_removal(&self, name: ArtifactName) -> Option<ArtifactGuard<'_>> {
-        let mut state = lock(&self.state);
+        let state = lock(&self.state);
         let is_checkpoint = name.kind == ArtifactKind::Checkpoint && !name.unfinished;
-        let is_pinned = is_checkpoint && state.pinned == Some(name.epoch);
+        if is_checkpoint && state.pinned == Some(name.epoch) {
+            return None;
+        }
+        self.guard(state, name)
+    }
+
+    /// As [`for_removal`](Self::for_removal), even for the pinned checkpoint.
+    pub(crate) fn for_release(&self, name: ArtifactName) -> Option<ArtifactGuard<'_>> {
+        self.guard(lock(&self.state), name)
+    }
+
+    fn guard(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        name: ArtifactName,
+    ) -> Option<ArtifactGuard<'_>> {
         let name = ArtifactName::finished(name.kind, name.epoch);
         // The guard is created lazily, because dropping it would lock the state again.
-        (!is_pinned && state.locked.insert(name)).then(|| ArtifactGuard {
+        state.locked.insert(name).then(|| ArtifactGuard {
             locks: self,
             name,
             is_boundary: false,

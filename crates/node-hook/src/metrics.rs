@@ -9,6 +9,8 @@ use snapshot_format::Framing;
 
 use crate::boundary::Stage;
 
+pub(crate) const NO_LABELS: &[&str] = &[];
+
 #[cfg_attr(not(feature = "blob-id"), expect(dead_code))]
 pub(crate) struct Metrics {
     pub(crate) checkpoint_duration: Gauge,
@@ -22,10 +24,11 @@ pub(crate) struct Metrics {
     pub(crate) serialize_duration: Gauge,
     pub(crate) size: Gauge,
     pub(crate) entries: GaugeVec,
-    pub(crate) last_epoch: Gauge,
+    /// This gauge and `last_success` have no labels. They are vectors so that they can be absent.
+    pub(crate) last_epoch: GaugeVec,
     pub(crate) digest: GaugeVec,
     pub(crate) content_digest: GaugeVec,
-    pub(crate) last_success: Gauge,
+    pub(crate) last_success: GaugeVec,
     pub(crate) upstream_digest: IntGaugeVec,
     pub(crate) blob_id: IntGaugeVec,
     pub(crate) encode_duration: Gauge,
@@ -43,6 +46,10 @@ impl Metrics {
             Opts::new(format!("blob_info_snapshot_{name}"), help).namespace(namespace)
         };
         let gauge = |name, help| Gauge::with_opts(options(name, help));
+        let optional_gauge = |name, help| {
+            let gauge = GaugeVec::new(options(name, help), &[]);
+            gauge.inspect(|gauge| gauge.with_label_values(NO_LABELS).set(0.0))
+        };
         let gauges = |name, help, label| GaugeVec::new(options(name, help), &[label]);
         // Walrus has the same counter, without labels.
         let (failures, labels): (&str, &[&str]) = match framing {
@@ -92,7 +99,7 @@ impl Metrics {
                 "Rows in the latest snapshot, by table",
                 "table",
             ))?,
-            last_epoch: own.add(gauge(
+            last_epoch: own.add(optional_gauge(
                 "last_epoch",
                 "Epoch of the latest snapshot or, in mode `checkpoint`, the latest checkpoint",
             ))?,
@@ -107,7 +114,7 @@ impl Metrics {
                  100",
                 "epoch_bucket",
             ))?,
-            last_success: own.add(gauge(
+            last_success: own.add(optional_gauge(
                 "last_success_timestamp_seconds",
                 "Unix time of the latest snapshot or, in mode `checkpoint`, the latest checkpoint",
             ))?,

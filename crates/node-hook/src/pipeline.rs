@@ -11,8 +11,11 @@
 //! | [`CaptureClaim`] | using a capture that was taken after the event handler stopped waiting |
 //! | [`ArtifactLocks`] | removing a checkpoint that is being taken, or is still needed (*pinned*) |
 //! | `writing` | removing files while a snapshot or an attestation is written |
-//! | [`Token`] | continuing a job after shutdown, or after a newer job has replaced it |
+//! | [`Token`] | continuing a job after shutdown, after a newer job, or beside the node's writer |
 //! | `Scheduler::urgent` | digests and blob IDs competing with a checkpoint for the disk |
+//!
+//! Two more protect the node itself: an [`Attempt`] ends a loop of crashes, and the [`DiskWatch`]
+//! removes a checkpoint before it fills the disk.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,11 +28,14 @@ use snapshot_file::{BoundaryRecord, with_causes};
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::{NodeStore, NodeView};
 
-use crate::artifacts::{Artifacts, Rows, SnapshotFile, Summary, checkpoint_name, snapshot_name};
+use crate::artifacts::{
+    Artifacts, Attempt, Rows, SnapshotFile, Work, checkpoint_name, snapshot_name,
+};
 #[cfg(feature = "blob-id")]
 use crate::blob_id::BlobIds;
 use crate::boundary::{EpochBoundary, Outcome, SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
+use crate::disk_watch::DiskWatch;
 use crate::durable::{DurableSnapshot, Promise};
 use crate::error::{HookError, Result, SnapshotFileError};
 use crate::locks::{ArtifactLocks, CaptureClaim};
@@ -37,18 +43,19 @@ use crate::panics::{self, lock};
 use crate::probe::Step;
 use crate::report::{self, Report};
 use crate::retention::{self, Doubt};
-use crate::scheduler::{Queue, Scheduler, Token};
+use crate::scheduler::{Scheduler, Token};
 
 /// The state that all jobs share. It excludes the node's store, because a job must not keep the
 /// database open.
 pub(crate) struct Pipeline {
     pub(crate) config: BlobInfoSnapshotConfig,
     pub(crate) artifacts: Arc<Artifacts>,
-    pub(crate) report: Report,
+    pub(crate) report: Arc<Report>,
     pub(crate) scheduler: Arc<Scheduler>,
     #[cfg(feature = "blob-id")]
     pub(crate) blob_ids: Option<BlobIds>,
-    pub(crate) locks: ArtifactLocks,
+    pub(crate) locks: Arc<ArtifactLocks>,
+    pub(crate) disk_watch: Arc<DiskWatch>,
     /// Held while a snapshot or attestation is written, and while the files that it replaces are
     /// removed.
     pub(crate) writing: Mutex<()>,
@@ -117,11 +124,11 @@ impl Pipeline {
         self: &Arc<Self>,
         store: &dyn NodeStore,
         job: &BoundaryJob,
+        token: &Token,
         claim: &CaptureClaim,
         resume_node: &dyn Fn(),
     ) -> Outcome {
         let epoch = job.boundary.epoch;
-        let token = self.scheduler.start_view(epoch);
         let use_view = |view: &dyn NodeView| {
             // If the handler no longer waits, the tables may have changed before the view was
             // taken.
@@ -134,7 +141,8 @@ impl Pipeline {
 
             // The node has resumed, so a failure goes to `job.file`, and not into the outcome.
             self.stage(&job.file, Stage::Serialize, || {
-                let written = self.write_snapshot(job, Rows::View(view), &token);
+                let _attempt = self.attempt(job)?;
+                let written = self.write_snapshot(job, Rows::View(view), token);
                 written.map_err(|error| self.explain_stopped_view(error, epoch))
             });
             self.report.view_held(taken.elapsed());
@@ -194,8 +202,9 @@ impl Pipeline {
             }
         });
         if outcome == Outcome::Taken {
-            self.enqueue(Queue::Files, move |this| {
+            self.enqueue(Stage::Serialize, move |this| {
                 this.stage(&job.file, Stage::Serialize, || {
+                    let _attempt = this.attempt(&job)?;
                     this.continue_after_checkpoint(&job)
                 });
             });
@@ -218,6 +227,8 @@ impl Pipeline {
         let _urgent = scheduler.urgent();
         let guard = self.locks.for_boundary(epoch);
         let guard = guard.map_err(HookError::StillRunning)?;
+        let _attempt = self.attempt(job)?;
+        self.disk_watch.start()?;
 
         let existing = artifacts.existing_checkpoint(&job.boundary);
         let existing = self.unless_corrupt(Stage::Checkpoint, checkpoint_name(epoch), existing)?;
@@ -227,11 +238,6 @@ impl Pipeline {
         } else if is_mode_snapshot && artifacts.is_complete(&job.boundary, &scheduler.token()) {
             report::snapshot_exists(epoch);
         } else {
-            // Without room for two checkpoints, the previous one goes first. Mode `snapshot` must
-            // keep it, because its snapshot may not be written yet.
-            if !is_mode_snapshot && !artifacts.has_room_for_checkpoint() {
-                self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
-            }
             artifacts.checkpoint(&job.boundary, job.version, store, claim)?;
             report::checkpoint_taken(epoch, started.elapsed());
         }
@@ -282,7 +288,7 @@ impl Pipeline {
             }
             Err(error) => error,
         };
-        self.fail_checkpoint(&job, error);
+        self.fail_checkpoint(&job, self.disk_watch.explain(epoch, error));
         Ok(())
     }
 
@@ -293,12 +299,14 @@ impl Pipeline {
     }
 
     /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After
-    /// an error the checkpoint stays, so that the next start can retry.
+    /// an error the checkpoint stays while the disk has room, so that the next start can retry.
     pub(crate) fn finish_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
-        if self.config.mode != Mode::Checkpoint {
-            return self.write_snapshot(job, Rows::Checkpoint, &self.scheduler.token());
-        }
         let epoch = job.boundary.epoch;
+        if self.config.mode != Mode::Checkpoint {
+            let token = self.scheduler.checkpoint_token(epoch);
+            let written = self.write_snapshot(job, Rows::Checkpoint, &token);
+            return written.map_err(|error| self.disk_watch.explain(epoch, error));
+        }
         let time = self.artifacts.time_of_checkpoint(epoch);
         self.report.succeeded(epoch, time);
         self.derive(checkpoint_name(epoch), None);
@@ -314,11 +322,17 @@ impl Pipeline {
     ) -> Result<()> {
         let epoch = job.boundary.epoch;
         let _writing = lock(&self.writing);
-        let snapshot = self.serialize(job, rows, token).inspect_err(|error| {
+        let serialized = self.serialize(job, rows, token);
+        // The handler has reported the cause, and the node's own writer may be running.
+        if self.scheduler.is_left_to_node(epoch) {
+            return Err(HookError::Abandoned);
+        }
+        let snapshot = serialized.inspect_err(|error| {
             if error.is_unknown_variant_in_tables() {
                 self.artifacts.leave_to_node(epoch);
             }
         })?;
+
         self.publish(&snapshot, &job.file)?;
         if !snapshot.summary.version.has_marks() {
             self.list_invalid_blobs(epoch, rows, token)?;
@@ -391,12 +405,24 @@ impl Pipeline {
         }
     }
 
-    fn report_other_writer(&self) {
+    pub(crate) fn report_other_writer(&self) {
         if let Some(path) = self.artifacts.foreign_snapshot()
             && !self.has_reported_other_writer.swap(true, Ordering::AcqRel)
         {
             self.report
                 .failed(Stage::Decide, &HookError::OtherWriter(path));
+        }
+    }
+
+    /// Leaves the snapshot of `epoch` to the node's own writer. From now on, the hook neither
+    /// writes, renames nor removes that file or the writer's temporary file.
+    pub(crate) fn leave_to_node(&self, epoch: Epoch) {
+        self.artifacts.leave_to_node(epoch);
+        // In mode `checkpoint` the node writes every file, and the metrics describe checkpoints.
+        if self.config.mode != Mode::Checkpoint {
+            self.scheduler.leave_to_node(epoch);
+            *lock(&self.exported) = Some(epoch);
+            self.report.left_to_node();
         }
     }
 
@@ -469,6 +495,14 @@ impl Pipeline {
 
         self.remove(Stage::Retention, &names);
         self.remove_orphaned_lists(Stage::Retention);
+        for &(_, keep_from) in before {
+            self.remove_old_markers(keep_from);
+        }
+    }
+
+    fn remove_old_markers(&self, epoch: Epoch) {
+        let removed = self.artifacts.remove_old_markers(epoch);
+        report::cleanup(&self.artifacts.path, removed);
     }
 
     /// After a corrupt checkpoint, keeps only the newest valid one before it. Each checkpoint pins
@@ -511,80 +545,47 @@ impl Pipeline {
         self.report.failed(stage, &HookError::Suspect(path, doubt));
     }
 
-    // 6. Derive
-
-    /// Queues the content digest of an artifact and, for a snapshot, its blob ID and attestation.
-    /// Nothing waits for these, and a newer artifact cancels them.
-    #[cfg_attr(not(feature = "blob-id"), expect(unused_variables))]
-    pub(crate) fn derive(self: &Arc<Self>, name: ArtifactName, snapshot: Option<Summary>) {
-        if !self.config.content_digest && !self.config.blob_id {
-            return;
-        }
-        let token = self.scheduler.start_derivation();
-        self.enqueue(Queue::Derived, move |this| {
-            if this.config.content_digest {
-                this.derive_content_digest(name, &token);
-            }
-            #[cfg(feature = "blob-id")]
-            if let (Some(blob_ids), Some(snapshot)) = (&this.blob_ids, snapshot) {
-                this.derive_blob_id(blob_ids, snapshot, &token);
-            }
-        });
-    }
-
-    fn derive_content_digest(&self, name: ArtifactName, token: &Token) {
-        let (started, progress) = (Instant::now(), token.progress());
-        match panics::caught(|| self.artifacts.content_digest(name, &progress)) {
-            Ok(digest) => self.report.content_digest(name.epoch, &digest, started),
-            // A newer boundary may have removed the artifact under this job, which is no failure.
-            // `check` pauses until that boundary's work is done, and then shows the cancellation.
-            Err(_) if progress.check().is_err() => report::content_digest_cancelled(name.epoch),
-            Err(error) => self.report.failed(Stage::Content, &error),
-        }
-    }
-
-    #[cfg(feature = "blob-id")]
-    fn derive_blob_id(&self, blob_ids: &BlobIds, snapshot: Summary, token: &Token) {
-        let (epoch, started) = (snapshot.header.epoch(), Instant::now());
-        let mut stage = Stage::BlobId;
-        let derived = panics::caught(|| {
-            let metadata = blob_ids.encode(&self.artifacts, snapshot, token)?;
-            let path = self.artifacts.path_of(snapshot_name(epoch));
-            self.report
-                .blob_id(&snapshot, &metadata.blob_id(), &path, started);
-            stage = Stage::Attest;
-            let Some(attestation) = blob_ids.sign(&snapshot, &metadata, token)? else {
-                return Ok(());
-            };
-            // Without this lock, the attestation could appear after its snapshot was removed.
-            let _writing = lock(&self.writing);
-            if token.is_cancelled() {
-                return Err(HookError::Stopped);
-            }
-            self.artifacts
-                .write_attestation(epoch, &attestation.to_json())?;
-            report::attestation(epoch, &attestation.public_key);
-            Ok(())
-        });
-        match derived.map_err(|error| token.or(error)) {
-            Ok(()) => {}
-            Err(HookError::Stopped) => report::blob_id_cancelled(epoch),
-            // The node's own writer replaces the hook's file if it started before that file
-            // existed.
-            Err(HookError::OtherWriter(_)) => self.report_other_writer(),
-            Err(error) => self.report.failed(stage, &error),
-        }
-    }
+    // 6. Derive: see `derive.rs`.
 
     // Shared by all steps
 
+    /// Begins an attempt at the boundary of `job`. If earlier attempts have crashed after they had
+    /// completed the snapshot, this fails, but the node still gets its file.
+    pub(crate) fn attempt(&self, job: &BoundaryJob) -> Result<Attempt<'_>> {
+        let epoch = job.boundary.epoch;
+        // Retirement never runs if every boundary crashes.
+        self.remove_old_markers(epoch);
+
+        let attempt = self.artifacts.begin_attempt(epoch, Work::Produce);
+        if matches!(attempt, Err(HookError::Crashed { .. })) {
+            let token = self.scheduler.token();
+            if let Ok(Some(snapshot)) = self.artifacts.existing_snapshot(&job.boundary, &token) {
+                self.publish(&snapshot, &job.file)?;
+            }
+        }
+        attempt
+    }
+
+    /// Queues `job` behind the other work on files.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
-        queue: Queue,
-        job: impl FnOnce(Arc<Self>) + Send + 'static,
+        stage: Stage,
+        job: impl FnOnce(&Arc<Self>) + Send + 'static,
     ) {
         let this = Arc::clone(self);
-        self.scheduler.enqueue(queue, move || job(this));
+        self.scheduler
+            .enqueue(move || this.count_panic(stage, || job(&this)));
+    }
+
+    /// Runs a job that reports its own errors, and reports its panic as a failure of `stage`.
+    pub(crate) fn count_panic(&self, stage: Stage, job: impl FnOnce()) {
+        let ended = panics::caught(|| {
+            job();
+            Ok(())
+        });
+        if let Err(panic) = ended {
+            self.report.failed(stage, &panic);
+        }
     }
 
     /// Runs `work`. Its error or panic is reported as a failure of `stage`, and becomes the result

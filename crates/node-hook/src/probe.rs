@@ -70,8 +70,8 @@ steps! {
 
 /// Receives the report of each step, on the thread that takes it.
 ///
-/// The hook changes nothing on the disk without a step. If a probe fails one step and all after it,
-/// the disk is therefore as after a crash at that step.
+/// The hook changes nothing on the disk without a step or a call of [`attempt`](Self::attempt). If a
+/// probe fails one of them and all after it, the disk is therefore as after a crash at that point.
 pub trait Probe: Send + Sync + 'static {
     /// Called before `step` on `path`.
     ///
@@ -82,6 +82,24 @@ pub trait Probe: Send + Sync + 'static {
 
     /// Called before a content digest or blob ID pauses for more urgent work.
     fn paused(&self) {}
+
+    /// Called before the file that marks an attempt is created or removed.
+    ///
+    /// # Errors
+    ///
+    /// An error prevents that change.
+    fn attempt(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The free bytes on the disk of `path`, which decide whether checkpoints are taken and kept.
+    ///
+    /// # Errors
+    ///
+    /// If the file system does not answer.
+    fn free_space(&self, path: &Path) -> io::Result<u64> {
+        snapshot_file::space::available(path)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]

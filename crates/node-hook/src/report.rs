@@ -2,6 +2,7 @@
 //! messages, so they must not change.
 
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use prometheus::core::{Atomic, GenericGaugeVec};
@@ -9,12 +10,13 @@ use snapshot_file::naming::ArtifactName;
 use snapshot_file::{SnapshotSummary, with_causes};
 use snapshot_format::{ContentDigest, Epoch, Framing, SectionId, Versioned};
 use snapshot_store::OpenWarning;
-use tracing::{debug, error, info, warn};
+use tracing::{debug, error, field, info, warn};
 
 use crate::boundary::{SkipReason, Stage};
 use crate::config::{BlobInfoSnapshotConfig, Mode};
 use crate::error::{HookError, Result};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, NO_LABELS};
+use crate::panics::{self, lock};
 
 /// Epoch labels are the epoch modulo this number, which bounds the number of series.
 const EPOCH_BUCKETS: u32 = 100;
@@ -24,15 +26,44 @@ const UPSTREAM_EPOCH_BUCKETS: u32 = 10;
 
 /// The events that have a metric. The other events are functions below.
 pub(crate) struct Report {
-    pub(crate) metrics: Metrics,
-    pub(crate) config: BlobInfoSnapshotConfig,
+    metrics: Metrics,
+    config: BlobInfoSnapshotConfig,
+    /// The epoch that was last reported as left alone after crashes.
+    crashed: Mutex<Option<Epoch>>,
 }
 
 impl Report {
-    pub(crate) fn failed(&self, stage: Stage, error: &HookError) {
-        if matches!(error, HookError::Stopped) {
-            return info!("stopped; the next start goes on with the snapshot");
+    pub(crate) const fn new(metrics: Metrics, config: BlobInfoSnapshotConfig) -> Self {
+        Self {
+            metrics,
+            config,
+            crashed: Mutex::new(None),
         }
+    }
+
+    /// Counts and logs a failure. This never panics, even if the node's logger does.
+    pub(crate) fn failed(&self, stage: Stage, error: &HookError) {
+        let _ = panics::caught(|| {
+            self.count_and_log(stage, error);
+            Ok(())
+        });
+    }
+
+    fn count_and_log(&self, stage: Stage, error: &HookError) {
+        match *error {
+            HookError::Stopped => {
+                return info!("stopped; the next start goes on with the snapshot");
+            }
+            HookError::Released(_) => return,
+            // Startup, a replayed boundary and the digests all meet the same cause.
+            HookError::Crashed { epoch, .. }
+                if lock(&self.crashed).replace(epoch) == Some(epoch) =>
+            {
+                return;
+            }
+            _ => {}
+        }
+
         let metrics = &self.metrics;
         metrics.errors[stage as usize].inc();
         metrics.hook_errors.with_label_values(&[stage.name()]).inc();
@@ -50,14 +81,29 @@ impl Report {
         }
     }
 
+    /// The handler has waited for the file too.
+    pub(crate) fn waited(&self, duration: Duration) {
+        self.metrics.boundary_pause.set(duration.as_secs_f64());
+    }
+
     pub(crate) fn view_held(&self, duration: Duration) {
         self.metrics.view_held.set(duration.as_secs_f64());
     }
 
     pub(crate) fn succeeded(&self, epoch: Epoch, time: SystemTime) {
-        self.metrics.last_epoch.set(f64::from(epoch.0));
+        let last_epoch = self.metrics.last_epoch.with_label_values(NO_LABELS);
+        last_epoch.set(f64::from(epoch.0));
+
         let time = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.metrics.last_success.set(time.as_secs_f64());
+        let last_success = self.metrics.last_success.with_label_values(NO_LABELS);
+        last_success.set(time.as_secs_f64());
+    }
+
+    /// The hook cannot know whether the node's own writer succeeds. Old values would raise alerts
+    /// about a missing snapshot, in addition to the alert about the hook's failure.
+    pub(crate) fn left_to_node(&self) {
+        self.metrics.last_epoch.reset();
+        self.metrics.last_success.reset();
     }
 
     /// Sets the metrics of the latest snapshot, which was written at `time`.
@@ -176,7 +222,8 @@ pub(crate) fn resuming(epoch: Epoch) {
 pub(crate) fn snapshot(snapshot: &Versioned<SnapshotSummary>, took: Option<Duration>) {
     let SnapshotSummary { digest, size, .. } = **snapshot;
     info!(
-        epoch = %snapshot.header.epoch(), %digest, size, ?took, version = %snapshot.version,
+        epoch = %snapshot.header.epoch(), %digest, size, took = took.map(field::debug),
+        version = %snapshot.version,
         "snapshot"
     );
 }

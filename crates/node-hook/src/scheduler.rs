@@ -4,26 +4,19 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Condvar, Mutex};
+use std::thread;
 use std::time::Duration;
 
-use snapshot_file::Progress;
+use snapshot_file::{Progress, os};
 use snapshot_format::Epoch;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
+use tracing::dispatcher::{self, Dispatch};
 
 use crate::error::{HookError, Result};
-use crate::panics::lock;
+use crate::panics::{self, lock};
 use crate::probe::Probe;
-
-/// The jobs of one queue run in order, on tokio's blocking threads.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Queue {
-    /// Startup, snapshot files and retention.
-    Files,
-    /// Content digests, blob IDs and attestations. These jobs pause while any other work runs.
-    Derived,
-}
 
 /// The state is atomic, so that a boundary never waits for a lock that a low-priority thread holds.
 #[derive(Default)]
@@ -34,12 +27,16 @@ pub(crate) struct Scheduler {
     urgent: AtomicUsize,
     /// The epoch of the latest view.
     view: AtomicU32,
+    /// The latest epoch that the hook has left to the node's own writer.
+    left_to_node: AtomicU32,
     /// The number of the latest derivation.
     derivation: AtomicU64,
     /// Signals a change of the fields above.
     changed: (Mutex<()>, Condvar),
-    /// The last job of each queue.
-    tails: [Mutex<Option<JoinHandle<()>>>; 2],
+    /// The last job of the queue.
+    tail: Mutex<Option<JoinHandle<()>>>,
+    /// Held by the derivation that runs, so that only one at a time uses memory and disk space.
+    deriving: Mutex<()>,
     /// Each unfinished job holds a receiver. Nothing is ever sent.
     jobs: watch::Sender<()>,
 }
@@ -52,12 +49,13 @@ impl Scheduler {
         })
     }
 
-    /// Runs `job` after the earlier jobs of `queue`, unless the scheduler has stopped by then. The
-    /// caller must be on a tokio runtime, and the job reports its own errors and panics.
-    pub(crate) fn enqueue(self: &Arc<Self>, queue: Queue, job: impl FnOnce() + Send + 'static) {
-        let running = self.running(queue);
+    /// Runs `job` on one of tokio's blocking threads, after the jobs that were queued before it,
+    /// unless the scheduler has stopped by then. The caller must be on a tokio runtime, and the job
+    /// reports its own errors and panics.
+    pub(crate) fn enqueue(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) {
+        let running = self.running();
         let scheduler = Arc::clone(self);
-        let mut tail = lock(&self.tails[queue as usize]);
+        let mut tail = lock(&self.tail);
         let previous = tail.take();
         *tail = Some(tokio::spawn(async move {
             if let Some(previous) = previous {
@@ -69,18 +67,43 @@ impl Scheduler {
         }));
     }
 
-    /// Runs `job` immediately, with the priority of [`Queue::Files`].
+    /// As [`enqueue`](Self::enqueue), but starts `job` immediately.
     pub(crate) fn spawn(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) {
-        let running = self.running(Queue::Files);
+        let running = self.running();
         tokio::spawn(running.until(spawn_blocking(job)));
     }
 
-    fn running(self: &Arc<Self>, queue: Queue) -> Running {
+    /// Cancels the previous derivation, and runs `job` after it has ended.
+    ///
+    /// A derivation has its own thread. On a thread of tokio's pool, it would pause for urgent jobs
+    /// that may be waiting for that very thread.
+    pub(crate) fn derive(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Token) + Send + 'static,
+    ) -> Result<()> {
+        let number = self.derivation.fetch_add(1, SeqCst) + 1;
+        self.wake();
+
+        let token = Token(Arc::clone(self), WorkKind::Derivation(number));
+        let counted = self.count_job();
+        spawn_thread(move || {
+            let _counted = counted;
+            let _deriving = lock(&token.0.deriving);
+            job(&token);
+        })
+    }
+
+    fn running(self: &Arc<Self>) -> Running {
         Running {
             interrupted: Some(Arc::clone(self)),
-            _urgent: (queue == Queue::Files).then(|| self.urgent()),
-            _counted: self.jobs.subscribe(),
+            _urgent: self.urgent(),
+            _counted: self.count_job(),
         }
+    }
+
+    /// Makes [`idle`](Self::idle) wait until the result is dropped.
+    pub(crate) fn count_job(&self) -> watch::Receiver<()> {
+        self.jobs.subscribe()
     }
 
     /// Pauses derivations until the guard is dropped.
@@ -91,7 +114,12 @@ impl Scheduler {
 
     /// A token that only [`stop`](Self::stop) cancels.
     pub(crate) fn token(self: &Arc<Self>) -> Token {
-        Token(Arc::clone(self), WorkKind::Durable)
+        Token(Arc::clone(self), WorkKind::Reading)
+    }
+
+    /// The token for writing the snapshot of `epoch` from its checkpoint.
+    pub(crate) fn checkpoint_token(self: &Arc<Self>, epoch: Epoch) -> Token {
+        Token(Arc::clone(self), WorkKind::Checkpoint(epoch))
     }
 
     /// Cancels the snapshot of the previous view, because each view keeps old row versions on disk.
@@ -104,11 +132,16 @@ impl Scheduler {
         Epoch(self.view.load(SeqCst))
     }
 
-    /// Cancels the previous derivation.
-    pub(crate) fn start_derivation(self: &Arc<Self>) -> Token {
-        let number = self.derivation.fetch_add(1, SeqCst) + 1;
+    /// Cancels all present and future writing of snapshots up to `epoch`. Also cancels the
+    /// derivation, because the node's writer removes the file that it reads.
+    pub(crate) fn leave_to_node(&self, epoch: Epoch) {
+        self.left_to_node.fetch_max(epoch.0, SeqCst);
+        self.derivation.fetch_add(1, SeqCst);
         self.wake();
-        Token(Arc::clone(self), WorkKind::Derivation(number))
+    }
+
+    pub(crate) fn is_left_to_node(&self, epoch: Epoch) -> bool {
+        epoch.0 <= self.left_to_node.load(SeqCst)
     }
 
     /// Cancels all jobs, present and future.
@@ -123,6 +156,11 @@ impl Scheduler {
 
     pub(crate) async fn idle(&self) {
         self.jobs.closed().await;
+    }
+
+    /// Blocks for `duration`, or until the scheduler stops.
+    pub(crate) fn pause(&self, duration: Duration) {
+        self.wait_while(duration, || !self.is_stopped());
     }
 
     fn wake(&self) {
@@ -144,6 +182,14 @@ pub(crate) fn require_runtime() -> Result<()> {
     Ok(())
 }
 
+/// Runs `work` on a new thread, which logs to the same subscriber as the calling thread.
+pub(crate) fn spawn_thread(work: impl FnOnce() + Send + 'static) -> Result<()> {
+    let log = dispatcher::get_default(Dispatch::clone);
+    let thread = thread::Builder::new().name("snapshot-hook".to_owned());
+    let spawned = thread.spawn(move || dispatcher::with_default(&log, work));
+    spawned.map(drop).map_err(HookError::NoThread)
+}
+
 pub(crate) struct Urgent(Arc<Scheduler>);
 
 impl Drop for Urgent {
@@ -157,13 +203,14 @@ impl Drop for Urgent {
 /// would otherwise wait for minutes until a snapshot is complete.
 struct Running {
     interrupted: Option<Arc<Scheduler>>,
-    _urgent: Option<Urgent>,
+    _urgent: Urgent,
     _counted: watch::Receiver<()>,
 }
 
 impl Running {
     async fn until(mut self, job: JoinHandle<()>) {
-        if job.await.is_ok() {
+        let is_cancelled = job.await.is_err_and(|error| error.is_cancelled());
+        if !is_cancelled {
             self.interrupted = None;
         }
     }
@@ -183,8 +230,10 @@ pub(crate) struct Token(Arc<Scheduler>, WorkKind);
 
 #[derive(Clone, Copy)]
 enum WorkKind {
-    /// Work on files, which the next start can resume.
-    Durable,
+    /// Verifying existing files.
+    Reading,
+    /// Writing a snapshot from a checkpoint, which the next start can resume.
+    Checkpoint(Epoch),
     View(Epoch),
     Derivation(u64),
 }
@@ -194,8 +243,11 @@ impl Token {
         let Self(scheduler, job) = self;
         scheduler.is_stopped()
             || match *job {
-                WorkKind::Durable => false,
-                WorkKind::View(epoch) => scheduler.latest_view() != epoch,
+                WorkKind::Reading => false,
+                WorkKind::Checkpoint(epoch) => scheduler.is_left_to_node(epoch),
+                WorkKind::View(epoch) => {
+                    scheduler.latest_view() != epoch || scheduler.is_left_to_node(epoch)
+                }
                 WorkKind::Derivation(number) => scheduler.derivation.load(SeqCst) != number,
             }
     }
@@ -224,7 +276,6 @@ impl Token {
 
     /// Runs `work` on a new thread. Abandons the thread and returns `None` after `limit`, or once
     /// the job is cancelled.
-    #[cfg(feature = "blob-id")]
     pub(crate) fn run_detached<T: Send + 'static>(
         &self,
         limit: Duration,
@@ -235,17 +286,69 @@ impl Token {
         }
         let (sender, receiver) = std::sync::mpsc::channel();
         let scheduler = Arc::clone(&self.0);
-        let worker = std::thread::Builder::new().spawn(move || {
+        spawn_thread(move || {
             // Sending fails if the thread was abandoned.
-            let _ = sender.send(crate::panics::caught(work));
+            let _ = sender.send(panics::caught(work));
             scheduler.wake();
-        });
-        worker.map_err(HookError::NoThread)?;
+        })?;
         let mut result = None;
         self.0.wait_while(limit, || {
             result = receiver.try_recv().ok();
             result.is_none() && !self.is_cancelled()
         });
         result.transpose()
+    }
+
+    /// Runs `work` on a new thread with the lowest priority, because a thread cannot raise its
+    /// priority again. Threads that it spawns inherit the priority.
+    ///
+    /// On a busy machine, such a thread can take seconds to notice that it was cancelled. So it is
+    /// abandoned then, and `work` must not hold the node's database.
+    pub(crate) fn at_lowest_priority<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let result = self.run_detached(Duration::MAX, || {
+            os::lower_thread_priority();
+            work()
+        })?;
+        result.ok_or(HookError::Stopped)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::getpriority_process;
+
+    use super::*;
+
+    fn token() -> Token {
+        Arc::new(Scheduler::default()).token()
+    }
+
+    #[test]
+    fn only_the_thread_that_works_and_those_it_begins_have_the_lowest_priority() {
+        let before = getpriority_process(None);
+        let inside = token().at_lowest_priority(|| {
+            let inherited = thread::spawn(|| getpriority_process(None));
+            Ok([
+                getpriority_process(None),
+                inherited.join().expect("no panic"),
+            ])
+        });
+        let has_thread_priorities = cfg!(all(target_os = "linux", not(portable_os)));
+        let expected = if has_thread_priorities {
+            Ok(19)
+        } else {
+            before
+        };
+        assert_eq!(inside.expect("done"), [expected; 2]);
+        assert_eq!(getpriority_process(None), before);
+    }
+
+    #[test]
+    fn a_panic_of_the_thread_is_an_error() {
+        let panicked = token().at_lowest_priority::<()>(|| panic!("the reader panics"));
+        assert!(matches!(panicked, Err(HookError::Panicked(_))));
     }
 }

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
-use snapshot_store::node::NodeStore;
 
-use crate::artifacts::{file_name, snapshot_name};
+use crate::artifacts::{Work, file_name, snapshot_name};
 use crate::boundary::{Outcome, Stage};
 use crate::config::Mode;
 use crate::durable::Promise;
 use crate::error::{HookError, Result, SnapshotFileError};
+use crate::lease::Lease;
 use crate::panics::{self, lock};
 use crate::pipeline::{BoundaryJob, Pipeline};
 use crate::report;
@@ -20,10 +20,16 @@ use crate::retention::{self, ValidArtifact};
 /// The startup job of an enabled hook.
 pub(crate) fn run(
     pipeline: &Arc<Pipeline>,
-    store: Arc<dyn NodeStore>,
+    store: Lease,
     interrupted: &Interrupted,
     file: &Promise,
 ) -> Result<()> {
+    // This comes first, so that no later failure leaves a checkpoint unwatched.
+    let kept = pipeline.artifacts.kept_checkpoints();
+    if kept.is_ok_and(|kept| !kept.is_empty()) {
+        pipeline.disk_watch.start()?;
+    }
+
     let latest_handled = store.latest_handled_event_index()?;
     // The node must be able to close its database while this job runs.
     drop(store);
@@ -36,21 +42,27 @@ pub(crate) fn run(
         let artifacts = &pipeline.artifacts;
         let event_index = match name.kind {
             ArtifactKind::Checkpoint => panics::caught(|| {
+                let _attempt = artifacts.begin_attempt(name.epoch, Work::Produce)?;
                 let (boundary, version) = artifacts.valid_checkpoint(name.epoch)?;
                 checkpoints.push((boundary, version));
-                Ok(boundary.event_index)
+                Ok(Some(boundary.event_index))
             }),
             ArtifactKind::Snapshot => panics::caught(|| {
-                let (event_index, snapshot) = artifacts.valid_snapshot(name.epoch, &token)?;
+                let Some((event_index, snapshot)) = artifacts.valid_snapshot(name.epoch, &token)?
+                else {
+                    return Ok(None);
+                };
                 snapshots.push(snapshot);
-                Ok(event_index)
+                Ok(Some(event_index))
             }),
             // An attestation is compared with its snapshot once the blob ID is computed.
             ArtifactKind::Attestation => continue,
         };
         match event_index {
-            Ok(event_index) => valid.push(ValidArtifact { name, event_index }),
-            Err(error) => failed.push((name, error)),
+            Ok(Some(event_index)) => valid.push(ValidArtifact { name, event_index }),
+            // A replayed boundary has replaced the snapshot since it was listed.
+            Ok(None) => {}
+            Err(error) => failed.push((name, pipeline.disk_watch.explain(name.epoch, error))),
         }
     }
     if token.is_cancelled() {
@@ -88,6 +100,7 @@ pub(crate) fn run(
             file,
         };
         pipeline.stage(&job.file, Stage::Serialize, || {
+            let _attempt = pipeline.attempt(&job)?;
             pipeline.finish_checkpoint(&job)
         });
     } else if let Some(snapshot) = snapshots.pop() {

@@ -1,294 +1,199 @@
-//! A minimal storage node that handles epoch boundaries in the order of Walrus v1.58, and votes for
-//! each snapshot.
+//! A minimal storage node with the hook in front of its own snapshot writer.
 //!
 //! `docs/lifecycle.md` shows the parts between `// hook` and `// end`. The rest stands in for code
-//! that a node already has. The program runs two nodes, one for each database engine and each way
-//! to wait for the file, and compares their votes.
+//! that a Walrus node already has, under the same names and paths. The program runs a node for each
+//! way to write the file, and compares their votes.
 
 // Without the hook, some stand-ins are unused.
 #![cfg_attr(not(all(target_os = "linux", not(msim))), allow(unused))]
 
+// Walrus has its database in a crate of this name.
+extern crate self as typed_store;
+
+mod blob_info_snapshot_writer;
 mod node;
+
+pub mod rocks {
+    pub use crate::node::RocksDB;
+}
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use tokio::task::JoinHandle;
-
+use self::blob_info_snapshot_writer::{snapshot_file_path, write_snapshot_file};
 use self::node::{
     BlobInfoSnapshotWriterConfig, Digest, EventID, EventStreamCursor, NodeMetricSet, Registry,
-    Result, RocksDB, Storage, get_epoch_bucket, snapshot_file_path,
+    Result, RocksDB, Storage, consistency_check,
 };
-
-#[cfg(all(target_os = "linux", not(msim)))]
-mod snapshot_hook {
-    use std::time::Duration;
-
-    use node_hook::{
-        Epoch, EpochBoundary, EventId, FormatVersion, SnapshotFileError, StoreWithOptions,
-        TransactionDigest, WrappedStore,
-    };
-    pub use node_hook::{SnapshotHook, SnapshotHookConfig};
-
-    use super::*;
-
-    // hook
-    pub fn start(
-        config: &StorageNodeConfig,
-        storage: &Storage,
-        n_shards: u16,
-        registry: &Registry,
-    ) -> Result<SnapshotHook> {
-        let store = WrappedStore::new(storage.get_db(), |db| match db {
-            RocksDB::DB(db) => &db.underlying,
-            RocksDB::OptimisticTransactionDB(db) => &db.underlying,
-        });
-        let store = StoreWithOptions::new(store, storage.blob_info_options());
-        let own = &config.blob_info_snapshot;
-        let section = config.blob_info_snapshot_hook;
-        let settings = section.for_node(own.enabled, n_shards);
-        let (path, register) = (&config.storage_path, |metric| registry.register(metric));
-        let hook = SnapshotHook::builder_with(settings, path, register, Arc::new(store))
-            .namespace("walrus")
-            .node_encodes()
-            .node_votes(own.certify)
-            .build()?;
-        hook.start();
-        Ok(hook)
-    }
-
-    pub async fn capture(node: &Arc<StorageNodeInner>, epoch: u32, id: EventID, index: u64) {
-        let boundary = EpochBoundary {
-            epoch: Epoch(epoch),
-            event_id: EventId {
-                tx_digest: TransactionDigest::new(id.tx_digest.into_inner()),
-                event_seq: id.event_seq,
-            },
-            event_index: index,
-            catching_up: false, // `should_serialize` has checked this
-        };
-        let own = &node.blob_info_snapshot_config;
-        let version = match own.include_invalid_blobs_from_epoch {
-            Some(first) if epoch >= first => FormatVersion::V2,
-            _ => FormatVersion::V1,
-        };
-        let hook = &node.snapshot_hook;
-        hook.on_epoch_boundary_versioned(boundary, version).await;
-    }
-
-    /// Pass `paused_at` only while the tables are still those of the boundary.
-    pub async fn wait_for_file(
-        node: &Arc<StorageNodeInner>,
-        epoch: u32,
-        paused_at: Option<EventStreamCursor>,
-    ) -> bool {
-        let metrics = &node.metrics;
-        let no_file = |error: String| {
-            metrics.blob_info_snapshot_error_total.inc();
-            tracing::warn!(error, epoch, "no blob info snapshot to publish");
-            false
-        };
-        let limit = Duration::from_secs(600);
-        let file = node.snapshot_hook.snapshot_file(Epoch(epoch), limit).await;
-        let file = match (file, paused_at) {
-            (Ok(file), _) => file,
-            (Err(SnapshotFileError::UnknownVariant { .. }), Some(cursor)) => {
-                match serialize_snapshot_at_epoch_boundary(node.clone(), epoch, cursor).await {
-                    Ok(_) => return true,
-                    Err(error) => return no_file(format!("{error:#}")),
-                }
-            }
-            (Err(error), _) => return no_file(error.to_string()),
-        };
-        let digests = &metrics.per_object_blob_info_snapshot_digest;
-        let digest = digests.with_label_values(&[&get_epoch_bucket(epoch)]);
-        digest.set(file.digest as i64);
-        metrics.blob_info_snapshot_size_bytes.set(file.size as i64);
-        let duration = &metrics.blob_info_snapshot_serialize_duration_seconds;
-        duration.set(file.took.unwrap_or_default().as_secs_f64());
-        true
-    }
-    // end
-}
-
-/// The same interface for macOS, Windows and simulation tests, where the node's own serializer
-/// stays in use.
-#[cfg(not(all(target_os = "linux", not(msim))))]
-mod snapshot_hook {
-    use super::*;
-
-    #[derive(Default)]
-    pub struct SnapshotHookConfig {}
-
-    pub struct SnapshotHook;
-
-    impl SnapshotHook {
-        pub async fn shutdown(&self) {}
-    }
-
-    pub fn start(_: &StorageNodeConfig, _: &Storage, _: u16, _: &Registry) -> Result<SnapshotHook> {
-        Ok(SnapshotHook)
-    }
-
-    pub async fn capture(_: &Arc<StorageNodeInner>, _: u32, _: EventID, _: u64) {
-        // A real node calls its `serialize_snapshot_at_epoch_boundary` here, and counts its error.
-    }
-
-    pub async fn wait_for_file(
-        node: &Arc<StorageNodeInner>,
-        epoch: u32,
-        _: Option<EventStreamCursor>,
-    ) -> bool {
-        snapshot_file_path(&node.storage_path, epoch).exists()
-    }
-}
 
 struct StorageNodeConfig {
     storage_path: PathBuf,
     blob_info_snapshot: BlobInfoSnapshotWriterConfig,
-    blob_info_snapshot_hook: snapshot_hook::SnapshotHookConfig,
 }
 
 struct StorageNodeInner {
+    // hook
+    #[cfg(all(target_os = "linux", not(msim)))]
+    snapshot_hook: Option<node_hook::SnapshotHook>,
+    // end
     storage: Storage,
     storage_path: PathBuf,
     metrics: NodeMetricSet,
-    blob_info_snapshot_config: BlobInfoSnapshotWriterConfig,
-    snapshot_hook: snapshot_hook::SnapshotHook,
     /// Stands in for the chain.
     votes: Mutex<Vec<(u32, u64)>>,
 }
 
+impl StorageNodeInner {
+    /// Reads the file and votes. A hash stands in for the node's erasure coding.
+    fn publish(&self, epoch: u32) {
+        if let Ok(file) = std::fs::read(snapshot_file_path(&self.storage_path, epoch)) {
+            let blob_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(file);
+            self.votes.lock().expect("no panic").push((epoch, blob_id));
+        }
+    }
+}
+
 struct StorageNode {
     inner: Arc<StorageNodeInner>,
-    /// The task that encodes and votes, if the handler does not do so itself.
-    publication: tokio::sync::Mutex<Option<JoinHandle<()>>>,
 }
 
 impl StorageNode {
-    fn new(config: StorageNodeConfig, storage: Storage) -> Result<Self> {
-        let registry = Registry::default();
+    fn new(config: &StorageNodeConfig, storage: Storage, registry: &Registry) -> Result<Self> {
+        let metrics = NodeMetricSet::new(registry)?;
         let inner = Arc::new(StorageNodeInner {
-            metrics: NodeMetricSet::new(&registry)?,
-            snapshot_hook: snapshot_hook::start(&config, &storage, 1000, &registry)?,
+            // hook
+            #[cfg(all(target_os = "linux", not(msim)))]
+            snapshot_hook: blob_info_snapshot_writer::start_hook(config, &storage, registry),
+            // end
             storage,
-            storage_path: config.storage_path,
-            blob_info_snapshot_config: config.blob_info_snapshot,
+            storage_path: config.storage_path.clone(),
+            metrics,
             votes: Mutex::default(),
         });
-        let publication = Default::default();
-        Ok(Self { inner, publication })
+        Ok(Self { inner })
     }
 
     /// Handles `EpochChangeStart`, after earlier events and phase 1 of garbage collection.
-    async fn wait_in_handler(&self, epoch: u32, event_id: EventID, event_index: u64) {
-        let should_serialize = self.inner.blob_info_snapshot_config.enabled;
-        reconcile_previous_publication().await;
-        // hook
-        let mut has_file = false;
-        if should_serialize {
-            snapshot_hook::capture(&self.inner, epoch, event_id, event_index).await;
-            let cursor = EventStreamCursor::new(Some(event_id), event_index + 1);
-            has_file = snapshot_hook::wait_for_file(&self.inner, epoch, Some(cursor)).await;
+    async fn wait_in_handler(&self, epoch: u32, cursor: EventStreamCursor) {
+        match write_snapshot_file(&self.inner, epoch, cursor).await {
+            Ok(()) => self.inner.publish(epoch),
+            Err(_) => self.inner.metrics.blob_info_snapshot_error_total.inc(),
         }
-        execute_epoch_change().await;
-        if has_file {
-            publish_snapshot_after_epoch_change(&self.inner, epoch).await;
-        }
-        // end
     }
 
     /// The same, but event processing waits only for the capture.
-    async fn wait_in_task(&self, epoch: u32, event_id: EventID, event_index: u64) {
-        let should_serialize = self.inner.blob_info_snapshot_config.enabled;
+    #[cfg(all(target_os = "linux", not(msim)))]
+    async fn wait_in_task(&self, epoch: u32, cursor: EventStreamCursor) -> Result<()> {
+        let hook = self.inner.snapshot_hook.as_ref().ok_or("no hook")?;
+        let event_id = cursor.event_id.ok_or("no event")?;
+        let boundary = node_hook::EpochBoundary {
+            epoch: node_hook::Epoch(epoch),
+            event_id: node_hook::EventId {
+                tx_digest: node_hook::TransactionDigest::new(event_id.tx_digest.into_inner()),
+                event_seq: event_id.event_seq,
+            },
+            event_index: cursor.element_index - 1,
+            catching_up: false,
+        };
+        let version = node_hook::FormatVersion::V1;
+
         // hook
-        let mut publication = self.publication.lock().await;
-        if let Some(previous) = publication.take() {
-            let _ = previous.await;
-        }
-        reconcile_previous_publication().await;
-        if should_serialize {
-            snapshot_hook::capture(&self.inner, epoch, event_id, event_index).await;
-        }
-        execute_epoch_change().await;
+        hook.on_epoch_boundary_versioned(boundary, version).await;
+        let file = hook.snapshot_file(boundary.epoch, std::time::Duration::from_secs(600));
+        // end
         let node = Arc::clone(&self.inner);
-        *publication = Some(tokio::spawn(async move {
-            if should_serialize && snapshot_hook::wait_for_file(&node, epoch, None).await {
-                publish_snapshot_after_epoch_change(&node, epoch).await;
+        let publication = tokio::spawn(async move {
+            if file.await.is_ok() {
+                node.publish(epoch);
             }
-        }));
+        });
+        // A real node awaits the task only at its next boundary.
+        Ok(publication.await?)
+    }
+
+    async fn shut_down(&self) {
+        // hook
+        #[cfg(all(target_os = "linux", not(msim)))]
+        if let Some(hook) = &self.inner.snapshot_hook {
+            hook.shutdown().await;
+        }
         // end
     }
 }
 
-async fn reconcile_previous_publication() {}
-
-/// Stands in for the node's own serializer.
-async fn serialize_snapshot_at_epoch_boundary(
-    node: Arc<StorageNodeInner>,
-    epoch: u32,
-    _: EventStreamCursor,
-) -> Result<()> {
-    let path = snapshot_file_path(&node.storage_path, epoch);
-    Ok(std::fs::write(path, "the node's own snapshot")?)
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Way {
+    /// The hook is disabled.
+    OwnWriter,
+    Handler,
+    #[cfg(all(target_os = "linux", not(msim)))]
+    Task,
 }
 
-async fn execute_epoch_change() {}
-
-/// Reads the file and votes. A hash stands in for the node's erasure coding.
-async fn publish_snapshot_after_epoch_change(node: &StorageNodeInner, epoch: u32) {
-    if let Ok(file) = std::fs::read(snapshot_file_path(&node.storage_path, epoch)) {
-        let blob_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(file);
-        node.votes.lock().expect("no panic").push((epoch, blob_id));
-    }
-}
-
-/// Runs a node for four epochs, with format version 2 from the second, and returns its votes.
-async fn run(storage_path: &Path, db: RocksDB, uses_task: bool) -> Result<Vec<(u32, u64)>> {
+/// Runs a node for four epochs, and returns its votes.
+async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64)>> {
     let config = StorageNodeConfig {
         storage_path: storage_path.to_path_buf(),
         blob_info_snapshot: BlobInfoSnapshotWriterConfig {
-            enabled: true,
-            certify: true,
-            include_invalid_blobs_from_epoch: Some(2),
+            enabled: way != Way::OwnWriter,
         },
-        blob_info_snapshot_hook: Default::default(),
     };
-    let node = StorageNode::new(config, Storage::new(db))?;
+    let registry = Registry::default();
+    let node = StorageNode::new(&config, Storage::new(db), &registry)?;
     for epoch in 1..=4 {
-        let (index, tx_digest) = (u64::from(epoch) * 100, Digest([epoch as u8; 32]));
-        let event_id = EventID {
-            tx_digest,
-            event_seq: 0,
-        };
+        let index = u64::from(epoch) * 100;
         // In the last epoch, the node writes a row that the hook does not know.
         let variant = if epoch == 4 { 127 } else { 0 };
         node.inner.storage.handle_event(epoch, variant, index - 1)?;
-        if uses_task {
-            node.wait_in_task(epoch, event_id, index).await;
-        } else {
-            node.wait_in_handler(epoch, event_id, index).await;
+
+        let cursor = EventStreamCursor {
+            event_id: Some(EventID {
+                tx_digest: Digest([epoch; 32]),
+                event_seq: 0,
+            }),
+            element_index: index + 1,
+        };
+        match way {
+            Way::OwnWriter | Way::Handler => node.wait_in_handler(epoch.into(), cursor).await,
+            #[cfg(all(target_os = "linux", not(msim)))]
+            Way::Task => node.wait_in_task(epoch.into(), cursor).await?,
         }
     }
-    if let Some(task) = node.publication.lock().await.take() {
-        task.await?;
+    node.shut_down().await;
+
+    // Only the patch's code sets this gauge here, so it shows that the hook wrote files.
+    let has_hook_files = node.inner.metrics.blob_info_snapshot_size_bytes.get() > 0;
+    if cfg!(all(target_os = "linux", not(msim))) && has_hook_files != (way == Way::Handler) {
+        return Err(format!("{way:?}: the wrong writer has run").into());
     }
-    node.inner.snapshot_hook.shutdown().await;
     let votes = node.inner.votes.lock().expect("no panic").clone();
-    println!("{}: votes {votes:x?}", storage_path.display());
+    println!("{way:?}: votes {votes:x?}");
     Ok(votes)
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let (a, b) = (dir.path().join("node-a"), dir.path().join("node-b"));
-    let votes_a = run(&a, RocksDB::open_plain(&a)?, false).await?;
-    let votes_b = run(&b, RocksDB::open_optimistic(&b)?, true).await?;
-    // Only the node that waits in its handler can use its own serializer for the last epoch.
-    if votes_a.len() != 4 || votes_a[..3] != votes_b {
-        return Err("a node missed a vote, or the nodes voted differently".into());
+    let path = dir.path().join("own-writer");
+    let expected = run(&path, RocksDB::open_plain(&path)?, Way::OwnWriter).await?;
+
+    let path = dir.path().join("handler");
+    let votes = run(&path, RocksDB::open_optimistic(&path)?, Way::Handler).await?;
+    if expected.len() != 4 || votes != expected {
+        return Err(
+            "the node that waits in its handler missed a vote, or voted differently".into(),
+        );
+    }
+
+    #[cfg(all(target_os = "linux", not(msim)))]
+    {
+        let path = dir.path().join("task");
+        let votes = run(&path, RocksDB::open_plain(&path)?, Way::Task).await?;
+        // Its tables have changed when the hook fails, so it cannot use its own writer.
+        if votes != expected[..3] {
+            return Err("the node that waits in a task missed a vote, or voted differently".into());
+        }
     }
     Ok(())
 }

@@ -1,17 +1,21 @@
 //! Stand-ins for the types of a Walrus node, under the same names.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use prometheus::core::Collector;
 use prometheus::{Gauge, IntCounter, IntGauge, IntGaugeVec, Opts};
 use rocksdb::{
-    ColumnFamilyDescriptor, DBWithThreadMode, MergeOperands, MultiThreaded,
+    ColumnFamilyDescriptor, DBWithThreadMode, IteratorMode, MergeOperands, MultiThreaded,
     OptimisticTransactionDB, Options,
 };
 
 /// Any error ends the node.
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+type Row = (Box<[u8]>, Box<[u8]>);
+
+const MISSING: &str = "no such column family";
 
 /// The node's handle of its database.
 pub enum RocksDB {
@@ -35,8 +39,25 @@ impl RocksDB {
         Ok(Self::OptimisticTransactionDB(DBWrapper { underlying }))
     }
 
+    fn rows(&self, family: &str) -> Result<Vec<Row>> {
+        let rows: std::result::Result<_, _> = match self {
+            Self::DB(DBWrapper { underlying }) => {
+                let family = underlying.cf_handle(family).ok_or(MISSING)?;
+                underlying
+                    .iterator_cf(&family, IteratorMode::Start)
+                    .collect()
+            }
+            Self::OptimisticTransactionDB(DBWrapper { underlying }) => {
+                let family = underlying.cf_handle(family).ok_or(MISSING)?;
+                underlying
+                    .iterator_cf(&family, IteratorMode::Start)
+                    .collect()
+            }
+        };
+        Ok(rows?)
+    }
+
     fn merge(&self, family: &str, key: &[u8], value: &[u8]) -> Result<()> {
-        const MISSING: &str = "no such column family";
         match self {
             Self::DB(DBWrapper { underlying }) => {
                 let family = underlying.cf_handle(family).ok_or(MISSING)?;
@@ -57,12 +78,10 @@ fn options() -> Options {
     options
 }
 
-pub struct DatabaseTableOptionsFactory;
-
 struct BlobInfoTable;
 
 impl BlobInfoTable {
-    fn options(_: &DatabaseTableOptionsFactory) -> Vec<(&'static str, Options)> {
+    fn options() -> Vec<(&'static str, Options)> {
         let names = [
             "aggregate_blob_info",
             "per_object_blob_info",
@@ -78,7 +97,7 @@ impl BlobInfoTable {
 
 /// The column families of a node with 48 shards.
 fn families() -> Vec<ColumnFamilyDescriptor> {
-    let tables = BlobInfoTable::options(&DatabaseTableOptionsFactory)
+    let tables = BlobInfoTable::options()
         .into_iter()
         .map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
     let shards = (0..48).flat_map(|shard| {
@@ -107,14 +126,12 @@ fn merge(_: &[u8], existing: Option<&[u8]>, operands: &MergeOperands) -> Option<
 
 pub struct Storage {
     database: Arc<RocksDB>,
-    db_table_opts_factory: DatabaseTableOptionsFactory,
 }
 
 impl Storage {
     pub fn new(db: RocksDB) -> Self {
         Self {
             database: Arc::new(db),
-            db_table_opts_factory: DatabaseTableOptionsFactory,
         }
     }
 
@@ -122,19 +139,18 @@ impl Storage {
         Arc::clone(&self.database)
     }
 
-    // hook
-    pub(crate) fn blob_info_options(&self) -> Vec<(&'static str, rocksdb::Options)> {
-        BlobInfoTable::options(&self.db_table_opts_factory)
+    pub fn storage_pools(&self) -> Result<Vec<Row>> {
+        self.database.rows("storage_pool_info")
     }
-    // end
 
     /// Stands for the node's event processing: a storage pool that lasts for ten epochs, and the
     /// event's index.
-    pub fn handle_event(&self, epoch: u32, variant: u8, index: u64) -> Result<()> {
-        let (start, end) = (epoch.to_le_bytes(), (epoch + 10).to_le_bytes());
+    pub fn handle_event(&self, epoch: u8, variant: u8, index: u64) -> Result<()> {
+        let start = u32::from(epoch).to_le_bytes();
+        let end = u32::from(epoch + 10).to_le_bytes();
         let pool = [&[REPLACE, variant], &start[..], &end[..]].concat();
         self.database
-            .merge("storage_pool_info", &[epoch as u8; 32], &pool)?;
+            .merge("storage_pool_info", &[epoch; 32], &pool)?;
         let index = [&[REPLACE], &index.to_le_bytes()[..]].concat();
         self.database
             .merge("latest_handled_event_index", b"", &index)
@@ -142,24 +158,19 @@ impl Storage {
 }
 
 /// The node's section `blob_info_snapshot`.
-#[derive(Clone)]
 pub struct BlobInfoSnapshotWriterConfig {
     pub enabled: bool,
-    pub certify: bool,
-    pub include_invalid_blobs_from_epoch: Option<u32>,
 }
 
-pub fn snapshot_file_path(storage_path: &Path, epoch: u32) -> PathBuf {
-    storage_path.join(format!("blob_info_snapshots/snapshot_epoch_{epoch}.bin"))
-}
-
-pub fn get_epoch_bucket(epoch: u32) -> String {
-    (epoch % 10).to_string()
+pub mod consistency_check {
+    pub fn get_epoch_bucket(epoch: u32) -> String {
+        (epoch % 10).to_string()
+    }
 }
 
 /// The node's registry, which hides the inner one.
 #[derive(Default)]
-pub struct Registry(prometheus::Registry);
+pub struct Registry(pub prometheus::Registry);
 
 impl Registry {
     pub fn register(&self, collector: Box<dyn Collector>) -> prometheus::Result<()> {
@@ -195,12 +206,10 @@ impl NodeMetricSet {
     }
 }
 
-pub struct EventStreamCursor;
-
-impl EventStreamCursor {
-    pub fn new(_event_id: Option<EventID>, _element_index: u64) -> Self {
-        Self
-    }
+#[derive(Clone, Copy)]
+pub struct EventStreamCursor {
+    pub event_id: Option<EventID>,
+    pub element_index: u64,
 }
 
 #[derive(Clone, Copy)]

@@ -67,18 +67,27 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
             sh.push_env("ROCKSDB_STATIC", "1"),
         ]),
     };
-    for version in PROMETHEUS {
-        print::note(&format!("the example, with prometheus {version}"));
-        run_package(sh, EXAMPLE, version, &["example-node"])?;
+    let [oldest, newest] = PROMETHEUS;
+    {
+        // Clippy compiles the example itself, so that its dependencies are not checked again.
+        let _clippy = sh.push_env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+        print::note(&format!("the example, with prometheus {oldest}"));
+        run_package(sh, EXAMPLE, oldest, &["example-node"])?;
+        print::note(&format!(
+            "the example and a node that aborts, with prometheus {newest}"
+        ));
+        run_package(sh, EXAMPLE, newest, &["example-node", "aborts"])?;
     }
     print::note("the example, as a node's simulation tests build it");
     let manifest = format!("--manifest-path={EXAMPLE}/Cargo.toml");
-    cmd!(sh, "cargo check --quiet --locked {manifest}")
-        .env("RUSTFLAGS", "--cfg msim")
-        .run()?;
+    cmd!(
+        sh,
+        "cargo check --quiet --locked --bin example-node {manifest}"
+    )
+    .env("RUSTFLAGS", "--cfg msim")
+    .run()?;
     print::note(&format!("the example, with rocksdb {NEWEST_ROCKSDB}"));
     check_newest_rocksdb(sh, &target, &host)?;
-    let [.., newest] = PROMETHEUS;
     print::note("programs written against released commits");
     run_package(sh, RELEASED, newest, &RELEASED_PROGRAMS)?;
     let linked = cmd!(

@@ -16,6 +16,7 @@ use snapshot_format::Epoch;
 use tokio::sync::watch;
 
 use super::artifacts::remove_checkpoints;
+use super::harm::{Dangers, SCARCE};
 use super::mutation::{Mutation, PresentView};
 use super::plan::{Effect, PlannedFault, Trigger, Work};
 use super::power::{self, UnsyncedNames};
@@ -27,8 +28,8 @@ use crate::node::tables::Tables;
 #[derive(Debug)]
 pub(super) struct Injector {
     state: Mutex<State>,
-    /// Wakes paused background work.
-    gate: Condvar,
+    /// Wakes paused background work, and the wait for the hook's disk watch.
+    pub(super) gate: Condvar,
     /// Whether background work is paused at its planned step.
     held: watch::Sender<bool>,
     /// Whether background work begins as soon as the hook has returned, because the handler waits
@@ -45,6 +46,7 @@ pub(super) struct State {
     /// The fault that ended the process, if one did.
     pub(super) crashed: Option<Effect>,
     disk_full: bool,
+    pub(super) dangers: Dangers,
     /// The thread on which the hook works at a boundary.
     boundary: Option<ThreadId>,
     pub(super) is_starting: bool,
@@ -296,10 +298,16 @@ impl State {
 
 impl Probe for Injector {
     fn step(&self, step: Step, path: &Path) -> io::Result<()> {
+        let file_name = path.file_name().and_then(|name| name.to_str());
+        let name = file_name.and_then(ArtifactName::parse);
         let mut state = self.wait_for_turn(step);
         state.inject_fault(step)?;
-        let file_name = path.file_name().and_then(|name| name.to_str());
-        match (step, file_name.and_then(ArtifactName::parse)) {
+        if name.is_some_and(|name| state.dangers.aborts_at(step, name.epoch)) {
+            state.record(&format!("hook at a fatal step, {step:?}"), Effect::Crash);
+            return Err(ErrorKind::Other.into());
+        }
+
+        match (step, name) {
             (Step::CheckpointDone | Step::SnapshotDone, Some(name)) => {
                 state.durable = state.durable.max(Some(name.epoch));
             }
@@ -318,7 +326,37 @@ impl Probe for Injector {
             ) => return Ok(()),
             _ => {}
         }
+        if step == Step::Removed {
+            self.gate.notify_all();
+        }
         state.names.step(step, path)
+    }
+
+    fn attempt(&self) -> io::Result<()> {
+        // As for a step, thread timing must not decide whether a crash leaves a marker.
+        let is_blocked = |state: &mut State| {
+            state.crashed.is_none() && state.waiting && state.work() == Work::Background
+        };
+        let woken = self.gate.wait_while(self.lock(), is_blocked);
+        let state = woken.unwrap_or_else(PoisonError::into_inner);
+        state.require_process().map_err(io::Error::other)
+    }
+
+    fn free_space(&self, _: &Path) -> io::Result<u64> {
+        let mut state = self.lock();
+        let is_scarce = if state.work() == Work::Boundary {
+            state.dangers.is_scarce_at_boundary
+        } else {
+            self.gate.notify_all();
+            state.dangers.check_disk()
+        };
+        if !is_scarce || self.mutation == Some(Mutation::FreeSpaceIgnored) {
+            return Ok(u64::MAX);
+        }
+        if state.work() == Work::Boundary {
+            state.record("hook at a boundary", Effect::DiskScarce);
+        }
+        Ok(SCARCE)
     }
 }
 
@@ -335,6 +373,7 @@ impl NodeStore for FaultyStore {
     }
 
     fn create_checkpoint(&self, path: &Path) -> Result<(), StoreError> {
+        self.injector.lock().dangers.note_checkpoint();
         let Err(effect) = self.injector.store_called(Trigger::CreateCheckpoint) else {
             return self.inner.create_checkpoint(path);
         };

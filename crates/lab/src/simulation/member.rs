@@ -6,20 +6,21 @@ use std::fs;
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::task::Poll;
 
 use anyhow::Context as _;
 use node_hook::{DIRECTORY, NodeStore, Outcome, Probe};
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
-use snapshot_file::naming::ArtifactName;
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 use tokio::runtime::Runtime;
 
 use super::artifacts::{self, Artifacts};
 use super::clients::Clients;
-use super::injector::{FaultyStore, Injector};
+use super::harm::{self, Dangers};
+use super::injector::{FaultyStore, Injector, State};
 use super::mutation::{self, Mutation};
 use super::oracle::Oracle;
 use super::plan::{self, Effect, EpochPlan, NodePlan, Trigger, Upkeep};
@@ -123,6 +124,7 @@ impl<'a> Member<'a> {
     pub(super) fn lose_directory(&self) -> Result<(), Finding> {
         let mut state = self.injector.lock();
         state.durable = None;
+        state.dangers = Dangers::default();
         state.names = UnsyncedNames::new(self.dir.join(ASIDE));
         crate::remove(&self.dir)?;
         self.prepare_directory()
@@ -252,6 +254,11 @@ impl<'a> Member<'a> {
         // new work is paused.
         let hold = self.epoch.hold.filter(|_| is_last && !self.held);
         self.injector.begin_boundary(hold);
+        {
+            let dangers = &mut self.injector.lock().dangers;
+            dangers.reach(epoch, self.epoch.fatal_step.filter(|_| is_last));
+            dangers.is_scarce_at_boundary = is_last && self.epoch.is_disk_scarce;
+        }
         let node = self.node.as_mut().context(Stopped)?;
         if is_last && self.epoch.lags {
             self.chain.reach(Epoch(epoch.0 + 1));
@@ -267,6 +274,7 @@ impl<'a> Member<'a> {
             }
         });
         self.injector.end_boundary()?;
+        self.injector.lock().dangers.require_harmless()?;
         let Handled::Boundary(boundary, outcome) = handled? else {
             return Err(Finding::internal("no boundary"));
         };
@@ -361,6 +369,7 @@ impl<'a> Member<'a> {
     /// Stops the node, unless it has crashed already. After a power failure, also discards unsynced
     /// changes.
     pub(super) fn stop(&mut self) -> Result<(), Finding> {
+        let is_killed = self.held || self.injector.lock().crashed.is_some();
         self.injector.kill();
         self.end_requests()?;
         if let Some(node) = self.node.take() {
@@ -375,6 +384,52 @@ impl<'a> Member<'a> {
             state.names.power_failure(&mut self.rng)?;
             power::cut_newest_log(&self.dir, &mut self.rng)?;
         }
+        if is_killed {
+            state.dangers.note_kill();
+        }
+        if self.mutation == Some(Mutation::CrashesForgotten) {
+            harm::remove_markers(&self.dir.join(DIRECTORY))?;
+        }
+        state.dangers.require_harmless()
+    }
+
+    /// Lets the hook find its disk nearly full. It must remove every checkpoint.
+    fn fill_disk(&mut self, oracle: &Oracle) -> Result<(), Finding> {
+        self.settle(oracle)?;
+        let directory = self.dir.join(DIRECTORY);
+        let has_checkpoint = || {
+            let names = Artifacts::list(&directory).unwrap_or_default().names;
+            names
+                .iter()
+                .any(|name| name.kind == ArtifactKind::Checkpoint)
+        };
+        if !self.plan.config.blob_info_snapshot.enabled || !has_checkpoint() {
+            return Ok(());
+        }
+
+        let mut state = self.injector.lock();
+        // After a failed removal, the watch would pause for longer than a test can wait.
+        let planned_faults = std::mem::take(&mut state.planned_faults);
+        state.dangers.fill_disk();
+        let is_pending =
+            |state: &mut State| has_checkpoint() && !state.dangers.has_seen_full_disk();
+        let gate = &self.injector.gate;
+        let waited = gate.wait_timeout_while(state, harm::WATCH_LIMIT, is_pending);
+        drop(waited.unwrap_or_else(PoisonError::into_inner));
+        let node = self.node.as_ref().context(Stopped)?;
+        self.runtime.block_on(node.snapshots().idle());
+        if has_checkpoint() {
+            return Err(Finding::Harm("kept a checkpoint on a full disk".to_owned()));
+        }
+
+        let left = Artifacts::list(&directory)?;
+        let mut state = self.injector.lock();
+        state.planned_faults = planned_faults;
+        state.names.complete_all_steps();
+        state.durable = state
+            .durable
+            .min(left.finished().map(|name| name.epoch).max());
+        state.stats.add("checkpoints removed from a full disk", 1);
         Ok(())
     }
 
@@ -390,6 +445,7 @@ impl<'a> Member<'a> {
             }
             Upkeep::Compact => tables.compact()?,
             Upkeep::Release => drop(self.settle(oracle)?),
+            Upkeep::FillDisk => self.fill_disk(oracle)?,
             Upkeep::Restart => {
                 self.settle(oracle)?;
                 self.stop()?;

@@ -8,11 +8,13 @@
 //! After each boundary and each start, the simulation checks each node: its artifacts have the
 //! expected bytes in both framings; durable artifacts still exist; a skipped snapshot had a valid
 //! reason; at most one checkpoint, one snapshot and no temporary file are left; unrelated files are
-//! unchanged; a healthy node voted for the right blob ID; and the epoch continued.
+//! unchanged; a healthy node voted for the right blob ID; the epoch continued; and the hook did not
+//! harm its node.
 
 mod artifacts;
 mod clients;
 mod cluster;
+mod harm;
 mod injector;
 mod member;
 mod mutation;
@@ -25,6 +27,7 @@ mod restoring;
 mod run;
 
 pub use cluster::simulate;
+pub use harm::remove_markers;
 pub use mutation::Mutation;
 pub use oracle::{EventStream, Oracle};
 pub use plan::{Cluster, Trigger};

@@ -47,6 +47,10 @@ pub enum Mutation {
     VoteWithoutWaiting,
     /// The node votes for the file of the previous epoch.
     VoteForPreviousFile,
+    /// The hook forgets its crashes at each start.
+    CrashesForgotten,
+    /// The hook takes and keeps checkpoints however full the disk is.
+    FreeSpaceIgnored,
 
     // The remaining bugs affect only a restore. `is_of_restore` relies on this order.
     /// A restore counts the deletable objects of a blob wrongly.

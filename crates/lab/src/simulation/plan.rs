@@ -77,6 +77,11 @@ pub(super) struct EpochPlan {
     /// Maintenance work of the node, each with the number of the epoch's event after which it is
     /// done.
     pub(super) upkeep: Vec<(u64, Upkeep)>,
+    /// A step that aborts the process whenever the hook takes it for the boundary that ends the
+    /// epoch, as a row does on which the node's merge operator panics.
+    pub(super) fatal_step: Option<Step>,
+    /// Whether the disk is nearly full at that boundary.
+    pub(super) is_disk_scarce: bool,
 }
 
 /// An event at which a fault can be injected. The injector counts its occurrences in each epoch,
@@ -120,6 +125,9 @@ pub(super) enum Effect {
     /// All writes fail until the next boundary or start.
     #[error("the disk is full from here on")]
     DiskFull,
+    /// The disk has no room for a checkpoint.
+    #[error("the disk is nearly full")]
+    DiskScarce,
     #[error("panics")]
     Panic,
     #[error("fails half-way")]
@@ -137,6 +145,8 @@ pub(super) enum Upkeep {
     Restart,
     /// Lets held background work finish.
     Release,
+    /// Nearly fills the disk with the node's own data, for a moment.
+    FillDisk,
 }
 
 const AN_HOUR: NonZeroU64 = NonZeroU64::new(3600).expect("3600 is not 0");
@@ -179,6 +189,8 @@ impl ClusterPlan {
                 epoch.faults = vec![(trigger, 0, crash(rng))];
                 epoch.lags = false;
                 epoch.hold = None;
+                epoch.fatal_step = None;
+                epoch.is_disk_scarce = false;
             }
         }
     }
@@ -244,6 +256,11 @@ impl NodePlan {
                     .push((events as u64 / 2, Upkeep::Release));
             }
         }
+        if faults {
+            for (plan, &events) in plans.iter_mut().zip(epochs) {
+                plan.add_dangers(&mut more, events, mode);
+            }
+        }
         Self {
             config,
             directory,
@@ -279,6 +296,25 @@ impl EpochPlan {
             faults: faults.collect(),
             lags: rng.random_range(0..10) == 0,
             hold: (rng.random_range(0..6) == 0).then(|| rng.random_range(0..12)),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the situations in which the hook could stop its node.
+    fn add_dangers(&mut self, rng: &mut ChaCha8Rng, events: usize, mode: Mode) {
+        let fatal_steps: &[Step] = match mode {
+            Mode::Checkpoint => &[Step::MakeCheckpoint, Step::ReadRows],
+            Mode::Snapshot => &[Step::MakeCheckpoint, Step::AppendSnapshot, Step::ReadRows],
+            Mode::Live => &[Step::AppendSnapshot, Step::ReadRows],
+        };
+        match rng.random_range(0..16) {
+            0..2 => self.fatal_step = Some(pick(rng, fatal_steps)),
+            2..5 => {
+                let at = rng.random_range(0..events.max(1));
+                self.upkeep.push((at as u64, Upkeep::FillDisk));
+            }
+            5 => self.is_disk_scarce = true,
+            _ => {}
         }
     }
 }

@@ -3,6 +3,7 @@
 use node_hook::{DIRECTORY, EpochBoundary, Framing, Mode, Outcome, SkipReason};
 use node_tables::NodeStatus;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
+use snapshot_format::Epoch;
 
 use super::artifacts::{self, Artifacts};
 use super::member::Member;
@@ -11,6 +12,12 @@ use super::report::{CRASHES, FAULTS, Finding, Statistics};
 use crate::node::vote;
 
 impl Member<'_> {
+    /// The newest epoch that the hook rightly leaves alone after two crashes.
+    fn epoch_left_alone(&self) -> Option<Epoch> {
+        let dangers = &self.injector.lock().dangers;
+        dangers.epoch_left_alone(&self.dir.join(DIRECTORY))
+    }
+
     /// Checks that the hook's outcome is justified. `latest` is the latest event that was handled
     /// before the boundary.
     pub(super) fn judge(
@@ -33,7 +40,8 @@ impl Member<'_> {
             Outcome::Taken
         };
         let faults = self.injector.lock().injected;
-        if outcome == expected || (matches!(outcome, Outcome::Failed(_)) && faults > 0) {
+        let may_fail = faults > 0 || self.epoch_left_alone() == Some(boundary.epoch);
+        if outcome == expected || (matches!(outcome, Outcome::Failed(_)) && may_fail) {
             return Ok(());
         }
         Err(Finding::Outcome(format!(
@@ -44,6 +52,14 @@ impl Member<'_> {
 
     /// Checks that exactly the expected artifacts exist after work without a fault.
     pub(super) fn check_tidy(&self, artifacts: &Artifacts) -> Result<(), Finding> {
+        // The artifacts of such an epoch stay as the crashes left them, until a later boundary.
+        if let Some(left_alone) = self.epoch_left_alone()
+            && self.last.is_none_or(|(epoch, _)| epoch <= left_alone)
+        {
+            self.injector.lock().stats.add("epochs left alone", 1);
+            return Ok(());
+        }
+
         let mode = self.plan.config.blob_info_snapshot.mode;
         let is_set_back = mode == Mode::Live && self.injector.lock().power_failures > 0;
         let reached = self.last.filter(|_| is_set_back).map(|(epoch, _)| epoch);
@@ -102,13 +118,15 @@ impl Member<'_> {
 
     /// Checks that every vote is correct, and that a healthy node has voted at the last boundary.
     /// `before` has the node's counts before that epoch. In mode `snapshot`, a node must vote even
-    /// after a crash.
+    /// after a crash, unless the hook has left the epoch alone.
     pub(super) fn check_votes(&self, oracle: &Oracle, before: &Statistics) -> Result<(), Finding> {
         let votes = self.chain.lock().votes.clone();
         let config = self.plan.config.blob_info_snapshot;
+        let is_left_alone = self.epoch_left_alone() == oracle.last_epoch();
         let stats = &mut self.injector.lock().stats;
         let has_crashed = stats.sum(CRASHES) != before.sum(CRASHES);
         let must_vote = config.enabled
+            && !is_left_alone
             && config.framing == Framing::Counted
             && stats.sum(FAULTS) == before.sum(FAULTS)
             && (config.mode == Mode::Snapshot || config.mode == Mode::Live && !has_crashed);

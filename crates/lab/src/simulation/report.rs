@@ -63,6 +63,9 @@ pub enum Finding {
     /// The hook returned an unjustified outcome.
     #[error("{0}")]
     Outcome(String),
+    /// The hook would have stopped its node.
+    #[error("the hook {0}")]
+    Harm(String),
     /// A durable artifact was lost.
     #[error("{0}")]
     Lost(String),

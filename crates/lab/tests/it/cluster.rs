@@ -34,6 +34,14 @@ fn no_seed_breaks_a_promise() {
     assert!(counts.sum("artifacts compared") > 4 * SEEDS, "{counts:?}");
     assert!(counts.sum(CRASHES) > SEEDS, "{counts:?}");
     assert!(counts.sum(FAULTS) > SEEDS, "{counts:?}");
+    for danger in [
+        "crashes: hook at a fatal step",
+        "epochs left alone",
+        "faults: hook at a boundary: the disk is nearly full",
+        "checkpoints removed from a full disk",
+    ] {
+        assert!(counts.sum(danger) >= 10, "{danger}: {counts:?}");
+    }
     for kind in [
         "snapshot, version 1",
         "snapshot, version 2",
@@ -167,6 +175,9 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
         }
         Mutation::VoteWithoutWaiting => matches!(finding, Finding::MissedVote),
         Mutation::VoteForPreviousFile => matches!(finding, Finding::WrongVote(_)),
+        Mutation::CrashesForgotten | Mutation::FreeSpaceIgnored => {
+            matches!(finding, Finding::Harm(_))
+        }
         Mutation::WrongAggregateRule => matches!(finding, Finding::Aggregate { .. }),
         Mutation::DroppedMark => matches!(finding, Finding::Aggregate(text) if lacks_mark(text)),
         Mutation::ExtraMark => {

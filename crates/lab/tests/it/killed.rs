@@ -126,6 +126,10 @@ impl KilledNode {
             "{args:?}: {status}, {messages:?}"
         );
         self.kills += 1;
+        // Otherwise the hook would leave an epoch alone after two kills, and later kills would not
+        // test its recovery.
+        let directory = self.storage().join(node_hook::DIRECTORY);
+        simulation::remove_markers(&directory).expect("removed");
         self.check_restart();
         messages.into_iter().find_map(|message| match message {
             Message::Dying { at, .. } => Some(at),

@@ -7,7 +7,6 @@ use std::time::SystemTime;
 
 use snapshot_file::BoundaryRecord;
 use snapshot_file::publish::{self, PublishError, PublishStep};
-use snapshot_file::space::{self, SpaceError};
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
 use snapshot_store::{Database, node};
@@ -15,7 +14,7 @@ use snapshot_store::{Database, node};
 use super::{Artifacts, Paths, checkpoint_name, if_exists};
 use crate::error::{HookError, Result};
 use crate::locks::CaptureClaim;
-use crate::panics::{self, lock};
+use crate::panics::lock;
 use crate::probe::Step;
 use crate::report;
 
@@ -23,16 +22,7 @@ use crate::report;
 /// checkpoint as `<path>.tmp`, so everything that a crash leaves is in that directory.
 const INNER: &str = "checkpoint";
 
-/// The free bytes that a checkpoint may need. It flushes the node's memtables, which are smaller
-/// than this.
-const ROOM_FOR_CHECKPOINT: u64 = 1 << 30;
-
 impl Artifacts {
-    pub(crate) fn has_room_for_checkpoint(&self) -> bool {
-        let room = space::require(&self.path, ROOM_FOR_CHECKPOINT);
-        !matches!(room, Err(SpaceError::TooLittle { .. }))
-    }
-
     /// Takes the checkpoint of `boundary`. It is discarded if the handler leaves before its content
     /// is fixed.
     pub(crate) fn checkpoint(
@@ -43,6 +33,8 @@ impl Artifacts {
         claim: &CaptureClaim,
     ) -> Result<()> {
         self.make_directory()?;
+        self.require_room_for_checkpoint()?;
+
         let paths = self.paths(checkpoint_name(boundary.epoch));
         let Paths { path, tmp } = &paths;
         let build = || {
@@ -50,7 +42,7 @@ impl Artifacts {
             let inner = tmp.join(INNER);
             self.step(Step::MakeCheckpoint, "create", tmp)?;
             fs::create_dir(tmp).map_err(HookError::io("create", tmp))?;
-            panics::caught(|| Ok(store.create_checkpoint(&inner)?))?;
+            store.create_checkpoint(&inner)?;
             if !claim.take() {
                 return Err(HookError::Abandoned);
             }

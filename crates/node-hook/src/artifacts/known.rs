@@ -1,14 +1,14 @@
 //! Remembers which snapshot files are the hook's own, and which one was verified last.
 //!
-//! Released nodes have a writer of their own, which uses the same directory and file names. The
-//! hook replaces it. If both are active, the node is misconfigured, which shows by files that are
-//! not the hook's.
+//! Released nodes have a writer of their own, which uses the same directory and file names. It
+//! must run only for an epoch that the hook has left to it. Otherwise the node is misconfigured,
+//! which shows by files that are not the hook's.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 
 use snapshot_file::SnapshotSummary;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
@@ -52,6 +52,10 @@ impl KnownFiles {
 
     pub(super) fn leave_to_node(&self, name: ArtifactName) {
         lock(&self.left_to_node).insert(name);
+    }
+
+    pub(super) fn left_to_node(&self) -> MutexGuard<'_, BTreeSet<ArtifactName>> {
+        lock(&self.left_to_node)
     }
 
     /// A snapshot in `directory` that another writer has made since the hook was built.

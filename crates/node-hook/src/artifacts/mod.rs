@@ -2,9 +2,11 @@
 //! and report each change to the probe before they make it. The caller decides what is made and
 //! removed.
 
+mod attempts;
 mod checkpoint;
-pub(crate) mod derived;
+mod derived;
 mod known;
+mod room;
 mod sidecar;
 pub(crate) mod snapshot;
 
@@ -20,13 +22,16 @@ use snapshot_format::Epoch;
 use snapshot_store::node::{Need, NodeStore};
 use snapshot_store::options::MergeRules;
 
+use self::attempts::OpenAttempts;
+pub(crate) use self::attempts::{Attempt, Work};
 use self::known::KnownFiles;
 pub(crate) use self::known::Summary;
+pub(crate) use self::room::{Kept, ROOM_FOR_THE_NODE};
 pub(crate) use self::snapshot::{Rows, SnapshotFile};
 use crate::config::Mode;
 use crate::error::{BuildError, HookError, Result};
 use crate::probe::{Probe, Step};
-use crate::report;
+use crate::{panics, report};
 
 /// The name of the directory of checkpoints and snapshots, inside the node's storage directory.
 pub const DIRECTORY: &str = "blob_info_snapshots";
@@ -52,6 +57,7 @@ pub(crate) struct Artifacts {
     /// work closes it.
     build_directory: Mutex<Option<fs::File>>,
     known: KnownFiles,
+    attempts: OpenAttempts,
 }
 
 /// The final path of an artifact, and the path that it has until it is complete.
@@ -71,6 +77,7 @@ impl Artifacts {
             probe,
             is_name_durable: AtomicBool::new(false),
             build_directory: Mutex::default(),
+            attempts: OpenAttempts::default(),
         }
     }
 
@@ -159,10 +166,15 @@ impl Artifacts {
         entries.map_err(HookError::io("read", &self.path))
     }
 
-    /// Removes the `.tmp` snapshots of Walrus's own writer and of older hooks, before such a writer
-    /// can be active.
+    /// Removes the `.tmp` snapshots that a crash left of Walrus's own writer and of older hooks.
     pub(crate) fn remove_foreign_temporary_files(&self) -> Result<()> {
-        self.remove_matching(|name| ArtifactName::parse(name).is_some_and(is_unfinished_snapshot))
+        // While this lock is held, the node's writer cannot start a file.
+        let left_to_node = self.known.left_to_node();
+        self.remove_matching(|name| {
+            ArtifactName::parse(name).is_some_and(|name| {
+                is_unfinished_snapshot(name) && !left_to_node.contains(&snapshot_name(name.epoch))
+            })
+        })
     }
 
     fn remove_matching(&self, matches: impl Fn(&str) -> bool) -> Result<()> {
@@ -269,7 +281,7 @@ impl Artifacts {
         is_wanted: impl FnOnce() -> bool,
         make: impl Fn() -> Result<T>,
     ) -> Result<T> {
-        let make = || make().inspect_err(|error| self.discard(paths, error));
+        let make = || panics::caught(&make).inspect_err(|error| self.discard(paths, error));
         match make() {
             Err(error) if error.is_failed_sync() && is_wanted() => {
                 report::retrying(&paths.path, &error);
@@ -282,10 +294,16 @@ impl Artifacts {
     /// Removes an artifact that could not be completed because of `error`. A durable artifact is
     /// never removed.
     fn discard(&self, paths: &Paths, error: &HookError) {
-        if error.is_unsynced_name() {
+        if error.is_unsynced_name() && !self.may_be_the_nodes(&paths.path) {
             report::cleanup(&paths.path, self.remove_finished(paths));
         }
         report::cleanup(&paths.path, self.remove_all(&paths.tmp));
+    }
+
+    /// Whether the node's own writer may have replaced the file at `path`.
+    fn may_be_the_nodes(&self, path: &Path) -> bool {
+        let left_to_node = self.known.left_to_node();
+        left_to_node.iter().any(|&name| self.path_of(name) == path)
     }
 
     /// Creates the temporary file.
@@ -306,11 +324,19 @@ impl Artifacts {
         Ok(file.sync()?)
     }
 
-    /// Renames a synced file into place.
-    fn commit(&self, paths: &Paths, file: AtomicFile) -> Result<()> {
+    /// Renames a synced file into place, unless `may_rename` fails at the last moment.
+    fn commit(
+        &self,
+        paths: &Paths,
+        file: AtomicFile,
+        may_rename: impl Fn() -> io::Result<()>,
+    ) -> Result<()> {
         file.commit_watched(|step| match step {
             PublishStep::Sync => Ok(()),
-            PublishStep::Rename => self.probe.step(Step::RenameSnapshot, &paths.path),
+            PublishStep::Rename => {
+                self.probe.step(Step::RenameSnapshot, &paths.path)?;
+                may_rename()
+            }
             PublishStep::SyncDirectory => self.probe.step(Step::SyncSnapshotName, &paths.path),
         })?;
         self.step(Step::SnapshotDone, "publish", &paths.path)

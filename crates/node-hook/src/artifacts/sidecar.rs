@@ -80,7 +80,7 @@ impl Artifacts {
             let mut file = self.create(paths, Replace::Allow)?;
             file.append(content)?;
             self.sync_file(paths, &mut file)?;
-            self.commit(paths, file)
+            self.commit(paths, file, || Ok(()))
         };
         self.write_with_retry(paths, || true, write)
     }

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -16,19 +15,19 @@ use snapshot_format::{Epoch, FormatVersion, Header, SectionId, max_size};
 use snapshot_store::node::NodeView;
 use snapshot_store::{CreateOptions, TableView, create_versioned};
 
-use super::{Artifacts, Paths, Summary, checkpoint_name, existing_file, snapshot_name, unfinished};
+use super::{
+    Artifacts, Paths, ROOM_FOR_THE_NODE, Summary, Work, checkpoint_name, existing_file, if_exists,
+    snapshot_name, unfinished,
+};
 use crate::error::{HookError, Result};
 use crate::probe::Step;
 use crate::report;
 use crate::scheduler::Token;
 
-/// The bytes that a snapshot leaves free. A memtable of the node needs them: RocksDB stops if it
-/// cannot flush it.
-pub(crate) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
-
-/// Only one thread reads, because the node needs its processors and nobody waits for the snapshot.
-pub(super) const OPTIONS: CreateOptions = CreateOptions {
-    threads: NonZeroUsize::new(1),
+/// Several threads scan, because the node's handler may be waiting, and because a view or checkpoint
+/// should be released soon.
+const OPTIONS: CreateOptions = CreateOptions {
+    threads: None,
     content: false,
     replace: Replace::Refuse,
 };
@@ -60,7 +59,7 @@ impl Artifacts {
         token: &Token,
     ) -> Result<Option<SnapshotFile>> {
         let path = self.path_of(snapshot_name(boundary.epoch));
-        let Some(snapshot) = self.verify(&path, token)? else {
+        let Some(snapshot) = self.verify(boundary.epoch, token)? else {
             return Ok(None);
         };
         let got = snapshot.summary.header;
@@ -83,17 +82,17 @@ impl Artifacts {
         cursor.element_index.checked_sub(1)
     }
 
-    /// The snapshot of `epoch`, with the index of its boundary's event. It is an error if it is
-    /// corrupt or was not made at a boundary.
+    /// The snapshot of `epoch`, if it exists, with the index of its boundary's event. It is an error
+    /// if it is corrupt or was not made at a boundary.
     pub(crate) fn valid_snapshot(
         &self,
         epoch: Epoch,
         token: &Token,
-    ) -> Result<(u64, SnapshotFile)> {
+    ) -> Result<Option<(u64, SnapshotFile)>> {
         let path = self.path_of(snapshot_name(epoch));
-        let snapshot = self.verify(&path, token)?;
-        let missing = || HookError::io("read", &path)(io::ErrorKind::NotFound.into());
-        let snapshot = snapshot.ok_or_else(missing)?;
+        let Some(snapshot) = self.verify(epoch, token)? else {
+            return Ok(None);
+        };
         let header = &snapshot.summary.header;
         let cursor = header.event_cursor();
         let got = if header.epoch() != epoch {
@@ -103,7 +102,7 @@ impl Artifacts {
         } else if cursor.event_id.is_none() || cursor.element_index == 0 {
             "no event".to_owned()
         } else {
-            return Ok((cursor.element_index - 1, snapshot));
+            return Ok(Some((cursor.element_index - 1, snapshot)));
         };
         Err(HookError::OtherBoundary {
             path,
@@ -112,9 +111,10 @@ impl Artifacts {
         })
     }
 
-    /// Verifies the snapshot at `path`, if there is one. An unchanged file is not read again: after
-    /// a restart, the boundary may come again and wait for a snapshot that the start has just read.
-    fn verify(&self, path: &Path, token: &Token) -> Result<Option<SnapshotFile>> {
+    /// Verifies the snapshot of `epoch`, if there is one. An unchanged file is not read again:
+    /// after a restart, a replayed boundary may wait for a snapshot that the start has just read.
+    fn verify(&self, epoch: Epoch, token: &Token) -> Result<Option<SnapshotFile>> {
+        let path = &self.path_of(snapshot_name(epoch));
         let fail = HookError::io("read", path);
         let Some(file) = existing_file(path)? else {
             return Ok(None);
@@ -122,8 +122,12 @@ impl Artifacts {
         let summary = match self.known.summary(&file) {
             Some(summary) => summary,
             None => {
+                // The node's writer may remove this name at any time.
+                let Some(opened) = if_exists(File::open(path)).map_err(&fail)? else {
+                    return Ok(None);
+                };
+                let _attempt = self.begin_attempt(epoch, Work::Verify)?;
                 self.step(Step::ReadSnapshot, "read", path)?;
-                let opened = File::open(path).map_err(&fail)?;
                 let summary = read(path, opened, Hashing::File, &token.progress());
                 let summary = summary.map_err(|error| token.or(error))?;
                 self.known.set_summary(&file, summary);
@@ -213,7 +217,7 @@ impl Artifacts {
         self.step(Step::ReadSnapshot, "read back", path)?;
         read_back(&mut file, &summary, &progress)
             .map_err(|source| HookError::ReadBack(path.clone(), Box::new(source)))?;
-        self.commit(paths, file)?;
+        self.commit(paths, file, || progress.check())?;
         Ok(summary)
     }
 }

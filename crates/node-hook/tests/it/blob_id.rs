@@ -9,7 +9,7 @@ use crate::common::probe::{Ask, Gate};
 use crate::common::signer::{Hand, SHARDS, only_blob_ids, with_blob_ids};
 use crate::common::store::{Act, Wilful};
 use crate::common::{
-    Hook, Node, begin, boundary, build, config, metric, scraped, write_rows, written,
+    Hook, Node, begin, boundary, build, config, deriving, metric, scraped, write_rows, written,
 };
 use crate::logs::logged;
 use crate::misconfigured::told;
@@ -171,7 +171,7 @@ async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
         keeper.wait();
         // The file is there and counted, and the one who computes its ID does not move until the
         // gate opens.
-        assert_eq!(node.names(), written(7));
+        assert_eq!(node.names(), deriving(7));
         assert_eq!(hook.metric("last_epoch"), Some(7.0));
 
         assert_eq!(hook.boundary(8).await, Outcome::Taken);
@@ -237,6 +237,8 @@ async fn blob_id_job_pauses_during_checkpoint() {
     let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
+    // The job may have paused before, for the snapshot's own work.
+    actions.try_iter().for_each(drop);
     store.on_checkpoint(Act::Hang);
     let mut at_boundary = pin!(hook.capture(boundary(8)));
     begin(at_boundary.as_mut()).await;

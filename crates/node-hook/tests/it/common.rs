@@ -368,6 +368,17 @@ pub(crate) fn written(epoch: u32) -> [String; 2] {
     ["bin", "invalid-blobs"].map(|kind| format!("snapshot_epoch_{epoch}.{kind}"))
 }
 
+/// The marker of the first attempt at an epoch. It exists while the hook works, and after a crash.
+pub(crate) fn marker(epoch: u32) -> String {
+    format!("snapshot_epoch_{epoch}.attempt-1")
+}
+
+/// As [`written`], while the digests are computed.
+pub(crate) fn deriving(epoch: u32) -> [String; 3] {
+    let [snapshot, list] = written(epoch);
+    [marker(epoch), snapshot, list]
+}
+
 /// The names in a directory, sorted; none if it is not there.
 pub(crate) fn names(dir: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(dir) else {

@@ -2,15 +2,20 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 use std::{env, fs};
 
-use crate::common::probe::Recorder;
+use crate::common::probe::{Ask, Gate, Recorder};
 use crate::common::signer::with_blob_ids;
-use crate::common::{Node, build, config, left, names, written};
+use crate::common::{Node, boundary, build, config, key, names, write_rows, written};
+use crate::logs::logged;
 use crate::misconfigured::refused;
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
+use node_hook::{BlobInfoSnapshotConfig, Epoch, Mode, Outcome, Probe, Stage, Step};
 use snapshot_format::{Framing, max_size};
 use snapshot_store::{Database, OpenOptions, TableView as _};
+
+const CHECKPOINT_MODES: [Mode; 2] = [Mode::Checkpoint, Mode::Snapshot];
 
 /// Tells a child where its small file system is mounted.
 const SMALL_DISK: &str = "NODE_HOOK_TEST_DISK";
@@ -58,6 +63,30 @@ fn fill(path: &Path, leave: u64) {
     fs::write(path.join("ballast"), vec![1; ballast]).expect("written");
 }
 
+/// Writes so many MiB that do not compress, always under the same keys.
+fn write_slivers(node: &Node, family: &str, megabytes: u32) {
+    let mut state = 1_u64;
+    let words = (0..1 << 17).flat_map(|_| {
+        state = state.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23) ^ 1;
+        state.to_le_bytes()
+    });
+    let sliver: Vec<u8> = words.collect();
+
+    let family = node.db.cf_handle(family).expect("there");
+    for number in 0..megabytes {
+        node.db
+            .put_cf(family, key(number), &sliver)
+            .expect("written");
+    }
+}
+
+fn flush(node: &Node) {
+    for name in ["per_object_blob_info", "storage_pool_info", "slivers"] {
+        let family = node.db.cf_handle(name).expect("there");
+        node.db.flush_cf(family).expect("flushed");
+    }
+}
+
 #[test]
 fn a_snapshot_that_does_not_fit_is_an_error_and_made_once_it_does() {
     if !is_child(
@@ -67,8 +96,10 @@ fn a_snapshot_that_does_not_fit_is_an_error_and_made_once_it_does() {
         return;
     }
     let node = node_on_small_disk();
+    write_rows(&node.db, 0, 50_000);
+    flush(&node);
     // Enough for the snapshot, but a node needs some room too.
-    fill(node.storage(), 63);
+    fill(node.storage(), 64 + 3);
     let probe = Recorder::new();
     let hook = node.hook_with_probe(Mode::Snapshot, probe.clone());
     assert_eq!(block_on(hook.boundary(7)), Outcome::Taken);
@@ -164,46 +195,183 @@ fn a_blob_id_takes_room_for_half_the_file() {
 }
 
 #[test]
-fn the_older_checkpoint_goes_first_if_room_demands_it() {
-    if !is_child("the_older_checkpoint_goes_first_if_room_demands_it", 200) {
+fn checkpoint_is_refused_if_its_flush_does_not_fit() {
+    if !is_child("checkpoint_is_refused_if_its_flush_does_not_fit", 400) {
         return;
     }
-    let order = |node: &Node, mode| {
-        assert_eq!(
-            block_on(node.hook(Mode::Checkpoint).boundary(6)),
-            Outcome::Taken
-        );
-        let probe = Recorder::new();
-        let hook = node.hook_with_probe(mode, probe.clone());
+    let node = node_on_small_disk();
+    // Both memtables are too small to be flushed by RocksDB itself.
+    write_slivers(&node, "slivers", 45);
+    write_slivers(&node, "default", 45);
+    fill(node.storage(), 80);
+    let free = || snapshot_file::space::available(node.storage()).expect("told");
+
+    for mode in CHECKPOINT_MODES {
+        let hook = node.hook(mode);
+        let log = logged(async {
+            hook.hook.prepare(boundary(7));
+            hook.hook.idle().await;
+            assert_eq!(hook.boundary(7).await, Outcome::Failed(Stage::Checkpoint));
+        });
+        let refusals = log
+            .iter()
+            .filter(|line| line.contains("cannot flush the memtables"));
+        assert_eq!(refusals.count(), 2, "{log:?}");
+        assert_eq!(hook.failures(), 1.0);
+        assert!(node.names().is_empty());
+        assert!(free() > 79 << 20);
+        write_rows(&node.db, 400, 410);
+    }
+
+    assert_eq!(block_on(node.hook(Mode::Live).boundary(7)), Outcome::Taken);
+    assert_eq!(node.names(), written(7));
+}
+
+/// Reports each removal of a checkpoint.
+fn watch_removals() -> (Arc<dyn Probe>, mpsc::Receiver<()>) {
+    let (removed, removals) = mpsc::channel();
+    let probe = Ask(move |step, path: &Path| {
+        if step == Step::Removed && path.to_string_lossy().contains("checkpoint_epoch_") {
+            let _ = removed.send(());
+        }
+        Ok(())
+    });
+    (Arc::new(probe), removals)
+}
+
+/// Waits for the hook's disk watch, which needs no runtime.
+fn wait_until_released(node: &Node, removals: &mpsc::Receiver<()>) {
+    while node
+        .names()
+        .iter()
+        .any(|name| name.starts_with("checkpoint"))
+    {
+        let removal = removals.recv_timeout(Duration::from_secs(120));
+        removal.expect("the checkpoint is removed");
+    }
+}
+
+/// Replaces the node's 20 MiB of slivers, so that a checkpoint has the only link to the old ones.
+fn replace_slivers(node: &Node) {
+    write_slivers(node, "slivers", 20);
+    flush(node);
+    let slivers = node.db.cf_handle("slivers").expect("there");
+    node.db
+        .compact_range_cf(slivers, None::<&[u8]>, None::<&[u8]>);
+}
+
+#[test]
+fn kept_checkpoint_is_removed_once_it_holds_deleted_files() {
+    if !is_child(
+        "kept_checkpoint_is_removed_once_it_holds_deleted_files",
+        200,
+    ) {
+        return;
+    }
+    for mode in CHECKPOINT_MODES {
+        let node = node_on_small_disk();
+        replace_slivers(&node);
+        if mode == Mode::Snapshot {
+            // This row fails the snapshot, so its checkpoint stays.
+            let pools = node.db.cf_handle("storage_pool_info").expect("there");
+            node.db.put_cf(pools, key(1), [127]).expect("written");
+        }
+        let (probe, removals) = watch_removals();
+        let hook = node.hook_with_probe(mode, probe);
         assert_eq!(block_on(hook.boundary(7)), Outcome::Taken);
-        assert_eq!(node.names(), left(mode, 7));
-        let at = |wanted| {
-            let steps = probe.steps();
-            let at = steps.iter().position(|told| *told == wanted);
-            at.unwrap_or_else(|| panic!("{wanted:?} in {steps:?}"))
-        };
-        let removed = at((Step::RenameOld, "checkpoint_epoch_6".to_owned()));
-        let made = at((Step::CheckpointDone, "checkpoint_epoch_7".to_owned()));
-        removed < made
-    };
-    // Far below what a node needs to flush.
-    let small = node_on_small_disk();
-    assert!(
-        order(&small, Mode::Checkpoint),
-        "the older one is removed first"
-    );
-    let small = node_on_small_disk();
-    assert!(
-        !order(&small, Mode::Snapshot),
-        "it may not be a snapshot yet"
-    );
-    let large = Node::new();
-    let free = snapshot_file::space::available(large.storage()).expect("told");
-    if free > 2 << 30 {
-        assert!(
-            !order(&large, Mode::Checkpoint),
-            "the new one is durable first"
-        );
+        assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+        assert_eq!(hook.failures_in("retention"), 0.0);
+
+        replace_slivers(&node);
+        wait_until_released(&node, &removals);
+        assert_eq!(hook.failures_in("retention"), 1.0);
+
+        let free = snapshot_file::space::available(node.storage()).expect("told");
+        assert!(free > 170 << 20, "{free}");
+    }
+}
+
+#[test]
+fn leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode() {
+    let test = "leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode";
+    if !is_child(test, 200) {
+        return;
+    }
+    for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
+        let node = node_on_small_disk();
+        block_on(node.hook(Mode::Checkpoint).boundary(7));
+        fs::remove_file(node.path("checkpoint_epoch_7/BOUNDARY")).expect("removed");
+        fs::create_dir(node.path("checkpoint_epoch_6.unsound")).expect("made");
+        fs::create_dir(node.path("copy_of_checkpoint")).expect("made");
+        let (probe, removals) = watch_removals();
+        let hook = node.hook_with_probe(mode, probe);
+        block_on(hook.start());
+        assert_eq!(node.names().len(), 3);
+
+        fill(node.storage(), 63);
+        wait_until_released(&node, &removals);
+        assert_eq!(node.names(), ["copy_of_checkpoint"]);
+        assert_eq!(hook.failures_in("retention"), 2.0);
+    }
+}
+
+#[test]
+fn checkpoint_in_use_is_removed_and_counts_as_one_failure() {
+    if !is_child(
+        "checkpoint_in_use_is_removed_and_counts_as_one_failure",
+        200,
+    ) {
+        return;
+    }
+    let node = node_on_small_disk();
+    let (gate, keeper) = Gate::at(Step::WriteSnapshot);
+    let hook = node.hook_with_probe(Mode::Snapshot, gate);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    assert_eq!(runtime.block_on(hook.capture(boundary(7))), Outcome::Taken);
+    keeper.wait();
+
+    fill(node.storage(), 63);
+    keeper.wait_for(Step::Removed);
+    keeper.open();
+    let file = runtime.block_on(async { hook.hook.snapshot_file(Epoch(7), Duration::MAX).await });
+    let error = file.expect_err("no file").to_string();
+    assert!(error.contains("the disk is nearly full"), "{error}");
+    runtime.block_on(hook.hook.idle());
+    assert!(node.names().is_empty());
+    assert_eq!((hook.failures(), hook.failures_in("retention")), (1.0, 1.0));
+}
+
+/// A disk with the given number of free bytes, which reports each time that it is asked.
+struct Reporting(u64, mpsc::Sender<()>);
+
+impl Probe for Reporting {
+    fn step(&self, _: Step, _: &Path) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn free_space(&self, _: &Path) -> std::io::Result<u64> {
+        let _ = self.1.send(());
+        Ok(self.0)
+    }
+}
+
+#[test]
+fn kept_checkpoint_stays_while_it_is_harmless() {
+    for (free, holds_deleted_files) in [(4 << 30, true), (64 << 20, false)] {
+        let node = Node::new();
+        replace_slivers(&node);
+        let (checked, checks) = mpsc::channel();
+        let hook = node.hook_with_probe(Mode::Checkpoint, Arc::new(Reporting(free, checked)));
+        assert_eq!(block_on(hook.boundary(7)), Outcome::Taken);
+        if holds_deleted_files {
+            replace_slivers(&node);
+        }
+
+        // A check is complete when the next one starts.
+        checks.try_iter().for_each(drop);
+        assert_eq!(checks.iter().take(2).count(), 2);
+        assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+        assert_eq!(hook.failures(), 0.0);
     }
 }
 

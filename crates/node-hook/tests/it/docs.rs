@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use node_hook::SnapshotHookConfig;
+use node_hook::{Mode, SnapshotHookConfig};
 use serde_yaml_ng::Value;
 
 fn path(path: &str) -> PathBuf {
@@ -36,11 +36,11 @@ fn blocks(text: &str, begin: &str, end: &str) -> BTreeSet<String> {
 fn the_code_in_the_docs_is_that_of_the_example() {
     let sources = [
         "examples/node/src/main.rs",
-        "examples/node/src/node.rs",
+        "examples/node/src/blob_info_snapshot_writer.rs",
         "crates/node-hook/tests/it/node_types.rs",
     ];
     let example = blocks(&sources.map(file).concat(), "// hook", "// end");
-    assert_eq!(example.len(), 5, "{example:?}");
+    assert_eq!(example.len(), 7, "{example:?}");
     assert_eq!(
         blocks(&file("docs/lifecycle.md"), "```rust", "```"),
         example
@@ -66,6 +66,7 @@ fn the_dependencies_in_the_docs_are_those_of_the_example() {
     let docs = blocks(&file("docs/lifecycle.md"), "```toml", "```");
     assert_eq!(docs, BTreeSet::from([format!("{table}\n{dependency}")]));
     let readme = blocks(&file("README.md"), "```toml", "```");
+    let dependency = dependency.replace(", optional = true", "");
     assert_eq!(readme, BTreeSet::from([dependency]));
 }
 
@@ -136,27 +137,31 @@ fn comment<'a>(source: &'a str, setting: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_example_configuration_has_every_setting_with_its_default() {
+fn the_example_configuration_has_every_setting_and_recommends_mode_live() {
     let defaults = SnapshotHookConfig::default();
     let source = file("crates/node-hook/src/config.rs");
     let table = file("docs/lifecycle.md");
     let mut example =
-        "# The hook's section of the storage node's configuration, with every setting at its \
-         default. See docs/lifecycle.md.\nblob_info_snapshot_hook:\n"
+        "# The hook's optional section of the storage node's configuration. See docs/lifecycle.md.\n\
+         # It has the recommended mode, and every other setting at its default.\n\
+         blob_info_snapshot_hook:\n"
             .to_owned();
     for line in serde_yaml_ng::to_string(&defaults).expect("text").lines() {
         let (setting, default) = line.split_once(": ").expect("a setting");
         for said in comment(&source, setting) {
             let _ = writeln!(example, "  # {said}");
         }
-        let _ = writeln!(example, "  {line}");
+        let value = if setting == "mode" { "live" } else { default };
+        let _ = writeln!(example, "  {setting}: {value}");
         let row = format!("| `{setting}` | `{default}` |");
         assert!(table.contains(&row), "docs/lifecycle.md has no {row}");
     }
     let read: Value = serde_yaml_ng::from_str(&example).expect("YAML");
     let read = read["blob_info_snapshot_hook"].clone();
     let read: SnapshotHookConfig = serde_yaml_ng::from_value(read).expect("settings");
-    assert_eq!(read, defaults);
+    let mut recommended = defaults;
+    recommended.mode = Mode::Live;
+    assert_eq!(read, recommended);
 
     let name = "ops/blob_info_snapshot.example.yaml";
     if std::env::var_os("REWRITE_DOCS").is_some() {

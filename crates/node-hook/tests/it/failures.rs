@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::common::probe::{Ask, Gate, Recorder};
 use crate::common::store::{Act, Hanging, Wilful};
-use crate::common::{Node, boundary, handled, left, names, written};
+use crate::common::{Node, boundary, handled, left, marker, names, written};
 use node_hook::{Mode, Outcome, Stage, Step};
 
 /// The modes that begin with a checkpoint.
@@ -103,11 +103,16 @@ async fn a_store_that_hangs_does_not_hold_the_boundary() {
         assert_eq!(
             node.names(),
             match mode {
-                Mode::Checkpoint => &["checkpoint_epoch_6", "checkpoint_epoch_7.tmp"][..],
+                Mode::Checkpoint => &[
+                    "checkpoint_epoch_6",
+                    "checkpoint_epoch_7.tmp",
+                    "snapshot_epoch_7.attempt-1"
+                ][..],
                 _ => &[
                     "checkpoint_epoch_7.tmp",
                     "snapshot_epoch_6.bin",
-                    "snapshot_epoch_6.invalid-blobs"
+                    "snapshot_epoch_6.invalid-blobs",
+                    "snapshot_epoch_7.attempt-1"
                 ],
             }
         );
@@ -185,11 +190,12 @@ async fn a_checkpoint_with_the_right_content_is_published_after_the_time_limit()
     let at_boundary = hook.capture(boundary(7));
     let (outcome, keeper) = tokio::join!(at_boundary, limit_passes);
     assert_eq!(outcome, Outcome::Taken);
-    assert_eq!(node.names(), ["checkpoint_epoch_7.tmp"]);
+    assert_eq!(node.names(), ["checkpoint_epoch_7.tmp", &marker(7)]);
     crate::common::write_rows(&node.db, 400, 500);
     keeper.open();
     let keeper = tokio::task::spawn_blocking(move || keeper.wait_for(Step::CheckpointDone));
     keeper.await.expect("no panic");
+    hook.hook.shutdown().await;
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
     assert!(Node::snapshot_of(&node.path("checkpoint_epoch_7"), &boundary(7)) == expected);
     assert_eq!(hook.failures(), 0.0);

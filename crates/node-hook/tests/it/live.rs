@@ -9,7 +9,8 @@ use std::sync::Arc;
 use crate::common::probe::{Ask, Gate};
 use crate::common::store::{Act, Wilful};
 use crate::common::{
-    Node, begin, boundary, database_options, families, flip, handled, identity, write_rows, written,
+    Node, begin, boundary, database_options, families, flip, handled, identity, marker, write_rows,
+    written,
 };
 use crate::logs::logged;
 use node_hook::{Mode, Outcome, SkipReason, Stage, Step};
@@ -25,7 +26,7 @@ async fn the_file_has_the_rows_of_the_boundary_and_the_node_goes_on() {
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
     // No checkpoint is there, and events go on.
-    assert!(node.names().is_empty());
+    assert_eq!(node.names(), [marker(7)]);
     handled(&node.db, 701);
     write_rows(&node.db, 100, 500);
     let objects = node.db.cf_handle("per_object_blob_info").expect("there");

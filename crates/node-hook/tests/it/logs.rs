@@ -175,6 +175,7 @@ fn the_digest_is_logged_as_operators_compare_it() {
     let digest = format!("digest={}", summary.digest);
     let line = log.iter().find(|line| line.contains(&digest));
     assert!(line.is_some_and(|line| line.starts_with("INFO")), "{log:?}");
+    assert!(line.is_some_and(|line| !line.contains("Some(")), "{log:?}");
     assert_eq!(boundary(7).epoch, summary.header.epoch());
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use crate::common::probe::{Gate, Recorder};
 use crate::common::{
-    Node, boundary, config, database_options, families, handled, header, write_rows, written,
+    Node, boundary, config, database_options, families, handled, header, marker, write_rows,
+    written,
 };
 use node_hook::{DIRECTORY, FormatVersion, Mode, Outcome, SkipReason, SnapshotHook, Step};
 use prometheus::Registry;
@@ -106,7 +107,7 @@ async fn rows_written_after_the_boundary_are_not_in_its_snapshot() {
     let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     keeper.wait();
-    assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+    assert_eq!(node.names(), ["checkpoint_epoch_7", &marker(7)]);
     write_rows(&node.db, 350, 600);
     for name in ["per_object_blob_info", "storage_pool_info"] {
         let family = node.db.cf_handle(name).expect("there");

@@ -1,5 +1,8 @@
 //! The test that `docs/lifecycle.md` gives a node. Our types stand in, under Walrus's names.
 
+#![allow(unexpected_cfgs, reason = "`msim` is a configuration of Walrus")]
+#![cfg(target_os = "linux")]
+
 use node_tables::BlobInfo;
 use node_tables::merge::{
     BlobInfoOperand as BlobInfoMergeOperand, PerObjectOperand as PerObjectBlobInfoMergeOperand,
@@ -8,15 +11,20 @@ use node_tables::merge::{
 };
 use snapshot_format::{PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo};
 
+mod blob_info_snapshot {
+    pub(crate) const SNAPSHOT_FORMAT_VERSION: u32 = 1;
+}
+
 // hook
+#[cfg(all(target_os = "linux", not(msim)))]
 #[test]
-fn snapshot_hook_knows_every_variant() -> Result<(), node_hook::VariantError> {
+fn snapshot_hook_knows_the_format() -> Result<(), node_hook::VariantError> {
     use node_hook::check_variants as check;
+    type PooledOperand = PerObjectPooledBlobInfoMergeOperand;
+    assert_eq!(blob_info_snapshot::SNAPSHOT_FORMAT_VERSION, 1);
     check::<BlobInfo, BlobInfoMergeOperand>("aggregate_blob_info")?;
     check::<PerObjectBlobInfo, PerObjectBlobInfoMergeOperand>("per_object_blob_info")?;
-    check::<PerObjectPooledBlobInfo, PerObjectPooledBlobInfoMergeOperand>(
-        "per_object_pooled_blob_info",
-    )?;
+    check::<PerObjectPooledBlobInfo, PooledOperand>("per_object_pooled_blob_info")?;
     check::<StoragePoolInfo, StoragePoolInfoMergeOperand>("storage_pool_info")
 }
 // end

@@ -97,7 +97,7 @@ async fn a_flush_that_fails_or_hangs_costs_the_boundary_nothing() {
     hook.hook.idle().await;
     assert_eq!(store.flushes(), 3);
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
-    assert_eq!(hook.failures(), 0.0);
+    assert_eq!(hook.failures(), 1.0, "only the panic is counted");
 
     hook.hook.prepare(boundary(8));
     hook.hook.idle().await;

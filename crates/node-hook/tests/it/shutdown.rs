@@ -5,8 +5,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use crate::common::probe::{Gate, GateKeeper};
-use crate::common::{Node, begin, boundary, config, written};
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook, Step};
+use crate::common::store::{Act, Wilful};
+use crate::common::{Node, begin, boundary, config, marker, written};
+use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook, Stage, Step};
 use tokio::runtime::Runtime;
 
 fn runtime() -> Runtime {
@@ -42,6 +43,10 @@ fn at_work(node: Node, mode: Mode, step: Step) -> (Node, Runtime, crate::common:
 /// Only the checkpoint is left, and the next start makes the snapshot of it.
 fn resumed(node: &Node, keeper: &GateKeeper) {
     keeper.wait_for(Step::Removed);
+    // The job's last action is to remove its marker.
+    while node.names().contains(&marker(7)) {
+        std::thread::yield_now();
+    }
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
     let expected = Node::snapshot_of(&node.path("checkpoint_epoch_7"), &boundary(7));
     let hook = node.hook(Mode::Snapshot);
@@ -163,4 +168,42 @@ fn jobs_that_were_not_begun_are_left_to_the_next_start() {
     drop(hook);
     drop(runtime);
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+}
+
+#[tokio::test]
+async fn shutdown_releases_the_database_and_fails_later_boundaries() {
+    for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
+        let node = Node::new();
+        let hook = node.hook(mode);
+        hook.start().await;
+        assert_eq!(hook.boundary(7).await, Outcome::Taken);
+        let before = node.names();
+
+        hook.hook.shutdown().await;
+        assert_eq!(Arc::strong_count(&node.db), 1, "{mode}");
+        hook.hook.prepare(boundary(8));
+        assert_eq!(hook.boundary(8).await, Outcome::Failed(Stage::Checkpoint));
+        assert_eq!(hook.failures(), 1.0);
+        assert_eq!(node.names(), before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shutdown_waits_for_a_checkpoint_that_its_boundary_has_left() {
+    let node = Node::new();
+    let (store, hanging) = Wilful::new(node.store());
+    store.on_checkpoint(Act::Hang);
+    let hook = node.hook_with_store(Mode::Snapshot, store);
+    {
+        let mut at_boundary = pin!(hook.capture(boundary(7)));
+        begin(at_boundary.as_mut()).await;
+        hanging.wait();
+    }
+
+    let mut shutdown = pin!(hook.hook.shutdown());
+    begin(shutdown.as_mut()).await;
+    hanging.go_on(Act::Pass);
+    shutdown.await;
+    assert_eq!(Arc::strong_count(&node.db), 1);
+    assert!(node.names().is_empty());
 }

@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use crate::common::probe::{Ask, Gate, Recorder};
 use crate::common::{
-    Node, begin, boundary, files_like, handled, header, left, names, write_rows, written,
+    Node, begin, boundary, files_like, handled, header, left, marker, names, write_rows, written,
 };
 use node_hook::{EpochBoundary, Mode, Outcome, Step};
 use snapshot_format::{EventCursor, Header};
@@ -474,6 +474,7 @@ async fn a_boundary_does_not_wait_for_a_snapshot_that_is_resumed() {
         [
             "checkpoint_epoch_7",
             "checkpoint_epoch_8",
+            &marker(7),
             "snapshot_epoch_7.bin.unfinished"
         ]
     );
@@ -532,7 +533,7 @@ async fn leftovers_of_snapshots_go_while_a_checkpoint_of_their_epoch_is_made() {
     keeper.wait();
     hook.hook.start();
     keeper.wait_for(Step::Removed);
-    assert!(node.names().is_empty());
+    assert_eq!(node.names(), [marker(7)]);
     keeper.open();
     assert_eq!(at_boundary.await, Outcome::Taken);
 }

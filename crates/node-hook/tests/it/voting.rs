@@ -343,3 +343,19 @@ fn metrics_of_encoding_stay_free_if_the_node_encodes() {
         .iter()
         .for_each(|name| register(&registry, name));
 }
+
+#[tokio::test]
+async fn node_that_encodes_refuses_a_sealed_file() {
+    let node = Node::new();
+    let registry = Registry::new();
+    let builder =
+        SnapshotHook::builder(config(Mode::Live), node.storage(), &registry, node.store());
+    let builder = builder.node_encodes();
+    let error = with_causes(&builder.check().expect_err("the framing is sealed"));
+    assert!(error.contains("framing to counted"), "{error}");
+
+    let hook = builder.build().expect("the node starts");
+    let hook = Hook { hook, registry };
+    assert_eq!(hook.boundary(7).await, Outcome::Taken);
+    assert_eq!(file(&hook, 7).await, Err(SnapshotFileError::Sealed));
+}

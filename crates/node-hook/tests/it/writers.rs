@@ -16,7 +16,7 @@ use snapshot_format::{CountedHeader, Framing, Header};
 const MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
 
 /// The writer of a released node, in the directory of its snapshots.
-struct Writer {
+pub(crate) struct Writer {
     directory: PathBuf,
 }
 
@@ -31,7 +31,7 @@ impl Writer {
     }
 
     /// Writes the file of an epoch unless it is there, and removes all others.
-    fn write(&self, epoch: u32, bytes: &[u8]) {
+    pub(crate) fn write(&self, epoch: u32, bytes: &[u8]) {
         fs::create_dir_all(&self.directory).expect("made");
         if !self.finished(epoch).exists() {
             self.replace(epoch, bytes);
@@ -46,12 +46,12 @@ impl Writer {
     }
 
     /// Writes the file of an epoch, whose name was free when it began.
-    fn replace(&self, epoch: u32, bytes: &[u8]) {
+    pub(crate) fn replace(&self, epoch: u32, bytes: &[u8]) {
         self.begin(epoch, bytes);
         fs::rename(self.unfinished(epoch), self.finished(epoch)).expect("renamed");
     }
 
-    fn begin(&self, epoch: u32, bytes: &[u8]) {
+    pub(crate) fn begin(&self, epoch: u32, bytes: &[u8]) {
         let unfinished = self.unfinished(epoch);
         if unfinished.exists() {
             fs::remove_file(&unfinished).expect("removed");
@@ -60,13 +60,13 @@ impl Writer {
     }
 }
 
-fn writer(node: &Node) -> Writer {
+pub(crate) fn writer(node: &Node) -> Writer {
     let directory = node.directory();
     Writer { directory }
 }
 
 /// What it writes of the tables as they are now.
-fn counted(node: &Node, epoch: u32) -> Vec<u8> {
+pub(crate) fn counted(node: &Node, epoch: u32) -> Vec<u8> {
     let boundary = boundary(epoch);
     node.file_now(&Header::Counted(CountedHeader {
         epoch: boundary.epoch,

@@ -1,0 +1,124 @@
+//! Checks that the hook does not stop its node: it does not repeat an abort, and it neither takes
+//! nor keeps a checkpoint on a nearly full disk.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use node_hook::Step;
+use snapshot_format::Epoch;
+
+use super::report::Finding;
+
+/// The free bytes of a nearly full disk.
+pub(super) const SCARCE: u64 = 1 << 20;
+
+/// The number of crashes after which the hook must leave an epoch alone.
+const MAX_ABORTS: u32 = 2;
+
+/// Only a hook that does not watch the disk at all reaches this limit.
+pub(super) const WATCH_LIMIT: Duration = Duration::from_secs(120);
+
+/// The situations of a node in which the hook could harm it, and what the hook has done in them.
+#[derive(Debug, Default)]
+pub(super) struct Dangers {
+    /// For each epoch with a fatal step: that step, and how often the hook has taken it.
+    fatal: BTreeMap<Epoch, (Step, u32)>,
+    /// For each epoch whose boundary the node has reached: how often its process was killed since.
+    kills: BTreeMap<Epoch, u32>,
+    pub(super) is_scarce_at_boundary: bool,
+    has_taken_checkpoint_without_room: bool,
+    /// Whether the hook's next check of the disk finds it nearly full.
+    is_scarce_once: bool,
+    /// The hook's checks of the disk since it was last filled.
+    disk_checks: u32,
+}
+
+impl Dangers {
+    /// The node has reached the boundary of `epoch`, possibly again.
+    pub(super) fn reach(&mut self, epoch: Epoch, fatal_step: Option<Step>) {
+        self.kills.entry(epoch).or_default();
+        if let Some(step) = fatal_step {
+            self.fatal.entry(epoch).or_insert((step, 0));
+        }
+    }
+
+    /// Whether `step` on an artifact of `epoch` aborts the process. The abort is counted.
+    pub(super) fn aborts_at(&mut self, step: Step, epoch: Epoch) -> bool {
+        match self.fatal.get_mut(&epoch) {
+            Some((fatal_step, aborts)) if *fatal_step == step => {
+                *aborts += 1;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn note_kill(&mut self) {
+        self.kills.values_mut().for_each(|kills| *kills += 1);
+    }
+
+    pub(super) fn note_checkpoint(&mut self) {
+        self.has_taken_checkpoint_without_room |= self.is_scarce_at_boundary;
+    }
+
+    pub(super) fn fill_disk(&mut self) {
+        self.is_scarce_once = true;
+        self.disk_checks = 0;
+    }
+
+    /// Counts a check of the hook's disk watch, and returns whether the disk is nearly full.
+    pub(super) fn check_disk(&mut self) -> bool {
+        self.disk_checks += 1;
+        std::mem::take(&mut self.is_scarce_once)
+    }
+
+    /// Whether the check that found the full disk has ended, which the start of the next one shows.
+    pub(super) const fn has_seen_full_disk(&self) -> bool {
+        self.disk_checks >= 2
+    }
+
+    pub(super) fn require_harmless(&self) -> Result<(), Finding> {
+        if self.has_taken_checkpoint_without_room {
+            return Err(Finding::Harm("took a checkpoint on a full disk".to_owned()));
+        }
+        for (epoch, &(step, aborts)) in &self.fatal {
+            if aborts > MAX_ABORTS {
+                let harm = format!("aborted {aborts} times at {step:?} of epoch {epoch}");
+                return Err(Finding::Harm(harm));
+            }
+        }
+        Ok(())
+    }
+
+    /// The newest epoch that the hook may leave alone: the node was killed often enough, and the
+    /// markers in the hook's `directory` show that the hook was at work then.
+    pub(super) fn epoch_left_alone(&self, directory: &Path) -> Option<Epoch> {
+        let has_last_marker = |epoch: Epoch| {
+            ["attempt", "verify-attempt"].iter().any(|kind| {
+                let marker = format!("snapshot_epoch_{epoch}.{kind}-{MAX_ABORTS}");
+                directory.join(marker).exists()
+            })
+        };
+        self.kills
+            .iter()
+            .rev()
+            .find(|&(&epoch, &kills)| kills >= MAX_ABORTS && has_last_marker(epoch))
+            .map(|(&epoch, _)| epoch)
+    }
+}
+
+/// Makes the hook in `directory` forget all crashes, as an operator may.
+pub fn remove_markers(directory: &Path) -> io::Result<()> {
+    if !directory.exists() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().contains("attempt-") {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! The last step of the pipeline: the content digest of an artifact and, for a snapshot, its blob ID
+//! and attestation. Nothing waits for these, and a newer artifact cancels them.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use snapshot_file::naming::ArtifactName;
+
+use crate::artifacts::{Summary, Work};
+use crate::boundary::Stage;
+use crate::panics;
+use crate::pipeline::Pipeline;
+use crate::report;
+use crate::scheduler::Token;
+#[cfg(feature = "blob-id")]
+use crate::{artifacts::snapshot_name, blob_id::BlobIds, error::HookError, panics::lock};
+
+impl Pipeline {
+    /// Starts deriving the values of the artifact `name`, which is `snapshot` or a checkpoint.
+    pub(crate) fn derive(self: &Arc<Self>, name: ArtifactName, snapshot: Option<Summary>) {
+        let first_stage = if self.config.content_digest {
+            Stage::Content
+        } else if self.config.blob_id {
+            Stage::BlobId
+        } else {
+            return;
+        };
+
+        let this = Arc::clone(self);
+        let started = self.scheduler.derive(move |token| {
+            this.count_panic(first_stage, || {
+                this.derive_all(first_stage, name, snapshot, token);
+            });
+        });
+        if let Err(error) = started {
+            self.report.failed(first_stage, &error);
+        }
+    }
+
+    #[cfg_attr(not(feature = "blob-id"), expect(unused_variables))]
+    fn derive_all(
+        &self,
+        first_stage: Stage,
+        name: ArtifactName,
+        snapshot: Option<Summary>,
+        token: &Token,
+    ) {
+        // `check` pauses until the work on files is done, so a crash in that work is not blamed on
+        // this job.
+        if token.progress().check().is_err() {
+            return;
+        }
+        let _attempt = match self.artifacts.begin_attempt(name.epoch, Work::Produce) {
+            Ok(attempt) => attempt,
+            Err(error) => return self.report.failed(first_stage, &error),
+        };
+
+        if self.config.content_digest {
+            self.derive_content_digest(name, token);
+        }
+        #[cfg(feature = "blob-id")]
+        if let (Some(blob_ids), Some(snapshot)) = (&self.blob_ids, snapshot) {
+            self.derive_blob_id(blob_ids, snapshot, token);
+        }
+    }
+
+    fn derive_content_digest(&self, name: ArtifactName, token: &Token) {
+        let started = Instant::now();
+        match panics::caught(|| self.artifacts.content_digest(name, token)) {
+            Ok(digest) => self.report.content_digest(name.epoch, &digest, started),
+            // A newer boundary may have removed the artifact under this job, which is no failure.
+            // `check` pauses until that boundary's work is done, and then shows the cancellation.
+            Err(_) if token.progress().check().is_err() => {
+                report::content_digest_cancelled(name.epoch);
+            }
+            Err(error) => {
+                let error = self.disk_watch.explain(name.epoch, error);
+                self.report.failed(Stage::Content, &error);
+            }
+        }
+    }
+
+    #[cfg(feature = "blob-id")]
+    fn derive_blob_id(&self, blob_ids: &BlobIds, snapshot: Summary, token: &Token) {
+        let (epoch, started) = (snapshot.header.epoch(), Instant::now());
+        let mut stage = Stage::BlobId;
+        let derived = panics::caught(|| {
+            let metadata = blob_ids.encode(&self.artifacts, snapshot, token)?;
+            let path = self.artifacts.path_of(snapshot_name(epoch));
+            self.report
+                .blob_id(&snapshot, &metadata.blob_id(), &path, started);
+            stage = Stage::Attest;
+            let Some(attestation) = blob_ids.sign(&snapshot, &metadata, token)? else {
+                return Ok(());
+            };
+            // Without this lock, the attestation could appear after its snapshot was removed.
+            let _writing = lock(&self.writing);
+            if token.is_cancelled() {
+                return Err(HookError::Stopped);
+            }
+            self.artifacts
+                .write_attestation(epoch, &attestation.to_json())?;
+            report::attestation(epoch, &attestation.public_key);
+            Ok(())
+        });
+        match derived.map_err(|error| token.or(error)) {
+            Ok(()) => {}
+            Err(HookError::Stopped) => report::blob_id_cancelled(epoch),
+            // The node's own writer replaces the hook's file if it started before that file
+            // existed.
+            Err(HookError::OtherWriter(_)) => self.report_other_writer(),
+            Err(error) => self.report.failed(stage, &error),
+        }
+    }
+}

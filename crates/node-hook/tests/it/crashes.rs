@@ -1,0 +1,203 @@
+//! Work that ends the process is tried twice for each epoch. Here a probe simulates the end of the
+//! process; `examples/node/src/bin/aborts.rs` really aborts.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+use std::{fs, io};
+
+use node_hook::{Epoch, Mode, Outcome, Probe, Step};
+
+use crate::common::probe::Recorder;
+use crate::common::{Hook, Node, boundary, left, marker, written};
+use crate::logs::logged;
+
+const MODES: [Mode; 3] = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
+
+/// Ends the process at a step on a path whose name ends in `suffix`. Nothing changes the disk
+/// afterwards.
+struct Fatal {
+    step: Step,
+    suffix: &'static str,
+    has_crashed: AtomicBool,
+}
+
+impl Probe for Fatal {
+    fn step(&self, step: Step, path: &Path) -> io::Result<()> {
+        if step == self.step && path.to_string_lossy().ends_with(self.suffix) {
+            self.has_crashed.store(true, SeqCst);
+        }
+        self.attempt()
+    }
+
+    fn attempt(&self) -> io::Result<()> {
+        if self.has_crashed.load(SeqCst) {
+            return Err(io::Error::other("the process has ended"));
+        }
+        Ok(())
+    }
+}
+
+/// Starts the node and replays the boundary of epoch 7. Returns the hook unless it has crashed.
+async fn run(node: &Node, mode: Mode, step: Step, suffix: &'static str) -> Option<Hook> {
+    let probe = Arc::new(Fatal {
+        step,
+        suffix,
+        has_crashed: AtomicBool::new(false),
+    });
+    let hook = node.hook_with_probe(mode, probe.clone());
+    hook.start().await;
+    hook.boundary(7).await;
+    (!probe.has_crashed.load(SeqCst)).then_some(hook)
+}
+
+/// Runs the node until it stays up, and returns the number of crashes with the last hook.
+async fn supervise(node: &Node, mode: Mode, step: Step, suffix: &'static str) -> (u32, Hook) {
+    for crashes in 0..8 {
+        if let Some(hook) = run(node, mode, step, suffix).await {
+            return (crashes, hook);
+        }
+    }
+    panic!("mode {mode} crashes at {step:?} in every run");
+}
+
+#[tokio::test]
+async fn crash_at_the_same_step_happens_twice_and_the_next_epoch_works() {
+    let of_checkpoint = [
+        (Step::MakeCheckpoint, ""),
+        (Step::SyncRecord, ""),
+        (Step::RenameCheckpoint, ""),
+    ];
+    let of_snapshot = [
+        (Step::WriteSnapshot, ".bin"),
+        (Step::AppendSnapshot, ".bin"),
+        (Step::ReadSnapshot, ".bin"),
+        (Step::WriteSnapshot, ".invalid-blobs"),
+    ];
+    for mode in MODES {
+        let mut places = vec![(Step::ReadRows, "")];
+        if mode != Mode::Live {
+            places.extend(of_checkpoint);
+        }
+        if mode != Mode::Checkpoint {
+            places.extend(of_snapshot);
+        }
+
+        let node = Node::new();
+        for (step, suffix) in places {
+            let (crashes, hook) = supervise(&node, mode, step, suffix).await;
+            assert_eq!(crashes, 2, "{mode}, {step:?} {suffix}");
+            assert_eq!(hook.failures(), 1.0, "{mode}, {step:?} {suffix}");
+
+            let next = node.hook(mode);
+            assert_eq!(next.boundary(8).await, Outcome::Taken);
+            assert_eq!(node.names(), left(mode, 8), "{mode}, {step:?} {suffix}");
+            fs::remove_dir_all(node.directory()).expect("removed");
+        }
+    }
+}
+
+#[test]
+fn crashed_epoch_is_left_alone_in_every_mode_until_its_marker_is_removed() {
+    let node = Node::new();
+    logged(async {
+        supervise(&node, Mode::Snapshot, Step::AppendSnapshot, "").await;
+    });
+    fs::remove_dir_all(node.path("checkpoint_epoch_7")).expect("a checkpoint");
+    let second_marker = node.path("snapshot_epoch_7.attempt-2");
+
+    for mode in MODES {
+        let probe = Recorder::new();
+        let hook = node.hook_with_probe(mode, probe.clone());
+        let log = logged(async {
+            hook.start().await;
+            hook.boundary(7).await;
+        });
+        assert_eq!(probe.count(Step::ReadDirectory), probe.told().len());
+        let [line] = &log[..] else {
+            panic!("{log:?}");
+        };
+        assert!(line.contains("the process ended twice"), "{line}");
+        assert!(line.contains(&*second_marker.to_string_lossy()), "{line}");
+    }
+
+    fs::remove_file(second_marker).expect("a marker");
+    let hook = node.hook(Mode::Live);
+    logged(async { assert_eq!(hook.boundary(7).await, Outcome::Taken) });
+    assert!(node.path("snapshot_epoch_7.bin").exists());
+    assert_eq!(hook.failures(), 0.0);
+}
+
+#[tokio::test]
+async fn crashes_of_the_list_or_the_digest_do_not_cost_the_snapshot() {
+    for mode in [Mode::Snapshot, Mode::Live] {
+        for (step, suffix) in [(Step::WriteSnapshot, "-blobs"), (Step::ReadRows, "")] {
+            let node = Node::new();
+            let expected = node.snapshot_now(&boundary(7));
+            let (_, hook) = supervise(&node, mode, step, suffix).await;
+
+            let file = hook.hook.snapshot_file(Epoch(7), Duration::MAX).await;
+            assert!(fs::read(file.expect("a file").path).expect("readable") == expected);
+            assert_eq!(hook.metric("last_epoch"), Some(7.0));
+        }
+    }
+}
+
+#[tokio::test]
+async fn crash_while_verifying_an_existing_snapshot_happens_twice() {
+    let node = Node::new();
+    node.hook(Mode::Live).boundary(7).await;
+    let (crashes, hook) = supervise(&node, Mode::Live, Step::ReadSnapshot, "").await;
+    assert_eq!(crashes, 2);
+    assert_eq!(hook.failures(), 1.0);
+    assert!(node.path("snapshot_epoch_7.bin").exists());
+}
+
+#[tokio::test]
+async fn single_crash_is_retried_and_failures_do_not_count_as_crashes() {
+    for mode in [Mode::Snapshot, Mode::Live] {
+        let node = Node::new();
+        assert!(run(&node, mode, Step::AppendSnapshot, "").await.is_none());
+        for _ in 0..3 {
+            let probe = Recorder::failing(Step::AppendSnapshot, u32::MAX);
+            let hook = node.hook_with_probe(mode, probe.clone());
+            hook.boundary(7).await;
+            assert_eq!(probe.count(Step::AppendSnapshot), 1);
+        }
+
+        let hook = node.hook(mode);
+        assert_eq!(hook.boundary(7).await, Outcome::Taken);
+        assert_eq!(hook.failures(), 0.0);
+        let [snapshot, list] = written(7);
+        assert_eq!(node.names(), [marker(7), snapshot, list]);
+    }
+}
+
+/// Blocks the first change of a marker until it is told to continue.
+struct SlowMarker(std::sync::Mutex<std::sync::mpsc::Receiver<()>>);
+
+impl Probe for SlowMarker {
+    fn step(&self, _: Step, _: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn attempt(&self) -> io::Result<()> {
+        let _ = self.0.lock().expect("no panic").recv();
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn marker_adds_nothing_to_the_pause_of_mode_live() {
+    let node = Node::new();
+    let (hold, held) = std::sync::mpsc::channel();
+    let hook = node.hook_with_probe(Mode::Live, Arc::new(SlowMarker(held.into())));
+    assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
+    assert!(node.names().is_empty());
+
+    drop(hold);
+    hook.hook.idle().await;
+    assert_eq!(node.names(), written(7));
+}

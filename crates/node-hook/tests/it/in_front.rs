@@ -1,0 +1,240 @@
+//! `write_snapshot`, in front of the node's own writer: the node gets the hook's file, or the hook
+//! stays out of that writer's way.
+
+use std::fs;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_hook::{
+    BlobInfoSnapshotConfig, DurableSnapshot, FormatVersion, Mode, Probe, SnapshotFileError,
+    SnapshotHook, SnapshotHookConfig, Step,
+};
+use prometheus::{IntCounter, Registry};
+use tokio::task::spawn_blocking;
+
+use crate::common::probe::{Ask, Gate, GateKeeper, Recorder};
+use crate::common::store::{Act, Wilful};
+use crate::common::{Hook, Node, begin, boundary, handled, identity, written};
+use crate::writers::{counted, writer};
+
+const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
+const SNAPSHOT: &str = "snapshot_epoch_7.bin";
+
+fn settings(mode: Mode) -> BlobInfoSnapshotConfig {
+    let mut settings = SnapshotHookConfig::default();
+    settings.mode = mode;
+    settings.for_node(true, 1000)
+}
+
+fn hook(node: &Node, mode: Mode, probe: Arc<dyn Probe>) -> Hook {
+    node.hook_on(settings(mode), node.store(), Some(probe))
+}
+
+async fn write(hook: &Hook, epoch: u32) -> Result<DurableSnapshot, SnapshotFileError> {
+    let written = hook.hook.write_snapshot(boundary(epoch), FormatVersion::V1);
+    written.await
+}
+
+fn errors(hook: &Hook) -> f64 {
+    hook.metric("error_total").expect("exported")
+}
+
+async fn reached(keeper: GateKeeper) -> GateKeeper {
+    let waiting = spawn_blocking(move || {
+        keeper.wait();
+        keeper
+    });
+    waiting.await.expect("no panic")
+}
+
+#[tokio::test]
+async fn write_snapshot_returns_the_file_of_the_nodes_writer() {
+    for mode in FILE_MODES {
+        let node = Node::new();
+        let hook = hook(&node, mode, Recorder::new());
+        hook.hook.start();
+        for epoch in [7, 8] {
+            let file = write(&hook, epoch).await.expect("a file");
+            assert!(fs::read(&file.path).expect("durable") == counted(&node, epoch));
+            let took = file.took.expect("a new file").as_secs_f64();
+            assert!(hook.metric("boundary_pause_seconds") >= Some(took));
+            hook.hook.idle().await;
+            assert_eq!(node.names(), written(epoch));
+        }
+        assert_eq!(errors(&hook), 0.0);
+    }
+}
+
+#[tokio::test]
+async fn write_snapshot_counts_one_error_and_accepts_the_nodes_file() {
+    for mode in FILE_MODES {
+        for step in [
+            Step::AppendSnapshot,
+            Step::ReadSnapshot,
+            Step::RenameSnapshot,
+        ] {
+            let node = Node::new();
+            node.hook_on(settings(mode), node.store(), None)
+                .boundary(6)
+                .await;
+            let hook = hook(&node, mode, Recorder::failing(step, 1));
+
+            let result = write(&hook, 7).await;
+            assert!(matches!(result, Err(SnapshotFileError::Failed { .. })));
+            writer(&node).write(7, &counted(&node, 7));
+            hook.hook.idle().await;
+            // An old value would raise an alert about a missing snapshot.
+            assert_eq!(hook.metric("last_epoch"), None);
+            assert_eq!(hook.metric("last_success_timestamp_seconds"), None);
+
+            write(&hook, 8).await.expect("a file");
+            hook.hook.idle().await;
+            assert_eq!(node.names(), written(8));
+            assert_eq!(hook.metric("last_epoch"), Some(8.0));
+            assert_eq!(errors(&hook), 1.0, "{mode}, {step:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_snapshot_writes_nothing_after_its_time_limit() {
+    for mode in FILE_MODES {
+        for step in [
+            Step::WriteSnapshot,
+            Step::SyncSnapshot,
+            Step::RenameSnapshot,
+        ] {
+            let node = Node::new();
+            let (gate, keeper) = Gate::at(step);
+            let hook = hook(&node, mode, gate);
+            let limit_passes = async {
+                let keeper = reached(keeper).await;
+                tokio::time::advance(Duration::from_secs(61)).await;
+                keeper
+            };
+            let (result, keeper) = tokio::join!(write(&hook, 7), limit_passes);
+            assert!(matches!(result, Err(SnapshotFileError::Timeout { .. })));
+
+            // The node's writer has begun, and the file's name is still free.
+            writer(&node).begin(7, b"the node's");
+            keeper.open();
+            hook.hook.idle().await;
+            let mut names = node.names();
+            names.retain(|name| name != "checkpoint_epoch_7");
+            assert_eq!(names, ["snapshot_epoch_7.bin.tmp"], "{mode}, {step:?}");
+            assert_eq!(errors(&hook), 1.0, "{mode}, {step:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_snapshot_that_was_dropped_keeps_the_nodes_file_after_a_failed_sync() {
+    let node = Node::new();
+    let (gate, keeper) = Gate::at(Step::SyncSnapshotName);
+    let failing_sync = Ask(move |step, path: &Path| {
+        gate.step(step, path)?;
+        if step == Step::SyncSnapshotName {
+            return Err(std::io::Error::other("injected"));
+        }
+        Ok(())
+    });
+    let hook = hook(&node, Mode::Live, Arc::new(failing_sync));
+    {
+        let mut writing = pin!(write(&hook, 7));
+        begin(writing.as_mut()).await;
+        keeper.wait();
+    }
+
+    writer(&node).replace(7, &counted(&node, 7));
+    let own = identity(&node.path(SNAPSHOT));
+    keeper.open();
+    hook.hook.idle().await;
+    assert_eq!(identity(&node.path(SNAPSHOT)), own);
+    assert_eq!(errors(&hook), 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_startup_keeps_the_temporary_file_of_the_nodes_writer() {
+    let node = Node::new();
+    let (store, hanging) = Wilful::new(node.store());
+    let hook = node.hook_on(settings(Mode::Live), store.clone(), None);
+    store.on_index(Act::Hang);
+    store.on_view(Act::Fail);
+    hook.hook.start();
+    hanging.wait();
+
+    write(&hook, 7).await.expect_err("no view");
+    fs::create_dir(node.directory()).expect("made");
+    writer(&node).begin(6, b"left by a crash");
+    writer(&node).begin(7, b"being written");
+    hanging.go_on(Act::Pass);
+    hook.hook.idle().await;
+    assert_eq!(node.names(), ["snapshot_epoch_7.bin.tmp"]);
+}
+
+#[tokio::test]
+async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node_without_an_error() {
+    let node = Node::new();
+    let hook = hook(&node, Mode::Checkpoint, Recorder::new());
+    for epoch in [7, 8] {
+        let result = write(&hook, epoch).await;
+        assert_eq!(result, Err(SnapshotFileError::CheckpointMode));
+        writer(&node).write(epoch, &counted(&node, epoch));
+        hook.hook.idle().await;
+    }
+    assert_eq!(node.names(), ["checkpoint_epoch_8", "snapshot_epoch_8.bin"]);
+    assert_eq!(hook.metric("last_epoch"), Some(8.0));
+    assert!(hook.metric("content_digest{epoch_bucket=\"8\"}").is_some());
+    assert_eq!(errors(&hook), 0.0);
+}
+
+#[tokio::test]
+async fn write_snapshot_neither_writes_nor_returns_a_sealed_file() {
+    let node = Node::new();
+    let sealed = node.hook(Mode::Live);
+    assert_eq!(write(&sealed, 7).await, Err(SnapshotFileError::Sealed));
+    assert!(node.names().is_empty());
+    assert_eq!(sealed.failures(), 1.0);
+
+    node.hook(Mode::Live).boundary(7).await;
+    let hook = hook(&node, Mode::Live, Recorder::new());
+    assert_eq!(write(&hook, 7).await, Err(SnapshotFileError::Sealed));
+}
+
+#[tokio::test]
+async fn write_snapshot_keeps_the_metrics_at_a_skipped_boundary() {
+    let node = Node::new();
+    let hook = hook(&node, Mode::Live, Recorder::new());
+    write(&hook, 6).await.expect("a file");
+    hook.hook.idle().await;
+    handled(&node.db, 701);
+    let result = write(&hook, 7).await;
+    assert!(matches!(result, Err(SnapshotFileError::Skipped(_))));
+    assert_eq!(hook.metric("last_epoch"), Some(6.0));
+}
+
+#[tokio::test]
+async fn write_snapshot_never_counts_in_the_nodes_error_counter() {
+    let (node, registry) = (Node::new(), Registry::new());
+    let own = IntCounter::new("blob_info_snapshot_error_total", "the node's").expect("valid");
+    registry.register(Box::new(own.clone())).expect("free");
+    let hook = SnapshotHook::builder(
+        settings(Mode::Live),
+        node.storage(),
+        &registry,
+        node.store(),
+    )
+    .probe(Recorder::failing(Step::AppendSnapshot, 1))
+    .build()
+    .expect("the name is skipped");
+    let hook = Hook { hook, registry };
+
+    write(&hook, 7).await.expect_err("injected");
+    assert_eq!(own.get(), 0);
+    assert_eq!(
+        hook.metric("hook_error_total{stage=\"serialize\"}"),
+        Some(1.0)
+    );
+}

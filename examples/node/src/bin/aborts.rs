@@ -1,0 +1,161 @@
+//! Tests that a node built with `panic = "abort"` stays up although the hook's work panics.
+//!
+//! The node's merge operator panics on one row whenever the hook reads it. This program restarts the
+//! node as a supervisor would. `cargo test` cannot do that, because it always builds with unwinding.
+
+use std::env;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+
+use node_hook::{
+    DIRECTORY, Epoch, EpochBoundary, EventId, FormatVersion, Mode, RocksDbStore, SnapshotHook,
+    SnapshotHookConfig, StoreWithOptions, TransactionDigest,
+};
+use prometheus::{Registry, TextEncoder};
+use rocksdb::{DB, MergeOperands, Options};
+
+const _: () = assert!(cfg!(panic = "abort"), "this test needs panic = \"abort\"");
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+const SIGABRT: i32 = 6;
+
+const OBJECTS: &str = "per_object_blob_info";
+const AGGREGATE: &str = "aggregate_blob_info";
+const TABLES: [&str; 5] = [
+    OBJECTS,
+    AGGREGATE,
+    "per_object_pooled_blob_info",
+    "storage_pool_info",
+    "latest_handled_event_index",
+];
+
+/// The node prints this instead of running its own writer.
+const OWN_WRITER: &str = "the node's own writer runs";
+
+const BOUNDARY: EpochBoundary = EpochBoundary {
+    epoch: Epoch(1),
+    event_id: EventId {
+        tx_digest: TransactionDigest::new([7; 32]),
+        event_seq: 0,
+    },
+    event_index: 100,
+    catching_up: false,
+};
+
+fn main() -> Result {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    if let [path, mode, way] = &arguments[..] {
+        return run_node(path.as_ref(), mode, way);
+    }
+
+    // In version 1, only the list of invalid blobs reads the aggregate. In mode `checkpoint`, only
+    // the content digest reads any row.
+    for (mode, table) in [
+        ("live", OBJECTS),
+        ("live", AGGREGATE),
+        ("snapshot", OBJECTS),
+        ("snapshot", AGGREGATE),
+        ("checkpoint", OBJECTS),
+    ] {
+        for way in ["handler", "task"] {
+            let case = format!("mode {mode}, waiting in a {way}, a bad row in {table}");
+            supervise(mode, way, table).map_err(|error| format!("{case}: {error}"))?;
+        }
+    }
+    println!("each node stays up after two aborts");
+    Ok(())
+}
+
+fn supervise(mode: &str, way: &str, table: &str) -> Result {
+    let directory = tempfile::tempdir()?;
+    let path = directory.path();
+    {
+        let database = open(path)?;
+        let family = database.cf_handle(table).ok_or("no such table")?;
+        database.merge_cf(&family, [1; 32], b"operand")?;
+        database.flush_cf(&family)?;
+    }
+
+    let start = || {
+        let mut node = Command::new(env::current_exe()?);
+        // A core dump lands in the working directory.
+        node.current_dir(path).arg(path).args([mode, way]);
+        node.stderr(Stdio::null()).output()
+    };
+    for number in 1..=2 {
+        let status = start()?.status;
+        if status.signal() != Some(SIGABRT) {
+            return Err(format!("start {number} did not abort: {status}").into());
+        }
+    }
+
+    let last = start()?;
+    if !last.status.success() {
+        return Err(format!("the third start ended with {}", last.status).into());
+    }
+    let metrics = String::from_utf8(last.stdout)?;
+    if !metrics.contains("\nblob_info_snapshot_error_total 1\n") {
+        return Err(format!("the hook did not count one error:\n{metrics}").into());
+    }
+    let has_file = path.join(DIRECTORY).join("snapshot_epoch_1.bin").exists();
+    if has_file != (table == AGGREGATE) {
+        return Err("only a bad row of the snapshot's own tables may cost the hook's file".into());
+    }
+    if way == "handler" && has_file == metrics.contains(OWN_WRITER) {
+        return Err("the node's own writer must run exactly if the hook has no file".into());
+    }
+    Ok(())
+}
+
+/// One run of the node, which prints the hook's metrics. It always replays the boundary, as if each
+/// abort had come before the event was complete.
+#[tokio::main]
+async fn run_node(path: &Path, mode: &str, way: &str) -> Result {
+    let mut settings = SnapshotHookConfig::default();
+    settings.mode = [Mode::Live, Mode::Snapshot, Mode::Checkpoint]
+        .into_iter()
+        .find(|known| known.to_string() == mode)
+        .ok_or("no such mode")?;
+    let store = RocksDbStore::new(Arc::new(open(path)?));
+    let store = StoreWithOptions::new(store, TABLES.map(|table| (table, table_options())));
+    let registry = Registry::new();
+    let settings = settings.for_node(true, 1000);
+    let hook = SnapshotHook::builder(settings, path, &registry, Arc::new(store)).build()?;
+    hook.start();
+
+    let version = FormatVersion::V1;
+    if way == "task" {
+        hook.on_epoch_boundary_versioned(BOUNDARY, version).await;
+    } else if hook.write_snapshot(BOUNDARY, version).await.is_err() {
+        println!("{OWN_WRITER}");
+    }
+    hook.idle().await;
+
+    hook.shutdown().await;
+    print!(
+        "{}",
+        TextEncoder::new().encode_to_string(&registry.gather())?
+    );
+    Ok(())
+}
+
+fn open(path: &Path) -> Result<DB> {
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    let tables = TABLES.map(|table| (table, table_options()));
+    Ok(DB::open_cf_with_opts(&options, path, tables)?)
+}
+
+fn table_options() -> Options {
+    fn merge(_: &[u8], _: Option<&[u8]>, _: &MergeOperands) -> Option<Vec<u8>> {
+        panic!("the merge operator cannot apply an operand");
+    }
+
+    let mut options = Options::default();
+    options.set_merge_operator("panics", merge, |_, _, _| None);
+    options
+}

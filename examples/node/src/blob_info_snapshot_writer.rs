@@ -1,0 +1,120 @@
+//! The node's own snapshot writer, with the hook in front of it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::{EventStreamCursor, Result, StorageNodeInner};
+
+type Epoch = u32;
+
+pub(super) fn snapshot_file_path(storage_path: &Path, epoch: Epoch) -> PathBuf {
+    storage_path.join(format!("blob_info_snapshots/snapshot_epoch_{epoch}.bin"))
+}
+
+pub(super) async fn write_snapshot_file(
+    node: &Arc<StorageNodeInner>,
+    epoch: Epoch,
+    event_cursor: EventStreamCursor,
+) -> Result<()> {
+    // hook
+    #[cfg(all(target_os = "linux", not(msim)))]
+    if try_hook(node, epoch, event_cursor).await.is_some() {
+        return Ok(());
+    }
+    // end
+
+    let path = snapshot_file_path(&node.storage_path, epoch);
+    std::fs::create_dir_all(path.parent().ok_or("no directory")?)?;
+    Ok(std::fs::write(path, encode(node, epoch, event_cursor)?)?)
+}
+
+/// Encodes a counted file of version 1 (`docs/format.md`). This node has only storage pools.
+fn encode(node: &StorageNodeInner, epoch: Epoch, cursor: EventStreamCursor) -> Result<Vec<u8>> {
+    let event_id = cursor.event_id.ok_or("a boundary has an event")?;
+    let mut header = epoch.to_le_bytes().to_vec();
+    header.extend([0, 32]);
+    header.extend(event_id.tx_digest.into_inner());
+    header.extend(event_id.event_seq.to_le_bytes());
+    header.extend(cursor.element_index.to_le_bytes());
+
+    let mut file = vec![0xb1, 0x0b, 0x1f, 0x05, 0, 0, 0, 1];
+    append_field(&mut file, &header)?;
+    for (tag, rows) in [(1, vec![]), (2, node.storage.storage_pools()?), (3, vec![])] {
+        file.push(tag);
+        file.extend((rows.len() as u64).to_be_bytes());
+        for (key, value) in rows {
+            append_field(&mut file, &key)?;
+            append_field(&mut file, &value)?;
+        }
+    }
+    Ok(file)
+}
+
+fn append_field(file: &mut Vec<u8>, field: &[u8]) -> Result<()> {
+    // Below 128, the length has one byte.
+    file.push(i8::try_from(field.len())?.cast_unsigned());
+    file.extend(field);
+    Ok(())
+}
+
+// hook
+/// Starts the hook that writes snapshots in front of this module's own writer.
+#[cfg(all(target_os = "linux", not(msim)))]
+pub(super) fn start_hook(
+    config: &super::StorageNodeConfig,
+    storage: &super::Storage,
+    registry: &super::Registry,
+) -> Option<node_hook::SnapshotHook> {
+    use node_hook::{Mode, SnapshotHook, SnapshotHookConfig, WrappedStore};
+    use typed_store::rocks::RocksDB;
+
+    let store = Arc::new(WrappedStore::new(storage.get_db(), |db| match db {
+        RocksDB::DB(db) => &db.underlying,
+        RocksDB::OptimisticTransactionDB(db) => &db.underlying,
+    }));
+    let mut settings = SnapshotHookConfig::default();
+    settings.mode = Mode::Live;
+    let settings = settings.for_node(config.blob_info_snapshot.enabled, 1000);
+    let register = |metric| registry.register(metric);
+    let hook = SnapshotHook::builder_with(settings, &config.storage_path, register, store)
+        .namespace("walrus")
+        .node_encodes()
+        .build()
+        .inspect_err(|error| tracing::warn!(?error, "running without the snapshot hook"))
+        .ok()?;
+    hook.start();
+    Some(hook)
+}
+
+/// Returns `None` if the hook has not written the file. The hook reports its own failures.
+#[cfg(all(target_os = "linux", not(msim)))]
+async fn try_hook(node: &StorageNodeInner, epoch: Epoch, cursor: EventStreamCursor) -> Option<()> {
+    use node_hook::{EpochBoundary, EventId, FormatVersion::V1, TransactionDigest};
+
+    let hook = node.snapshot_hook.as_ref()?;
+    let boundary = EpochBoundary {
+        epoch: node_hook::Epoch(epoch),
+        event_id: EventId {
+            tx_digest: TransactionDigest::new(cursor.event_id?.tx_digest.into_inner()),
+            event_seq: cursor.event_id?.event_seq,
+        },
+        event_index: cursor.element_index - 1,
+        catching_up: false,
+    };
+    let file = hook.write_snapshot(boundary, V1).await.ok()?;
+
+    let elapsed = file.took.unwrap_or_default();
+    let duration = &node.metrics.blob_info_snapshot_serialize_duration_seconds;
+    duration.set(elapsed.as_secs_f64());
+    let size = &node.metrics.blob_info_snapshot_size_bytes;
+    size.set(file.size.cast_signed());
+    let digests = &node.metrics.per_object_blob_info_snapshot_digest;
+    let digest = digests.with_label_values(&[&super::consistency_check::get_epoch_bucket(epoch)]);
+    digest.set(file.digest.cast_signed());
+    tracing::info!(
+        walrus.epoch = epoch, ?elapsed, size_bytes = file.size, path = %file.path.display(),
+        digest = %format!("{:016x}", file.digest), "serialized blob info snapshot in-process"
+    );
+    Some(())
+}
+// end
