@@ -57,6 +57,16 @@ groups:
           max by (job) (max_over_time(walrus_current_epoch[15m]))
             - max by (job) (max_over_time(blob_info_snapshot:last_certified_epoch[15m]) > 0)
 
+      # `increase` misses two cases: a counter that is 1 both before and after a restart, and a counter
+      # that first appears with the value 1. The node's `uptime` is in seconds, and has no prefix.
+      - record: blob_info_snapshot:recent_errors
+        expr: |
+          increase(blob_info_snapshot:error_total[1h]) > 0
+            or (last_over_time(blob_info_snapshot:error_total[15m]) > 0
+                and on (job, instance) min_over_time(uptime[15m]) < 3600)
+            or (max_over_time(blob_info_snapshot:error_total[15m]) > 0
+                unless max_over_time(blob_info_snapshot:error_total[45m] offset 15m))
+
       - alert: BlobInfoSnapshotMissed
         # Other nodes have a snapshot of a later epoch.
         expr: |
@@ -67,7 +77,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no blob info snapshot of the current epoch"
-          description: "Its latest snapshot is from epoch {{ $value }}, and other nodes have a newer one. Its old checkpoint holds disk space until the next boundary. Search its log for `blob info snapshot failed`."
+          description: "Its latest snapshot is from epoch {{ $value }}, and other nodes have a newer one. Search its log for `blob info snapshot failed`."
           runbook_url: docs/operations.md#blobinfosnapshotmissed
 
       - alert: BlobInfoSnapshotStale
@@ -80,7 +90,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} took its last blob info snapshot {{ $value | humanizeDuration }} ago"
-          description: "Snapshots are failing, or the epoch has not changed. The old checkpoint holds the space of every file that the database has deleted since. Check the node's log."
+          description: "Snapshots are failing, or the epoch has not changed. Check the node's log."
           runbook_url: docs/operations.md#blobinfosnapshotstale
 
       - alert: BlobInfoSnapshotNever
@@ -122,14 +132,10 @@ groups:
           runbook_url: docs/operations.md#blobinfosnapshotblobiddiffers
 
       - alert: BlobInfoSnapshotErrors
-        # `increase` misses two cases: a counter that is 1 both before and after a restart, and a counter
-        # that first appears with the value 1. The node's `uptime` is in seconds, and has no prefix.
+        # A cause that fails both the hook and the node's own writer is in two counters. Only the hook's has a stage.
         expr: |
-          increase(blob_info_snapshot:error_total[1h]) > 0
-            or (last_over_time(blob_info_snapshot:error_total[15m]) > 0
-                and on (job, instance) min_over_time(uptime[15m]) < 3600)
-            or (max_over_time(blob_info_snapshot:error_total[15m]) > 0
-                unless max_over_time(blob_info_snapshot:error_total[45m] offset 15m))
+          blob_info_snapshot:recent_errors{stage!="", stage!="retention"}
+            or on (job, instance) blob_info_snapshot:recent_errors{stage=""}
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: blob info snapshot failed{{ with $labels.stage }} at stage {{ . }}{{ end }}"
@@ -137,18 +143,12 @@ groups:
           runbook_url: docs/operations.md#blobinfosnapshoterrors
 
       - alert: BlobInfoSnapshotPinsDisk
-        # An old checkpoint could not be deleted, or a snapshot failed and its checkpoint was kept.
-        expr: |
-          increase(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d]) > 0
-            or (last_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[15m]) > 0
-                and on (job, instance) min_over_time(uptime[15m]) < 86400)
-            or (max_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[15m]) > 0
-                unless max_over_time(blob_info_snapshot:error_total{stage=~"retention|serialize|start"}[1d] offset 15m))
-        for: 6h
+        # The failures that BlobInfoSnapshotErrors leaves out.
+        expr: blob_info_snapshot:recent_errors{stage="retention"}
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has an old checkpoint that holds disk space"
-          description: "The checkpoint in blob_info_snapshots/ holds the space of files that the database has deleted. Fix the error in the node's log, then restart the node."
+          summary: "{{ $labels.instance }} cannot remove an old snapshot or checkpoint, or its disk is nearly full"
+          description: "Search its log for `blob info snapshot failed`. The hook removes a checkpoint before it fills the disk, unless it lacks the permission."
           runbook_url: docs/operations.md#blobinfosnapshotpinsdisk
 
       - alert: BlobInfoSnapshotPauseGrows
@@ -161,7 +161,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the checkpoint at the boundary took {{ $value | humanizeDuration }}"
-          description: "Event processing was blocked for that long. Check the disk's latency and other writers."
+          description: "Event processing was blocked for that long. Use mode live, which takes no checkpoint."
           runbook_url: docs/operations.md#blobinfosnapshotpausegrows
 
       - alert: BlobInfoSnapshotSerializeGrows
@@ -173,7 +173,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }}: writing the snapshot took {{ $value | humanizeDuration }}"
-          description: "Without the hook, event processing waits for this write. Compare blob_info_snapshot_size_bytes with previous epochs, and check the disk."
+          description: "Event processing usually waits for this write. Compare blob_info_snapshot_size_bytes with previous epochs, and check the disk."
           runbook_url: docs/operations.md#blobinfosnapshotserializegrows
 
       - alert: BlobInfoSnapshotVoteFails

@@ -66,20 +66,17 @@ tests:
         eval_time: 30m
         exp_samples: [{ labels: '{job="walrus",epoch="11",severity="critical"}', value: 1 }]
 
-  - name: an error is named by its stage, and one that leaves a checkpoint pins disk
+  - name: an error is named by its stage, and gives one alert
     interval: 1m
     input_series:
-      - { series: 'blob_info_snapshot_error_total{job="walrus",instance="a",stage="decide"}', values: '0x10 1x600' }
+      - { series: 'blob_info_snapshot_error_total{job="walrus",instance="a",stage="serialize"}', values: '0x10 1x600' }
       - { series: 'blob_info_snapshot_error_total{job="walrus",instance="a",stage="retention"}', values: '0x10 1x600' }
     promql_expr_test:
-      - expr: count by (stage) (ALERTS{alertname="BlobInfoSnapshotErrors",alertstate="firing"})
-        eval_time: 30m
+      - expr: count by (alertname, stage) (count_over_time(ALERTS{alertstate="firing"}[10h]))
+        eval_time: 10h
         exp_samples:
-          - { labels: '{stage="decide"}', value: 1 }
-          - { labels: '{stage="retention"}', value: 1 }
-      - expr: count by (stage) (ALERTS{alertname="BlobInfoSnapshotPinsDisk",alertstate="firing"})
-        eval_time: 8h
-        exp_samples: [{ labels: '{stage="retention"}', value: 1 }]
+          - { labels: '{alertname="BlobInfoSnapshotErrors",stage="serialize"}', value: 1 }
+          - { labels: '{alertname="BlobInfoSnapshotPinsDisk",stage="retention"}', value: 1 }
 
   - name: a pause that triples is named
     interval: 1h
@@ -117,9 +114,9 @@ tests:
           - { labels: '{instance="a"}', value: 1 }
           - { labels: '{instance="b"}', value: 1 }
           - { labels: '{instance="d"}', value: 1 }
-      - expr: count by (instance) (ALERTS{alertname="BlobInfoSnapshotPinsDisk",alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 10h
-        exp_samples: [{ labels: '{instance="b"}', value: 1 }]
+        exp_samples: [{ labels: '{alertname="BlobInfoSnapshotErrors",instance="b"}', value: 1 }]
 
   - name: a lost scrape does not begin the two hours again
     interval: 1m
@@ -229,18 +226,23 @@ tests:
               description: "The node keeps running. Search its log for `failed to serialize the blob info snapshot` or, with the hook, `blob info snapshot failed`."
               runbook_url: docs/operations.md#blobinfosnapshoterrors
 
-  - name: the hook's errors count when the node exports its own error counter
+  - name: a failure of the hook in front of the node's writer gives one alert
     interval: 1m
     input_series:
-      - { series: 'walrus_blob_info_snapshot_error_total{instance="a"}', values: '0x500' }
-      - { series: 'walrus_blob_info_snapshot_hook_error_total{instance="a",stage="retention"}', values: '0x70 1x430' }
+      # The node's writer steps in, and the hook stops exporting its latest epoch.
+      - { series: 'walrus_blob_info_snapshot_error_total{job="walrus",instance="a"}', values: '0x500' }
+      - { series: 'walrus_blob_info_snapshot_hook_error_total{job="walrus",instance="a",stage="serialize"}', values: '0x70 1x430' }
+      - { series: 'walrus_blob_info_snapshot_last_epoch{job="walrus",instance="a"}', values: '10x70 stale' }
+      # The same cause fails the node's writer too.
+      - { series: 'walrus_blob_info_snapshot_error_total{job="walrus",instance="b"}', values: '0x70 1x430' }
+      - { series: 'walrus_blob_info_snapshot_hook_error_total{job="walrus",instance="b",stage="serialize"}', values: '0x70 1x430' }
+      - { series: 'walrus_blob_info_snapshot_last_epoch{job="walrus",instance="c"}', values: '10x70 11x430' }
     promql_expr_test:
-      - expr: count by (alertname, stage) (ALERTS{alertstate="firing"})
-        eval_time: 80m
-        exp_samples: [{ labels: '{alertname="BlobInfoSnapshotErrors",stage="retention"}', value: 1 }]
-      - expr: count by (alertname, stage) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[8h]))
         eval_time: 8h
-        exp_samples: [{ labels: '{alertname="BlobInfoSnapshotPinsDisk",stage="retention"}', value: 1 }]
+        exp_samples:
+          - { labels: '{alertname="BlobInfoSnapshotErrors",instance="a"}', value: 1 }
+          - { labels: '{alertname="BlobInfoSnapshotErrors",instance="b"}', value: 1 }
 
   - name: a textfile that disappears gives one alert
     interval: 1m
