@@ -5,22 +5,26 @@
 //! allocations, and go one by one through a 1 MiB `BufWriter`. Reading allocates and decodes each
 //! entry. Loading uses write batches. There is one thread. The baseline leaves out three steps of
 //! upstream's node that are not needed: a second pass for the digest, renaming the file, and
-//! collecting rows that were read. Only the sealed framing is written, so that both sides write the
-//! same bytes.
+//! collecting rows that were read. [`create`] writes the sealed framing, so that both sides write
+//! the same bytes. [`write_at_boundary`] is the node's own way with all its steps.
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read as _, Seek as _, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use node_tables::ColumnFamily;
+use node_tables::{ColumnFamily, StoredEventCursor};
 use rocksdb::{ColumnFamilyDescriptor, Options, WriteBatch};
-use snapshot_format::{ObjectId, Record, SealedHeader, Table};
+use snapshot_file::filesystem::{parent, sync_dir};
+use snapshot_format::{CountedHeader, Framing, ObjectId, Record, SealedHeader, Table};
 use snapshot_store::Db;
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options::writer_options;
 use twox_hash::XxHash64;
+
+use crate::node::tables::Tables;
 
 const WRITE_BUFFER: usize = 1 << 20;
 
@@ -124,6 +128,75 @@ fn write_bytes(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
     out.write_all(&u32::try_from(bytes.len())?.to_be_bytes())?;
     out.write_all(bytes)?;
     Ok(())
+}
+
+/// Writes the counted snapshot of a running node as upstream's handler does: it syncs the file, reads
+/// it again for its digest, and gives it a durable name. Returns the digest.
+pub(super) fn write_at_boundary(
+    tables: &Tables,
+    header: &CountedHeader,
+    path: &Path,
+) -> Result<u64> {
+    let temporary = path.with_extension("tmp");
+    let mut out = BufWriter::with_capacity(WRITE_BUFFER, File::create(&temporary)?);
+    out.write_all(&MAGIC.to_be_bytes())?;
+    out.write_all(&VERSION.to_be_bytes())?;
+    let cursor = StoredEventCursor::V1 {
+        event_id: header.event_id,
+        next_event_index: header.next_event_index,
+    };
+    write_short(&mut out, &bcs::to_bytes(&(header.epoch, cursor))?)?;
+
+    let view = tables.database().snapshot();
+    for (tag, table) in (1..).zip(Framing::Counted.tables()) {
+        out.write_all(&[tag])?;
+        let count_offset = out.stream_position()?;
+        out.write_all(&[0; 8])?;
+
+        let mut rows = view.raw_iterator_cf(&tables.family(table.name())?);
+        rows.seek_to_first();
+        let mut count = 0_u64;
+        let mut previous = None;
+        while let Some((key, value)) = rows.item() {
+            let key: ObjectId = bcs::from_bytes(key)?;
+            let record = decode(table, value)?;
+            ensure!(previous < Some(key), "keys do not increase");
+            previous = Some(key);
+            write_short(&mut out, &bcs::to_bytes(&key)?)?;
+            write_short(&mut out, &bcs::to_bytes(&record)?)?;
+            count += 1;
+            rows.next();
+        }
+        rows.status()?;
+        out.flush()?;
+        out.get_ref()
+            .write_all_at(&count.to_be_bytes(), count_offset)?;
+    }
+    out.get_ref().sync_all()?;
+
+    let digest = hash_file(&temporary)?;
+    fs::rename(&temporary, path)?;
+    sync_dir(parent(path))?;
+    Ok(digest)
+}
+
+/// Writes a field of the counted framing. All are shorter than 128 bytes, so their ULEB128 length
+/// is one byte.
+fn write_short(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
+    out.write_all(&i8::try_from(bytes.len())?.to_le_bytes())?;
+    Ok(out.write_all(bytes)?)
+}
+
+fn hash_file(path: &Path) -> Result<u64> {
+    let mut file = File::open(path)?;
+    let mut hasher = XxHash64::with_seed(0);
+    let mut piece = vec![0; 64 << 10];
+    loop {
+        match file.read(&mut piece)? {
+            0 => return Ok(hasher.finish()),
+            length => hasher.write(&piece[..length]),
+        }
+    }
 }
 
 pub(super) fn decode(table: Table, value: &[u8]) -> Result<Record> {

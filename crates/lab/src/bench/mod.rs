@@ -5,6 +5,7 @@
 //! directory, which is a scratch directory, so they have no spaces and fit into a command line.
 
 pub mod baseline;
+mod boundary;
 mod files;
 mod growth;
 mod logs;
@@ -36,6 +37,8 @@ use crate::remove;
 /// A part of the table. The steps up to `Live` run by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 enum Step {
+    /// How long events wait at an epoch boundary, against the baseline; the hook's memory
+    Boundary,
     /// The time and memory of the main commands
     Commands,
     /// Creating a snapshot, against the baseline; format version 2 against version 1
@@ -104,6 +107,7 @@ impl Bench {
             }
             eprintln!("{:>4} s  {step:?}", start.elapsed().as_secs());
             table.extend(match step {
+                Step::Boundary => self.boundary()?,
                 Step::Commands => self.commands()?,
                 Step::Create => self.create()?,
                 Step::Verify => self.verify()?,

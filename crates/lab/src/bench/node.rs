@@ -17,7 +17,7 @@ use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
 use snapshot_file::filesystem::sync_dir;
-use snapshot_format::{Epoch, FormatVersion};
+use snapshot_format::{Epoch, FormatVersion, Framing};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::bench::measure::{Usage, in_rounds, median, percentile, time};
@@ -28,13 +28,13 @@ use crate::node::families::{Tuning, of_shard};
 use crate::node::tables::Tables;
 
 /// Shards of the node, which have five column families each.
-const SHARDS: u16 = 20;
+pub(super) const SHARDS: u16 = 20;
 
 /// Bytes that each column family of a shard has in memory, for each of `--rows`: 16 MB by default.
 const UNFLUSHED_PER_ROW: usize = 8;
 
 /// Bytes of a value, which stands for a sliver.
-const VALUE: usize = 64 << 10;
+pub(super) const VALUE: usize = 64 << 10;
 
 /// Boundaries in mode `live`. Each comes while the file of the one before is written.
 const BOUNDARIES: u32 = 200;
@@ -53,23 +53,23 @@ const LEAD: Duration = Duration::from_secs(10);
 const LEAD_PER_ROW: Duration = Duration::from_micros(5);
 
 /// The directory for checkpoints and for the files of hooks.
-const STORAGE: &str = "./storage";
+pub(super) const STORAGE: &str = "./storage";
 
 type DbRow = (Box<[u8]>, Box<[u8]>);
 
 /// A node: its tables, and what the hook needs.
-struct BenchNode {
-    tables: Tables,
-    runtime: Runtime,
+pub(super) struct BenchNode {
+    pub(super) tables: Tables,
+    pub(super) runtime: Runtime,
     epoch: AtomicU32,
     /// Rows that the node writes again as they are, so that the tables stay the same.
-    rows: Vec<DbRow>,
+    pub(super) rows: Vec<DbRow>,
 }
 
 impl BenchNode {
     /// A node with `rows` rows. Compactions would disturb one side of a comparison or the other, so
     /// most nodes have none.
-    fn new(rows: u64, auto_compaction: bool) -> Result<Self> {
+    pub(super) fn new(rows: u64, auto_compaction: bool) -> Result<Self> {
         let tuning = Tuning {
             auto_compaction,
             ..Tuning::default()
@@ -91,12 +91,13 @@ impl BenchNode {
     }
 
     /// The hook in one mode, with a storage directory for it.
-    fn hook(&self, mode: Mode) -> Result<SnapshotHook> {
+    pub(super) fn hook(&self, mode: Mode) -> Result<SnapshotHook> {
         let storage = Path::new(STORAGE).join(format!("{mode:?}"));
         fs::create_dir_all(&storage)?;
         let config = BlobInfoSnapshotConfig {
             enabled: true,
             mode,
+            framing: Framing::Counted,
             // A wait that is given up would be measured as a short one.
             checkpoint_timeout_secs: NonZeroU64::MAX,
             ..BlobInfoSnapshotConfig::default()
@@ -105,7 +106,7 @@ impl BenchNode {
         Ok(SnapshotHook::builder(config, &storage, &Registry::new(), store).build()?)
     }
 
-    fn next_boundary(&self) -> EpochBoundary {
+    pub(super) fn next_boundary(&self) -> EpochBoundary {
         let latest = self.tables.latest_handled_event_index();
         EpochBoundary {
             epoch: Epoch(self.epoch.load(Ordering::Relaxed) + 1),
@@ -128,7 +129,7 @@ impl BenchNode {
     }
 
     /// Writes a row as an event does.
-    fn write(&self, (key, value): &DbRow) -> Result<()> {
+    pub(super) fn write(&self, (key, value): &DbRow) -> Result<()> {
         let family = |family: ColumnFamily| self.tables.family(family.name());
         let mut batch = WriteBatch::default();
         batch.put_cf(&family(ColumnFamily::PerObjectBlobInfo)?, key, value);

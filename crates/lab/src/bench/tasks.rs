@@ -13,6 +13,7 @@ use std::{env, thread};
 
 use anyhow::{Result, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
+use node_hook::{EpochBoundary, Mode, SnapshotHook, SnapshotHookConfig};
 use node_tables::ColumnFamily;
 use rocksdb::ReadOptions;
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,8 @@ use test_support::plain_blob_id;
 use crate::bench::measure::{Usage, time};
 use crate::bench::{baseline, logs, machine, upstream};
 use crate::node::bench_db::EPOCH;
+use crate::node::families::Tuning;
+use crate::node::tables::Tables;
 
 /// An event ID for headers. No measurement depends on it.
 pub(super) const EVENT: EventId = EventId {
@@ -74,6 +77,8 @@ pub(super) enum Task {
     Publish(String),
     /// Reads the logs of a database, and computes their checksums.
     ReadWal(PathBuf),
+    /// Passes a boundary of a node on this database. Only the memory that the hook adds counts.
+    HookMemory(PathBuf, Mode),
 }
 
 /// Runs `blob-snapshot --json`, which must succeed. `expected` is text in the output that shows
@@ -126,6 +131,7 @@ impl Task {
                 fs::create_dir(to)?;
                 return program(&format!("publish --config {config} --to {OUTPUT}"), "");
             }
+            Self::HookMemory(db, mode) => return hook_memory(db, *mode),
             Self::ReadWal(db) => time(|| logs::read_with_checksums(db)),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
@@ -192,6 +198,45 @@ pub(super) fn create_snapshot(
     let (to, progress) = (Path::new(to), Progress::new());
     let create = || create_file_versioned(&db, &header, version, to, &options, &progress);
     time(|| Ok(create()?))
+}
+
+/// The peak memory that all of the hook's work for one boundary adds to a node on `db`.
+fn hook_memory(db: &Path, mode: Mode) -> Result<Usage> {
+    let mib = |label| anyhow::Ok(machine::proc_value("/proc/self/status", label)? / 1024.0);
+    let tuning = Tuning {
+        auto_compaction: false,
+        ..Tuning::default()
+    };
+    let tables = Tables::open(db, tuning)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()?;
+    crate::remove(OUTPUT.as_ref())?;
+    fs::create_dir(OUTPUT)?;
+    // This resets the peak to the present size.
+    fs::write("/proc/self/clear_refs", "5")?;
+    let before = mib("VmRSS:")?;
+
+    let mut settings = SnapshotHookConfig::default();
+    settings.mode = mode;
+    let settings = settings.for_node(true, ShardCount::MAINNET.get());
+    let registry = prometheus::Registry::new();
+    let store = tables.database().clone();
+    let hook = SnapshotHook::builder(settings, OUTPUT.as_ref(), &registry, store).build()?;
+    let boundary = EpochBoundary {
+        epoch: EPOCH,
+        event_id: EVENT,
+        event_index: tables.latest_handled_event_index().unwrap_or(0) + 1,
+        catching_up: false,
+    };
+    let usage = time(|| {
+        runtime.block_on(hook.write_snapshot(boundary, FormatVersion::V1))?;
+        runtime.block_on(hook.idle());
+        Ok(())
+    })?;
+
+    let peak_mib = mib("VmHWM:")? - before;
+    Ok(Usage { peak_mib, ..usage })
 }
 
 /// The least work that reads a column family: one thread that touches each key and value.

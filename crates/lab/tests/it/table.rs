@@ -46,6 +46,16 @@ fn names(rows: &[Value]) -> Vec<&str> {
 
 /// The rows of the default run, with their targets.
 const HEADLINE: &[(&str, Option<f64>)] = &[
+    ("idle: live in the handler vs baseline", Some(0.5)),
+    ("idle: live in a task", Some(1.0)),
+    ("idle: snapshot in the handler vs baseline", None),
+    ("idle: snapshot in a task vs baseline", None),
+    ("busy: live in the handler vs baseline", Some(0.5)),
+    ("busy: live in a task", Some(1.0)),
+    ("busy: snapshot in the handler vs baseline", None),
+    ("busy: snapshot in a task vs baseline", None),
+    ("memory that mode live adds", Some(64.0)),
+    ("memory that mode snapshot adds", Some(64.0)),
     ("create", None),
     ("verify", None),
     ("diff", None),
@@ -90,7 +100,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
 #[test]
 fn bench_default_prints_the_headline_rows() {
     let (steps, expected) = sweep::size(
-        (["--only=create", "--only=verify"], &HEADLINE[5..8]),
+        (["--only=create", "--only=verify"], &HEADLINE[15..18]),
         (["--all", "--growth"], HEADLINE),
     );
     let rows = bench(&[["--rows", "2000"], steps].concat());
@@ -130,6 +140,14 @@ fn assert_has_the_other_rows(rows: &[Value]) {
         let found = names.iter().filter(|name| name.starts_with(start)).count();
         assert_eq!(found, count, "{start} in {names:#?}");
     }
+}
+
+/// The step itself fails unless the baseline and the hook write the same file.
+#[test]
+fn bench_boundary_compares_the_hook_with_the_baseline() {
+    let rows = bench(&["--rows", "2000", "--only", "boundary"]);
+    let expected: Vec<&str> = HEADLINE[..10].iter().map(|(name, _)| *name).collect();
+    assert_eq!(names(&rows), expected);
 }
 
 /// The snapshot has 4 MiB, several times as much as everything else that `status` reads.
