@@ -74,7 +74,7 @@ impl Pipeline {
                 report::content_digest_cancelled(name.epoch);
             }
             Err(error) => {
-                let error = self.disk_watch.explain(name.epoch, error);
+                let error = self.disk_watch.explain(name, error);
                 self.report.failed(Stage::Content, &error);
             }
         }

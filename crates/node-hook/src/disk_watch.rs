@@ -6,9 +6,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use snapshot_format::Epoch;
+use snapshot_file::naming::ArtifactName;
 
-use crate::artifacts::{Artifacts, Kept, checkpoint_name};
+use crate::artifacts::{Artifacts, Kept};
 use crate::boundary::Stage;
 use crate::error::{HookError, Result};
 use crate::locks::ArtifactLocks;
@@ -28,8 +28,8 @@ pub(crate) struct DiskWatch {
     report: Arc<Report>,
     scheduler: Arc<Scheduler>,
     is_started: Mutex<bool>,
-    /// The newest epoch whose checkpoint was removed.
-    released: Mutex<Option<Epoch>>,
+    /// The newest checkpoint that was removed.
+    released: Mutex<Option<ArtifactName>>,
 }
 
 impl DiskWatch {
@@ -60,11 +60,11 @@ impl DiskWatch {
         Ok(())
     }
 
-    /// Replaces the `error` of work on the checkpoint of `epoch` if the watch has caused it.
-    pub(crate) fn explain(&self, epoch: Epoch, error: HookError) -> HookError {
-        let was_released = *lock(&self.released) == Some(epoch);
-        if was_released && !self.artifacts.path_of(checkpoint_name(epoch)).exists() {
-            return HookError::Released(epoch);
+    /// Replaces the `error` of work on the artifact `name` if the watch has caused it.
+    pub(crate) fn explain(&self, name: ArtifactName, error: HookError) -> HookError {
+        let was_released = *lock(&self.released) == Some(name);
+        if was_released && !self.artifacts.path_of(name).exists() {
+            return HookError::Released(name.epoch);
         }
         error
     }
@@ -108,7 +108,7 @@ impl DiskWatch {
 
         if let Some(name) = checkpoint.name.filter(|name| !name.unfinished) {
             let mut released = lock(&self.released);
-            *released = released.max(Some(name.epoch));
+            *released = released.max(Some(name));
         }
         let path = checkpoint.path.clone();
         self.report

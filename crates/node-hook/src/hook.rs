@@ -325,7 +325,8 @@ impl SnapshotHook {
     ///
     /// Unless the boundary was [skipped](SnapshotFileError::Skipped), run the node's own writer
     /// after an error. The hook has logged and counted its failure, and does not write or rename
-    /// that epoch's file any more. It also leaves the file to the node if the future is dropped.
+    /// that epoch's file any more, even if it is called again. It also leaves the file to the node if
+    /// the future is dropped.
     pub async fn write_snapshot(
         &self,
         boundary: EpochBoundary,
@@ -545,7 +546,7 @@ impl SnapshotHook {
     /// Cancels all background work, and waits until the hook holds nothing of the database. Await
     /// this before the node closes its database. Later boundaries fail.
     ///
-    /// In mode `live` this takes milliseconds, plus the time of a sync that has begun. In the other
+    /// In mode `live` this takes milliseconds, plus a sync or a removal that has begun. In the other
     /// modes it also waits for a checkpoint, or for the flush of [`prepare`](Self::prepare), even
     /// after their boundary has timed out. RocksDB cannot cancel them, and under load they take tens
     /// of seconds. It does not wait for digests or a signer.

@@ -11,7 +11,8 @@
 //! use std::sync::Arc;
 //!
 //! use node_hook::{
-//!     Epoch, EpochBoundary, FormatVersion, Mode, RocksDbStore, SnapshotHook, SnapshotHookConfig,
+//!     Epoch, EpochBoundary, FormatVersion, Mode, RocksDbStore, SnapshotFileError, SnapshotHook,
+//!     SnapshotHookConfig,
 //! };
 //!
 //! /// Call this at startup, on the node's runtime.
@@ -49,6 +50,8 @@
 //!
 //!     match hook.write_snapshot(boundary, version).await {
 //!         Ok(file) => Ok(file.path),
+//!         // The tables are not those of the boundary, so no writer may run.
+//!         Err(skipped @ SnapshotFileError::Skipped(_)) => Err(skipped.into()),
 //!         // The hook has logged and counted the cause.
 //!         Err(_) => run_own_writer(boundary).await,
 //!     }

@@ -288,7 +288,7 @@ impl Pipeline {
             }
             Err(error) => error,
         };
-        self.fail_checkpoint(&job, self.disk_watch.explain(epoch, error));
+        self.fail_checkpoint(&job, self.disk_watch.explain(checkpoint_name(epoch), error));
         Ok(())
     }
 
@@ -305,7 +305,7 @@ impl Pipeline {
         if self.config.mode != Mode::Checkpoint {
             let token = self.scheduler.checkpoint_token(epoch);
             let written = self.write_snapshot(job, Rows::Checkpoint, &token);
-            return written.map_err(|error| self.disk_watch.explain(epoch, error));
+            return written.map_err(|error| self.disk_watch.explain(checkpoint_name(epoch), error));
         }
         let time = self.artifacts.time_of_checkpoint(epoch);
         self.report.succeeded(epoch, time);

@@ -1,6 +1,7 @@
 //! Everything that operators see. No other module logs or sets a metric. Operators search for these
 //! messages, so they must not change.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -28,8 +29,8 @@ const UPSTREAM_EPOCH_BUCKETS: u32 = 10;
 pub(crate) struct Report {
     metrics: Metrics,
     config: BlobInfoSnapshotConfig,
-    /// The epoch that was last reported as left alone after crashes.
-    crashed: Mutex<Option<Epoch>>,
+    /// The epochs that were reported as left alone after crashes.
+    crashed: Mutex<BTreeSet<Epoch>>,
 }
 
 impl Report {
@@ -37,7 +38,7 @@ impl Report {
         Self {
             metrics,
             config,
-            crashed: Mutex::new(None),
+            crashed: Mutex::new(BTreeSet::new()),
         }
     }
 
@@ -56,9 +57,7 @@ impl Report {
             }
             HookError::Released(_) => return,
             // Startup, a replayed boundary and the digests all meet the same cause.
-            HookError::Crashed { epoch, .. }
-                if lock(&self.crashed).replace(epoch) == Some(epoch) =>
-            {
+            HookError::Crashed { epoch, .. } if !lock(&self.crashed).insert(epoch) => {
                 return;
             }
             _ => {}
@@ -225,6 +224,21 @@ pub(crate) fn snapshot(snapshot: &Versioned<SnapshotSummary>, took: Option<Durat
         epoch = %snapshot.header.epoch(), %digest, size, took = took.map(field::debug),
         version = %snapshot.version,
         "snapshot"
+    );
+}
+
+pub(crate) fn no_list(snapshot: &Path) {
+    warn!(
+        snapshot = %snapshot.display(),
+        "the snapshot has no list of invalid blobs, because the node's own writer wrote it or the \
+         node stopped early; if you need the list, see `blob-snapshot help invalid-blobs`"
+    );
+}
+
+pub(crate) fn unmarked(error: &HookError) {
+    warn!(
+        error = with_causes(error),
+        "verifying a snapshot without a marker"
     );
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use snapshot_file::{Progress, os};
 use snapshot_format::Epoch;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::dispatcher::{self, Dispatch};
 
@@ -85,18 +85,30 @@ impl Scheduler {
         self.wake();
 
         let token = Token(Arc::clone(self), WorkKind::Derivation(number));
-        let counted = self.count_job();
+        let (alive, ended) = oneshot::channel::<()>();
         spawn_thread(move || {
-            let _counted = counted;
+            let _alive = alive;
             let _deriving = lock(&token.0.deriving);
             job(&token);
-        })
+        })?;
+
+        let running = Running {
+            interrupted: Some(Arc::clone(self)),
+            _urgent: None,
+            _counted: self.count_job(),
+        };
+        tokio::spawn(async move {
+            // The channel closes when the thread ends.
+            let _ = ended.await;
+            running.finish();
+        });
+        Ok(())
     }
 
     fn running(self: &Arc<Self>) -> Running {
         Running {
             interrupted: Some(Arc::clone(self)),
-            _urgent: self.urgent(),
+            _urgent: Some(self.urgent()),
             _counted: self.count_job(),
         }
     }
@@ -203,16 +215,20 @@ impl Drop for Urgent {
 /// would otherwise wait for minutes until a snapshot is complete.
 struct Running {
     interrupted: Option<Arc<Scheduler>>,
-    _urgent: Urgent,
+    _urgent: Option<Urgent>,
     _counted: watch::Receiver<()>,
 }
 
 impl Running {
-    async fn until(mut self, job: JoinHandle<()>) {
+    async fn until(self, job: JoinHandle<()>) {
         let is_cancelled = job.await.is_err_and(|error| error.is_cancelled());
         if !is_cancelled {
-            self.interrupted = None;
+            self.finish();
         }
+    }
+
+    fn finish(mut self) {
+        self.interrupted = None;
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn run(
             Ok(Some(event_index)) => valid.push(ValidArtifact { name, event_index }),
             // A replayed boundary has replaced the snapshot since it was listed.
             Ok(None) => {}
-            Err(error) => failed.push((name, pipeline.disk_watch.explain(name.epoch, error))),
+            Err(error) => failed.push((name, pipeline.disk_watch.explain(name, error))),
         }
     }
     if token.is_cancelled() {
@@ -106,6 +106,10 @@ pub(crate) fn run(
     } else if let Some(snapshot) = snapshots.pop() {
         pipeline.stage(file, Stage::Serialize, || pipeline.publish(&snapshot, file));
         let summary = snapshot.summary;
+        if pipeline.artifacts.lacks_list(&summary) {
+            let name = snapshot_name(summary.header.epoch());
+            report::no_list(&pipeline.artifacts.path_of(name));
+        }
         let exported = lock(&pipeline.exported);
         if *exported <= plan.snapshot {
             pipeline.report.export(&summary, snapshot.time, None);

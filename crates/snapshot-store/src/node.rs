@@ -332,7 +332,6 @@ fn require_room_for_flush<D: NodeDatabase>(
     database: &D,
     families: &[D::Family<'_>],
 ) -> Result<(), StoreError> {
-    /// Bytes for what the node writes during the flush.
     const MARGIN: u64 = 64 << 20;
 
     let directory = database.directory();
@@ -340,7 +339,8 @@ fn require_room_for_flush<D: NodeDatabase>(
         .iter()
         .map(|family| database.property(family, "rocksdb.cur-size-all-mem-tables"))
         .sum();
-    let needed = unflushed + manifest_size(directory) + MARGIN;
+    // The node continues to write during the flush, and a checkpoint copies that part of the WAL.
+    let needed = 2 * unflushed + manifest_size(directory) + MARGIN;
     space::require(directory, needed).map_err(|source| StoreError::new(FLUSH, source))
 }
 

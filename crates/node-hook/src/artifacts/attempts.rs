@@ -64,6 +64,41 @@ impl Artifacts {
         })
     }
 
+    /// Runs `verify` on the snapshot of `epoch` as an attempt.
+    ///
+    /// Reading needs no writable directory, so it also runs if no marker can be created. A success
+    /// shows that earlier crashes had another cause, and forgets them.
+    pub(super) fn attempt_verification<T>(
+        &self,
+        epoch: Epoch,
+        verify: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let attempt = match self.begin_attempt(epoch, Work::Verify) {
+            Ok(attempt) => attempt,
+            Err(crashed @ HookError::Crashed { .. }) => return Err(crashed),
+            Err(error) => {
+                report::unmarked(&error);
+                return verify();
+            }
+        };
+        let verified = verify()?;
+        drop(attempt);
+
+        for number in 1..=MAX_CRASHES {
+            let marker = self.path.join(marker_name(epoch, Work::Verify, number));
+            if marker.exists() {
+                report::cleanup(&marker, self.forget_crash(&marker));
+            }
+        }
+        Ok(verified)
+    }
+
+    fn forget_crash(&self, marker: &Path) -> Result<()> {
+        let allowed = self.probe.attempt();
+        allowed.map_err(HookError::io("remove", marker))?;
+        remove_marker(marker)
+    }
+
     fn create_marker(&self, epoch: Epoch, work: Work) -> Result<PathBuf> {
         for number in 1..=MAX_CRASHES {
             let marker = self.path.join(marker_name(epoch, work, number));
@@ -103,10 +138,7 @@ impl Artifacts {
                 .iter()
                 .any(|&name| self.path_of(name).exists());
             if marked < epoch && !has_artifact {
-                let marker = entry.path();
-                let allowed = self.probe.attempt();
-                allowed.map_err(HookError::io("remove", &marker))?;
-                remove_marker(&marker)?;
+                self.forget_crash(&entry.path())?;
             }
         }
         Ok(())

@@ -61,7 +61,8 @@ impl KnownFiles {
     /// A snapshot in `directory` that another writer has made since the hook was built.
     pub(super) fn foreign_snapshot(&self, directory: &Path) -> Option<PathBuf> {
         let ours = lock(&self.ours);
-        let left_to_node = lock(&self.left_to_node);
+        // The handler must not wait for this lock while the directory is read.
+        let left_to_node = lock(&self.left_to_node).clone();
         let mut found = snapshots(directory).filter(|(name, ..)| !left_to_node.contains(name));
         let foreign = found.find(|(name, inode, _)| !ours.contains(&(*name, *inode)));
         foreign.map(|(_, _, path)| path)

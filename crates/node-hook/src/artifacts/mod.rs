@@ -168,13 +168,35 @@ impl Artifacts {
 
     /// Removes the `.tmp` snapshots that a crash left of Walrus's own writer and of older hooks.
     pub(crate) fn remove_foreign_temporary_files(&self) -> Result<()> {
-        // While this lock is held, the node's writer cannot start a file.
-        let left_to_node = self.known.left_to_node();
-        self.remove_matching(|name| {
-            ArtifactName::parse(name).is_some_and(|name| {
-                is_unfinished_snapshot(name) && !left_to_node.contains(&snapshot_name(name.epoch))
-            })
-        })
+        for entry in self.entries()? {
+            let name = entry.file_name().to_str().and_then(ArtifactName::parse);
+            let Some(name) = name.filter(|&name| is_unfinished_snapshot(name)) else {
+                continue;
+            };
+            if entry.file_type().is_ok_and(|kind| kind.is_file()) {
+                self.remove_unless_left_to_node(name.epoch, &entry.path())?;
+            } else {
+                self.remove_all(&entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the temporary file of the node's writer for `epoch`, unless that writer may be
+    /// running.
+    fn remove_unless_left_to_node(&self, epoch: Epoch, path: &Path) -> Result<()> {
+        self.step(Step::Remove, "remove", path)?;
+        // The handler needs the lock below before the node's writer starts. While the file is open,
+        // unlinking it frees no blocks, and so is fast.
+        let open_file = fs::File::open(path);
+        {
+            let left_to_node = self.known.left_to_node();
+            if !left_to_node.contains(&snapshot_name(epoch)) {
+                if_exists(fs::remove_file(path)).map_err(HookError::io("remove", path))?;
+            }
+        }
+        drop(open_file);
+        self.step(Step::Removed, "remove", path)
     }
 
     fn remove_matching(&self, matches: impl Fn(&str) -> bool) -> Result<()> {

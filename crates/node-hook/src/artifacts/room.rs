@@ -3,7 +3,8 @@
 //! A new checkpoint consists of hard links, and takes no space. It grows as the database deletes
 //! the linked files, so the disk fills up although the database does not grow.
 
-use std::fs;
+use std::collections::HashMap;
+use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -56,11 +57,30 @@ impl Artifacts {
         if free >= LOW_SPACE {
             return Ok(Vec::new());
         }
-        let mut kept = self.kept_checkpoints()?;
-        if free >= ROOM_FOR_THE_NODE {
-            kept.retain(|checkpoint| holds_deleted_files(&checkpoint.path));
+        let kept = self.kept_checkpoints()?;
+        if free < ROOM_FOR_THE_NODE {
+            return Ok(kept);
         }
-        Ok(kept)
+
+        // The database has deleted a file if all of its links are in checkpoints.
+        let files: Vec<Vec<Metadata>> = kept
+            .iter()
+            .map(|checkpoint| linked_files(&checkpoint.path))
+            .collect();
+        let mut links_in_checkpoints: HashMap<u64, u64> = HashMap::new();
+        for file in files.iter().flatten() {
+            *links_in_checkpoints.entry(file.ino()).or_default() += 1;
+        }
+        let is_deleted = |file: &&Metadata| file.nlink() <= links_in_checkpoints[&file.ino()];
+
+        let mut harmful = Vec::new();
+        for (checkpoint, files) in kept.into_iter().zip(&files) {
+            let held: u64 = files.iter().filter(is_deleted).map(Metadata::len).sum();
+            if held >= NEGLIGIBLE {
+                harmful.push(checkpoint);
+            }
+        }
+        Ok(harmful)
     }
 
     pub(crate) fn kept_checkpoints(&self) -> Result<Vec<Kept>> {
@@ -86,33 +106,26 @@ impl Artifacts {
     }
 }
 
-/// Whether the checkpoint is the only link to table or blob files of more than a negligible size.
-fn holds_deleted_files(checkpoint: &Path) -> bool {
+/// The table and blob files of a checkpoint. Its other files are copies, which do not grow.
+///
+/// Files that cannot be examined are left out, because another job may be removing them.
+fn linked_files(checkpoint: &Path) -> Vec<Metadata> {
+    let mut files = Vec::new();
     let mut unvisited = vec![checkpoint.to_path_buf()];
-    let mut held = 0;
     while let Some(directory) = unvisited.pop() {
-        // A directory that cannot be read may hold anything.
-        let Ok(entries) = fs::read_dir(directory) else {
-            return checkpoint.exists();
-        };
-        for entry in entries.flatten() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };
             let path = entry.path();
             let extension = path.extension().unwrap_or_default();
-            // The other files of a checkpoint are copies, which do not grow.
-            let is_shared_kind = extension == "sst" || extension == "blob";
             if metadata.is_dir() {
                 // An unfinished checkpoint has its files in a subdirectory.
                 unvisited.push(path);
-            } else if is_shared_kind && metadata.nlink() == 1 {
-                held += metadata.len();
-            }
-            if held >= NEGLIGIBLE {
-                return true;
+            } else if extension == "sst" || extension == "blob" {
+                files.push(metadata);
             }
         }
     }
-    false
+    files
 }

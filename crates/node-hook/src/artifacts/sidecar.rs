@@ -12,7 +12,7 @@ use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::{TableView, all_invalid_blobs};
 
 use super::snapshot::Rows;
-use super::{Artifacts, Paths, checkpoint_name, existing_file, snapshot_name, unfinished};
+use super::{Artifacts, Paths, Summary, checkpoint_name, existing_file, snapshot_name, unfinished};
 use crate::error::Result;
 use crate::scheduler::Token;
 
@@ -24,9 +24,14 @@ impl Artifacts {
     /// Whether the snapshot of `boundary` exists, for version 1 with its list. An unreadable file
     /// counts as absent.
     pub(crate) fn is_complete(&self, boundary: &BoundaryRecord, token: &Token) -> bool {
-        let has_list = || !matches!(self.list_path(boundary.epoch).try_exists(), Ok(false));
         let existing = self.existing_snapshot(boundary, token);
-        matches!(existing, Ok(Some(found)) if found.summary.version.has_marks() || has_list())
+        matches!(existing, Ok(Some(found)) if !self.lacks_list(&found.summary))
+    }
+
+    /// Whether `snapshot` needs a list, and has none.
+    pub(crate) fn lacks_list(&self, snapshot: &Summary) -> bool {
+        let list = self.list_path(snapshot.header.epoch());
+        !snapshot.version.has_marks() && matches!(list.try_exists(), Ok(false))
     }
 
     /// Writes the complete list for the existing snapshot of `epoch`, from the same `rows`.

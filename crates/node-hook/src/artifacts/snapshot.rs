@@ -16,7 +16,7 @@ use snapshot_store::node::NodeView;
 use snapshot_store::{CreateOptions, TableView, create_versioned};
 
 use super::{
-    Artifacts, Paths, ROOM_FOR_THE_NODE, Summary, Work, checkpoint_name, existing_file, if_exists,
+    Artifacts, Paths, ROOM_FOR_THE_NODE, Summary, checkpoint_name, existing_file, if_exists,
     snapshot_name, unfinished,
 };
 use crate::error::{HookError, Result};
@@ -126,10 +126,11 @@ impl Artifacts {
                 let Some(opened) = if_exists(File::open(path)).map_err(&fail)? else {
                     return Ok(None);
                 };
-                let _attempt = self.begin_attempt(epoch, Work::Verify)?;
-                self.step(Step::ReadSnapshot, "read", path)?;
-                let summary = read(path, opened, Hashing::File, &token.progress());
-                let summary = summary.map_err(|error| token.or(error))?;
+                let summary = self.attempt_verification(epoch, || {
+                    self.step(Step::ReadSnapshot, "read", path)?;
+                    let summary = read(path, opened, Hashing::File, &token.progress());
+                    summary.map_err(|error| token.or(error))
+                })?;
                 self.known.set_summary(&file, summary);
                 summary
             }

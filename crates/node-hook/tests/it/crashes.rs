@@ -201,3 +201,59 @@ async fn marker_adds_nothing_to_the_pause_of_mode_live() {
     hook.hook.idle().await;
     assert_eq!(node.names(), written(7));
 }
+
+#[tokio::test]
+async fn successful_verification_forgets_an_earlier_kill() {
+    let node = Node::new();
+    node.hook(Mode::Live).boundary(7).await;
+    for _ in 0..3 {
+        let killed = run(&node, Mode::Live, Step::ReadSnapshot, "").await;
+        assert!(killed.is_none());
+        let hook = node.hook(Mode::Live);
+        hook.start().await;
+        assert_eq!(hook.metric("last_epoch"), Some(7.0));
+        assert_eq!(node.names(), written(7));
+    }
+}
+
+/// A directory in which no file can be created.
+struct NoMarkers;
+
+impl Probe for NoMarkers {
+    fn step(&self, _: Step, _: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn attempt(&self) -> io::Result<()> {
+        Err(io::ErrorKind::StorageFull.into())
+    }
+}
+
+#[tokio::test]
+async fn without_a_marker_the_hook_only_reads() {
+    let node = Node::new();
+    node.hook(Mode::Live).boundary(7).await;
+    let hook = node.hook_with_probe(Mode::Live, Arc::new(NoMarkers));
+    hook.start().await;
+    let file = hook.hook.snapshot_file(Epoch(7), Duration::MAX).await;
+    assert!(file.is_ok(), "{file:?}");
+
+    hook.boundary(8).await;
+    assert_eq!(hook.failures_in("serialize"), 1.0);
+    assert_eq!(node.names(), written(7));
+}
+
+#[test]
+fn list_that_a_crash_cost_is_reported_if_the_boundary_does_not_reach_the_hook() {
+    let node = Node::new();
+    let log = logged(async {
+        let crashed = run(&node, Mode::Live, Step::WriteSnapshot, "-blobs").await;
+        assert!(crashed.is_none());
+    });
+    let is_warning = |line: &String| line.starts_with("WARN") && line.contains("has no list");
+    assert!(!log.iter().any(is_warning), "{log:?}");
+
+    let hook = node.hook(Mode::Live);
+    let log = logged(hook.start());
+    assert!(log.iter().any(is_warning), "{log:?}");
+}

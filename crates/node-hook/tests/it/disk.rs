@@ -292,6 +292,31 @@ fn kept_checkpoint_is_removed_once_it_holds_deleted_files() {
 }
 
 #[test]
+fn kept_checkpoints_that_share_deleted_files_are_both_removed() {
+    if !is_child(
+        "kept_checkpoints_that_share_deleted_files_are_both_removed",
+        200,
+    ) {
+        return;
+    }
+    let node = node_on_small_disk();
+    replace_slivers(&node);
+    block_on(node.hook(Mode::Checkpoint).boundary(7));
+    fs::remove_file(node.path("checkpoint_epoch_7/BOUNDARY")).expect("removed");
+    let (probe, removals) = watch_removals();
+    let hook = node.hook_with_probe(Mode::Checkpoint, probe);
+    assert_eq!(block_on(hook.boundary(7)), Outcome::Taken);
+    assert_eq!(
+        node.names(),
+        ["checkpoint_epoch_7", "checkpoint_epoch_7.unsound"]
+    );
+
+    replace_slivers(&node);
+    wait_until_released(&node, &removals);
+    assert_eq!(hook.failures_in("retention"), 2.0);
+}
+
+#[test]
 fn leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode() {
     let test = "leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode";
     if !is_child(test, 200) {

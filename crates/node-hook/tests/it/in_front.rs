@@ -109,12 +109,19 @@ async fn write_snapshot_writes_nothing_after_its_time_limit() {
             let node = Node::new();
             let (gate, keeper) = Gate::at(step);
             let hook = hook(&node, mode, gate);
-            let limit_passes = async {
-                let keeper = reached(keeper).await;
-                tokio::time::advance(Duration::from_secs(61)).await;
-                keeper
+            let mut writing = pin!(write(&hook, 7));
+            let keeper = tokio::select! {
+                keeper = reached(keeper) => keeper,
+                result = &mut writing => panic!("{result:?}"),
             };
-            let (result, keeper) = tokio::join!(write(&hook, 7), limit_passes);
+            // The wait for the file may not have started yet, so time passes until it ends.
+            let result = loop {
+                tokio::select! {
+                    biased;
+                    result = &mut writing => break result,
+                    () = tokio::time::advance(Duration::from_secs(61)) => {}
+                }
+            };
             assert!(matches!(result, Err(SnapshotFileError::Timeout { .. })));
 
             // The node's writer has begun, and the file's name is still free.

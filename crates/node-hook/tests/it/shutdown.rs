@@ -207,3 +207,15 @@ async fn shutdown_waits_for_a_checkpoint_that_its_boundary_has_left() {
     assert_eq!(Arc::strong_count(&node.db), 1);
     assert!(node.names().is_empty());
 }
+
+#[test]
+fn runtime_that_shuts_down_cancels_the_content_digest() {
+    let (node, runtime, hook, keeper) = at_work(Node::new(), Mode::Live, Step::ReadRows);
+    drop(runtime);
+    keeper.open();
+    while node.names().contains(&marker(7)) {
+        std::thread::yield_now();
+    }
+    assert_eq!(hook.metric("content_digest{epoch_bucket=\"7\"}"), None);
+    assert_eq!(hook.failures(), 0.0);
+}
