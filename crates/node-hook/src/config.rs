@@ -142,8 +142,8 @@ pub enum Mode {
     /// checkpoint.
     Snapshot,
     /// Writes a snapshot file from a view of the running database, which takes microseconds and no
-    /// disk space. This is the recommended mode. If the node stops before the file is complete, only
-    /// a replay of the boundary writes it again.
+    /// disk space. This is the recommended mode. If the node stops before the file is complete,
+    /// only a replay of the boundary writes it again.
     Live,
 }
 

@@ -190,8 +190,9 @@ pub(crate) enum HookError {
     )]
     TooSlow { epoch: Epoch, limit: Duration },
     #[error(
-        "leaving epoch {epoch} alone: the process ended twice while the hook worked on it; look for \
-         a panic or a kill in the node's log, and to try again, remove {marker} and restart"
+        "leaving epoch {epoch} alone: the process ended twice while the hook worked on it; look \
+         for a panic or a kill in the node's log; the next epoch starts afresh, and removing \
+         {marker} allows another attempt at this one"
     )]
     Crashed { epoch: Epoch, marker: PathBuf },
     #[error(

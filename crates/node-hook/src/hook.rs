@@ -250,8 +250,8 @@ pub struct SnapshotHook {
 impl SnapshotHook {
     /// Starts building a hook. Dropping the hook removes its metrics from `registry`.
     ///
-    /// `storage_path` is the node's storage directory. Except in mode `live`, it must be on the same
-    /// mount as the database, because checkpoints consist of hard links.
+    /// `storage_path` is the node's storage directory. Except in mode `live`, it must be on the
+    /// same mount as the database, because checkpoints consist of hard links.
     pub fn builder<'a>(
         config: BlobInfoSnapshotConfig,
         storage_path: &'a Path,
@@ -297,7 +297,7 @@ impl SnapshotHook {
         lock(&self.sources).startup = Some(file.subscribe());
         if !pipeline.config.enabled && Handle::try_current().is_ok() {
             return pipeline.enqueue(Stage::Start, |pipeline| {
-                startup::warn_of_leftovers(pipeline)
+                startup::warn_of_leftovers(pipeline);
             });
         }
         pipeline.stage(&file, Stage::Start, || {
@@ -315,7 +315,8 @@ impl SnapshotHook {
     }
 
     /// Writes the snapshot of an epoch boundary, in front of the node's own writer. Await this in
-    /// the handler of `EpochChangeStart`, where that writer would start. Mode `live` is the fastest.
+    /// the handler of `EpochChangeStart`, where that writer would start. Mode `live` is the
+    /// fastest.
     ///
     /// It returns once the file is verified and durable, and does not wait for the list of invalid
     /// blobs or for digests. It waits at most `checkpoint_timeout_secs` for the capture, and as
@@ -325,8 +326,8 @@ impl SnapshotHook {
     ///
     /// Unless the boundary was [skipped](SnapshotFileError::Skipped), run the node's own writer
     /// after an error. The hook has logged and counted its failure, and does not write or rename
-    /// that epoch's file any more, even if it is called again. It also leaves the file to the node if
-    /// the future is dropped.
+    /// that epoch's file any more, even if it is called again. It also leaves the file to the node
+    /// if the future is dropped.
     pub async fn write_snapshot(
         &self,
         boundary: EpochBoundary,
@@ -408,8 +409,8 @@ impl SnapshotHook {
     }
 
     /// Captures the tables at an epoch boundary, for a node that does not wait for the file. Await
-    /// this in the handler of `EpochChangeStart`, after phase 1 of garbage collection and before the
-    /// epoch change is executed, with event processing blocked.
+    /// this in the handler of `EpochChangeStart`, after phase 1 of garbage collection and before
+    /// the epoch change is executed, with event processing blocked.
     ///
     /// It returns once the checkpoint or view is taken, or after `checkpoint_timeout_secs`.
     /// Failures are logged and counted. If the boundary is replayed, an existing checkpoint or
@@ -546,10 +547,10 @@ impl SnapshotHook {
     /// Cancels all background work, and waits until the hook holds nothing of the database. Await
     /// this before the node closes its database. Later boundaries fail.
     ///
-    /// In mode `live` this takes milliseconds, plus a sync or a removal that has begun. In the other
-    /// modes it also waits for a checkpoint, or for the flush of [`prepare`](Self::prepare), even
-    /// after their boundary has timed out. RocksDB cannot cancel them, and under load they take tens
-    /// of seconds. It does not wait for digests or a signer.
+    /// In mode `live` this takes milliseconds, plus a sync or a removal that has begun. In the
+    /// other modes it also waits for a checkpoint, or for the flush of [`prepare`](Self::prepare),
+    /// even after their boundary has timed out. RocksDB cannot cancel them, and under load they
+    /// take tens of seconds. It does not wait for digests or a signer.
     pub async fn shutdown(&self) {
         self.pipeline.scheduler.stop();
         self.store.release().await;

@@ -2,8 +2,8 @@
 //! integration guide.
 //!
 //! The node builds a [`SnapshotHook`] in mode `live` at startup, and calls [`SnapshotHook::start`]
-//! once. Its handler of `EpochChangeStart` awaits [`SnapshotHook::write_snapshot`], and runs its own
-//! writer only if that fails.
+//! once. Its handler of `EpochChangeStart` awaits [`SnapshotHook::write_snapshot`], and runs its
+//! own writer only if that fails.
 //!
 //! ```
 //! use std::error::Error;
@@ -116,8 +116,8 @@
 //! # Failures and the store
 //!
 //! The hook never fails the epoch change. It logs and counts errors and panics, including those of
-//! the node's store. With `panic = "abort"`, a panic ends the process. After two such attempts at one
-//! epoch, the hook leaves that epoch alone.
+//! the node's store. With `panic = "abort"`, a panic ends the process. After two such attempts at
+//! one epoch, the hook leaves that epoch alone.
 //!
 //! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a
 //! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. The modes with checkpoints

@@ -422,7 +422,7 @@ impl Pipeline {
         if self.config.mode != Mode::Checkpoint {
             self.scheduler.leave_to_node(epoch);
             *lock(&self.exported) = Some(epoch);
-            self.report.left_to_node();
+            self.report.left_to_node(epoch);
         }
     }
 

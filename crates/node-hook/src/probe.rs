@@ -70,8 +70,9 @@ steps! {
 
 /// Receives the report of each step, on the thread that takes it.
 ///
-/// The hook changes nothing on the disk without a step or a call of [`attempt`](Self::attempt). If a
-/// probe fails one of them and all after it, the disk is therefore as after a crash at that point.
+/// The hook changes nothing on the disk without a step or a call of [`attempt`](Self::attempt). If
+/// a probe fails one of them and all after it, the disk is therefore as after a crash at that
+/// point.
 pub trait Probe: Send + Sync + 'static {
     /// Called before `step` on `path`.
     ///

@@ -98,11 +98,25 @@ impl Report {
         last_success.set(time.as_secs_f64());
     }
 
-    /// The hook cannot know whether the node's own writer succeeds. Old values would raise alerts
-    /// about a missing snapshot, in addition to the alert about the hook's failure.
-    pub(crate) fn left_to_node(&self) {
-        self.metrics.last_epoch.reset();
-        self.metrics.last_success.reset();
+    /// The hook knows nothing about the file of the node's own writer. Old values would describe
+    /// another file, and raise alerts about a missing snapshot in addition to the hook's failure.
+    pub(crate) fn left_to_node(&self, epoch: Epoch) {
+        let metrics = &self.metrics;
+        for gauge in [
+            &metrics.last_epoch,
+            &metrics.last_success,
+            &metrics.entries,
+            &metrics.digest,
+            &metrics.content_digest,
+        ] {
+            gauge.reset();
+        }
+
+        // This runs in a destructor, where a panic of the logger could abort.
+        let _ = panics::caught(|| {
+            info!(%epoch, "the hook leaves this blob info snapshot to the node's own writer");
+            Ok(())
+        });
     }
 
     /// Sets the metrics of the latest snapshot, which was written at `time`.

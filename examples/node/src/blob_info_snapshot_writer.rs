@@ -98,8 +98,8 @@ async fn try_hook(node: &StorageNodeInner, epoch: Epoch, cursor: EventStreamCurs
             tx_digest: TransactionDigest::new(cursor.event_id?.tx_digest.into_inner()),
             event_seq: cursor.event_id?.event_seq,
         },
-        event_index: cursor.element_index - 1,
-        catching_up: false,
+        event_index: cursor.element_index - 1, // The cursor points past the boundary's event.
+        catching_up: false,                    // The handler has checked this.
     };
     let file = hook.write_snapshot(boundary, V1).await.ok()?;
 

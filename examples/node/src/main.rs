@@ -18,31 +18,14 @@ pub mod rocks {
 }
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use self::blob_info_snapshot_writer::{snapshot_file_path, write_snapshot_file};
 use self::node::{
     BlobInfoSnapshotWriterConfig, Digest, EventID, EventStreamCursor, NodeMetricSet, Registry,
-    Result, RocksDB, Storage, consistency_check,
+    Result, RocksDB, Storage, StorageNodeConfig, StorageNodeInner, consistency_check,
 };
-
-struct StorageNodeConfig {
-    storage_path: PathBuf,
-    blob_info_snapshot: BlobInfoSnapshotWriterConfig,
-}
-
-struct StorageNodeInner {
-    // hook
-    #[cfg(all(target_os = "linux", not(msim)))]
-    snapshot_hook: Option<node_hook::SnapshotHook>,
-    // end
-    storage: Storage,
-    storage_path: PathBuf,
-    metrics: NodeMetricSet,
-    /// Stands in for the chain.
-    votes: Mutex<Vec<(u32, u64)>>,
-}
 
 impl StorageNodeInner {
     /// Reads the file and votes. A hash stands in for the node's erasure coding.

@@ -1,7 +1,7 @@
 //! Stand-ins for the types of a Walrus node, under the same names.
 
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use prometheus::core::Collector;
 use prometheus::{Gauge, IntCounter, IntGauge, IntGaugeVec, Opts};
@@ -155,6 +155,23 @@ impl Storage {
         self.database
             .merge("latest_handled_event_index", b"", &index)
     }
+}
+
+pub struct StorageNodeConfig {
+    pub storage_path: PathBuf,
+    pub blob_info_snapshot: BlobInfoSnapshotWriterConfig,
+}
+
+pub struct StorageNodeInner {
+    // hook
+    #[cfg(all(target_os = "linux", not(msim)))]
+    pub(crate) snapshot_hook: Option<node_hook::SnapshotHook>,
+    // end
+    pub storage: Storage,
+    pub storage_path: PathBuf,
+    pub metrics: NodeMetricSet,
+    /// Stands in for the chain.
+    pub votes: Mutex<Vec<(u32, u64)>>,
 }
 
 /// The node's section `blob_info_snapshot`.

@@ -130,8 +130,8 @@ fn write_bytes(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Writes the counted snapshot of a running node as upstream's handler does: it syncs the file, reads
-/// it again for its digest, and gives it a durable name. Returns the digest.
+/// Writes the counted snapshot of a running node as upstream's handler does: it syncs the file,
+/// reads it again for its digest, and gives it a durable name. Returns the digest.
 pub(super) fn write_at_boundary(
     tables: &Tables,
     header: &CountedHeader,

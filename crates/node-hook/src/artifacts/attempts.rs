@@ -4,37 +4,18 @@
 //! result. So each marker that an earlier run has left stands for one crash. Markers are not
 //! synced: the kernel keeps them when a process ends, and a power failure is not the hook's doing.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use snapshot_format::Epoch;
 
+use super::markers::{MAX_CRASHES, Work, epoch_of_marker, marker_name};
 use super::{Artifacts, checkpoint_name, if_exists, snapshot_name};
 use crate::error::{HookError, Result};
 use crate::panics::lock;
 use crate::report;
-
-/// The number of crashes after which an epoch is left alone. A single one may have another cause.
-const MAX_CRASHES: u32 = 2;
-
-/// What an attempt does. Each kind has its own count, so that a node still gets its complete
-/// snapshot after the list or a digest has crashed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Work {
-    /// Verifying a snapshot file that exists already.
-    Verify,
-    /// All other work for an epoch.
-    Produce,
-}
-
-/// The markers of this process, each with the number of jobs that share it. Jobs overlap, but a
-/// crash must count only once.
-#[derive(Debug, Default)]
-pub(super) struct OpenAttempts(Mutex<BTreeMap<(Epoch, Work), (PathBuf, usize)>>);
 
 /// Work that counts as a crash if the process ends before this is dropped.
 #[must_use = "the attempt ends when this is dropped"]
@@ -155,24 +136,4 @@ impl Drop for Attempt<'_> {
 fn remove_marker(marker: &Path) -> Result<()> {
     if_exists(fs::remove_file(marker)).map_err(HookError::io("remove", marker))?;
     Ok(())
-}
-
-fn marker_name(epoch: Epoch, work: Work, number: u32) -> String {
-    let kind = match work {
-        Work::Verify => "verify-attempt",
-        Work::Produce => "attempt",
-    };
-    format!("snapshot_epoch_{epoch}.{kind}-{number}")
-}
-
-/// The epoch of the marker with exactly this name.
-fn epoch_of_marker(file_name: &str) -> Option<Epoch> {
-    let (epoch, _) = file_name.strip_prefix("snapshot_epoch_")?.split_once('.')?;
-    let epoch = epoch.parse().ok()?;
-    for work in [Work::Verify, Work::Produce] {
-        if (1..=MAX_CRASHES).any(|number| marker_name(epoch, work, number) == file_name) {
-            return Some(epoch);
-        }
-    }
-    None
 }

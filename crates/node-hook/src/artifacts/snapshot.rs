@@ -24,8 +24,8 @@ use crate::probe::Step;
 use crate::report;
 use crate::scheduler::Token;
 
-/// Several threads scan, because the node's handler may be waiting, and because a view or checkpoint
-/// should be released soon.
+/// Several threads scan, because the node's handler may be waiting, and because a view or
+/// checkpoint should be released soon.
 const OPTIONS: CreateOptions = CreateOptions {
     threads: None,
     content: false,
@@ -82,8 +82,8 @@ impl Artifacts {
         cursor.element_index.checked_sub(1)
     }
 
-    /// The snapshot of `epoch`, if it exists, with the index of its boundary's event. It is an error
-    /// if it is corrupt or was not made at a boundary.
+    /// The snapshot of `epoch`, if it exists, with the index of its boundary's event. It is an
+    /// error if it is corrupt or was not made at a boundary.
     pub(crate) fn valid_snapshot(
         &self,
         epoch: Epoch,

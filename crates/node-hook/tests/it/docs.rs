@@ -36,6 +36,7 @@ fn blocks(text: &str, begin: &str, end: &str) -> BTreeSet<String> {
 fn the_code_in_the_docs_is_that_of_the_example() {
     let sources = [
         "examples/node/src/main.rs",
+        "examples/node/src/node.rs",
         "examples/node/src/blob_info_snapshot_writer.rs",
         "crates/node-hook/tests/it/node_types.rs",
     ];
@@ -141,11 +142,11 @@ fn the_example_configuration_has_every_setting_and_recommends_mode_live() {
     let defaults = SnapshotHookConfig::default();
     let source = file("crates/node-hook/src/config.rs");
     let table = file("docs/lifecycle.md");
-    let mut example =
-        "# The hook's optional section of the storage node's configuration. See docs/lifecycle.md.\n\
+    let mut example = "# The hook's optional section of the storage node's configuration. See \
+         docs/lifecycle.md.\n\
          # It has the recommended mode, and every other setting at its default.\n\
          blob_info_snapshot_hook:\n"
-            .to_owned();
+        .to_owned();
     for line in serde_yaml_ng::to_string(&defaults).expect("text").lines() {
         let (setting, default) = line.split_once(": ").expect("a setting");
         for said in comment(&source, setting) {

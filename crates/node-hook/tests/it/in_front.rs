@@ -76,10 +76,16 @@ async fn write_snapshot_counts_one_error_and_accepts_the_nodes_file() {
             Step::RenameSnapshot,
         ] {
             let node = Node::new();
-            node.hook_on(settings(mode), node.store(), None)
-                .boundary(6)
-                .await;
-            let hook = hook(&node, mode, Recorder::failing(step, 1));
+            let failing = Ask(move |told, path: &Path| {
+                if told == step && path.ends_with(SNAPSHOT) {
+                    return Err(std::io::Error::other("injected"));
+                }
+                Ok(())
+            });
+            let hook = hook(&node, mode, Arc::new(failing));
+            hook.boundary(6).await;
+            let rows = "entries{table=\"storage_pool_info\"}";
+            assert!(hook.metric(rows).is_some());
 
             let result = write(&hook, 7).await;
             assert!(matches!(result, Err(SnapshotFileError::Failed { .. })));
@@ -88,6 +94,7 @@ async fn write_snapshot_counts_one_error_and_accepts_the_nodes_file() {
             // An old value would raise an alert about a missing snapshot.
             assert_eq!(hook.metric("last_epoch"), None);
             assert_eq!(hook.metric("last_success_timestamp_seconds"), None);
+            assert_eq!(hook.metric(rows), None);
 
             write(&hook, 8).await.expect("a file");
             hook.hook.idle().await;

@@ -1,7 +1,8 @@
 //! Tests that a node built with `panic = "abort"` stays up although the hook's work panics.
 //!
-//! The node's merge operator panics on one row whenever the hook reads it. This program restarts the
-//! node as a supervisor would. `cargo test` cannot do that, because it always builds with unwinding.
+//! The node's merge operator panics on one row whenever the hook reads it. This program restarts
+//! the node as a supervisor would. `cargo test` cannot do that, because it always builds with
+//! unwinding.
 
 use std::env;
 use std::os::unix::process::ExitStatusExt as _;
