@@ -5,6 +5,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The advice for a faulty copy of a database. A copy over an earlier one keeps the files of both,
+/// which can look like any kind of corruption.
+#[doc(hidden)]
+pub const COPY_AGAIN: &str = "copy the database again into an empty directory";
+
 /// The two kinds of files that RocksDB writes in its log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogKind {
@@ -15,11 +20,11 @@ pub enum LogKind {
 }
 
 impl LogKind {
-    /// What to do about a damaged file of this kind.
+    /// Completes [`COPY_AGAIN`] for a damaged file of this kind.
     const fn advice(self) -> &'static str {
         match self {
-            Self::Wal => "copy the database again, with all its .log files",
-            Self::Manifest => "copy the database again: it cannot be read without a valid manifest",
+            Self::Wal => ", with all its .log files",
+            Self::Manifest => ": it cannot be read without a valid manifest",
         }
     }
 }
@@ -36,7 +41,7 @@ pub enum WalError {
     Io { path: PathBuf, source: io::Error },
 
     /// The bytes of a log file are not what RocksDB wrote, from the record at `offset` on.
-    #[error("{path} is corrupt at byte {offset}: {fault}; {}", kind.advice())]
+    #[error("{path} is corrupt at byte {offset}: {fault}; {COPY_AGAIN}{}", kind.advice())]
     Damaged {
         path: PathBuf,
         kind: LogKind,
@@ -47,8 +52,8 @@ pub enum WalError {
     /// Everything before the last record of the last log is intact: a writer was killed there, or
     /// the copy was cut.
     #[error(
-        "{path} ends within its last record, which starts at byte {offset}: {fault}; copy the \
-         database again, with all its .log files"
+        "{path} ends within its last record, which starts at byte {offset}: {fault}; \
+         {COPY_AGAIN}, with all its .log files"
     )]
     TornTail {
         path: PathBuf,
@@ -59,8 +64,8 @@ pub enum WalError {
     /// The file `witness` shows that the database was opened for writing: no checkpoint has it.
     #[error(
         "{dir} has no .log file, although the file {witness} shows that a node has written to it: \
-         its last writes are missing; copy the database again with all its .log files, also those \
-         in its wal_dir if the node has one"
+         its last writes are missing; {COPY_AGAIN}, with all its .log files, also those in its \
+         wal_dir if the node has one"
     )]
     NoLog { dir: PathBuf, witness: &'static str },
 
@@ -68,14 +73,14 @@ pub enum WalError {
     /// `LOG`.
     #[error(
         "according to {manifest}, {path} or a later .log file is missing or was emptied: writes \
-         are missing; copy the database again with all its .log files, also those in its wal_dir \
-         if the node has one"
+         are missing; {COPY_AGAIN}, with all its .log files, also those in its wal_dir if the node \
+         has one"
     )]
     MissingLog { path: PathBuf, manifest: PathBuf },
 
     #[error(
         "{path} has {got} bytes, but had {expected} when {manifest} was written: writes are \
-         missing; copy the database again with all its .log files"
+         missing; {COPY_AGAIN}, with all its .log files"
     )]
     ShortLog {
         path: PathBuf,
@@ -88,8 +93,7 @@ pub enum WalError {
     /// file.
     #[error(
         "writes are missing: {path} continues at byte {offset} with sequence number {got}, but the \
-         next sequence number after {previous} is {expected}; copy the database again with all its \
-         .log files"
+         next sequence number after {previous} is {expected}; {COPY_AGAIN}, with all its .log files"
     )]
     SequenceGap {
         path: PathBuf,
@@ -104,7 +108,7 @@ pub enum WalError {
     #[error(
         "{path} repeats writes: its batch at byte {offset} has sequence number {got}, but \
          {previous} already reaches {expected}; its .log files are from different databases or \
-         points in time, so copy the database again"
+         points in time, so {COPY_AGAIN}"
     )]
     SequenceOverlap {
         path: PathBuf,
@@ -121,8 +125,7 @@ pub enum WalError {
     FileName { path: PathBuf, expected: String },
 
     #[error(
-        "{path} must hold `MANIFEST-` and a file number on one line, got {got:?}; copy the \
-         database again"
+        "{path} must hold `MANIFEST-` and a file number on one line, got {got:?}; {COPY_AGAIN}"
     )]
     Current { path: PathBuf, got: String },
 
@@ -132,7 +135,7 @@ pub enum WalError {
     )]
     UnknownField { path: PathBuf, tag: u32 },
 
-    #[error("{path} holds no record, so it lists no SST files; copy the database again")]
+    #[error("{path} holds no record, so it lists no SST files; {COPY_AGAIN}")]
     EmptyManifest { path: PathBuf },
 }
 

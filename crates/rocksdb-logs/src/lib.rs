@@ -60,6 +60,8 @@ mod rewrite;
 mod wal;
 
 pub use crate::edit::LiveFile;
+#[doc(hidden)]
+pub use crate::error::COPY_AGAIN;
 pub use crate::error::{Fault, LogKind, WalError};
 pub use crate::files::{is_checkpoint, opened_for_writing};
 pub use crate::logs::{WalSummary, WalVerifier, is_killed_write};

@@ -12,7 +12,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use snapshot_file::compression::{self, Foreign};
-use snapshot_file::{ReadError, VerifyError};
+use snapshot_file::filesystem::parent;
+use snapshot_file::{ReadError, VerifyError, backup_repository};
 use snapshot_format::limits::MAGIC;
 use snapshot_format::{DecodeError, InvalidBlobs};
 use snapshot_trust::plain_text;
@@ -46,6 +47,8 @@ pub(crate) enum FileKind {
     Metadata,
     Database,
     DatabaseFile,
+    /// A RocksDB backup repository, or a directory or file in it.
+    Backup,
     Directory,
     Archive,
     Compressed(Foreign),
@@ -64,6 +67,20 @@ impl FileKind {
     /// The kind of a directory or regular file. Pipes and devices are not read, because that could
     /// block.
     pub(crate) fn of(path: &Path) -> Option<Self> {
+        let kind = Self::by_itself(path);
+        let dir = if path.is_file() { parent(path) } else { path };
+        let may_be_part_of_backup = matches!(
+            kind,
+            Some(Self::Database | Self::Directory | Self::DatabaseFile | Self::Text)
+        );
+        if may_be_part_of_backup && backup_repository(dir).is_some() {
+            return Some(Self::Backup);
+        }
+        kind
+    }
+
+    /// As [`Self::of`], without regard to the directories around `path`.
+    fn by_itself(path: &Path) -> Option<Self> {
         if path.join("CURRENT").is_file() {
             return Some(Self::Database);
         }
@@ -246,6 +263,7 @@ impl Display for FileKind {
             Self::Database => "a database directory",
             Self::Metadata => "the metadata of a blob",
             Self::DatabaseFile => "one file of a RocksDB database",
+            Self::Backup => "a RocksDB backup repository, or a part of one",
             Self::Reencoded => "binary data that was converted to UTF-16",
             Self::Zeros => "a file that starts with zero bytes",
             Self::Directory => "a directory",
@@ -341,6 +359,11 @@ impl WrongKind {
             FileKind::Archive => Some(format!(
                 "unpack it with `tar -xf {path}`, and pass the unpacked path"
             )),
+            FileKind::Backup if self.needed == FileKind::Snapshot => Some(
+                "restore a backup from it first; `blob-snapshot create` writes the snapshot of the \
+                 restored directory"
+                    .to_owned(),
+            ),
             FileKind::Database if self.needed == FileKind::Snapshot => Some(format!(
                 "`blob-snapshot create {path}` writes its snapshot, and \
                  `blob-snapshot digest {path}` prints its digest"
@@ -365,6 +388,7 @@ impl WrongKind {
                 "`>` in Windows PowerShell corrupts binary data: copy or download the file again"
                     .into()
             }
+            FileKind::Backup => "restore a backup from it first".into(),
             FileKind::Fingerprint => "only `blob-snapshot compare` reads fingerprints".into(),
             FileKind::InvalidBlobs => pass_with("invalid-blobs")
                 .and("`digest`, `verify`, `inspect` and `attest` read lists"),

@@ -35,6 +35,7 @@
 //! joins snapshots. With the feature `blob-id`, `encode_blob` computes the blob ID that a file has
 //! on Walrus, and `statement_versioned` builds what a node signs about it.
 
+mod backup;
 #[cfg(feature = "blob-id")]
 mod blob_id;
 mod boundary;
@@ -56,6 +57,8 @@ pub mod space;
 mod summary;
 mod verify;
 
+#[doc(hidden)]
+pub use backup::backup_repository;
 #[cfg(feature = "blob-id")]
 pub use blob_id::{encode_blob, statement_versioned};
 pub use boundary::BoundaryRecord;

@@ -251,6 +251,9 @@ fn check_files(db: &Path, out: &mut Output) -> Result<()> {
     let ok = files.condition == input::FilesCondition::Complete;
     let db = db.display().to_string();
     out.line(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;
+    if let Some(repair) = files.repair {
+        out.note(repair);
+    }
     out.json_result(&json!({
         "ok": ok,
         "db": db,

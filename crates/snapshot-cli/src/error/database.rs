@@ -9,11 +9,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io, iter};
 
-use node_tables::ColumnFamily;
+use node_tables::merge::MergeError;
+use node_tables::{ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
 use rustix::io::Errno;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::filesystem::parent;
 use snapshot_file::lock::LockError;
+use snapshot_format::{EntryError, ValueError};
 use snapshot_store::check::CheckError;
 use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
 use snapshot_store::wal::{LogKind, WalError};
@@ -28,37 +30,65 @@ use crate::hint::{
 use crate::mount;
 
 /// The advice for a corrupt blob info table.
-const REPAIR: &str = "if this is a copy, copy it again; in a node's own database, \
-    `blob-snapshot bootstrap --replace-tables` repairs this table and keeps the slivers \
+const REPAIR: &str = "if this is a copy, copy it again into an empty directory; in a node's own \
+    database, `blob-snapshot bootstrap --replace-tables` repairs this table and keeps the slivers \
     (docs/recovery.md, \"Wrong tables\")";
 
-/// Whether `error` is about a corrupt or missing file of a table that a repair replaces.
-fn is_in_blob_info_table(error: &OpenError) -> bool {
+/// The repair, if the cause of `error` is a missing file, a corrupt file or a corrupt row of a
+/// table that a repair replaces.
+pub(crate) fn advice_on_corruption(error: &(dyn Error + 'static)) -> Option<&'static str> {
+    let is_corruption = if let Some(error) = error.downcast_ref() {
+        is_in_replaced_table(error)
+    } else if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
+        return advice_on_corruption(&failure.cause);
+    } else if let Some(error) = error.downcast_ref::<ValueError>() {
+        // An unknown variant calls for a newer program, and not for a repair.
+        !matches!(error, ValueError::UnknownVariant { .. })
+    } else {
+        matches!(error.downcast_ref(), Some(ScanError::RocksDb { .. }))
+            || matches!(error.downcast_ref(), Some(EntryError::KeyLength { .. }))
+            || matches!(error.downcast_ref(), Some(MergeError::Apply { .. }))
+    };
+
+    if is_corruption {
+        return Some(REPAIR);
+    }
+    advice_on_corruption(error.source()?)
+}
+
+fn is_in_replaced_table(error: &OpenError) -> bool {
     match error {
         OpenError::MissingFile { family, .. }
         | OpenError::WrongSize { family, .. }
-        | OpenError::CutTable { family, .. } => ColumnFamily::from_name(family).is_some(),
-        // Commands open no sliver's column family, and the logs were checked before.
-        OpenError::RocksDb { source, .. } => {
-            error.is_verdict() && source.to_string().contains(".sst")
+        | OpenError::CutTable { family, .. } => {
+            ColumnFamily::from_name(family).is_some()
+                || [NODE_STATUS_FAMILY, GARBAGE_COLLECTOR_FAMILY].contains(&family.as_str())
         }
+        // Commands open no sliver's column family, and the manifest and the logs were checked
+        // before.
+        OpenError::RocksDb { .. } => error.is_verdict(),
         _ => false,
     }
 }
 
-fn advice_on_scanning(error: &ScanError) -> Advice {
-    match error {
-        ScanError::RocksDb { .. } => REPAIR.into(),
-        _ => Advice::default(),
+impl CliError {
+    /// The error of a database that was opened, but cannot be read.
+    fn reading_tables(error: impl Error + Send + Sync + 'static) -> Self {
+        let advice = advice_on_corruption(&error).unwrap_or_default();
+        Self::new(FailureKind::Database, error).advise(advice)
+    }
+}
+
+impl From<ScanError> for CliError {
+    fn from(error: ScanError) -> Self {
+        Self::reading_tables(error)
     }
 }
 
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
-        let mut advice = advice_on_opening(&error);
-        if is_in_blob_info_table(&error) {
-            advice = advice.and(REPAIR);
-        }
+        let repair = advice_on_corruption(&error).unwrap_or_default();
+        let advice = advice_on_opening(&error).and(repair);
         let wrong = match &error {
             OpenError::Unreadable { path, source }
                 if source.kind() == io::ErrorKind::NotADirectory =>
@@ -77,11 +107,7 @@ impl From<CheckError> for CliError {
     fn from(error: CheckError) -> Self {
         match error {
             CheckError::Files(error) => error.into(),
-            CheckError::Scan { ref source, .. } => {
-                let advice = advice_on_scanning(source);
-                Self::new(FailureKind::Database, error).advise(advice)
-            }
-            error => Self::new(FailureKind::Database, error),
+            error => Self::reading_tables(error),
         }
     }
 }
@@ -93,11 +119,7 @@ impl From<InvalidBlobsScanError> for CliError {
                 kind: FailureKind::Database,
                 ..error.into()
             },
-            InvalidBlobsScanError::Scan { ref source, .. } => {
-                let advice = advice_on_scanning(source);
-                Self::new(FailureKind::Database, error).advise(advice)
-            }
-            error => Self::new(FailureKind::Database, error),
+            error => Self::reading_tables(error),
         }
     }
 }
@@ -106,11 +128,11 @@ impl From<CreateError> for CliError {
     fn from(error: CreateError) -> Self {
         match error {
             CreateError::Output(error) => error.into(),
-            CreateError::Scan { ref source, .. } => {
-                let advice = advice_on_scanning(source);
-                Self::new(FailureKind::Database, error).advise(advice)
-            }
-            CreateError::Entry { .. } => Self::new(FailureKind::Database, error),
+            CreateError::Scan { .. } | CreateError::Entry { .. } => Self::reading_tables(error),
+            CreateError::Marks(_) => Self {
+                kind: FailureKind::Output,
+                ..Self::reading_tables(error)
+            },
             error => Self::new(FailureKind::Output, error),
         }
     }

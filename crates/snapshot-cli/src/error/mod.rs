@@ -19,6 +19,8 @@ use snapshot_file::publish::PublishError;
 use snapshot_file::with_causes;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
+#[cfg(feature = "database")]
+pub(crate) use self::database::advice_on_corruption;
 #[cfg(feature = "transport")]
 pub(crate) use self::transport::VerifyOptions;
 use crate::file_kind::{FileKind, WrongKind};

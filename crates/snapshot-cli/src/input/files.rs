@@ -7,7 +7,7 @@ use serde::Serialize;
 use snapshot_store::restore::{Condition, Inspection, RestoreError, unfinished_wipe};
 use snapshot_store::{OpenError, OpenWarning};
 
-use crate::error::Result;
+use crate::error::{Result, advice_on_corruption};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::output::{Meter, one_line};
 
@@ -28,6 +28,8 @@ pub(crate) struct FilesCheck {
     /// The condition for people: `problem`, if there is one.
     pub(crate) text: String,
     pub(crate) problem: Option<String>,
+    /// The advice, if a repair solves the `problem`.
+    pub(crate) repair: Option<&'static str>,
     pub(crate) warnings: Vec<OpenWarning>,
     /// `Some` if the database is complete.
     #[cfg_attr(
@@ -42,11 +44,11 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
     let inspection = match meter.stages(|progress| Inspection::of(db, progress)) {
         Ok(inspection) => inspection,
         Err(RestoreError::Open(error)) if error.is_verdict() => {
-            return Ok(FilesCheck::new(
-                FilesCondition::Damaged,
-                "",
-                Some(one_line(&error)),
-            ));
+            let error: &OpenError = &error;
+            return Ok(FilesCheck {
+                repair: advice_on_corruption(error),
+                ..FilesCheck::new(FilesCondition::Damaged, "", Some(one_line(error)))
+            });
         }
         Err(error) => return Err(error.into()),
     };
@@ -98,6 +100,7 @@ impl FilesCheck {
             condition,
             text: problem.clone().unwrap_or_else(|| text.to_owned()),
             problem,
+            repair: None,
             warnings: Vec::new(),
             complete: None,
         }

@@ -109,9 +109,8 @@ pub(crate) fn require_used(database: &Database) -> Result<()> {
         return Ok(());
     }
 
-    let unreadable = |error| CliError::new(FailureKind::Database, error);
-    let mut blobs = database.scan_aggregate().map_err(unreadable)?;
-    if blobs.next().map_err(unreadable)?.is_some() {
+    let mut blobs = database.scan_aggregate()?;
+    if blobs.next()?.is_some() {
         return Ok(());
     }
     let message = format!("the database {} is empty", database.path().display());

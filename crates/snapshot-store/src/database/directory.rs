@@ -6,6 +6,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use snapshot_file::backup_repository;
+
 use super::error::{OpenError, OptionsFileError, unreadable};
 use crate::files::{exists, if_exists, numbered_files};
 
@@ -50,26 +52,6 @@ pub(crate) fn find_unusual_contents(path: &Path) -> io::Result<Option<OpenError>
 
 fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect()
-}
-
-/// The backup repository that `path` is, or in which it is `private` or `private/ID`. The last has
-/// a `CURRENT`, but no table files.
-fn backup_repository(path: &Path) -> Option<PathBuf> {
-    if is_backup_repository(path) {
-        return Some(path.to_path_buf());
-    }
-    let path = path.canonicalize().ok()?;
-    let private = path
-        .ancestors()
-        .take(2)
-        .find(|dir| dir.ends_with("private"))?;
-    let repository = private.parent()?;
-    is_backup_repository(repository).then(|| repository.to_path_buf())
-}
-
-fn is_backup_repository(path: &Path) -> bool {
-    let has_dir = |name: &str| path.join(name).is_dir();
-    has_dir("meta") && (has_dir("private") || has_dir("shared") || has_dir("shared_checksum"))
 }
 
 /// The database among the `children` of a directory that the user may have meant instead.

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use crate::limits::LimitError;
 use crate::rocks::without_compression;
-use rocksdb_logs::WalError;
+use rocksdb_logs::{COPY_AGAIN, WalError};
 use snapshot_file::lock::LockError;
 use snapshot_format::Digest;
 
@@ -87,7 +87,7 @@ pub enum OpenError {
     Log(#[from] WalError),
     #[error(
         "{manifest} does not list {}: it was truncated, or these files are left over from another \
-         copy; take another checkpoint, or copy the database again into an empty directory",
+         copy; take another checkpoint, or {COPY_AGAIN}",
         listed(files)
     )]
     UnreferencedFiles {
@@ -125,8 +125,8 @@ pub enum OpenError {
         path_id: u32,
     },
     #[error(
-        "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or copy the \
-         database again with all its files",
+        "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or \
+         {COPY_AGAIN}, with all its files",
         fs::read_link(file).map_or_else(
             |_| String::new(),
             |to| format!(" (it is a symlink to {})", to.display())
@@ -135,7 +135,7 @@ pub enum OpenError {
     MissingFile { file: PathBuf, family: String },
     #[error(
         "{file} has {got} bytes, but the manifest records {expected}: this file of {family} was \
-         truncated or replaced; take another checkpoint, or copy the database again"
+         truncated or replaced; take another checkpoint, or {COPY_AGAIN}"
     )]
     WrongSize {
         file: PathBuf,
@@ -145,7 +145,7 @@ pub enum OpenError {
     },
     #[error(
         "{file} has no valid SST footer: the end of this file of {family} was lost, for example in \
-         a power failure; take another checkpoint, or copy the database again"
+         a power failure; take another checkpoint, or {COPY_AGAIN}"
     )]
     CutTable { file: PathBuf, family: String },
     #[error(
@@ -179,7 +179,7 @@ pub enum OpenError {
     /// last record is incomplete, nothing else is wrong, and dropping only it was not yet tried.
     #[error(
         "{path} cannot be recovered: its write-ahead log is corrupt, and tables hold rows from \
-         after the corruption; copy the database again with all its .log files, or use a checkpoint"
+         after the corruption; {COPY_AGAIN}, with all its .log files, or use a checkpoint"
     )]
     AheadOfLogs {
         path: PathBuf,

@@ -207,8 +207,8 @@ obstacles! {
         command without a dry run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
     AheadOfLog: "is corrupt, and other column families have flushed rows from after the \
-        corruption, so no node can open the database: copy it again with all its .log files, or \
-        restore to a new directory",
+        corruption, so no node can open the database: copy it again into an empty directory, with \
+        all its .log files, or restore to a new directory",
     Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear \
         the attribute (`chattr -i -a`)",
     Kept: "already exists, so the previous database cannot be kept there: move it aside",

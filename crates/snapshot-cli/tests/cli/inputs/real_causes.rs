@@ -4,7 +4,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::support::{TempDir, command, fixture, fixture_bytes, names, temp_dir};
+use node_tables::ColumnFamily;
+use test_support::sweep;
+
+use crate::support::databases::make_database;
+use crate::support::{TempDir, command, contents, fixture, fixture_bytes, names, temp_dir};
 
 /// A directory with a real node's database at `path`, and the snapshot `s.bin` of its epoch.
 fn node_at(path: &str) -> TempDir {
@@ -39,6 +43,108 @@ fn corrupt_table_is_reported_with_the_repair_that_keeps_the_slivers() {
         command(dir.path(), "restore s.bin --db db --replace-tables").exits(0);
         command(dir.path(), "check db").exits(0);
     }
+}
+
+#[test]
+fn corrupt_table_gets_the_same_advice_wherever_the_file_is_damaged() {
+    let dir = node_at("db");
+    let path = dir.path().join("db/000086.sst");
+    let intact = fs::read(&path).expect("read");
+
+    // The index, the properties and the footer are at the end, and each has its own messages.
+    let mut refused = 0;
+    for offset in (0..intact.len() - 4)
+        .rev()
+        .step_by(sweep::size(37, 1))
+        .take(sweep::size(40, 2000))
+    {
+        let mut bytes = intact.clone();
+        bytes[offset..offset + 4].fill(b'X');
+        fs::write(&path, bytes).expect("written");
+
+        let outcome = command(dir.path(), "check db");
+        if outcome.code != Some(0) {
+            outcome.refused(3, &["--replace-tables"]);
+            refused += 1;
+        }
+    }
+    assert!(refused >= 10, "{refused}");
+}
+
+#[test]
+fn corrupt_table_gets_the_same_advice_from_every_command() {
+    let dir = node_at("db");
+    fs::write(dir.path().join("db/000086.sst"), "truncated").expect("written");
+    for line in [
+        "check db --files",
+        "digest db --format-version 2",
+        "diff db s.bin",
+        "invalid-blobs db --all --epoch 6 -o list",
+    ] {
+        let stderr = command(dir.path(), line).stderr;
+        assert!(stderr.contains("keeps the slivers"), "{line}: {stderr}");
+    }
+}
+
+#[test]
+fn corrupt_row_is_reported_with_the_repair_but_a_newer_row_is_not() {
+    for (value, is_corrupt) in [([0, 0], true), ([127, 0], false)] {
+        for family in [
+            ColumnFamily::StoragePoolInfo,
+            ColumnFamily::AggregateBlobInfo,
+        ] {
+            let dir = temp_dir();
+            let db = make_database(&dir.path().join("db"), &ColumnFamily::ALL);
+            let handle = db.cf_handle(family.name()).expect("open");
+            db.put_cf(handle, [1; 32], value).expect("written");
+            drop(db);
+
+            let outcome = command(dir.path(), "digest db --format-version 2").exits(3);
+            assert_eq!(
+                outcome.stderr.contains("--replace-tables"),
+                is_corrupt,
+                "{outcome:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn copy_over_another_database_is_to_be_repeated_into_an_empty_directory() {
+    let databases = [
+        ("", "db_boundary_unflushed"),
+        ("", "checkpoint_epoch_11"),
+        ("../real-node/", "healthy"),
+        ("../real-node/", "behind"),
+    ];
+    let sources = temp_dir();
+    for (dir, name) in databases {
+        test_support::unpack(&fixture(&format!("{dir}{name}.tar.zst")), sources.path());
+    }
+
+    let mut refused = 0;
+    for (_, earlier) in databases {
+        for (_, later) in databases {
+            let copy = temp_dir();
+            for source in [earlier, later] {
+                for (name, bytes) in contents(&sources.path().join(source)) {
+                    fs::write(copy.path().join(name), bytes).expect("written");
+                }
+            }
+            for line in ["digest . --epoch 1", "check . --files"] {
+                let outcome = command(copy.path(), line);
+                if outcome.code != Some(0) {
+                    let printed = outcome.text() + &outcome.stderr;
+                    assert!(
+                        printed.contains("empty directory"),
+                        "{earlier}, {later}: {printed}"
+                    );
+                    refused += 1;
+                }
+            }
+        }
+    }
+    assert!(refused >= 6, "{refused}");
 }
 
 #[test]
@@ -99,6 +205,47 @@ fn backup_repository_is_recognized_from_inside() {
 }
 
 #[test]
+fn backup_repository_is_named_in_place_of_any_input() {
+    let dir = node_at("backups/private/2");
+    for part in ["meta", "shared_checksum"] {
+        fs::create_dir(dir.path().join("backups").join(part)).expect("created");
+    }
+    fs::write(dir.path().join("backups/meta/2"), "1\n1\n24\n").expect("written");
+
+    for part in [
+        "",
+        "/private",
+        "/private/2",
+        "/shared_checksum",
+        "/meta",
+        "/meta/2",
+    ] {
+        for line in [
+            "check PATH --files",
+            "digest PATH",
+            "verify PATH",
+            "restore PATH --db new",
+            "restore s.bin --db PATH --replace-tables",
+        ] {
+            let line = line.replace("PATH", &format!("backups{part}"));
+            let outcome = command(dir.path(), &line);
+            let printed = outcome.text() + &outcome.stderr;
+            assert!(
+                printed.contains("RocksDB backup repository"),
+                "{line}: {printed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn database_named_like_a_part_of_a_backup_is_read() {
+    let dir = node_at("shared");
+    fs::create_dir(dir.path().join("meta")).expect("created");
+    command(dir.path(), "check shared").exits(0);
+}
+
+#[test]
 fn check_files_fails_after_an_unfinished_repair_by_rocksdb() {
     let dir = node_at("db");
     let db = dir.path().join("db");
@@ -107,10 +254,7 @@ fn check_files_fails_after_an_unfinished_repair_by_rocksdb() {
 
     // The repair starts the manifest of an empty database, and adds the column families first.
     let empty = dir.path().join("empty");
-    drop(crate::support::databases::make_database(
-        &empty,
-        &node_tables::ColumnFamily::ALL,
-    ));
+    drop(make_database(&empty, &ColumnFamily::ALL));
     for name in names(&empty) {
         if name == "CURRENT" || name.starts_with("MANIFEST-") {
             fs::copy(empty.join(&name), db.join(&name)).expect("copied");
