@@ -146,6 +146,28 @@ fn about_marks(cause: &DecodeError) -> String {
 }
 
 impl DecodeError {
+    /// Whether newer software may have written the input: it has a later format version, or a value
+    /// of an unknown variant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_newer(&self) -> bool {
+        match self {
+            Self::UnknownVariant { .. } => true,
+            Self::Marks { cause, .. } => cause.is_newer(),
+            _ => self.newer_version().is_some(),
+        }
+    }
+
+    /// The input's format version, if it is later than all that this crate knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn newer_version(&self) -> Option<u32> {
+        match self {
+            Self::UnknownVersion { got, .. } if *got > FormatVersion::NEWEST.number() => Some(*got),
+            _ => None,
+        }
+    }
+
     /// The section and byte offset of the error.
     #[must_use]
     pub const fn location(&self) -> Location {

@@ -111,6 +111,13 @@ pub enum InvalidBlobsDecodeError {
 }
 
 impl InvalidBlobsDecodeError {
+    /// Whether the list has a later version than all that this crate knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_newer(&self) -> bool {
+        matches!(self, Self::UnknownVersion { got } if *got > COMPLETE)
+    }
+
     /// The byte offset of the error.
     #[must_use]
     pub const fn offset(&self) -> u64 {

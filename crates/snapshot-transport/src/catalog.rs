@@ -6,12 +6,21 @@
 //!
 //! An epoch is *out of order* if it was published after a higher one. Either it came late, or the
 //! network was reset and counts from the start again, so `prune` keeps it.
+//!
+//! An epoch is *newer* if its snapshot has a format version that this release does not know. It is
+//! listed like any other, but has no [`Origin`].
+
+mod document;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion, InvalidBlobsDigest};
 use snapshot_trust::plain_text;
+
+pub use self::document::CatalogEntry;
+use self::document::{FORMAT, KnownDocument, ListEntry, StoredOrigin, UnknownFields, newer_format};
 
 /// Name of the [`Catalog`] under the prefix of a store.
 pub const CATALOG: &str = "catalog.json";
@@ -30,9 +39,6 @@ pub const MAX_LIST: usize = 16 << 20;
 /// Limit on a certificate, in bytes: enough for thousands of signers. All sources may send one at
 /// the same time.
 pub(crate) const MAX_CERTIFICATE: usize = 4 << 20;
-
-/// Identifies a catalog and its version, in the field `format`.
-const FORMAT: &str = "blob-snapshot-catalog-1";
 
 /// The empty file that marks `epoch` as published out of order, so that a rebuilt catalog keeps the
 /// mark.
@@ -76,6 +82,9 @@ pub struct Catalog {
     pub(crate) out_of_order: BTreeSet<Epoch>,
     /// The snapshots that each node has published, by the node's ID.
     nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
+    /// The newer epochs that each node has published. Such a node is in `nodes` too.
+    newer: BTreeMap<String, BTreeMap<Epoch, StoredOrigin>>,
+    unknown: UnknownFields,
 }
 
 /// The file from which a node published a snapshot, so that the node can recognize the snapshot
@@ -89,68 +98,89 @@ pub struct Origin {
     pub version: FormatVersion,
 }
 
-/// What a store says of one epoch's snapshot. Its files have the names of [`Files`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say what the fields are")]
-pub struct CatalogEntry {
-    pub epoch: Epoch,
-    pub size: u64,
-    pub blob_id: BlobId,
-    /// The number of shards that the ID is for.
-    pub n_shards: u16,
-    /// Whether a certificate lies beside it.
-    pub certified: bool,
+impl From<&Origin> for StoredOrigin {
+    fn from(origin: &Origin) -> Self {
+        Self {
+            modified: Some(origin.modified),
+            content: Some(origin.content.to_string()),
+            version: origin.version.number(),
+        }
+    }
 }
 
-/// A [`Catalog`] as it is written in JSON.
-#[derive(Serialize, Deserialize)]
-struct Document {
-    format: String,
-    snapshots: Vec<CatalogEntry>,
-    /// Release 0.1 ignores these when it reads a catalog, and leaves them out when it writes one.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    invalid_blobs: Vec<ListEntry>,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    out_of_order: BTreeSet<Epoch>,
-    /// Release 0.2 ignores these when it reads a catalog, and leaves them out when it writes one.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
-}
+impl StoredOrigin {
+    fn is_newer(&self) -> bool {
+        let is_older = |known: &FormatVersion| known.number() < self.version;
+        FormatVersion::ALL.iter().all(is_older)
+    }
 
-/// An epoch's list of invalid blobs, whose file is [`Files::list`].
-#[derive(Serialize, Deserialize)]
-struct ListEntry {
-    epoch: Epoch,
-    digest: InvalidBlobsDigest,
+    fn parse(&self) -> Option<Origin> {
+        Some(Origin {
+            modified: self.modified?,
+            content: self.content.as_ref()?.parse().ok()?,
+            version: FormatVersion::from_number(self.version)?,
+        })
+    }
 }
 
 /// Why a document is no [`Catalog`].
 #[derive(Debug, thiserror::Error)]
-#[error("not a valid catalog: {0}")]
-pub struct CatalogError(String);
+#[error(transparent)]
+pub struct CatalogError(Fault);
+
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    #[error("not a valid catalog: {0}")]
+    Invalid(String),
+    #[error("a catalog that newer software wrote, in the format {0:?}")]
+    Newer(String),
+}
+
+impl CatalogError {
+    fn invalid(reason: impl Display) -> Self {
+        Self(Fault::Invalid(reason.to_string()))
+    }
+
+    pub(crate) const fn is_newer(&self) -> bool {
+        matches!(self.0, Fault::Newer(_))
+    }
+}
 
 impl Catalog {
-    /// Reads a catalog.
+    /// Reads a catalog. [`Self::to_json`] writes back what a later release has added to it.
     ///
     /// # Errors
     ///
-    /// If the document is too long, is no catalog, or lists an epoch twice.
+    /// If the document is too long, is no catalog, has a later format, or lists an epoch twice.
     pub fn from_json(document: &[u8]) -> Result<Self, CatalogError> {
+        let mut catalog = Self::from_mirror(document)?;
+        catalog.unknown =
+            UnknownFields::read(&plain_text(document)).map_err(CatalogError::invalid)?;
+        Ok(catalog)
+    }
+
+    /// Reads a catalog that is not written back, and skips its unknown fields. A hostile mirror
+    /// could fill the memory with them.
+    pub(crate) fn from_mirror(document: &[u8]) -> Result<Self, CatalogError> {
         if document.len() > MAX_CATALOG {
             let reason = format!("it is larger than the limit of {} MiB", MAX_CATALOG >> 20);
-            return Err(CatalogError(reason));
+            return Err(CatalogError::invalid(reason));
         }
-        let document: Document = serde_json::from_slice(&plain_text(document))
-            .map_err(|error| CatalogError(error.to_string()))?;
+        let json = plain_text(document);
+        // A later format may have any other fields, so this comes first.
+        if let Some(format) = newer_format(&json) {
+            return Err(CatalogError(Fault::Newer(format)));
+        }
+        let document: KnownDocument =
+            serde_json::from_slice(&json).map_err(CatalogError::invalid)?;
         if document.format != FORMAT {
             let reason = format!("its format is {:?}, not {FORMAT:?}", document.format);
-            return Err(CatalogError(reason));
+            return Err(CatalogError::invalid(reason));
         }
 
-        let twice = |epoch| CatalogError(format!("epoch {epoch} is listed twice"));
+        let twice = |epoch| CatalogError::invalid(format!("epoch {epoch} is listed twice"));
         let mut catalog = Self {
             out_of_order: document.out_of_order,
-            nodes: document.nodes,
             ..Self::default()
         };
         for entry in document.snapshots {
@@ -163,13 +193,49 @@ impl Catalog {
                 return Err(twice(epoch));
             }
         }
+        for (node, origins) in document.nodes {
+            catalog.insert_origins(node, origins)?;
+        }
         Ok(catalog)
+    }
+
+    fn insert_origins(
+        &mut self,
+        node: String,
+        origins: BTreeMap<Epoch, StoredOrigin>,
+    ) -> Result<(), CatalogError> {
+        let mut known = BTreeMap::new();
+        let mut newer = BTreeMap::new();
+        for (epoch, stored) in origins {
+            if stored.is_newer() {
+                newer.insert(epoch, stored);
+                continue;
+            }
+            let origin = stored.parse().ok_or_else(|| {
+                CatalogError::invalid(format!("`nodes` has an invalid entry for epoch {epoch}"))
+            })?;
+            known.insert(epoch, origin);
+        }
+
+        if !newer.is_empty() {
+            self.newer.insert(node.clone(), newer);
+        }
+        self.nodes.insert(node, known);
+        Ok(())
     }
 
     /// The document, oldest epoch first.
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
-        let document = Document {
+        let mut nodes = self.newer.clone();
+        for (node, origins) in &self.nodes {
+            let stored = origins
+                .iter()
+                .map(|(epoch, origin)| (*epoch, origin.into()));
+            nodes.entry(node.clone()).or_default().extend(stored);
+        }
+
+        self.unknown.write(KnownDocument {
             format: FORMAT.to_owned(),
             snapshots: self.entries.values().copied().collect(),
             invalid_blobs: self
@@ -178,11 +244,24 @@ impl Catalog {
                 .map(|(&epoch, &digest)| ListEntry { epoch, digest })
                 .collect(),
             out_of_order: self.out_of_order.clone(),
-            nodes: self.nodes.clone(),
-        };
-        let mut json = serde_json::to_vec_pretty(&document).unwrap_or_default();
-        json.push(b'\n');
-        json
+            nodes,
+        })
+    }
+
+    /// The format version of the snapshot of `epoch`, if it is later than this release knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn newer_version(&self, epoch: Epoch) -> Option<u32> {
+        let origin = self.newer.values().find_map(|origins| origins.get(&epoch));
+        origin.map(|origin| origin.version)
+    }
+
+    /// The epochs that `node` has published, including the newer ones.
+    #[doc(hidden)]
+    pub fn epochs_of(&self, node: &str) -> impl Iterator<Item = Epoch> + use<'_> {
+        let known = self.nodes.get(node).into_iter().flat_map(BTreeMap::keys);
+        let newer = self.newer.get(node).into_iter().flat_map(BTreeMap::keys);
+        known.chain(newer).copied()
     }
 
     /// Adds an entry, and returns the one that it replaces.
@@ -197,6 +276,10 @@ impl Catalog {
         for origins in self.nodes.values_mut() {
             origins.remove(&epoch);
         }
+        self.newer.retain(|_, origins| {
+            origins.remove(&epoch);
+            !origins.is_empty()
+        });
         self.entries.remove(&epoch)
     }
 
@@ -225,9 +308,24 @@ impl Catalog {
             .map(|(node, origins)| (node.as_str(), origins))
     }
 
-    /// Forgets that `node` publishes to this store, and returns its snapshots. They stay listed.
+    /// Forgets that `node` publishes to this store, and returns its snapshots. They stay listed. If
+    /// the node has published in a later format version, it stays with those snapshots.
     pub fn remove_node(&mut self, node: &str) -> BTreeMap<Epoch, Origin> {
-        self.nodes.remove(node).unwrap_or_default()
+        let origins = self.nodes.remove(node).unwrap_or_default();
+        if self.newer.contains_key(node) {
+            self.add_node(node);
+        }
+        origins
+    }
+
+    /// Gives all snapshots of the node `former` to `node`, and forgets the former ID.
+    #[doc(hidden)]
+    pub fn rename_node(&mut self, former: &str, node: &str) {
+        if let Some(newer) = self.newer.remove(former) {
+            self.newer.entry(node.to_owned()).or_default().extend(newer);
+        }
+        let origins = self.remove_node(former);
+        self.add_node(node).extend(origins);
     }
 
     /// Whether the catalog names no epoch, as after it was lost.

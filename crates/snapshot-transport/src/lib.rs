@@ -88,4 +88,6 @@ pub use publisher::{PublisherError, Stored, store_blob};
 pub use remote::{Asked, SourceError};
 pub use scrub::verify_daily;
 pub use store::{BucketStore, DirectoryStore, Snapshot, Store, StoreError};
+#[doc(hidden)]
+pub use store::{has_newer_file, require_known_files};
 pub use url::Url;

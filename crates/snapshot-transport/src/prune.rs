@@ -16,7 +16,7 @@ use snapshot_format::{BlobId, Epoch, Item, VersionedDecoder};
 use snapshot_trust::{Certificate, RowVerifier};
 
 use crate::catalog::{CATALOG, Catalog, Files, out_of_order_marker};
-use crate::store::{Listing, Store, StoreError, Unlisted, certificate, entry};
+use crate::store::{Listing, Store, StoreError, Unlisted, certificate, entry, has_newer_file};
 
 /// A file of this name in the directory of an epoch keeps that epoch, whatever is in it.
 pub const PIN: &str = "PIN";
@@ -44,6 +44,7 @@ pub struct Pruned {
 /// Removes all but the newest `keep` snapshots. These stay too:
 ///
 /// - an epoch that has a [`PIN`];
+/// - an epoch with a file that newer software wrote, which does not count towards `keep`;
 /// - a certified snapshot, until all its signers have signed a newer snapshot that is valid;
 /// - the newest snapshot that has a certificate, even if this release cannot read that certificate;
 /// - the newest snapshots down to the first valid one, which are verified before any is removed;
@@ -150,11 +151,12 @@ impl<'a> PrunePlan<'a> {
         for (epoch, error) in unreadable {
             spared.add_unreadable(epoch, error)?;
         }
+        spared.add_newer(listing, catalog)?;
         let mut certified = spared.read_certificates(listing)?;
         // An epoch that is out of order may be from another network, so it supersedes nothing.
         certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
 
-        let candidates = dispensable(listing, catalog, &certified, keep);
+        let candidates = dispensable(listing, catalog, &certified, &spared.newer, keep);
         spared.add_certified(listing, &certified, &candidates)?;
         spared.add_newest_with_list(listing, catalog, &candidates)?;
         // Verifying reads an entire snapshot, so it is skipped if nothing is removed.
@@ -175,7 +177,8 @@ impl<'a> PrunePlan<'a> {
     /// Adds the unlisted snapshots to `catalog`, takes the old epochs out, and returns those.
     fn unlist_old(&self, catalog: &mut Catalog) -> BTreeSet<Epoch> {
         catalog.add_missing(&self.unlisted);
-        let mut old = dispensable(self.listing, catalog, &self.certified, self.keep);
+        let newer = &self.spared.newer;
+        let mut old = dispensable(self.listing, catalog, &self.certified, newer, self.keep);
         old.retain(|epoch| !self.spared.epochs.contains(epoch));
 
         for epoch in &old {
@@ -190,7 +193,7 @@ impl<'a> PrunePlan<'a> {
         let mut incomplete = Vec::new();
         for entry in catalog.entries() {
             kept.push(entry.epoch);
-            if !self.listing.is_complete(entry) {
+            if !self.listing.is_complete(entry) && !self.spared.newer.contains(&entry.epoch) {
                 incomplete.push(entry.epoch);
             }
         }
@@ -244,12 +247,16 @@ enum Condition {
     Valid,
     Corrupt,
     Unreadable,
+    /// This release cannot tell, and cannot recover from it either.
+    Newer,
 }
 
 /// The epochs that stay whatever their age, and the problems that were found while choosing them.
 #[derive(Default)]
 struct Spared {
     epochs: BTreeSet<Epoch>,
+    /// The epochs with a file that newer software wrote.
+    newer: BTreeSet<Epoch>,
     verified: BTreeMap<Epoch, Condition>,
     errors: BTreeMap<Epoch, StoreError>,
 }
@@ -263,6 +270,22 @@ impl Spared {
         }
         self.epochs.insert(epoch);
         self.errors.insert(epoch, error);
+        Ok(())
+    }
+
+    /// Spares the epochs with a file that newer software wrote.
+    fn add_newer(&mut self, listing: &Listing<'_>, catalog: &Catalog) -> Result<(), StoreError> {
+        for epoch in listing.epochs() {
+            match has_newer_file(listing.store, catalog, epoch) {
+                Ok(false) => {}
+                Ok(true) => {
+                    self.epochs.insert(epoch);
+                    self.newer.insert(epoch);
+                    self.verified.insert(epoch, Condition::Newer);
+                }
+                Err(error) => self.add_unreadable(epoch, error)?,
+            }
+        }
         Ok(())
     }
 
@@ -359,7 +382,7 @@ impl Spared {
         let mut newest_first = catalog
             .entries()
             .rev()
-            .filter(|entry| listing.is_complete(entry))
+            .filter(|entry| listing.is_complete(entry) && !self.newer.contains(&entry.epoch))
             .map(|entry| entry.epoch);
 
         let Some(newest) = newest_first.next() else {
@@ -474,19 +497,22 @@ pub(crate) fn is_sound(
 }
 
 /// The epochs that are older than the newest `keep` complete snapshots, and that neither a pin nor
-/// a certificate's file keeps. Newer epochs stay even if they are incomplete, because they may be
-/// being published. Epochs that were published out of order all stay.
+/// a certificate's file keeps. Later epochs stay even if they are incomplete, because they may be
+/// being published. Epochs that were published out of order or by `newer` software all stay.
 fn dispensable(
     listing: &Listing<'_>,
     catalog: &Catalog,
     certified: &Certified,
+    newer: &BTreeSet<Epoch>,
     keep: NonZeroUsize,
 ) -> BTreeSet<Epoch> {
-    let is_in_order = |epoch: &Epoch| !catalog.out_of_order.contains(epoch);
+    // The catalog may have changed since the files were read.
+    let is_newer = |epoch: &Epoch| newer.contains(epoch) || catalog.newer_version(*epoch).is_some();
+    let takes_part = |epoch: &Epoch| !catalog.out_of_order.contains(epoch) && !is_newer(epoch);
     let oldest_kept = catalog
         .entries()
         .rev()
-        .filter(|entry| is_in_order(&entry.epoch) && listing.is_complete(entry))
+        .filter(|entry| takes_part(&entry.epoch) && listing.is_complete(entry))
         .nth(keep.get() - 1);
     let Some(oldest_kept) = oldest_kept else {
         return BTreeSet::new();
@@ -498,7 +524,7 @@ fn dispensable(
         .epochs()
         .into_iter()
         .chain(catalog.epochs())
-        .filter(|epoch| *epoch < oldest_kept.epoch && is_in_order(epoch))
+        .filter(|epoch| *epoch < oldest_kept.epoch && takes_part(epoch))
         .filter(|epoch| !is_pinned(epoch) && !with_certificate.contains(epoch))
         .collect()
 }

@@ -26,7 +26,8 @@ use crate::catalog::{
     CATALOG, Catalog, CatalogEntry, Files, MAX_LIST, Origin, out_of_order_marker,
 };
 use crate::store::{
-    Listing, Snapshot, Store, StoreError, blob_id_of, certificate, entry, valid_signatures,
+    EpochFile, Listing, Snapshot, Store, StoreError, blob_id_of, certificate, entry,
+    require_known_files, valid_signatures,
 };
 
 /// A sound snapshot to publish, which is all of a file, with the metadata of that file as a blob.
@@ -85,7 +86,7 @@ pub struct Sent {
 /// # Errors
 ///
 /// If the store cannot be read or written, the job is cancelled, or the store has another snapshot
-/// of that epoch.
+/// of that epoch. A file that newer software wrote is never replaced.
 pub fn publish(
     store: &dyn Store,
     parcel: &Parcel<'_>,
@@ -136,7 +137,7 @@ pub fn publish_invalid_blobs(
     options: Options,
 ) -> Result<Vec<Sent>, StoreError> {
     let mut steps = Steps::new(store, options);
-    steps.send_list(list, certificate)?;
+    steps.send_list(&store.catalog()?, list, certificate)?;
 
     if store.catalog()?.invalid_blobs(list.epoch()) != Some(list.digest()) {
         let add = &mut |catalog: &mut Catalog| {
@@ -185,6 +186,7 @@ impl<'a> Steps<'a> {
     /// Writes the files of a list of invalid blobs, but not its entry in the catalog.
     fn send_list(
         &mut self,
+        catalog: &Catalog,
         list: &InvalidBlobs,
         certificate: Option<&InvalidBlobsCertificate>,
     ) -> Result<(), StoreError> {
@@ -194,6 +196,13 @@ impl<'a> Steps<'a> {
 
         let stored = store.read(&files.list, MAX_LIST + 1)?;
         let is_published = stored.as_ref() == Some(&encoded);
+        if !is_published {
+            EpochFile::List.require_known(store, catalog, list.epoch())?;
+        }
+        if !is_published || certificate.is_some() {
+            EpochFile::ListCertificate.require_known(store, catalog, list.epoch())?;
+        }
+
         // A corrupt list is replaced without asking, like a corrupt snapshot.
         let has_valid_list = stored.is_some_and(|bytes| InvalidBlobs::decode(&bytes).is_ok());
         if !is_published && has_valid_list && self.options.replace == Replace::Refuse {
@@ -347,7 +356,7 @@ impl Upload<'_> {
             self.send_certificate(&mut steps, certificate)?;
         }
         // The snapshot is of use without its list, so a failure is returned only at the end.
-        let list_result = self.send_list(&mut steps);
+        let list_result = self.send_list(&mut steps, &catalog);
         let list = if list_result.is_ok() {
             self.enclosures.list
         } else {
@@ -386,9 +395,19 @@ impl Upload<'_> {
 
     /// Finds out what the store has of the epoch. Fails if that must not be replaced.
     fn examine(&self, catalog: &Catalog, options: Options) -> Result<Before, StoreError> {
+        let store = self.store;
+        let epoch = self.parcel.epoch;
+        EpochFile::Snapshot.require_known(store, catalog, epoch)?;
+        EpochFile::Metadata.require_known(store, catalog, epoch)?;
+        if self.parcel.certificate.is_some() {
+            EpochFile::Certificate.require_known(store, catalog, epoch)?;
+        }
+
         let announced = self.announced_blob_ids(catalog)?;
         let ours = self.snapshot.blob_id;
         if let Some(&other) = announced.iter().find(|blob_id| **blob_id != ours) {
+            // All files of another snapshot are removed with it.
+            require_known_files(store, catalog, epoch)?;
             if options.replace == Replace::Refuse {
                 return Err(self.conflict_with(other));
             }
@@ -464,9 +483,9 @@ impl Upload<'_> {
     }
 
     /// Sends the enclosed list, if there is one.
-    fn send_list(&self, steps: &mut Steps<'_>) -> Result<(), StoreError> {
+    fn send_list(&self, steps: &mut Steps<'_>, catalog: &Catalog) -> Result<(), StoreError> {
         match self.enclosures.list {
-            Some(list) => steps.send_list(list, self.enclosures.list_certificate),
+            Some(list) => steps.send_list(catalog, list, self.enclosures.list_certificate),
             None => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use snapshot_format::Epoch;
 
 use crate::catalog::Files;
 use crate::prune::is_sound;
-use crate::store::{Listing, Store, StoreError};
+use crate::store::{EpochFile, Listing, Store, StoreError};
 
 /// How long a verification lasts. With an hourly timer, the next one comes within a day.
 const INTERVAL: Duration = Duration::from_secs(23 * 60 * 60);
@@ -20,9 +20,10 @@ const INTERVAL: Duration = Duration::from_secs(23 * 60 * 60);
 ///
 /// # Errors
 ///
-/// If the store cannot be read or written.
+/// If the store cannot be read or written, or newer software wrote the snapshot or its metadata.
 pub fn verify_daily(store: &dyn Store, epoch: Epoch, dry_run: bool) -> Result<bool, StoreError> {
-    let Some(entry) = store.catalog()?.get(epoch).copied() else {
+    let catalog = store.catalog()?;
+    let Some(entry) = catalog.get(epoch).copied() else {
         return Ok(true);
     };
     let files = Files::of(epoch);
@@ -32,6 +33,10 @@ pub fn verify_daily(store: &dyn Store, epoch: Epoch, dry_run: bool) -> Result<bo
 
     let listing = Listing::of(store)?;
     let is_intact = is_sound(&listing, epoch, entry.blob_id)?;
+    if !is_intact {
+        EpochFile::Snapshot.require_known(store, &catalog, epoch)?;
+        EpochFile::Metadata.require_known(store, &catalog, epoch)?;
+    }
     if dry_run {
         return Ok(is_intact);
     }

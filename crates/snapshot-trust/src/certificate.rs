@@ -76,6 +76,18 @@ pub enum CertificateError {
     KeyTwice { public_key: PublicKey },
 }
 
+impl CertificateError {
+    /// Whether newer software may have written the document: it has an unknown field or variant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_newer(&self) -> bool {
+        match self {
+            Self::Document(DocumentError::Json { source, .. }) => document::is_unknown_name(source),
+            _ => false,
+        }
+    }
+}
+
 /// Declares a type of certificates for statements of type `$statement`.
 macro_rules! certificate {
     ($(#[$doc:meta])* $name:ident, $statement:ty) => {

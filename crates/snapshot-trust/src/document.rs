@@ -17,12 +17,22 @@ pub enum DocumentError {
     #[error("it is larger than the limit of {} MiB", MAX_DOCUMENT >> 20)]
     TooLong,
     /// The document is not JSON, or has other fields. The source names line and column.
-    #[error("it does not have the fields of {expected}")]
+    #[error(
+        "{}it does not have the fields of {expected}",
+        if is_unknown_name(source) { "newer software may have written it, because " } else { "" }
+    )]
     Json {
         /// The expected kind of document, such as `a committee`.
         expected: &'static str,
         source: serde_json::Error,
     },
+}
+
+/// Whether `error` is about the name of a field or of a variant, which newer software may have
+/// added. serde tells this only in its message.
+pub(crate) fn is_unknown_name(error: &serde_json::Error) -> bool {
+    let message = error.to_string();
+    message.starts_with("unknown field") || message.starts_with("unknown variant")
 }
 
 /// Writes a document in a readable form.

@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 
 use clap::Args;
 use serde_json::json;
-use snapshot_transport::{Catalog, Location, Pruned, prune_all_possible};
+use snapshot_transport::{Catalog, Location, Pruned, has_newer_file, prune_all_possible};
 
 use crate::args::positive;
 use crate::error::{CliError, Result, with_exit_codes};
@@ -44,11 +44,22 @@ pub(crate) struct PruneArgs {
 
 pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     interrupt::clean_up_on_signals();
-    let ((pruned, errors), catalog) = with_store(&args.location, out, |store| {
-        let pruned = prune_all_possible(store, args.keep, args.dry_run)?;
-        Ok((pruned, store.catalog()?))
+    let (pruned, errors, catalog, newer) = with_store(&args.location, out, |store| {
+        let (pruned, errors) = prune_all_possible(store, args.keep, args.dry_run)?;
+        let catalog = store.catalog()?;
+        // An epoch that cannot be read is among the errors.
+        let mut newer = pruned.kept.clone();
+        newer.retain(|epoch| has_newer_file(store, &catalog, *epoch).unwrap_or(false));
+        Ok((pruned, errors, catalog, newer))
     })?;
 
+    if !newer.is_empty() {
+        out.warn(format_args!(
+            "keeping epochs with files that newer software wrote: {}; use a newer version of this \
+             program to prune them",
+            joined(newer, ", ")
+        ));
+    }
     warn_of_kept_epochs(&args.location, &pruned, &catalog, out);
     print_epochs(args, &pruned, !errors.is_empty(), out)?;
     for error in errors {

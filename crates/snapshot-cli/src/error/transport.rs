@@ -100,6 +100,10 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
         return String::new();
     };
 
+    if is_caused_by_newer_software(error, &failures) {
+        return "use a newer version of this program".to_owned();
+    }
+
     for failure in &failures {
         if let SourceError::Judge(JudgeError::Unfit { difference, .. }) = &failure.reason
             && let Some(advice) = advice_on_committee(difference)
@@ -129,6 +133,14 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
     }
 
     general_advice(error, &failures, from, proof).to_owned()
+}
+
+fn is_caused_by_newer_software(error: &FetchError, failures: &[&SourceFailure]) -> bool {
+    let is_newer_snapshot =
+        |(_, refusal): &(Epoch, Refusal)| matches!(refusal, Refusal::Newer { .. });
+    let is_newer_file = |failure: &&SourceFailure| matches!(failure.reason, SourceError::Newer(_));
+    matches!(error, FetchError::Refused(refusals) if refusals.iter().any(is_newer_snapshot))
+        || failures.iter().any(is_newer_file)
 }
 
 /// The advice for a mirror that refused the request or lacks a file, if its address shows why.

@@ -57,12 +57,12 @@ impl Ballot {
 
         let keys: Vec<_> = catalog
             .nodes()
-            .map(|(key, origins)| (NodeId::parse(key), origins))
+            .map(|(key, _)| (key, NodeId::parse(key)))
             .collect();
         let mut authors: BTreeMap<Epoch, Vec<&NodeId>> = BTreeMap::new();
-        for (node, origins) in &keys {
-            for epoch in origins.keys() {
-                authors.entry(*epoch).or_default().push(node);
+        for (key, node) in &keys {
+            for epoch in catalog.epochs_of(key) {
+                authors.entry(epoch).or_default().push(node);
             }
         }
 

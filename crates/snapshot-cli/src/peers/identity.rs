@@ -68,15 +68,17 @@ impl NodeId {
     pub(super) fn publishers_of(catalog: &Catalog) -> Vec<Self> {
         let published: BTreeSet<_> = catalog
             .nodes()
-            .flat_map(|(_, origins)| origins.keys())
+            .flat_map(|(key, _)| catalog.epochs_of(key))
             .collect();
         let newest = published
             .into_iter()
-            .rfind(|epoch| catalog.get(**epoch).is_some());
+            .rfind(|epoch| catalog.get(*epoch).is_some());
 
         catalog
             .nodes()
-            .filter(|(_, origins)| newest.is_none_or(|epoch| origins.contains_key(epoch)))
+            .filter(|(key, _)| {
+                newest.is_none_or(|newest| catalog.epochs_of(key).any(|epoch| epoch == newest))
+            })
             .map(|(key, _)| Self::parse(key))
             .collect()
     }

@@ -41,6 +41,8 @@ mod inspect;
 mod invalid_blobs;
 #[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
 mod manual;
+#[cfg(all(feature = "database", feature = "transport"))]
+mod newer;
 mod outputs;
 mod process;
 #[cfg(feature = "transport")]

@@ -61,10 +61,19 @@ pub enum DocumentError {
     #[error("it is too large to be a fingerprint (more than {MAX_DOCUMENT} bytes)")]
     TooLong,
     /// The document has another form, or contradicts itself.
-    #[error("it is not a fingerprint")]
+    #[error("it is not a fingerprint{}", or_newer(.0))]
     Json(#[from] serde_json::Error),
     #[error("fingerprint version {got} is not supported: use a newer version of this program")]
     Version { got: u64 },
+}
+
+/// Completes the message for a document with a field or variant that newer software may have added.
+fn or_newer(error: &serde_json::Error) -> &'static str {
+    let message = error.to_string();
+    if message.starts_with("unknown field") || message.starts_with("unknown variant") {
+        return ", or newer software wrote it";
+    }
+    ""
 }
 
 impl VersionedFingerprint {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use snapshot_file::publish::{PublishError, PublishWarning};
 use snapshot_file::{ReadError, SnapshotSummary, with_causes};
-use snapshot_format::{BlobId, DecodeError, Epoch, FormatVersion, Header, InvalidBlobs};
+use snapshot_format::{BlobId, Epoch, FormatVersion, Header, InvalidBlobs};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::prefix::Prefix;
@@ -249,6 +249,8 @@ pub enum Refusal {
     Contradiction(String),
     #[error("it could not be fetched{}", listed(.0))]
     Sources(Vec<SourceFailure>),
+    #[error("it has the newer format version {version}, so upgrade this program")]
+    Newer { version: u32 },
 }
 
 /// What is wrong with a source.
@@ -290,16 +292,16 @@ impl Refusal {
     }
 }
 
-/// Whether `error` says that a later release wrote the snapshot.
-pub(super) const fn is_newer_format(error: &ReadError) -> bool {
-    matches!(
-        error,
-        ReadError::Decode(DecodeError::UnknownVersion { got: 1.., .. })
-    )
+/// The snapshot's format version, if `error` says that it is a later one.
+pub(super) const fn newer_version(error: &ReadError) -> Option<u32> {
+    match error {
+        ReadError::Decode(error) => error.newer_version(),
+        _ => None,
+    }
 }
 
-const fn why_undecodable(error: &ReadError) -> &'static str {
-    if is_newer_format(error) {
+fn why_undecodable(error: &ReadError) -> &'static str {
+    if matches!(error, ReadError::Decode(error) if error.is_newer()) {
         "has a newer snapshot format, so upgrade this program"
     } else {
         "was downloaded correctly, but is not a valid snapshot"

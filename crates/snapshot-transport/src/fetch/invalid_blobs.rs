@@ -4,7 +4,7 @@
 //! committee must have signed it. An unproven list is returned only if no digest is expected, no
 //! list is proven, and all mirrors that have a list agree.
 
-use snapshot_file::{Progress, with_causes};
+use snapshot_file::Progress;
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_trust::{InvalidBlobsCertificate, InvalidBlobsStatement, judge_invalid_blobs};
 
@@ -98,8 +98,8 @@ async fn read_list(
         return Ok(None);
     };
 
-    let list =
-        InvalidBlobs::decode(&bytes).map_err(|error| SourceError::Wrong(with_causes(&error)))?;
+    let list = InvalidBlobs::decode(&bytes)
+        .map_err(|error| SourceError::undecodable(&error, error.is_newer()))?;
     if list.epoch() != epoch {
         let error = format!("its list of invalid blobs is for epoch {}", list.epoch());
         return Err(SourceError::Wrong(error));

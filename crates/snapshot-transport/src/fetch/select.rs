@@ -13,7 +13,6 @@ use std::fmt::Display;
 use std::future::pending;
 use std::slice;
 
-use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, FormatVersion, Framing, Header};
 use snapshot_trust::{Certificate, Committee, ShardCount, Threshold, judge};
 use tokio::time::sleep;
@@ -67,7 +66,7 @@ impl Mirrors<'_> {
                 return Ok(Catalog::default());
             }
             let document = remote.read(CATALOG, MAX_CATALOG).await?;
-            Ok(Catalog::from_json(&document)?)
+            Ok(Catalog::from_mirror(&document)?)
         };
         let catalogs = self.ask_until(ask, enough, stop).await;
         for (index, catalog) in &catalogs {
@@ -288,11 +287,12 @@ impl Mirrors<'_> {
     }
 }
 
+/// The entry of `blob_id`. Of several, this is the latest that this release can read.
 fn newest_entry(catalog: &Catalog, blob_id: BlobId) -> Option<&CatalogEntry> {
     catalog
         .entries()
-        .rev()
-        .find(|entry| entry.blob_id == blob_id)
+        .filter(|entry| entry.blob_id == blob_id)
+        .max_by_key(|entry| (catalog.newer_version(entry.epoch).is_none(), entry.epoch))
 }
 
 /// Reads the certificate `name`, and returns it with the weight of its signers if that is enough.
@@ -304,7 +304,7 @@ async fn read_certificate(
 ) -> Result<(Certificate, u16), SourceError> {
     let document = remote.read(name, MAX_CERTIFICATE).await?;
     let certificate = Certificate::from_json(&document)
-        .map_err(|error| SourceError::Wrong(with_causes(&error)))?;
+        .map_err(|error| SourceError::undecodable(&error, error.is_newer()))?;
     let tally = judge(committee, threshold, slice::from_ref(&certificate))?;
     Ok((certificate, tally.support.weight))
 }

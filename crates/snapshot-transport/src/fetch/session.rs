@@ -221,6 +221,10 @@ impl<'a> Session<'a> {
             }
             let name = &candidate.files(index)?.metadata;
             let bytes = remote.read(name, MAX_METADATA).await?;
+            // The blob can be verified without metadata that this release cannot read.
+            if BlobMetadata::newer_version(&bytes, candidate.blob_id).is_some() {
+                return Ok(None);
+            }
             match BlobMetadata::from_bytes(&bytes, candidate.blob_id) {
                 Ok(metadata) => Ok(Some(metadata)),
                 Err(error) => Err(SourceError::Wrong(error.to_string())),

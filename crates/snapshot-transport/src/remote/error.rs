@@ -110,7 +110,10 @@ pub enum SourceError {
     Slow,
     /// Its catalog cannot be read.
     #[error(transparent)]
-    Catalog(#[from] CatalogError),
+    Catalog(CatalogError),
+    /// It has a file that a later release wrote. The message says which.
+    #[error("{0}")]
+    Newer(String),
     /// Its certificate proves nothing.
     #[error(transparent)]
     Judge(#[from] JudgeError),
@@ -122,7 +125,25 @@ pub enum SourceError {
     Wrong(String),
 }
 
+impl From<CatalogError> for SourceError {
+    fn from(error: CatalogError) -> Self {
+        if error.is_newer() {
+            return Self::Newer(format!("it has {error}"));
+        }
+        Self::Catalog(error)
+    }
+}
+
 impl SourceError {
+    /// The error of a file that cannot be decoded. Its source is not to blame if it `is_newer`.
+    pub(crate) fn undecodable(error: &(dyn Error + 'static), is_newer: bool) -> Self {
+        let message = snapshot_file::with_causes(error);
+        if is_newer {
+            return Self::Newer(message);
+        }
+        Self::Wrong(message)
+    }
+
     /// Whether the source sent wrong data.
     #[must_use]
     pub const fn is_wrong(&self) -> bool {

@@ -1,10 +1,12 @@
 //! The [`Store`] trait, which `publish` and `prune` work with, and its errors.
 //!
-//! `bucket` and `directory` implement the trait. `listing` finds out what a store really has.
+//! `bucket` and `directory` implement the trait. `listing` finds out what a store really has, and
+//! `newer` which of its files a later release wrote.
 
 mod bucket;
 mod directory;
 mod listing;
+mod newer;
 
 use std::fmt::Display;
 use std::fs::File;
@@ -21,6 +23,8 @@ pub use self::directory::DirectoryStore;
 pub(crate) use self::listing::{
     Listing, Unlisted, blob_id_of, certificate, entry, valid_signatures,
 };
+pub(crate) use self::newer::EpochFile;
+pub use self::newer::{has_newer_file, require_known_files};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::remote::words;
 
@@ -143,6 +147,16 @@ pub enum StoreError {
          both certificates"
     )]
     OtherCertificate { name: String },
+    /// A later release has published this file, so it is not replaced or removed.
+    #[error(
+        "newer software wrote {name} ({unknown}), so it stays as it is: use a newer version of \
+         this program, or delete the file if you know that it is corrupt"
+    )]
+    Newer {
+        name: String,
+        /// The version or field that this release does not know.
+        unknown: String,
+    },
 }
 
 impl StoreError {
@@ -185,6 +199,9 @@ fn parse_catalog(
         let what = match words(&document) {
             Some(words) => {
                 format!("is a web page ({words:?}): check the URL of the store and of its endpoint")
+            }
+            None if error.is_newer() => {
+                format!("is {error}: leave it as it is, and use a newer version of this program")
             }
             None => format!(
                 "is {}; if it is a corrupt catalog, move it aside and run the command again to \

@@ -125,6 +125,14 @@ impl BlobMetadata {
         Ok(metadata)
     }
 
+    /// The version of the metadata of `blob_id` that starts with `bytes`, if it is a later one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn newer_version(bytes: &[u8], blob_id: BlobId) -> Option<u8> {
+        let version = *bytes.strip_prefix(blob_id.as_bytes())?.first()?;
+        (version > VERSION).then_some(version)
+    }
+
     /// Encodes the metadata in BCS, as storage nodes serve it: 66,044 bytes for 1000 shards
     /// (`docs/trust.md`, "Metadata").
     #[must_use]

@@ -94,6 +94,7 @@ impl<'a> Node<'a> {
         let Reconciled {
             catalog,
             withdrawn,
+            newer,
             copy,
         } = with_store(location, out, |store| {
             reconcile(store, catalog, holdings, dry_run)
@@ -104,6 +105,14 @@ impl<'a> Node<'a> {
                  is normal after any restore",
                 Escaped(location),
                 joined(&withdrawn, ", ")
+            ));
+        }
+        if !newer.is_empty() {
+            out.warn(format_args!(
+                "{}: keeping epochs from before the restore that may be wrong, because newer \
+                 software wrote them: {}; use a newer version of this program",
+                Escaped(location),
+                joined(&newer, ", ")
             ));
         }
 

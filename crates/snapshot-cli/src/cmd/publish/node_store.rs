@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 
 use snapshot_format::{Epoch, InvalidBlobs};
-use snapshot_transport::{Catalog, Files, MAX_LIST, Store, StoreError, verify_daily};
+use snapshot_transport::{
+    Catalog, Files, MAX_LIST, Store, StoreError, has_newer_file, require_known_files, verify_daily,
+};
 
 use super::plan::{Holdings, Writer};
 
@@ -16,6 +18,8 @@ use super::plan::{Holdings, Writer};
 pub(super) struct Reconciled {
     pub(super) catalog: Catalog,
     pub(super) withdrawn: BTreeSet<Epoch>,
+    /// The epochs that would have been withdrawn, but have a file that newer software wrote.
+    pub(super) newer: BTreeSet<Epoch>,
     pub(super) copy: StoredCopy,
 }
 
@@ -39,13 +43,21 @@ pub(super) fn reconcile(
     dry_run: bool,
 ) -> Result<Reconciled, StoreError> {
     let mut withdrawn = BTreeSet::new();
+    let mut newer = BTreeSet::new();
     if holdings.is_outdated(&catalog) {
+        for epoch in holdings.withdrawals(&catalog) {
+            if has_newer_file(store, &catalog, epoch)? {
+                newer.insert(epoch);
+            }
+        }
         catalog = updated(store, catalog, dry_run, |catalog| {
             // A bucket runs this closure again, to confirm that the change has taken effect. That
             // run finds nothing to withdraw, so the epochs of all runs are collected.
             for epoch in holdings.withdrawals(catalog) {
-                catalog.remove(epoch);
-                withdrawn.insert(epoch);
+                if !newer.contains(&epoch) && catalog.newer_version(epoch).is_none() {
+                    catalog.remove(epoch);
+                    withdrawn.insert(epoch);
+                }
             }
         })?;
         if !dry_run {
@@ -60,12 +72,14 @@ pub(super) fn reconcile(
     Ok(Reconciled {
         catalog,
         withdrawn,
+        newer,
         copy,
     })
 }
 
 /// Withdraws the list of invalid blobs of `epoch`, and leaves its snapshot listed.
 pub(super) fn withdraw_list(store: &dyn Store, epoch: Epoch) -> Result<(), StoreError> {
+    require_known_files(store, &store.catalog()?, epoch)?;
     store.update(&mut |catalog| {
         if let Some(snapshot) = catalog.remove(epoch) {
             catalog.insert(snapshot);
@@ -107,7 +121,8 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
         let files = Files::of(epoch);
         // A certified epoch is never withdrawn. If it is not listed, the catalog was lost, and its
         // files must stay so that `prune` can list it again.
-        if catalog.get(epoch).is_none() && !names.contains(&files.certificate) {
+        let is_withdrawn = catalog.get(epoch).is_none() && !names.contains(&files.certificate);
+        if is_withdrawn && !has_newer_file(store, catalog, epoch)? {
             store.remove(&files.metadata)?;
             // A withdrawal takes the list out of the catalog too. So a list that is still there was
             // published without a snapshot, and stays.

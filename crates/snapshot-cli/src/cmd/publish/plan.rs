@@ -166,19 +166,23 @@ impl Holdings {
     /// certificate or another node, so this node no longer claims it.
     pub(super) fn adopt(&self, catalog: &mut Catalog) {
         let key = self.key(catalog);
-        let mut former_keys = Vec::new();
-        let mut origins = BTreeMap::new();
+        let mut of_present_tables = Vec::new();
+        let mut of_former_tables = Vec::new();
         for own in self.own_publishers(catalog) {
-            former_keys.push(own.key.to_owned());
             if self.has_present_tables(&own) {
-                origins.extend(own.origins);
+                of_present_tables.push(own.key.to_owned());
+            } else {
+                of_former_tables.push(own.key.to_owned());
             }
         }
 
-        for former in former_keys {
+        for former in of_former_tables {
             catalog.remove_node(&former);
         }
-        *catalog.add_node(&key) = origins;
+        for former in of_present_tables {
+            catalog.rename_node(&former, &key);
+        }
+        catalog.add_node(&key);
     }
 
     /// The origin that `catalog` has for the node's snapshot, if it was published from that file.
@@ -196,8 +200,16 @@ impl Holdings {
 
     /// The node's present and former keys in `catalog`.
     fn own_publishers<'a>(&self, catalog: &'a Catalog) -> Vec<Publisher<'a>> {
+        // A former key keeps the snapshots in a later format version, so that a later release can
+        // withdraw them. This release has nothing more to do with that key.
+        let is_left_to_later_release = |own: &Publisher<'_>| {
+            let has_only_newer =
+                own.origins.is_empty() && catalog.epochs_of(own.key).next().is_some();
+            has_only_newer && !self.has_present_tables(own)
+        };
         publishers(catalog)
             .filter(|publisher| self.is_this_node(publisher))
+            .filter(|own| !is_left_to_later_release(own))
             .collect()
     }
 

@@ -18,7 +18,7 @@ use super::args::StatusArgs;
 use super::facts::{Claimant, Facts, Rows, SnapshotId};
 use super::lookups::{Delivery, ListCache, Lookups};
 use super::node::Node;
-use super::other::{FailedDownload, Other, is_fault_of_mirrors};
+use super::other::{FailedDownload, Other, is_fault_of_mirrors, is_newer};
 use super::sources::Sources;
 use super::verdict::compare_with_network;
 use super::{last_ballots, marks, recall};
@@ -42,6 +42,8 @@ pub(super) struct Check<'a> {
     pub(super) sources: Sources,
     pub(super) facts: Facts,
     pub(super) failed_downloads: Vec<FailedDownload>,
+    /// The other snapshots that newer software wrote.
+    newer: BTreeSet<BlobId>,
     lists: ListCache,
     /// The snapshots whose headers a mirror has sent in this run, or has failed to.
     deliveries: RefCell<Vec<(BlobId, Vec<Location>, Delivery)>>,
@@ -66,6 +68,7 @@ impl<'a> Check<'a> {
         facts.add_claims_of_peers(&last);
         Ok(Self {
             failed_downloads: Vec::new(),
+            newer: BTreeSet::new(),
             lists: ListCache::default(),
             deliveries: RefCell::default(),
             args,
@@ -161,12 +164,22 @@ impl<'a> Check<'a> {
         };
         let record = &mut kept.record;
         others.retain(|other| record.needs_header(other.id()));
+        // The catalogs are no evidence about a snapshot that the chain has certified.
+        let newer = others.extract_if(.., |other| other.is_listed_as_newer && !other.is_certified);
+        self.newer.extend(newer.map(|other| other.blob_id));
 
         let deadline = Instant::now() + HEADER_TIMEOUT;
         let results = in_parallel(&others, |other| other.is_comparable(record, deadline));
         for (other, result) in others.iter().zip(results) {
-            if let Ok(is_comparable) = result {
-                record.is_comparable.insert(other.blob_id, is_comparable);
+            match result {
+                Ok(is_comparable) => {
+                    record.is_comparable.insert(other.blob_id, is_comparable);
+                }
+                Err(error) if is_newer(&error) => {
+                    self.newer.insert(other.blob_id);
+                }
+                // The next run asks again.
+                Err(_) => {}
             }
         }
     }
@@ -198,7 +211,14 @@ impl<'a> Check<'a> {
             if !claim.is(Rows::Unknown) {
                 continue;
             }
-            let error = if record.needs_header(claim.id) {
+            let blob_id = claim.id.blob().map(|(blob_id, _)| blob_id);
+            let error = if blob_id.is_some_and(|blob_id| self.newer.contains(&blob_id)) {
+                CliError::new(
+                    FailureKind::Snapshot,
+                    "its snapshot has a newer format version",
+                )
+                .advise("upgrade this program, and check whether the node needs an upgrade too")
+            } else if record.needs_header(claim.id) {
                 let cause = format!(
                     "its blob ID differs, but the header that shows its framing and format version \
                      did not arrive within {} s",
@@ -231,16 +251,24 @@ impl<'a> Check<'a> {
         }
 
         let answers = self.facts.peers.answers();
-        let origins = answers
+        let catalogs: Vec<_> = answers
             .flat_map(|answer| &answer.catalog)
             .filter(|catalog| lists(catalog, epoch, blob_id))
+            .collect();
+        let origins = catalogs
+            .iter()
             .map(|catalog| catalog.origin(epoch).copied());
+        let is_listed_as_newer = !catalogs.is_empty()
+            && catalogs
+                .iter()
+                .all(|catalog| catalog.newer_version(epoch).is_some());
         Some(Other {
             epoch,
             blob_id,
             shards: ShardCount::new(n_shards).ok()?,
             is_certified,
             origins: origins.collect(),
+            is_listed_as_newer,
             mirrors,
         })
     }

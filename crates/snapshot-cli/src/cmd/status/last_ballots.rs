@@ -4,7 +4,6 @@
 //! A store that answers replaces all of it, and so withdraws what it no longer lists.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{Epoch, InvalidBlobsDigest};
@@ -18,9 +17,6 @@ use crate::peers::{LastBallots, NodeId, Snapshot};
 
 const FILE: &str = "peers.json";
 
-/// The file has an entry for each node of the host, by the directory of its snapshots.
-type ByNode<T> = BTreeMap<String, T>;
-
 #[derive(Default, Serialize, Deserialize)]
 struct SavedBallots {
     network: Option<String>,
@@ -28,9 +24,9 @@ struct SavedBallots {
 }
 
 pub(super) fn load(node: &Node, facts: &Facts) -> LastBallots {
-    let mut all: ByNode<SavedBallots> = node.state_dir.load(FILE);
-    let mut saved = all
-        .remove(&node.key)
+    let mut saved = node
+        .state_dir
+        .load(FILE, &node.key)
         .unwrap_or_else(|| from_release_0_4(node));
     if node.has_gone_back || node.is_other_network(saved.network.as_deref()) {
         return LastBallots::new();
@@ -56,11 +52,9 @@ pub(super) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
         ballot.retain_epochs(|epoch| epoch.0.abs_diff(ours.0) < KEPT_EPOCHS);
     }
 
-    let mut all: ByNode<SavedBallots> = node.state_dir.load(FILE);
-    all.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
     let network = node.network.clone();
-    all.insert(node.key.clone(), SavedBallots { network, ballots });
-    node.state_dir.save(FILE, &all, out)
+    let saved = SavedBallots { network, ballots };
+    node.state_dir.save(FILE, &node.key, &saved, out)
 }
 
 /// Releases 0.3 and 0.4 kept the peers' votes with each of the node's records.
@@ -90,9 +84,9 @@ fn from_release_0_4(node: &Node) -> SavedBallots {
         value: Option<InvalidBlobsDigest>,
     }
 
-    let mut state: ByNode<BTreeMap<Epoch, OldRecord>> = node.state_dir.load(STATE_FILE);
+    let state: Option<BTreeMap<Epoch, OldRecord>> = node.state_dir.load(STATE_FILE, &node.key);
     let mut saved = SavedBallots::default();
-    for (epoch, record) in state.remove(&node.key).unwrap_or_default() {
+    for (epoch, record) in state.unwrap_or_default() {
         saved.network = record.network;
         for claim in record.claims {
             if let Claimant::Peer(name) = claim.source

@@ -28,7 +28,7 @@ use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
 use super::kept_marks::KeptMarks;
 use super::record::DigestRecord;
-use super::state_dir::{STATE_FILE, StateDir};
+use super::state_dir::StateDir;
 use crate::args::SNAPSHOTS;
 use crate::command_line::cited;
 use crate::error::{CliError, FailureKind, Result};
@@ -41,9 +41,6 @@ use crate::output::{Output, SnapshotReport};
 pub(super) const KEPT_EPOCHS: u32 = 60;
 
 const SECONDS_PER_DAY: u64 = 86_400;
-
-/// The records of all nodes, by their directories.
-type State = BTreeMap<String, BTreeMap<Epoch, Kept>>;
 
 /// What is known of one of the node's epochs.
 #[derive(Clone, Serialize, Deserialize)]
@@ -122,10 +119,7 @@ impl Node {
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
-        let saved = state_dir
-            .load::<State>(STATE_FILE)
-            .remove(&key)
-            .unwrap_or_default();
+        let saved = state_dir.load_records::<Kept>(&key);
         let mut node = Self {
             kept: BTreeMap::new(),
             has_gone_back: saved.keys().next_back() > present.keys().next_back(),
@@ -237,17 +231,12 @@ impl Node {
     }
 
     pub(super) fn save(&self, out: &mut Output) -> Result<()> {
-        let mut state: State = self.state_dir.load(STATE_FILE);
-        // Other nodes of this host share the file. Those whose directory is gone are dropped.
-        state.retain(|dir, _| Path::new(dir).try_exists().unwrap_or(true));
-
         // Marks are compared only for the newest epoch.
         let mut kept = self.kept.clone();
         for older in kept.values_mut().rev().skip(1) {
             older.marks = None;
         }
-        state.insert(self.key.clone(), kept);
-        self.state_dir.save(STATE_FILE, &state, out)
+        self.state_dir.save_records(&self.key, &kept, out)
     }
 }
 

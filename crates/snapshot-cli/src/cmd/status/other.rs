@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use snapshot_file::ReadError;
 use snapshot_file::publish::Replace;
 use snapshot_format::{BlobId, Epoch, Framing};
 use snapshot_tools::side::Sides;
@@ -31,6 +32,8 @@ pub(super) struct Other {
     pub(super) is_certified: bool,
     /// What the catalog of each peer that lists the snapshot says about its file.
     pub(super) origins: Vec<Option<Origin>>,
+    /// Whether those catalogs all give a format version that this release does not know.
+    pub(super) is_listed_as_newer: bool,
     pub(super) mirrors: Vec<Location>,
 }
 
@@ -46,6 +49,14 @@ pub(super) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
         error,
         FetchError::Timeout { .. } | FetchError::Publish(_) | FetchError::Io(_)
     )
+}
+
+/// Whether `error` is about a snapshot that newer software wrote.
+pub(super) fn is_newer(error: &FetchError) -> bool {
+    let FetchError::Unsound { source, .. } = error else {
+        return false;
+    };
+    matches!(&**source, ReadError::Decode(error) if error.is_newer())
 }
 
 impl Other {

@@ -1,15 +1,18 @@
 //! The directory in which `status` keeps its results and downloads between runs.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::fs::{DirBuilder, File};
 use std::io::{self, BufReader, ErrorKind, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize as _, Serialize};
+use serde_json::Value;
 use snapshot_file::filesystem::{create_dirs, require_writable_dir};
 use snapshot_file::publish::Replace;
+use snapshot_format::{Epoch, FormatVersion};
 
 use crate::error::{CliError, Result};
 use crate::hint::chown;
@@ -59,17 +62,66 @@ impl StateDir {
         OutputPath::of(self.file(name)?).write_whole(text.as_bytes(), ForceArg { replace }, out)
     }
 
-    /// The state in the file `name`. A missing or corrupt file counts as empty.
-    pub(super) fn load<T: DeserializeOwned + Default>(&self, name: &str) -> T {
-        let Ok(file) = File::open(self.0.join(name)) else {
-            return T::default();
-        };
-        serde_json::from_reader(BufReader::new(file.take(MAX_STATE))).unwrap_or_default()
+    /// The entry of the node `key` in the file `name`. `None` if it is missing or corrupt.
+    pub(super) fn load<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
+        serde_json::from_value(self.entries(name).remove(key)?).ok()
     }
 
-    pub(super) fn save(&self, name: &str, state: &impl Serialize, out: &mut Output) -> Result<()> {
-        let json = serde_json::to_string(state).map_err(io::Error::from)?;
+    /// Replaces the entry of the node `key` in the file `name`. Other nodes of this host share the
+    /// file, and may use a later release, so their entries stay as they are.
+    pub(super) fn save(
+        &self,
+        name: &str,
+        key: &str,
+        entry: &impl Serialize,
+        out: &mut Output,
+    ) -> Result<()> {
+        let mut entries = self.entries(name);
+        // A node's key is the absolute path of its snapshots.
+        let is_gone = |dir: &Path| dir.is_absolute() && matches!(dir.try_exists(), Ok(false));
+        entries.retain(|key, _| !is_gone(Path::new(key)));
+
+        let entry = serde_json::to_value(entry).map_err(io::Error::from)?;
+        entries.insert(key.to_owned(), entry);
+        let json = serde_json::to_string(&entries).map_err(io::Error::from)?;
         self.write(name, &json, out)
+    }
+
+    /// The records of the node `key` that this release can read.
+    pub(super) fn load_records<T: DeserializeOwned>(&self, key: &str) -> BTreeMap<Epoch, T> {
+        let records: BTreeMap<Epoch, Value> = self.load(STATE_FILE, key).unwrap_or_default();
+        records
+            .into_iter()
+            .filter_map(|(epoch, record)| Some((epoch, serde_json::from_value(record).ok()?)))
+            .collect()
+    }
+
+    /// Replaces the records of the node `key`. Those of a later format version stay, unless
+    /// `records` has their epoch.
+    pub(super) fn save_records(
+        &self,
+        key: &str,
+        records: &BTreeMap<Epoch, impl Serialize>,
+        out: &mut Output,
+    ) -> Result<()> {
+        let mut all: BTreeMap<Epoch, Value> = self.load_records(key);
+        all.retain(|_, saved| {
+            let version = &saved["record"]["version"];
+            version.is_u64() && FormatVersion::deserialize(version).is_err()
+        });
+
+        for (epoch, record) in records {
+            let record = serde_json::to_value(record).map_err(io::Error::from)?;
+            all.insert(*epoch, record);
+        }
+        self.save(STATE_FILE, key, &all, out)
+    }
+
+    fn entries(&self, name: &str) -> BTreeMap<String, Value> {
+        let Ok(file) = File::open(self.0.join(name)) else {
+            return BTreeMap::new();
+        };
+        serde_json::from_reader(BufReader::new(file.take(MAX_STATE))).unwrap_or_default()
     }
 }
 

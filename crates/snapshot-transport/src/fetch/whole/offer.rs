@@ -17,7 +17,7 @@ use snapshot_file::{ReadError, with_causes};
 use snapshot_format::{FormatVersion, Header, VersionedDecoder};
 use tokio::time::timeout;
 
-use crate::fetch::interface::is_newer_format;
+use crate::fetch::interface::newer_version;
 use crate::fetch::select::Candidate;
 use crate::fetch::session::{HEADER_LENGTH, Place, Session, header_in};
 use crate::remote::{ANSWER_TIMEOUT, Body, SourceError, is_blob, refuse_text};
@@ -105,7 +105,7 @@ impl Session<'_> {
             refuse_text(&place.name, &answer.beginning)?;
             let header = header_in(&answer.beginning);
             if let Err(error) = &header
-                && !is_newer_format(error)
+                && newer_version(error).is_none()
             {
                 return Err(no_snapshot(error));
             }
@@ -234,7 +234,7 @@ async fn decode_and_count(
 
         if let Err(error) = decoder.push(&bytes, |_| {}).map_err(ReadError::from) {
             // A newer format cannot be decoded, so only its length can show that it is no snapshot.
-            let may_be_snapshot = is_newer_format(&error) && length <= PLAUSIBLE;
+            let may_be_snapshot = newer_version(&error).is_some() && length <= PLAUSIBLE;
             if !may_be_snapshot {
                 return Err(no_snapshot(&error));
             }
