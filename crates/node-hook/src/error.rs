@@ -234,11 +234,11 @@ impl HookError {
         }
     }
 
-    /// Whether an artifact was read and found invalid. An artifact that cannot be read may be
-    /// intact.
+    /// Whether an artifact was read and found invalid. An artifact that cannot be read, or has a
+    /// later format version, may be intact.
     pub(crate) fn is_corruption(&self) -> bool {
         match self {
-            Self::Verify(error) => error.is_verdict(),
+            Self::Verify(error) => error.is_verdict() && !self.is_newer_version(),
             Self::Open(error) => error.is_verdict(),
             Self::OtherBoundary { .. } | Self::NoRecord { .. } => true,
             _ => false,
@@ -252,16 +252,26 @@ impl HookError {
 
     /// Whether an existing snapshot has a value of a variant that this release does not know.
     pub(crate) fn is_unknown_variant_in_file(&self) -> bool {
+        self.decode_error().is_some_and(DecodeError::is_newer) && !self.is_newer_version()
+    }
+
+    /// Whether an existing snapshot has a later format version than this release knows.
+    pub(crate) fn is_newer_version(&self) -> bool {
+        let version = self.decode_error().and_then(DecodeError::newer_version);
+        version.is_some()
+    }
+
+    fn decode_error(&self) -> Option<&DecodeError> {
         let Self::Verify(error) = self else {
-            return false;
+            return None;
         };
-        matches!(
-            **error,
+        match &**error {
             VerifyError::Read {
-                source: ReadError::Decode(DecodeError::UnknownVariant { .. }),
+                source: ReadError::Decode(error),
                 ..
-            }
-        )
+            } => Some(error),
+            _ => None,
+        }
     }
 
     /// Whether a sync failed. The artifact must then be discarded and made again, as a second sync

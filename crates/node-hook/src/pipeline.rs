@@ -365,13 +365,15 @@ impl Pipeline {
             self.report_other_writer();
             let existing = self.artifacts.existing_snapshot(&job.boundary, token);
             // The node may have written this file because the hook could not. The file is known to
-            // be corrupt only if the tables have no such variant.
+            // be corrupt only if the tables have no such variant. Its version may have more
+            // sections than the job's.
             if existing
                 .as_ref()
                 .is_err_and(HookError::is_unknown_variant_in_file)
             {
+                let newest = *FormatVersion::ALL.last().expect("there is a version");
                 self.artifacts
-                    .require_readable(&header, job.version, rows, token)?;
+                    .require_readable(&header, newest, rows, token)?;
             }
             self.unless_corrupt(Stage::Serialize, name, existing)
         };

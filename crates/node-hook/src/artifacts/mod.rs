@@ -184,10 +184,16 @@ impl Artifacts {
             .try_for_each(|entry| self.remove_all(&entry.path()))
     }
 
-    /// Removes an artifact, if it exists.
+    /// Removes an artifact, if it exists. A snapshot of a later format version stays, with its
+    /// attestation, until a later release removes it.
     pub(crate) fn remove(&self, name: ArtifactName) -> Result<()> {
         if name.unfinished {
             self.remove_all(&self.path_of(name))?;
+        } else if name.kind != ArtifactKind::Checkpoint
+            && let Some(newer) = self.newer_snapshot(name.epoch)
+        {
+            report::cleanup(&self.path_of(name), Err(newer));
+            return Ok(());
         } else {
             self.remove_finished(&self.paths(name))?;
         }

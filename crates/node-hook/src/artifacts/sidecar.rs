@@ -2,13 +2,14 @@
 //! "The list of invalid blobs") and the node's attestation. They are removed together with the
 //! snapshot.
 
-use std::fs;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactName, invalid_blobs_path};
 use snapshot_file::publish::Replace;
-use snapshot_format::{Epoch, FormatVersion};
+use snapshot_format::{Epoch, FormatVersion, InvalidBlobs};
 use snapshot_store::{TableView, all_invalid_blobs};
 
 use super::snapshot::Rows;
@@ -59,21 +60,37 @@ impl Artifacts {
             // files of that name.
             tmp: self.path_of(unfinished(snapshot_name(epoch))),
         };
-        self.write_sidecar(&paths, &list.encode())
+        let is_newer =
+            |found: &[u8]| InvalidBlobs::decode(found).is_err_and(|error| error.is_newer());
+        self.write_sidecar(&paths, &list.encode(), is_newer)
     }
 
     #[cfg(feature = "blob-id")]
     pub(crate) fn write_attestation(&self, epoch: Epoch, document: &[u8]) -> Result<()> {
         let kind = snapshot_file::naming::ArtifactKind::Attestation;
         let paths = self.paths(ArtifactName::finished(kind, epoch));
-        self.write_sidecar(&paths, document)
+        let is_newer = |found: &[u8]| {
+            snapshot_trust::Certificate::from_json(found).is_err_and(|error| error.is_newer())
+        };
+        self.write_sidecar(&paths, document, is_newer)
     }
 
-    /// Writes a file atomically, unless it already has this content.
-    fn write_sidecar(&self, paths: &Paths, content: &[u8]) -> Result<()> {
-        if existing_file(&paths.path)?.is_some_and(|found| found.len() == content.len() as u64)
-            && fs::read(&paths.path).is_ok_and(|found| found == content)
-        {
+    /// Writes a file atomically, unless it already has this content, or its beginning shows that it
+    /// `is_newer` than this release.
+    fn write_sidecar(
+        &self,
+        paths: &Paths,
+        content: &[u8],
+        is_newer: fn(&[u8]) -> bool,
+    ) -> Result<()> {
+        /// How many more bytes than `content` has are read. An attestation must be read to its end.
+        const MARGIN: u64 = 64 << 10;
+
+        let mut found = Vec::new();
+        let limit = content.len() as u64 + MARGIN;
+        let mut read = || File::open(&paths.path)?.take(limit).read_to_end(&mut found);
+        let is_read = existing_file(&paths.path)?.is_some() && read().is_ok();
+        if is_read && (found == content || is_newer(&found)) {
             return Ok(());
         }
         let write = || {

@@ -82,6 +82,15 @@ impl Artifacts {
         cursor.element_index.checked_sub(1)
     }
 
+    /// The error of reading the snapshot of `epoch`, if it has a later format version.
+    pub(super) fn newer_snapshot(&self, epoch: Epoch) -> Option<HookError> {
+        let path = self.path_of(snapshot_name(epoch));
+        // Opening a FIFO would block.
+        existing_file(&path).ok()??;
+        let error = HookError::from(Box::new(SnapshotReader::open(&path).err()?));
+        error.is_newer_version().then_some(error)
+    }
+
     /// The snapshot of `epoch`, if it exists, with the index of its boundary's event. It is an error
     /// if it is corrupt or was not made at a boundary.
     pub(crate) fn valid_snapshot(

@@ -97,6 +97,19 @@ async fn a_committee_that_knows_the_key_believes_it() {
     }
 }
 
+#[tokio::test]
+async fn attestation_with_an_unknown_field_is_not_overwritten() {
+    let node = Node::new();
+    signing(&node, Mode::Live, Hand::Signs).boundary(7).await;
+    let path = node.path(ATTESTATION);
+    let written = fs::read_to_string(&path).expect("written");
+    let newer = written.replacen('{', r#"{"future": 1,"#, 1);
+    fs::write(&path, &newer).expect("written");
+
+    signing(&node, Mode::Live, Hand::Signs).start().await;
+    assert_eq!(fs::read_to_string(&path).expect("still there"), newer);
+}
+
 /// The failures of signing, while the snapshot and its blob ID are there.
 fn failures(hook: &Hook) -> f64 {
     assert_eq!(hook.metric("last_epoch"), Some(7.0));

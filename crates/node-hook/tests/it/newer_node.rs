@@ -305,3 +305,93 @@ async fn unknown_variant_in_a_file_is_corruption_unless_the_tables_have_one() {
         assert_eq!(hook.metric("error_total"), Some(3.0), "one per boundary");
     }
 }
+
+#[tokio::test]
+async fn newer_mark_in_the_file_and_the_tables_leaves_the_file_alone() {
+    let mut mark = BlobInfo::V1(BlobInfoV1::Invalid {
+        epoch: Epoch(3),
+        event: event(3),
+    })
+    .encode();
+    let blob_id = [0xab; 32];
+    let known_variant = mark[0];
+
+    for mode in FILE_MODES {
+        let node = Node::new();
+        let marks = node.db.cf_handle(AggregateBlobInfo.name()).expect("open");
+        mark[0] = known_variant;
+        node.db.put_cf(marks, blob_id, &mark).expect("written");
+        let config = BlobInfoSnapshotConfig {
+            framing: Framing::Counted,
+            ..config(mode)
+        };
+        let new_hook = || node.hook_on(config, node.store(), None);
+        assert_eq!(snapshot(&new_hook(), 7, V2).await, Ok(()));
+
+        // The marks come last. A value follows its key and its length, and starts with its variant.
+        let path = node.path("snapshot_epoch_7.bin");
+        let mut newer = fs::read(&path).expect("written");
+        let offset = newer.windows(32).rposition(|bytes| bytes == blob_id);
+        newer[offset.expect("the mark") + 33] = NEW;
+        fs::write(&path, &newer).expect("written");
+        mark[0] = NEW;
+        node.db.put_cf(marks, blob_id, &mark).expect("written");
+
+        // The boundary is replayed, also by a node that has gone back to version 1.
+        for version in [V2, V1] {
+            let result = snapshot(&new_hook(), 7, version).await;
+            let names = node.names();
+            assert!(
+                matches!(result, Err(UnknownVariant { .. })),
+                "{mode} {version}: {result:?}, {names:?}"
+            );
+            assert!(fs::read(&path).expect("still there") == newer);
+        }
+    }
+}
+
+#[tokio::test]
+async fn newer_format_version_is_never_renamed_or_removed() {
+    for mode in FILE_MODES {
+        let node = Node::new();
+        assert_eq!(snapshot(&node.hook(mode), 7, V2).await, Ok(()));
+        let path = node.path("snapshot_epoch_7.bin");
+        let mut newer = fs::read(&path).expect("written");
+        newer[7] = NEW;
+        fs::write(&path, &newer).expect("written");
+
+        let result = snapshot(&node.hook(mode), 7, V2).await;
+        let Err(Failed { cause, .. }) = result else {
+            panic!("{result:?}");
+        };
+        assert!(cause.contains("newer software"), "{cause}");
+
+        // Later boundaries and a restart remove the hook's own files, and only those.
+        for epoch in [8, 9] {
+            assert_eq!(snapshot(&node.hook(mode), epoch, V2).await, Ok(()));
+        }
+        node.hook(mode).start().await;
+        assert_eq!(
+            node.names(),
+            ["snapshot_epoch_7.bin", "snapshot_epoch_9.bin"]
+        );
+        assert!(fs::read(&path).expect("still there") == newer);
+    }
+}
+
+#[tokio::test]
+async fn newer_list_of_invalid_blobs_is_not_overwritten() {
+    let node = Node::new();
+    assert_eq!(snapshot(&node.hook(Mode::Live), 7, V1).await, Ok(()));
+    let path = node.path("snapshot_epoch_7.invalid-blobs");
+    let mut newer = fs::read(&path).expect("written");
+    newer[7] = NEW;
+    fs::write(&path, &newer).expect("written");
+
+    // Without its snapshot, the boundary writes both files again.
+    let hook = node.hook(Mode::Live);
+    hook.start().await;
+    fs::remove_file(node.path("snapshot_epoch_7.bin")).expect("removed");
+    assert_eq!(snapshot(&hook, 7, V1).await, Ok(()));
+    assert!(fs::read(&path).expect("still there") == newer);
+}
