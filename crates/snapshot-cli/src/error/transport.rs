@@ -7,6 +7,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
+use snapshot_file::ReadError;
 use snapshot_file::compression::is_named_compressed;
 use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{
@@ -56,6 +57,10 @@ impl CliError {
         let exit = Exit::of_error(error.is_verdict());
         let advice = match &error {
             FetchError::Publish(error) => advice_on_publishing(error),
+            error if is_newer_snapshot(error) => Advice::with(
+                "epoch",
+                "until you can upgrade, --epoch selects an older snapshot",
+            ),
             error => advice_on_fetching(error, from, proof).into(),
         };
         Self::new(FailureKind::Transport, error)
@@ -69,6 +74,14 @@ impl From<PublisherError> for CliError {
         let exit = Exit::of_error(error.is_verdict());
         Self::new(FailureKind::Transport, error).exiting(exit)
     }
+}
+
+/// Whether `error` is about a snapshot that newer software wrote.
+pub(crate) fn is_newer_snapshot(error: &FetchError) -> bool {
+    let FetchError::Unsound { source, .. } = error else {
+        return false;
+    };
+    matches!(&**source, ReadError::Decode(error) if error.is_newer())
 }
 
 fn advice_on_store(location: &Location, error: &StoreError) -> Advice {
@@ -100,7 +113,8 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
         return String::new();
     };
 
-    if is_caused_by_newer_software(error, &failures) {
+    let is_newer = |reason: &SourceError| matches!(reason, SourceError::Newer(_));
+    if failures.iter().any(|failure| is_newer(&failure.reason)) {
         return "use a newer version of this program".to_owned();
     }
 
@@ -133,14 +147,6 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
     }
 
     general_advice(error, &failures, from, proof).to_owned()
-}
-
-fn is_caused_by_newer_software(error: &FetchError, failures: &[&SourceFailure]) -> bool {
-    let is_newer_snapshot =
-        |(_, refusal): &(Epoch, Refusal)| matches!(refusal, Refusal::Newer { .. });
-    let is_newer_file = |failure: &&SourceFailure| matches!(failure.reason, SourceError::Newer(_));
-    matches!(error, FetchError::Refused(refusals) if refusals.iter().any(is_newer_snapshot))
-        || failures.iter().any(is_newer_file)
 }
 
 /// The advice for a mirror that refused the request or lacks a file, if its address shows why.

@@ -24,6 +24,8 @@ use crate::output::Output;
 ///
 /// Fails if `dir` has no artifacts and appears to be a directory above the right one.
 pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
+    require_no_backup(dir)?;
+
     // The node creates the directory at its first boundary.
     let may_be_new = dir.ends_with(SNAPSHOTS) && dir.with_file_name("CURRENT").exists();
     let is_database = dir.join("CURRENT").exists();
@@ -57,6 +59,18 @@ pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
         return Err(io::Error::other("the snapshots are in a subdirectory"));
     }
     Ok(artifacts)
+}
+
+/// Fails if the directory of snapshots `dir`, or its storage path, belongs to a backup repository.
+pub(crate) fn require_no_backup(dir: &Path) -> io::Result<()> {
+    let storage_path = dir.parent().filter(|_| dir.ends_with(SNAPSHOTS));
+    let Some(repository) = snapshot_file::backup_repository(storage_path.unwrap_or(dir)) else {
+        return Ok(());
+    };
+    Err(io::Error::other(format!(
+        "{} is a RocksDB backup repository: restore a backup from it first",
+        repository.display()
+    )))
 }
 
 /// The parsed name of `path`, if it is an artifact that the node has finished writing.

@@ -4,13 +4,12 @@
 //! `FetchOptions::certified`, or the epochs for which mirrors have a certificate.
 //!
 //! The error [`FetchError::Unfit`] means that this snapshot is unusable. If the options allow a
-//! fallback, the next older one is tried. The same holds for a snapshot in a later format version.
-//! No other error leads to an older snapshot.
+//! fallback, the next older one is tried. No other error leads to an older snapshot.
 
 use snapshot_format::Epoch;
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
-use super::interface::{Event, FetchError, Proof, Refusal, are_permanent, newer_version};
+use super::interface::{Event, FetchError, Proof, Refusal, are_permanent};
 use super::select::Candidate;
 use super::session::Session;
 
@@ -111,10 +110,6 @@ impl Session<'_> {
         for (epoch, choice) in choices {
             let reason = match deliver(epoch, choice) {
                 Err(FetchError::Unfit(reason)) => reason,
-                Err(FetchError::Unsound { blob_id, source }) => match newer_version(&source) {
-                    Some(version) => Refusal::Newer { version },
-                    None => return Err(FetchError::Unsound { blob_id, source }),
-                },
                 result => return result,
             };
 

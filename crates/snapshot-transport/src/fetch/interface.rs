@@ -249,8 +249,6 @@ pub enum Refusal {
     Contradiction(String),
     #[error("it could not be fetched{}", listed(.0))]
     Sources(Vec<SourceFailure>),
-    #[error("it has the newer format version {version}, so upgrade this program")]
-    Newer { version: u32 },
 }
 
 /// What is wrong with a source.

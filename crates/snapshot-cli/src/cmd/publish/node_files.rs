@@ -14,7 +14,7 @@ use snapshot_format::Epoch;
 use super::plan::{Holdings, SnapshotFile, Writer};
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::artifacts::{restore_record, restored_snapshot};
+use crate::input::artifacts::{require_no_backup, restore_record, restored_snapshot};
 use crate::input::{NodeNames, host_id};
 use crate::peers::NodeId;
 
@@ -62,6 +62,8 @@ pub(super) fn require_readable_kept_snapshot(db: &Path) -> Result<()> {
 
 fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
     let dir = db.join(SNAPSHOTS);
+    require_no_backup(&dir).map_err(|error| CliError::new(FailureKind::Snapshot, error))?;
+
     // The node creates the directory at its first boundary. A dangling symlink is not that case.
     let is_absent =
         fs::symlink_metadata(&dir).is_err_and(|it| it.kind() == io::ErrorKind::NotFound);

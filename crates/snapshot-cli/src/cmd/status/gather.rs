@@ -18,11 +18,11 @@ use super::args::StatusArgs;
 use super::facts::{Claimant, Facts, Rows, SnapshotId};
 use super::lookups::{Delivery, ListCache, Lookups};
 use super::node::Node;
-use super::other::{FailedDownload, Other, is_fault_of_mirrors, is_newer};
+use super::other::{FailedDownload, Other, is_fault_of_mirrors};
 use super::sources::Sources;
 use super::verdict::compare_with_network;
 use super::{last_ballots, marks, recall};
-use crate::error::{CliError, FailureKind, Result};
+use crate::error::{CliError, FailureKind, Result, is_newer_snapshot};
 use crate::interrupt::cancellable_progress;
 use crate::output::{Output, one_line};
 use crate::peers::ask::in_parallel;
@@ -175,7 +175,7 @@ impl<'a> Check<'a> {
                 Ok(is_comparable) => {
                     record.is_comparable.insert(other.blob_id, is_comparable);
                 }
-                Err(error) if is_newer(&error) => {
+                Err(error) if is_newer_snapshot(&error) => {
                     self.newer.insert(other.blob_id);
                 }
                 // The next run asks again.

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use snapshot_file::ReadError;
 use snapshot_file::publish::Replace;
 use snapshot_format::{BlobId, Epoch, Framing};
 use snapshot_tools::side::Sides;
@@ -49,14 +48,6 @@ pub(super) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
         error,
         FetchError::Timeout { .. } | FetchError::Publish(_) | FetchError::Io(_)
     )
-}
-
-/// Whether `error` is about a snapshot that newer software wrote.
-pub(super) fn is_newer(error: &FetchError) -> bool {
-    let FetchError::Unsound { source, .. } = error else {
-        return false;
-    };
-    matches!(&**source, ReadError::Decode(error) if error.is_newer())
 }
 
 impl Other {

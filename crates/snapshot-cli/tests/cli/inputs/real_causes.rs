@@ -239,6 +239,26 @@ fn backup_repository_is_named_in_place_of_any_input() {
 }
 
 #[test]
+#[cfg(feature = "transport")]
+fn backup_repository_is_named_in_place_of_a_storage_path() {
+    let dir = node_at("backups/private/2");
+    for name in ["backups/meta", "store"] {
+        fs::create_dir(dir.path().join(name)).expect("created");
+    }
+
+    for db in ["backups", "backups/private/2"] {
+        let config = format!("storage_path: {}\n", dir.path().join(db).display());
+        fs::write(dir.path().join("node.yaml"), config).expect("written");
+        for line in [
+            "publish --config node.yaml --to store",
+            "status --config node.yaml --state state --peer store",
+        ] {
+            command(dir.path(), line).refused(3, &["backups is a RocksDB backup repository"]);
+        }
+    }
+}
+
+#[test]
 fn database_named_like_a_part_of_a_backup_is_read() {
     let dir = node_at("shared");
     fs::create_dir(dir.path().join("meta")).expect("created");

@@ -76,17 +76,12 @@ fn newer_epoch_leaves_the_older_one_to_fetch_and_bootstrap() {
         "fetch --peer store -o got.bin",
         "bootstrap --peer store --db new",
     ] {
-        let stderr = host.run(line).exits(0).stderr;
-        assert!(stderr.contains("newer format version 127"), "{stderr}");
+        host.run(line)
+            .refused(1, &["newer snapshot format", "--epoch selects an older"]);
+        host.run(&format!("{line} --epoch 11")).exits(0);
     }
     assert!(host.read("got.bin") == snapshot(11));
     assert!(host.read("new/blob_info_snapshots/RESTORED_SNAPSHOT") == snapshot(11));
-
-    host.run("fetch --peer store --epoch 12 -o none.bin")
-        .refused(
-            1,
-            &["newer format version 127", "hint: use a newer version"],
-        );
 }
 
 #[test]
