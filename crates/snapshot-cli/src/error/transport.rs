@@ -7,6 +7,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
+use snapshot_file::ReadError;
 use snapshot_file::compression::is_named_compressed;
 use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{
@@ -56,6 +57,10 @@ impl CliError {
         let exit = Exit::of_error(error.is_verdict());
         let advice = match &error {
             FetchError::Publish(error) => advice_on_publishing(error),
+            error if is_newer_snapshot(error) => Advice::with(
+                "epoch",
+                "until you can upgrade, --epoch selects an older snapshot",
+            ),
             error => advice_on_fetching(error, from, proof).into(),
         };
         Self::new(FailureKind::Transport, error)
@@ -69,6 +74,14 @@ impl From<PublisherError> for CliError {
         let exit = Exit::of_error(error.is_verdict());
         Self::new(FailureKind::Transport, error).exiting(exit)
     }
+}
+
+/// Whether `error` is about a snapshot that newer software wrote.
+pub(crate) fn is_newer_snapshot(error: &FetchError) -> bool {
+    let FetchError::Unsound { source, .. } = error else {
+        return false;
+    };
+    matches!(&**source, ReadError::Decode(error) if error.is_newer())
 }
 
 fn advice_on_store(location: &Location, error: &StoreError) -> Advice {
@@ -99,6 +112,11 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
     let Some(failures) = failures_in(error) else {
         return String::new();
     };
+
+    let is_newer = |reason: &SourceError| matches!(reason, SourceError::Newer(_));
+    if failures.iter().any(|failure| is_newer(&failure.reason)) {
+        return "use a newer version of this program".to_owned();
+    }
 
     for failure in &failures {
         if let SourceError::Judge(JudgeError::Unfit { difference, .. }) = &failure.reason

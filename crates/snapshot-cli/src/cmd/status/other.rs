@@ -31,6 +31,8 @@ pub(super) struct Other {
     pub(super) is_certified: bool,
     /// What the catalog of each peer that lists the snapshot says about its file.
     pub(super) origins: Vec<Option<Origin>>,
+    /// Whether those catalogs all give a format version that this release does not know.
+    pub(super) is_listed_as_newer: bool,
     pub(super) mirrors: Vec<Location>,
 }
 
