@@ -137,6 +137,8 @@ pub(crate) enum HookError {
     NoInvalidBlobs(PathBuf, #[source] Box<Self>),
     #[error("{path} has no valid boundary record: {cause}")]
     NoRecord { path: PathBuf, cause: String },
+    #[error("leaving {path} alone: {cause}; upgrade the node, or remove that checkpoint")]
+    NewerCheckpoint { path: PathBuf, cause: String },
     #[error("{path} belongs to another boundary: found {got}, expected {expected}")]
     OtherBoundary {
         path: PathBuf,

@@ -512,6 +512,7 @@ impl Pipeline {
             Ok(present) => retention::older(&present, ArtifactKind::Checkpoint, epoch),
             Err(error) => return self.report.failed(Stage::Retention, &error),
         };
+        older.retain(|name| !self.artifacts.is_newer_checkpoint(*name));
         let is_valid = |name: &ArtifactName| {
             panics::caught(|| self.artifacts.valid_checkpoint(name.epoch)).is_ok()
         };

@@ -33,7 +33,7 @@ pub(crate) fn run(
     let latest_handled = store.latest_handled_event_index()?;
     // The node must be able to close its database while this job runs.
     drop(store);
-    let present = remove_temporary_files(pipeline, latest_handled, interrupted)?;
+    let mut present = remove_temporary_files(pipeline, latest_handled, interrupted)?;
 
     let token = pipeline.scheduler.token();
     let (mut valid, mut failed) = (Vec::new(), Vec::new());
@@ -69,6 +69,8 @@ pub(crate) fn run(
         return Err(HookError::Stopped);
     }
 
+    // The plan would count these as corrupt.
+    present.retain(|name| !pipeline.artifacts.is_newer_checkpoint(*name));
     let mode = pipeline.config.mode;
     let plan = retention::at_start(&present, &valid, latest_handled, mode);
     // An artifact that is about to be removed need not be valid.

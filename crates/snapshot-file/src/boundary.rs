@@ -11,6 +11,7 @@ use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use snapshot_format::{
     BlobId, ChunkPosition, CountedHeader, Epoch, EventCursor, EventId, FormatVersion, Framing,
     Header, SealedHeader,
@@ -48,10 +49,18 @@ impl BoundaryRecord {
     ///
     /// # Errors
     ///
-    /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
+    /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record;
+    /// [`io::ErrorKind::Unsupported`] if it has a format version or a field of newer software.
     pub fn read_versioned(checkpoint: &Path) -> io::Result<Option<(Self, FormatVersion)>> {
-        let stored: Option<Stored> = read_record(&checkpoint.join(Self::FILE))?;
-        Ok(stored.map(|it| (it.record, it.format_version.unwrap_or_default())))
+        let Some(found) = read_record::<Value>(&checkpoint.join(Self::FILE))? else {
+            return Ok(None);
+        };
+        require_not_newer(&found)?;
+
+        let stored = Stored::deserialize(&found)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let version = stored.format_version.unwrap_or_default();
+        Ok(Some((stored.record, version)))
     }
 
     /// The content of the file, for a snapshot of `version`.
@@ -93,6 +102,49 @@ impl BoundaryRecord {
             }),
         }
     }
+}
+
+/// Fails if the content `found` of a `BOUNDARY` file has an unknown format version or field. Either
+/// may change which rows the snapshot of the checkpoint has.
+fn require_not_newer(found: &Value) -> io::Result<()> {
+    // The version comes first, because a newer one may change the other fields.
+    if let Some(number) = found["format_version"].as_u64()
+        && is_newer_version(number)
+    {
+        return Err(newer(format_args!("format version {number}")));
+    }
+
+    let mut known = json!({
+        "epoch": null,
+        "event_id": { "tx_digest": null, "event_seq": null },
+        "event_index": null,
+    });
+    // An unknown field in place of a required one is a corrupt name.
+    let has_required_fields = extra_field(&known, found).is_none();
+    known["format_version"] = Value::Null;
+    if has_required_fields && let Some(name) = extra_field(found, &known) {
+        return Err(newer(format_args!("field {name:?}")));
+    }
+    Ok(())
+}
+
+fn is_newer_version(number: u64) -> bool {
+    let mut known = FormatVersion::ALL.iter();
+    known.all(|version| u64::from(version.number()) < number)
+}
+
+/// The first field of `value`, at any depth, that `other` does not have.
+fn extra_field<'a>(value: &'a Value, other: &Value) -> Option<&'a str> {
+    let mut fields = value.as_object()?.iter();
+    fields.find_map(|(name, inner)| match other.get(name) {
+        Some(other_inner) => extra_field(inner, other_inner),
+        None => Some(name.as_str()),
+    })
+}
+
+fn newer(unknown: fmt::Arguments<'_>) -> io::Error {
+    let message = format!("it has the unknown {unknown}, so newer software wrote it");
+    io::Error::new(io::ErrorKind::Unsupported, message)
 }
 
 /// Reads the small JSON file at `path`; `None` if there is none.

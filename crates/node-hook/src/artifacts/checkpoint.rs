@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use snapshot_file::BoundaryRecord;
+use snapshot_file::naming::ArtifactName;
 use snapshot_file::publish::{self, PublishError, PublishStep};
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
@@ -138,9 +139,21 @@ impl Artifacts {
             Ok(Some((record, _))) => format!("it records {record}"),
             Ok(None) => format!("the file {file} is missing"),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => format!("{file}: {error}"),
+            Err(error) if is_newer(&error) => {
+                let cause = format!("{file}: {error}");
+                return Err(HookError::NewerCheckpoint { path, cause });
+            }
             Err(error) => return Err(HookError::io("read", &path.join(file))(error)),
         };
         Err(HookError::NoRecord { path, cause })
+    }
+
+    /// Whether `name` is a checkpoint that newer software took. It is not valid for this release,
+    /// but must not be treated as corrupt.
+    pub(crate) fn is_newer_checkpoint(&self, name: ArtifactName) -> bool {
+        name == checkpoint_name(name.epoch)
+            && BoundaryRecord::read_versioned(&self.path_of(name))
+                .is_err_and(|error| is_newer(&error))
     }
 
     /// When the checkpoint was taken, or the current time if that is unknown.
@@ -149,4 +162,9 @@ impl Artifacts {
         let time = fs::metadata(checkpoint.join(BoundaryRecord::FILE)).and_then(|it| it.modified());
         time.unwrap_or_else(|_| SystemTime::now())
     }
+}
+
+/// Whether reading a record failed because newer software wrote it.
+fn is_newer(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Unsupported && error.raw_os_error().is_none()
 }

@@ -165,6 +165,30 @@ async fn a_checkpoint_is_replaced_that_does_not_say_what_it_is() {
 }
 
 #[tokio::test]
+async fn checkpoint_of_newer_software_is_neither_renamed_nor_removed_as_corrupt() {
+    for field in [r#"{"format_version":127,"#, r#"{"shard":3,"#] {
+        let node = Node::new();
+        assert_eq!(
+            node.hook(Mode::Checkpoint).boundary(7).await,
+            Outcome::Taken
+        );
+        let record = node.path("checkpoint_epoch_7/BOUNDARY");
+        let newer = fs::read_to_string(&record)
+            .expect("read")
+            .replacen('{', field, 1);
+        fs::write(&record, &newer).expect("written");
+        // A start keeps only the newest corrupt checkpoint.
+        fs::create_dir(node.path("checkpoint_epoch_8")).expect("created");
+
+        let hook = node.hook(Mode::Checkpoint);
+        hook.start().await;
+        assert_eq!(hook.boundary(7).await, Outcome::Failed(Stage::Checkpoint));
+        assert_eq!(node.names(), ["checkpoint_epoch_7", "checkpoint_epoch_8"]);
+        assert_eq!(fs::read_to_string(&record).expect("kept"), newer);
+    }
+}
+
+#[tokio::test]
 async fn a_checkpoint_that_cannot_be_read_keeps_its_name() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
