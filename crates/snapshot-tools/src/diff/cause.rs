@@ -183,6 +183,9 @@ pub enum Cause {
     },
     /// A side is missing scattered rows, and nothing else shows why.
     RowsMissing { side: Side, rows: u64 },
+    /// A side is a database that is at another event than the other side. The rows do not show
+    /// this, so no [`Reading`] has it: only a caller that has opened the database can know.
+    DifferentEvents { rows: u64 },
 }
 
 impl Cause {
@@ -240,6 +243,7 @@ impl Cause {
         match self {
             Self::HeaderOnly { .. } | Self::DifferentCursors | Self::DifferentVersions { .. } => 0,
             Self::DifferentEpochs { rows }
+            | Self::DifferentEvents { rows }
             | Self::Unrelated { rows, .. }
             | Self::LostRows { rows, .. }
             | Self::UnknownBefore { rows, .. }
@@ -400,7 +404,11 @@ impl VersionedSummary {
             }];
         }
         let rows = rows - irregular - self.history.irregular_marks();
-        let mut causes = vec![Cause::DifferentEpochs { rows }];
+        let mut causes = Vec::new();
+        // Without rows, this cause says that only the headers differ.
+        if rows > 0 || self.differences() == 0 {
+            causes.push(Cause::DifferentEpochs { rows });
+        }
         let (lost, backdated, rewritten) = (&found.lost, &found.backdated, &found.rewritten);
         causes.extend(lost.first.map(|(table, key)| Cause::LostRows {
             side: succession.earlier.other(),
@@ -595,6 +603,10 @@ impl fmt::Display for Named<'_> {
                  blobs and pools were added, certified, extended, deleted or expired in between"
                     .to_owned()
             }
+            Cause::DifferentEvents { .. } => format!(
+                "{a} and {b} are at different events, so differences are expected: compare the \
+                 snapshots or checkpoints of one epoch instead"
+            ),
             Cause::Unrelated {
                 irregular, kept, ..
             } => format!(
