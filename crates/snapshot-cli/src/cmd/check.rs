@@ -16,7 +16,8 @@ use snapshot_store::{Database, Replay};
 use crate::args::{DatabaseArg, OpenArgs, format_version};
 use crate::error::{CliError, Exit, FailureKind, Result, with_exit_codes};
 use crate::input::{
-    self, ASSUMED_VERSION, epoch_of_checkpoint, open_families, recorded_version, temporary_file,
+    self, ASSUMED_VERSION, Labels, Position, epoch_of_checkpoint, open_families, recorded_version,
+    temporary_file,
 };
 use crate::output::{Escaped, Output, counted, require_outside};
 use crate::short_help::ShortHelp as _;
@@ -188,7 +189,11 @@ fn open(args: &CheckArgs, out: &mut Output) -> Result<Database> {
     if let Some(finding) = unfinished_wipe(path) {
         return Err(CliError::new(FailureKind::Database, finding).exiting(Exit::CheckFailed));
     }
-    open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)
+
+    let labels = Labels::read(path)?;
+    let database = open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)?;
+    labels.warn_unless_true(path, &Position::read(&database), out);
+    Ok(database)
 }
 
 /// The directory for temporary files: as given, or the first in which a file can be created.

@@ -19,7 +19,7 @@ use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
     CauseReport, Causes, DiffEvent, InputPath, Others, ReadArgs, diff_rows, note_not_compared,
-    note_unproven, open_each, require_whole,
+    note_unproven, open_each, require_whole, warn_of_different_events,
 };
 use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
 use crate::short_help::ShortHelp as _;
@@ -126,6 +126,7 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     let open = |source: &InputPath, like| args.read.open_like(source, like, out);
     let opened = open_each(&both, open, |input| input.version);
     let mut inputs = opened.into_iter().collect::<Result<Vec<_>>>()?;
+    warn_of_different_events(&inputs, out);
     let [a, b] = &mut inputs[..] else {
         unreachable!("each source is opened as one input");
     };

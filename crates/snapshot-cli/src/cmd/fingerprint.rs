@@ -14,7 +14,7 @@ use snapshot_tools::table::AnyTable;
 
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table, version_for};
-use crate::input::{Input, InputArgs, InputPath, Summary, note_unproven, require_whole};
+use crate::input::{Input, InputArgs, InputPath, Moment, Summary, note_unproven, require_whole};
 use crate::output::Output;
 use crate::short_help::ShortHelp as _;
 
@@ -73,6 +73,13 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
 
     let mut input = read.open_like(source, version_for(args.table.as_slice()), out)?;
     note_unproven(source, input.framing, out);
+    // The document has no field for this, so `compare` cannot check it.
+    if let Moment::Database(position) = input.moment() {
+        out.note(format_args!(
+            "the database is {position}: fingerprints from different events can differ without a \
+             fault"
+        ));
+    }
     let (mut fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
     require_tables(args.table.as_slice(), summary.version, source)?;
     if !args.chunk {

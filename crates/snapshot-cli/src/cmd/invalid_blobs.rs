@@ -17,7 +17,9 @@ use snapshot_tools::filter::blob_id;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::node_marks::{self, Gap, not_reached, require_reached};
-use crate::input::{Input, InputPath, ListReport, epoch_of_checkpoint, open_families};
+use crate::input::{
+    Boundary, Input, InputPath, Labels, ListReport, Position, open_families, open_running,
+};
 use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPath};
 use crate::short_help::ShortHelp as _;
 
@@ -74,10 +76,11 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
         .collect();
     args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
 
+    let labels = Labels::read(path)?;
     let (database, list) = if args.all {
-        args.complete_list(out)?
+        args.complete_list(&labels, out)?
     } else {
-        args.partial_list(out)?
+        args.partial_list(&labels, out)?
     };
     // A partial list has only blobs of the snapshot, so one entry shows that the networks match.
     let may_be_foreign = args.all || list.blobs().is_empty();
@@ -138,23 +141,35 @@ fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<boo
     Ok(!blobs.is_empty())
 }
 
-/// Rejects a database whose node has not reached `epoch`, and warns if that is unknown.
-fn require_epoch(database: &Database, epoch: Epoch, out: &mut Output) -> Result<()> {
-    let path = database.path();
-    let collected = database.node_state().collection_epoch()?;
-    let checkpoint = epoch_of_checkpoint(path);
+/// The position of `database`. Warns if it contradicts the `labels`.
+fn position_of(database: &Database, labels: &Labels, out: &mut Output) -> Result<Position> {
+    let position = Position::read(database)?;
+    labels.warn_unless_true(database.path(), &Ok(position), out);
+    Ok(position)
+}
+
+/// Rejects the database in `path` if its node has not reached `epoch`, and warns if that is
+/// unknown.
+fn require_epoch(
+    path: &Path,
+    position: &Position,
+    labels: &Labels,
+    epoch: Epoch,
+    out: &mut Output,
+) -> Result<()> {
+    let checkpoint = labels.true_epoch(position);
     // `None` is below every epoch.
-    let reached = collected.max(checkpoint);
-    if reached >= Some(epoch) {
+    if position.epoch().max(checkpoint) >= Some(epoch) {
         return Ok(());
     }
 
     // In a node that stopped at the boundary itself, the garbage collector may still have the
     // previous epoch. A running node would have moved on.
-    let is_in_previous_epoch = collected.is_some_and(|it| it.0.checked_add(1) == Some(epoch.0));
+    let latest = position.latest_epoch().max(checkpoint);
+    let is_in_previous_epoch = latest.is_some_and(|it| it.0.checked_add(1) == Some(epoch.0));
     let is_running = || matches!(lock::holder(path), Ok(LockState::Held { .. }));
     let may_be_at_boundary = checkpoint.is_none() && is_in_previous_epoch && !is_running();
-    if reached.is_some() && !may_be_at_boundary {
+    if latest.is_some_and(|latest| latest < epoch) && !may_be_at_boundary {
         return Err(not_reached(path, epoch));
     }
 
@@ -168,25 +183,26 @@ fn require_epoch(database: &Database, epoch: Epoch, out: &mut Output) -> Result<
 
 impl InvalidBlobsArgs {
     /// Lists every invalid blob, if the node has reached the epoch.
-    fn complete_list(&self, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
+    fn complete_list(&self, labels: &Labels, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
         // An unreadable snapshot is reported before the long pass over the WAL.
-        let header = match &self.snapshot {
-            Some(snapshot) => Some(*SnapshotReader::open(snapshot)?.header()),
+        let boundary = match &self.snapshot {
+            Some(snapshot) => Some(Boundary::from(SnapshotReader::open(snapshot)?.header())),
             None => None,
         };
-        let database = node_marks::open(self.db.path(), &self.open, out)?;
+        let path = self.db.path();
+        let database = open_running(path, &[ColumnFamily::AggregateBlobInfo], &self.open, out)?;
+        let position = position_of(&database, labels, out)?;
 
-        let epoch = match &header {
-            Some(header) => {
-                require_reached(&database, header)?;
-                header.epoch()
+        let epoch = match boundary {
+            Some(boundary) => {
+                require_reached(path, &position, boundary)?;
+                boundary.epoch
             }
-            None => self.epoch(&database, out)?,
+            None => self.epoch(&position, labels, out)?,
         };
-        // Without an event cursor, `require_reached` has had nothing to compare.
-        let has_cursor = header.is_some_and(|header| header.event_cursor().event_id.is_some());
-        if !has_cursor {
-            require_epoch(&database, epoch, out)?;
+        // Without an event cursor, `require_reached` has confirmed nothing.
+        if boundary.is_none_or(|boundary| boundary.next_event.is_none()) {
+            require_epoch(path, &position, labels, epoch, out)?;
         }
 
         let list = node_marks::list_all(&database, epoch, out)?;
@@ -194,19 +210,26 @@ impl InvalidBlobsArgs {
     }
 
     /// Lists the invalid blobs that have a certified object.
-    fn partial_list(&self, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
+    fn partial_list(&self, labels: &Labels, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
         let path = self.db.path();
         let mut families = vec![ColumnFamily::AggregateBlobInfo];
         if self.snapshot.is_none() {
             families.extend(Table::ALL.map(ColumnFamily::from));
         }
         let database = open_families(path, &families, Replay::Extract, &self.open, out)?;
+        let position = position_of(&database, labels, out)?;
+
         let meter = out.meter();
         let list = if let Some(snapshot) = &self.snapshot {
-            require_reached(&database, SnapshotReader::open(snapshot)?.header())?;
+            let boundary = Boundary::from(SnapshotReader::open(snapshot)?.header());
+            // The epoch of a snapshot without an event cursor may be any number that was given to
+            // `create`.
+            if boundary.next_event.is_some() || position.next_event.is_none() {
+                require_reached(path, &position, boundary)?;
+            }
             meter.stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))?
         } else {
-            let epoch = self.epoch(&database, out)?;
+            let epoch = self.epoch(&position, labels, out)?;
             meter.stages(|progress| invalid_blobs(&database, epoch, progress))?
         };
         out.note(
@@ -216,13 +239,13 @@ impl InvalidBlobsArgs {
         Ok((database, list))
     }
 
-    /// The epoch of the list: as given, from the name of the checkpoint, or read from the database.
-    fn epoch(&self, database: &Database, out: &Output) -> Result<Epoch> {
+    /// The epoch of the list: as given, from the true labels of a checkpoint, or from the database.
+    fn epoch(&self, position: &Position, labels: &Labels, out: &Output) -> Result<Epoch> {
         let path = self.db.path();
-        if let Some(epoch) = self.epoch.or_else(|| epoch_of_checkpoint(path)) {
+        if let Some(epoch) = self.epoch.or_else(|| labels.true_epoch(position)) {
             return Ok(epoch);
         }
-        let epoch = database.node_state().collection_epoch()?.ok_or_else(|| {
+        let epoch = position.epoch().ok_or_else(|| {
             let path = path.display();
             CliError::usage(format!(
                 "{path} does not record its epoch: pass --epoch, or the snapshot with --snapshot"

@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 use snapshot_format::Epoch;
-use snapshot_tools::diff::Cause;
+use snapshot_tools::diff::{Cause, Reading};
 use snapshot_tools::side::{Side, Sides};
 
 use super::row_diff::ComparedRows;
@@ -73,7 +73,7 @@ impl Others {
 impl ComparedRows {
     /// Describes the likely causes, with advice.
     pub(crate) fn causes(&self, names: &Sides<&str>, others: Others) -> Causes {
-        let reading = self.differences.reading();
+        let reading = self.reading();
         let mut causes = Vec::new();
         for mut cause in reading.causes {
             if let Some(side) = others.correct_side() {
@@ -86,6 +86,31 @@ impl ComparedRows {
             causes,
             unexplained: reading.unexplained,
         }
+    }
+
+    /// The causes. Most of them blame a node for an event that only the other side has, which is no
+    /// fault if the inputs are at different events.
+    fn reading(&self) -> Reading {
+        let mut reading = self.differences.reading();
+        // If the headers have different epochs, the causes allow for the events in between.
+        let has_different_epochs = self.differences.base.succession.is_some();
+        if !self.are_apart || has_different_epochs {
+            return reading;
+        }
+
+        reading.causes.retain(|cause| match *cause {
+            Cause::DifferentVersions { .. } | Cause::TakenAfterBoundary { .. } => true,
+            // This is then described as an input from an earlier epoch.
+            Cause::CollectionDisabled { side, .. } => self.outdated[side].is_some(),
+            _ => false,
+        });
+        let explained = reading.causes.iter().map(Cause::rows).sum();
+        let rows = self.differences.differences().saturating_sub(explained);
+        if rows > 0 {
+            reading.causes.insert(0, Cause::DifferentEvents { rows });
+        }
+        reading.unexplained = 0;
+        reading
     }
 
     fn describe(&self, cause: &Cause, names: &Sides<&str>, others: Others) -> String {

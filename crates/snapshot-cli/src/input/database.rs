@@ -15,20 +15,23 @@ use snapshot_store::{
     CreateOptions, OpenError, OpenOptions, Opener, Replay, WalRecovery, create_versioned,
 };
 
-use super::checkpoint::Mislabeled;
-use super::header::{HeaderArgs, epoch_of_checkpoint};
+use super::checkpoint::Labels;
+use super::header::HeaderArgs;
+use super::moment::Moment;
+use super::position::Position;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::Summary;
 use crate::interrupt::clean_up_on_signals;
-use crate::output::{OUTPUT_DISK, Output, one_line};
+use crate::output::{OUTPUT_DISK, Output};
 
 pub(crate) struct Database {
     pub(crate) opened: snapshot_store::Database,
     /// The format version that the database is serialized in.
     pub(crate) version: FormatVersion,
     threads: Option<NonZeroUsize>,
-    mislabeled: Option<Mislabeled>,
+    pub(super) moment: Moment,
+    is_mislabeled: bool,
 }
 
 /// Opens the tables of a database that a snapshot of `version` needs, and prints its warnings.
@@ -43,9 +46,10 @@ pub(crate) fn open_database(
         // The marks of invalid blobs are read from this table.
         families.push(ColumnFamily::AggregateBlobInfo);
     }
-    let is_checkpoint = epoch_of_checkpoint(path).is_some();
+    let labels = Labels::read(path)?;
+
     let mut state_error = None;
-    let (opened, mislabeled) = open_with(path, &families, out, |opener| {
+    let opened = open_with(path, &families, out, |opener| {
         let open = |with_node_state| {
             let opener = Opener {
                 with_node_state,
@@ -54,27 +58,29 @@ pub(crate) fn open_database(
             opener.open(&options(args), Replay::Wal, |_| {})
         };
         // A snapshot does not need the node's state, so corruption there must not prevent one.
-        if is_checkpoint {
-            match open(true) {
-                Ok(opened) => return Ok(opened),
-                Err(error) => state_error = Some(error),
-            }
-        }
-        open(false)
+        open(true).or_else(|error| {
+            state_error = Some(error);
+            open(false)
+        })
     })?;
-    if let Some(error) = state_error {
-        warn_of_unchecked_label(path, &error, out);
-    }
 
+    let position = match state_error {
+        Some(error) => Err(error.into()),
+        None => Position::read(&opened),
+    };
+    labels.warn_unless_true(path, &position, out);
+    let position = position.ok();
     Ok(Database {
         opened,
         version,
         threads: args.threads,
-        mislabeled,
+        moment: position.map_or(Moment::Unknown, |position| labels.moment(&position)),
+        is_mislabeled: position.is_some_and(|position| labels.are_false(&position)),
     })
 }
 
-/// As [`open_database`], for the column families given and the state of the node.
+/// Opens the column families given and the state of the node, and prints the database's warnings.
+/// A caller that uses the directory's [`Labels`] must check them.
 pub(crate) fn open_families(
     path: &Path,
     families: &[ColumnFamily],
@@ -82,15 +88,14 @@ pub(crate) fn open_families(
     args: &OpenArgs,
     out: &mut Output,
 ) -> Result<snapshot_store::Database> {
-    let (opened, _) = open_with(path, families, out, |mut opener| {
+    open_with(path, families, out, |mut opener| {
         opener.with_node_state = true;
         opener.open(&options(args), replay, |_| {})
-    })?;
-    Ok(opened)
+    })
 }
 
 /// As [`open_families`], for a node that may be running. The WAL is read once.
-pub(super) fn open_running(
+pub(crate) fn open_running(
     path: &Path,
     families: &[ColumnFamily],
     args: &OpenArgs,
@@ -114,8 +119,7 @@ pub(super) fn open_running(
         error.advice.omit("wal-recovery");
         error.advice.omit("allow-live");
     }
-    let (opened, _) = opened?;
-    Ok(opened)
+    opened
 }
 
 /// Calls `open`, shows its progress, and prints the database's warnings.
@@ -124,7 +128,7 @@ fn open_with(
     column_families: &[ColumnFamily],
     out: &mut Output,
     open: impl FnOnce(Opener<'_>) -> Result<snapshot_store::Database, OpenError>,
-) -> Result<(snapshot_store::Database, Option<Mislabeled>)> {
+) -> Result<snapshot_store::Database> {
     // Opening may create temporary directories.
     clean_up_on_signals();
     let opened = out.meter().stages(|progress| {
@@ -140,23 +144,7 @@ fn open_with(
     for warning in opened.warnings() {
         out.warn(format_args!("{}: {warning}", path.display()));
     }
-
-    let mislabeled = Mislabeled::find(&opened).unwrap_or_else(|error| {
-        warn_of_unchecked_label(path, &error, out);
-        None
-    });
-    if let Some(mislabeled) = mislabeled {
-        out.warn(format_args!("{}: {mislabeled}", path.display()));
-    }
-    Ok((opened, mislabeled))
-}
-
-fn warn_of_unchecked_label(path: &Path, error: &OpenError, out: &mut Output) {
-    out.warn(format_args!(
-        "cannot check whether a node has run on {} since the checkpoint was taken: {}",
-        path.display(),
-        one_line(error)
-    ));
+    Ok(opened)
 }
 
 fn options(args: &OpenArgs) -> OpenOptions {
@@ -173,7 +161,7 @@ impl Database {
         let has_boundary_cursor =
             header.event_cursor().event_id.is_some() && !options.cursor.is_given();
         let uses_label = options.epoch.is_none() || has_boundary_cursor;
-        if self.mislabeled.is_none() || !uses_label {
+        if !self.is_mislabeled || !uses_label {
             return Ok(());
         }
 

@@ -257,27 +257,55 @@ impl HeaderArgs {
     }
 }
 
-/// The `BOUNDARY` file of the checkpoint at `path`. A corrupt file causes a warning.
-fn read_boundary(path: &Path, out: &mut Output) -> Result<Option<BoundaryRecord>> {
+/// The content of a `BOUNDARY` file.
+pub(super) enum BoundaryFile {
+    Absent,
+    Valid(BoundaryRecord),
+    Corrupt(io::Error),
+}
+
+impl BoundaryFile {
+    pub(super) const fn record(&self) -> Option<BoundaryRecord> {
+        match self {
+            Self::Valid(record) => Some(*record),
+            Self::Absent | Self::Corrupt(_) => None,
+        }
+    }
+}
+
+/// Reads the `BOUNDARY` file of the checkpoint at `path`. Fails if the file may be intact, but
+/// cannot be read or is newer than this release.
+pub(super) fn boundary_file(path: &Path) -> Result<BoundaryFile> {
     let error = match BoundaryRecord::read_versioned(path) {
-        Ok(found) => return Ok(found.map(|(record, _version)| record)),
+        Ok(Some((record, _version))) => return Ok(BoundaryFile::Valid(record)),
+        Ok(None) => return Ok(BoundaryFile::Absent),
         Err(error) => error,
     };
 
     let file = path.join(BoundaryRecord::FILE);
-    // The file may be intact, and it is what shows that a node has run on the checkpoint.
-    if error.kind() == io::ErrorKind::PermissionDenied || error.raw_os_error().is_some() {
-        let advice = advice_on_access(&file, error.kind());
-        return Err(CliError::new(FailureKind::Database, error)
-            .context(format_args!("cannot read {}", file.display()))
-            .advise(advice));
+    let advice = match error.kind() {
+        io::ErrorKind::InvalidData => return Ok(BoundaryFile::Corrupt(error)),
+        io::ErrorKind::Unsupported if error.raw_os_error().is_none() => {
+            "upgrade blob-snapshot".to_owned()
+        }
+        kind => advice_on_access(&file, kind),
+    };
+    Err(CliError::new(FailureKind::Database, error)
+        .context(format_args!("cannot read {}", file.display()))
+        .advise(advice))
+}
+
+/// The record in the `BOUNDARY` file of the checkpoint at `path`. A corrupt file causes a warning.
+fn read_boundary(path: &Path, out: &mut Output) -> Result<Option<BoundaryRecord>> {
+    let file = boundary_file(path)?;
+    if let BoundaryFile::Corrupt(error) = &file {
+        out.warn(format_args!(
+            "{}: {}; its event cursor and format version are not used",
+            Escaped(path.join(BoundaryRecord::FILE).display()),
+            one_line(error)
+        ));
     }
-    out.warn(format_args!(
-        "{}: {}; its event cursor and format version are not used",
-        Escaped(file.display()),
-        one_line(&error)
-    ));
-    Ok(None)
+    Ok(file.record())
 }
 
 /// The previous snapshot's blob ID, if `header` has one. Zero means that it is unknown.
@@ -305,7 +333,8 @@ fn reconcile<T: PartialEq + std::fmt::Display>(
     }
 }
 
-/// The format version that the node recorded in its checkpoint.
+/// The format version that the node recorded in its checkpoint. If the record cannot be read,
+/// opening the database fails.
 pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
     let (_, version) = BoundaryRecord::read_versioned(path).ok()??;
     Some(version)

@@ -7,9 +7,11 @@
 //! |---|---|
 //! | reading a snapshot | `read_args`, `opened`, `reencode`, `select`, `notes`, `temporary` |
 //! | a database as a snapshot | `database`, `header`, `files` |
+//! | which moment rows are from | `position`, `checkpoint`, `moment` |
 //! | identifying and verifying | `blob`, `expect`, `trust`, `chain` |
 //! | comparing two inputs | `row_diff`, `causes` |
-//! | a node's own files | `node_config`, `artifacts`, `node_marks`, `invalid_blobs`, `host_id` |
+//! | a node's own files | `node_config`, `artifacts`, `invalid_blobs`, `host_id` |
+//! | a running node's database | `node_database`, `node_marks` |
 //! | stores and mirrors | `transport` |
 
 pub(crate) mod artifacts;
@@ -28,12 +30,15 @@ mod header;
 #[cfg(feature = "transport")]
 mod host_id;
 mod invalid_blobs;
+mod moment;
 #[cfg(feature = "transport")]
 mod node_config;
+mod node_database;
 #[cfg(feature = "database")]
 pub(crate) mod node_marks;
 mod notes;
 mod opened;
+mod position;
 mod read_args;
 mod reencode;
 mod row_diff;
@@ -48,7 +53,9 @@ pub(crate) use self::causes::{CauseReport, Causes, Others};
 #[cfg(feature = "transport")]
 pub(crate) use self::chain::{ChainArgs, Endpoint, HEADER_VARIABLE};
 #[cfg(feature = "database")]
-pub(crate) use self::database::{open_database, open_families};
+pub(crate) use self::checkpoint::Labels;
+#[cfg(feature = "database")]
+pub(crate) use self::database::{open_database, open_families, open_running};
 pub(crate) use self::expect::{
     ExpectArgs, LIST_DIGEST, list_for_snapshot, mismatch, snapshot_for_list,
 };
@@ -62,12 +69,15 @@ pub(crate) use self::host_id::host_id;
 pub(crate) use self::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
+pub(crate) use self::moment::{Moment, describe_different_events};
 #[cfg(feature = "transport")]
 pub(crate) use self::node_config::NodeNames;
+pub(crate) use self::node_database::{ADVICE_IF_BEHIND, NodeDatabase};
 pub(crate) use self::notes::{
     distinct_nodes, note_not_compared, note_unproven, require_whole, warn_of_chunk,
 };
-pub(crate) use self::opened::{Input, known_version};
+pub(crate) use self::opened::{Input, known_version, warn_of_different_events};
+pub(crate) use self::position::{Boundary, Position};
 pub(crate) use self::read_args::{InputArgs, InputsArgs, ReadArgs};
 pub(crate) use self::row_diff::{DiffEvent, diff_rows, not_comparable, open_each};
 pub(crate) use self::temporary::temporary_file;

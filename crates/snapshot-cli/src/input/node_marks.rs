@@ -3,13 +3,13 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
-use node_tables::{ColumnFamily, NodeStatus};
-use snapshot_format::{Epoch, Header, InvalidBlobs};
+use node_tables::NodeStatus;
+use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_store::restore::lacks_marks;
-use snapshot_store::{Database, TableView as _, all_invalid_blobs};
+use snapshot_store::{Database, all_invalid_blobs};
 
-use super::database::open_running;
-use crate::args::OpenArgs;
+use super::node_database::NodeDatabase;
+use super::position::{Boundary, Position};
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::Output;
 
@@ -28,21 +28,16 @@ pub(crate) enum Gap {
     CatchingUp,
 }
 
-/// Reads the marks from before `epoch` in the database `db`. If the `header` of that epoch's
-/// snapshot is given, fails unless the node has handled all events before it.
-pub(crate) fn read(
-    db: &Path,
-    epoch: Epoch,
-    header: Option<&Header>,
-    out: &mut Output,
-) -> Result<NodeMarks> {
-    let database = open(db, &OpenArgs::default(), out)?;
-    if let Some(header) = header {
-        require_reached(&database, header)?;
-    }
+/// Reads the marks from before `boundary`. Fails unless the node has handled all events before it.
+///
+/// The marks and the position are of one moment. So if the position shows that the node has reached
+/// an epoch, the database has all marks from before that epoch.
+pub(crate) fn read(database: &NodeDatabase, boundary: Boundary, out: &Output) -> Result<NodeMarks> {
+    let NodeDatabase { opened, position } = database;
+    require_reached(opened.path(), position, boundary)?;
     Ok(NodeMarks {
-        list: list_all(&database, epoch, out)?,
-        gap: Gap::of(&database)?,
+        list: list_all(opened, boundary.epoch, out)?,
+        gap: Gap::of(opened)?,
     })
 }
 
@@ -75,12 +70,6 @@ impl Display for Gap {
     }
 }
 
-/// Opens the marks and the node's state as of one moment. So if the state shows that the node has
-/// reached an epoch, the database has all marks from before that epoch.
-pub(crate) fn open(db: &Path, args: &OpenArgs, out: &mut Output) -> Result<Database> {
-    open_running(db, &[ColumnFamily::AggregateBlobInfo], args, out)
-}
-
 /// Lists every blob that was declared invalid before `epoch`.
 pub(crate) fn list_all(database: &Database, epoch: Epoch, out: &Output) -> Result<InvalidBlobs> {
     let list = out
@@ -89,32 +78,19 @@ pub(crate) fn list_all(database: &Database, epoch: Epoch, out: &Output) -> Resul
     Ok(list)
 }
 
-/// Rejects a database whose node has not handled all events before the snapshot with `header`.
-pub(crate) fn require_reached(database: &Database, header: &Header) -> Result<()> {
-    require_used(database)?;
-
-    let next = database.node_state().next_event_index()?;
-    // The snapshot's cursor points after the event that starts the epoch. A checkpoint is taken
-    // while that event is handled, so its cursor may be one less.
-    if next.is_some_and(|next| next.saturating_add(1) < header.event_cursor().element_index) {
-        return Err(not_reached(database.path(), header.epoch()));
-    }
-    Ok(())
-}
-
-/// Rejects the empty database that a node creates when it starts without one. It has no event
-/// cursor that would show how far it is behind.
-pub(crate) fn require_used(database: &Database) -> Result<()> {
-    if database.node_state().next_event_index()?.is_some() {
+/// Rejects the database in `path` if its node has not handled all events before `boundary`.
+pub(crate) fn require_reached(path: &Path, position: &Position, boundary: Boundary) -> Result<()> {
+    if !position.is_behind(boundary) {
         return Ok(());
     }
-
-    let unreadable = |error| CliError::new(FailureKind::Database, error);
-    let mut blobs = database.scan_aggregate().map_err(unreadable)?;
-    if blobs.next().map_err(unreadable)?.is_some() {
-        return Ok(());
+    if position.next_event.is_some() {
+        return Err(not_reached(path, boundary.epoch));
     }
-    let message = format!("the database {} is empty", database.path().display());
+
+    let message = format!(
+        "the database {} is empty, or has lost its event cursor",
+        path.display()
+    );
     Err(CliError::new(FailureKind::Database, message)
         .advise("recover the node (docs/recovery.md, \"A lost database\")"))
 }

@@ -23,6 +23,8 @@ use snapshot_trust::plain_text;
 #[cfg(feature = "database")]
 use super::database::{Database, open_database};
 use super::header::{HeaderArgs, recorded_version};
+use super::moment::{Moment, describe_different_events};
+use super::position::Boundary;
 use super::temporary::{Tee, temporary_file};
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result};
@@ -141,6 +143,17 @@ impl Input {
         match self.source {
             InputPath::Database(_) => Origin::Assumed,
             _ => Origin::Found,
+        }
+    }
+
+    /// The moment that the rows are from. A stream does not show it before it is read.
+    pub(crate) fn moment(&self) -> Moment {
+        match &self.medium {
+            Medium::File => Boundary::of_artifact(self.source.path())
+                .map_or(Moment::Unknown, Moment::of_snapshot),
+            Medium::Stream(_) | Medium::Copied(_) => Moment::Unknown,
+            #[cfg(feature = "database")]
+            Medium::Database(database, _) => database.moment,
         }
     }
 
@@ -275,6 +288,15 @@ impl Input {
         }
         Err(self.source.changed("its digest changed"))
     }
+}
+
+/// Warns if `inputs` that are about to be compared are at different events.
+pub(crate) fn warn_of_different_events(inputs: &[Input], out: &mut Output) {
+    let moments: Vec<_> = inputs
+        .iter()
+        .map(|input| (input.source.name(), input.moment()))
+        .collect();
+    out.warn_all(describe_different_events(&moments));
 }
 
 /// The format version of a file, or the version in a checkpoint's `BOUNDARY`. Streams are not read.

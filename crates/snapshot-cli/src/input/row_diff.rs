@@ -38,6 +38,8 @@ pub(crate) struct ComparedRows {
     /// The last epoch in which a row was registered, for an input whose rows are too old for its
     /// epoch.
     pub(super) outdated: Sides<Option<Epoch>>,
+    /// Whether an input is a database at another event than the other input.
+    pub(super) are_apart: bool,
 }
 
 /// Calls `open` for inputs that are compared with each other, and returns the results in the order
@@ -135,6 +137,7 @@ pub(crate) fn diff_rows(
     }
 
     Ok(ComparedRows {
+        are_apart: inputs.a.moment().is_apart_from(inputs.b.moment()),
         outdated: outdated(&mut inputs, &differences, progress)?,
         snapshots,
         differences,

@@ -258,6 +258,7 @@ fn a_healthy_node_is_not_blamed_for_a_wrong_epoch() {
         "{text}"
     );
     assert!(!text.contains("enable_blob_info_cleanup"), "{text}");
+    assert!(!text.contains("corrupt"), "{text}");
 }
 
 #[cfg(feature = "database")]
@@ -281,4 +282,25 @@ fn standard_input_is_one_of_the_two_in_any_framing() {
         run_with_input(&mut command, fixture_bytes(input)).exits(1);
     }
     diff_in(dir.path(), &["-", "-"]).refused(2, &["once"]);
+}
+
+#[test]
+fn diff_between_epochs_calls_rows_equal_only_if_they_are() {
+    let dir = temp_dir();
+    let mut later = fixture_bytes("counted.bin");
+    fs::write(dir.path().join("a.bin"), &later).expect("written");
+    let diff_with = |bytes: &[u8]| {
+        fs::write(dir.path().join("b.bin"), bytes).expect("written");
+        let outcome = crate::support::command(dir.path(), "diff a.bin b.bin");
+        outcome.exits(1).text()
+    };
+
+    // Byte 9 starts the epoch in the header.
+    later[9] += 1;
+    assert!(diff_with(&later).contains("all rows are equal"));
+
+    later[REGISTERED_EPOCH] ^= 1;
+    let text = diff_with(&later);
+    assert!(text.contains("impossible changes"), "{text}");
+    assert!(!text.contains("all rows are equal"), "{text}");
 }

@@ -172,6 +172,26 @@ fn status_agrees_with_certified_snapshot_and_only_reads_the_node() {
 }
 
 #[test]
+fn status_takes_the_number_of_shards_unless_the_chain_has_it() {
+    let node = Node::new();
+    node.write("reference", format!("11 {}", node.blob_id("11.bin", 10)));
+    let text = node.status("--reference reference").exits(1).text();
+    assert!(text.contains("assuming 1000 shards"), "{text}");
+    node.is("agrees", "--reference reference --n-shards 10");
+
+    let (_servers, chain) = node.serve(node.chain(11, &[]));
+    let report = node.is(
+        "agrees",
+        &format!("{chain} --reference reference --n-shards 7"),
+    );
+    assert!(
+        report["warnings"]
+            .to_string()
+            .contains("the chain has 10 shards")
+    );
+}
+
+#[test]
 fn status_shows_row_and_repair_and_downloads_once() {
     let node = Node::new();
     node.has(11, "wrong.bin");

@@ -69,6 +69,14 @@ impl NodeState<'_> {
         Ok(next_index(cursor, handled))
     }
 
+    /// The index of the last event that changed the tables.
+    pub fn latest_handled_event_index(self) -> Result<Option<u64>, OpenError> {
+        let value = self.get(LATEST_HANDLED, LATEST_HANDLED_EVENT_INDEX_KEY)?;
+        self.decode(LATEST_HANDLED, value.as_deref(), |value| {
+            value.try_into().ok().map(u64::from_le_bytes)
+        })
+    }
+
     /// As [`node_status`].
     pub fn status(self) -> Result<Option<NodeStatus>, OpenError> {
         let value = self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY)?;

@@ -3,6 +3,7 @@
 mod checkpoint;
 mod divergence;
 mod in_place;
+mod position;
 
 use std::path::Path;
 use std::process::Command;

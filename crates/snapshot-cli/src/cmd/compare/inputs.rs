@@ -13,7 +13,9 @@ use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFi
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::file_kind::FileKind;
-use crate::input::{Input, InputPath, ReadArgs, open_each, require_whole};
+use crate::input::{
+    Input, InputPath, Moment, ReadArgs, describe_different_events, open_each, require_whole,
+};
 use crate::output::{Escaped, Output, UnreadableInput};
 
 #[derive(Default)]
@@ -23,6 +25,8 @@ pub(super) struct Inputs {
     /// The fingerprint of each usable input, at the same index.
     pub(super) fingerprints: Vec<VersionedFingerprint>,
     pub(super) unusable: Vec<UnreadableInput>,
+    /// Whether an input is a database at another event than some other input.
+    pub(super) are_apart: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -61,7 +65,19 @@ impl Inputs {
         // The documents decide which keys the other inputs must cover.
         let focus = common_focus(&opened);
 
-        let mut inputs = Self::default();
+        let mut moments = Vec::new();
+        for (source, opened) in sources.iter().zip(&opened) {
+            if let Ok(input) = opened {
+                moments.push((source.name(), input.moment()));
+            }
+        }
+        let different_events = describe_different_events(&moments);
+        let mut inputs = Self {
+            are_apart: different_events.is_some(),
+            ..Self::default()
+        };
+        out.warn_all(different_events);
+
         for (source, opened) in sources.iter().zip(opened) {
             let is_document = matches!(opened, Ok(OpenedInput::Document(_)));
             match opened.and_then(|input| input.into_fingerprint(focus, accepts_chunk, out)) {
@@ -159,6 +175,13 @@ impl OpenedInput {
         match self {
             Self::Document(fingerprint) => fingerprint.version(),
             Self::Snapshot(input) => input.version,
+        }
+    }
+
+    fn moment(&self) -> Moment {
+        match self {
+            Self::Document(fingerprint) => Moment::of_snapshot((&fingerprint.header).into()),
+            Self::Snapshot(input) => input.moment(),
         }
     }
 

@@ -72,6 +72,7 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     out.result(&CompareReport {
         agree: out.exit == Exit::Ok,
         commands: NextCommands::new(&epochs, &inputs.reports, &args.read),
+        are_apart: inputs.are_apart,
         inputs: inputs.reports,
         unusable: inputs.unusable,
         epochs,

@@ -27,6 +27,9 @@ const MAX_RANGES: usize = 8;
 #[derive(Debug, Serialize)]
 pub(super) struct CompareReport {
     pub(super) agree: bool,
+    /// Whether an input is a database at another event than some other input.
+    #[serde(skip)]
+    pub(super) are_apart: bool,
     pub(super) inputs: Vec<InputReport>,
     pub(super) unusable: Vec<UnreadableInput>,
     pub(super) epochs: Vec<VersionedEpoch>,
@@ -36,6 +39,13 @@ pub(super) struct CompareReport {
 
 impl Display for CompareReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.are_apart && !self.agree {
+            writeln!(
+                f,
+                "the inputs are at different events, so a difference does not show that a node is \
+                 wrong"
+            )?;
+        }
         if self.epochs.len() > 1 {
             writeln!(
                 f,
@@ -159,7 +169,7 @@ impl CompareReport {
             for table in &group.tables {
                 write_table(table, &names, f)?;
                 // Only a majority shows whose marks are wrong.
-                if table.table == AnyTable::Marks && vote.has_majority {
+                if table.table == AnyTable::Marks && vote.has_majority && !self.are_apart {
                     write_causes_of_marks(table, &names, f)?;
                 }
             }

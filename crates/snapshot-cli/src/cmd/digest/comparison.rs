@@ -10,6 +10,7 @@ use snapshot_tools::groups::{by_epoch, by_key, largest_first};
 
 use super::report::InputReport;
 use crate::error::CliError;
+use crate::input::describe_different_events;
 use crate::output::{Escaped, Output, joined};
 
 /// Compares the lists of invalid blobs among `inputs`, within each epoch.
@@ -50,10 +51,41 @@ pub(super) fn compare_rows(inputs: &[&InputReport], out: &mut Output) -> Vec<Cli
         for chunk in chunks {
             differences.extend(compare_versions(&chunk.members, epoch.key));
             for version in by_key(chunk.members, |input| input.version()) {
-                differences.extend(compare_contents(&version.members, epoch.key));
+                differences.extend(compare_at_same_event(&version.members, |snapshots| {
+                    compare_contents(snapshots, epoch.key)
+                }));
             }
         }
     }
+    differences
+}
+
+/// Calls `compare` for each group of `inputs` that are at the same event. Several groups are an
+/// error too, which comes first, unless all digests are equal.
+fn compare_at_same_event(
+    inputs: &[&InputReport],
+    compare: impl Fn(&[&InputReport]) -> Option<CliError>,
+) -> Vec<CliError> {
+    if by_key(inputs, |input| &input.digest).len() < 2 {
+        return Vec::new();
+    }
+
+    let moments: Vec<_> = inputs
+        .iter()
+        .map(|input| (input.path.clone(), input.moment))
+        .collect();
+    let mut differences = Vec::new();
+    differences.extend(describe_different_events(&moments).map(CliError::unexpected));
+
+    let mut groups: Vec<Vec<&InputReport>> = Vec::new();
+    for &input in inputs {
+        let is_apart = |other: &&InputReport| input.moment.is_apart_from(other.moment);
+        match groups.iter_mut().find(|group| !group.iter().any(is_apart)) {
+            Some(group) => group.push(input),
+            None => groups.push(vec![input]),
+        }
+    }
+    differences.extend(groups.iter().filter_map(|group| compare(group)));
     differences
 }
 
@@ -114,9 +146,11 @@ pub(super) fn compare_files(inputs: &[&InputReport], out: &mut Output) -> Vec<Cl
         let Some((framing, epoch, _chunk)) = group.key else {
             continue;
         };
-        let how = how_files_differ(&group.members);
-        let headline = format!("{framing} snapshots of epoch {epoch} differ {how}");
-        differences.extend(compare_digests(&group.members, &headline));
+        differences.extend(compare_at_same_event(&group.members, |files| {
+            let how = how_files_differ(files);
+            let headline = format!("{framing} snapshots of epoch {epoch} differ {how}");
+            compare_digests(files, &headline)
+        }));
     }
     differences
 }

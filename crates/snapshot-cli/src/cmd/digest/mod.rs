@@ -187,6 +187,7 @@ fn read_input(
         snapshot: Some((&summary).into()),
         digest,
         epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
+        moment: input.moment(),
         contents: hashed.contents,
         ..InputReport::new(source)
     })

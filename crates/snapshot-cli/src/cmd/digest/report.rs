@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, InvalidBlobs};
 
-use crate::input::{InputPath, ListReport};
+use crate::input::{InputPath, ListReport, Moment};
 use crate::output::{Escaped, SnapshotReport};
 
 /// One input after it was read. Exactly one of `snapshot`, `invalid_blobs` and `error` is set.
@@ -27,6 +27,8 @@ pub(super) struct InputReport {
     /// `None` for a database if neither its name nor an option has the epoch.
     #[serde(skip)]
     pub(super) epoch: Option<Epoch>,
+    #[serde(skip)]
+    pub(super) moment: Moment,
     /// The content digest in each format version up to the input's own. Older versions are left
     /// out if no comparison needs them.
     #[serde(skip)]

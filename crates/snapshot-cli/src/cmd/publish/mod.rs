@@ -7,6 +7,7 @@ mod args;
 mod list;
 mod node;
 mod node_files;
+mod node_position;
 mod node_store;
 mod plan;
 mod publication;

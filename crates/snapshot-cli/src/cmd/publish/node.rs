@@ -2,7 +2,7 @@
 //!
 //! For each store, this withdraws what may be wrong (`node_store`), and then sends the node's
 //! newest snapshot with its list of invalid blobs, unless the store has both. A timer runs it every
-//! hour, so the usual run reads neither the snapshot nor the database.
+//! hour, so the usual run reads only the header of the snapshot, and how far the database is.
 
 use std::path::Path;
 
@@ -14,12 +14,13 @@ use snapshot_trust::ShardCount;
 use super::args::PublishArgs;
 use super::list::CertifiedList;
 use super::node_files;
+use super::node_position::{report_later_checkpoint, require_caught_up, warn_of_outdated_file};
 use super::node_store::{Reconciled, StoredCopy, reconcile, withdraw_list};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::report;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{ChainArgs, Endpoint, InputPath, mismatch, with_store};
+use crate::input::{ChainArgs, Endpoint, InputPath, NodeDatabase, mismatch, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
 
@@ -62,6 +63,10 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
         locations.push(report(location, published, args.dry_run, out)?);
     }
 
+    if let Some(file) = &holdings.snapshot {
+        report_later_checkpoint(db, file, out)?;
+    }
+
     let epoch = holdings.snapshot.map(|file| file.epoch);
     out.json_result(&json!({ "dry_run": args.dry_run, "epoch": epoch, "locations": locations }))
 }
@@ -85,10 +90,25 @@ impl<'a> Node<'a> {
     ) -> Result<Published> {
         require_mounted(location)?;
         let catalog = with_store(location, out, |store| store.catalog())?;
+        let database = NodeDatabase::open(self.db, out);
         // The record of a restore is gone if the operator went back, or if the database was lost.
-        if holdings.restored.is_none() && holdings.is_outdated(&catalog) {
-            require_used(self.db, out)?;
-        }
+        // Only the position tells these apart.
+        let needs_position = holdings.restored.is_none() && holdings.is_outdated(&catalog);
+        let database = match database {
+            Ok(database) => {
+                let position = &database.position;
+                require_caught_up(self.db, position, holdings, location, &catalog, out)?;
+                warn_of_outdated_file(position, holdings, location, out);
+                Ok(database)
+            }
+            Err(error) if needs_position || signal_behind(&error).is_some() => {
+                return Err(error.context(format_args!("{location} stays as it is")));
+            }
+            Err(error) => {
+                warn_of_unknown_position(&error, out);
+                Err(error)
+            }
+        };
 
         let dry_run = self.args.dry_run;
         let Reconciled {
@@ -121,7 +141,7 @@ impl<'a> Node<'a> {
             return Ok(Published::default());
         }
 
-        let mut publication = self.read(holdings, file, holdings.key(&catalog), out)?;
+        let mut publication = self.read(holdings, file, database, holdings.key(&catalog), out)?;
         if copy == StoredCopy::Corrupt {
             out.warn(format_args!(
                 "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
@@ -152,6 +172,7 @@ impl<'a> Node<'a> {
         &self,
         holdings: &Holdings,
         file: &SnapshotFile,
+        database: Result<NodeDatabase>,
         key: String,
         out: &mut Output,
     ) -> Result<Publication<'a>> {
@@ -183,7 +204,8 @@ impl<'a> Node<'a> {
         };
         publication.origin = Some((key, origin));
         if !summary.version.has_marks() {
-            match complete_list(self.db, &summary.header, out) {
+            match database.and_then(|opened| complete_list(self.db, &opened, &summary.header, out))
+            {
                 Ok(list) => {
                     let certificate = None;
                     publication.list = Some(CertifiedList { list, certificate });
@@ -240,27 +262,28 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     Ok(shards)
 }
 
-/// Fails if the node has created an empty database in `db`, in place of a lost one.
-#[cfg(feature = "database")]
-fn require_used(db: &Path, out: &mut Output) -> Result<()> {
-    use crate::args::OpenArgs;
-    use crate::input::node_marks;
-
-    let database = node_marks::open(db, &OpenArgs::default(), out)?;
-    node_marks::require_used(&database).map_err(|error| error.context("the store stays as it is"))
-}
-
-#[cfg(not(feature = "database"))]
-fn require_used(_: &Path, _: &mut Output) -> Result<()> {
-    Err(CliError::not_built(FailureKind::Database, "read databases"))
+/// A snapshot that the node wrote is useful even if its database cannot be read.
+fn warn_of_unknown_position(error: &CliError, out: &mut Output) {
+    if NodeDatabase::IS_SUPPORTED {
+        let problem = format!(
+            "cannot check that the database has reached the node's snapshot: {}",
+            one_line(error)
+        );
+        out.warn_with_hint(&problem, error);
+    }
 }
 
 /// The list of all invalid blobs for the snapshot with `header`, from the node's database `db`.
 #[cfg(feature = "database")]
-fn complete_list(db: &Path, header: &Header, out: &mut Output) -> Result<InvalidBlobs> {
+fn complete_list(
+    db: &Path,
+    database: &NodeDatabase,
+    header: &Header,
+    out: &Output,
+) -> Result<InvalidBlobs> {
     use crate::input::node_marks::{self, Gap};
 
-    let marks = node_marks::read(db, header.epoch(), Some(header), out)?;
+    let marks = node_marks::read(database, header.into(), out)?;
     match marks.gap {
         None | Some(Gap::CatchingUp) => Ok(marks.list),
         Some(gap) => {
@@ -274,6 +297,6 @@ fn complete_list(db: &Path, header: &Header, out: &mut Output) -> Result<Invalid
 }
 
 #[cfg(not(feature = "database"))]
-fn complete_list(_: &Path, _: &Header, _: &mut Output) -> Result<InvalidBlobs> {
+fn complete_list(_: &Path, _: &NodeDatabase, _: &Header, _: &Output) -> Result<InvalidBlobs> {
     Err(CliError::not_built(FailureKind::Database, "read databases"))
 }

@@ -56,6 +56,14 @@ pub(super) struct SnapshotFile {
     pub(super) writer: Writer,
 }
 
+impl SnapshotFile {
+    /// Whether a node in `epoch` should have replaced this file. In the next epoch, it may still be
+    /// writing the new one.
+    pub(super) const fn is_outdated_in(&self, epoch: Epoch) -> bool {
+        epoch.0.saturating_sub(self.epoch.0) >= 2
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Writer {
     Node,
@@ -118,6 +126,27 @@ impl Holdings {
             return self.restored.is_some();
         }
         own.iter().any(|own| !self.has_present_tables(own))
+    }
+
+    /// The newest epoch in `catalog` that the node has published or would withdraw, if it is later
+    /// than the node's file, and no restore explains that.
+    pub(super) fn later_published_epoch(&self, catalog: &Catalog) -> Option<Epoch> {
+        let mut epochs = BTreeSet::new();
+        if self.is_outdated(catalog) {
+            // A restore may take the database back to any epoch.
+            if self.restored.is_some() {
+                return None;
+            }
+            epochs = self.withdrawals(catalog);
+        }
+        for own in self.own_publishers(catalog) {
+            epochs.extend(own.origins.keys());
+        }
+
+        let of_file = self.snapshot.as_ref().map(|file| file.epoch);
+        epochs
+            .into_iter()
+            .rfind(|epoch| Some(*epoch) > of_file && catalog.get(*epoch).is_some())
     }
 
     /// The epochs to withdraw from an outdated `catalog`. An epoch that names no node counts as

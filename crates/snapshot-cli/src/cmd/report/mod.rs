@@ -30,7 +30,7 @@ use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
     DiffEvent, Input, InputPath, InputsArgs, Others, blob_id, diff_rows, distinct_nodes,
-    not_comparable, note_unproven, open_each, shards,
+    not_comparable, note_unproven, open_each, shards, warn_of_different_events,
 };
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput,
@@ -159,6 +159,7 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         return Ok(());
     }
 
+    warn_of_different_events(&inputs, out);
     let findings = Findings::new(found, unusable, |pair, others, found| {
         compare(&mut inputs, pair, others, found, out)
     })?;

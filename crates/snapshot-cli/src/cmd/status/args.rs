@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use snapshot_transport::Location;
+use snapshot_trust::ShardCount;
 
 use crate::args::SNAPSHOTS;
 use crate::error::Result;
 use crate::hint::quoted_path;
-use crate::input::{ChainArgs, location, location_options};
+use crate::input::{ChainArgs, location, location_options, shards};
 use crate::output::quoted;
 use crate::short_help::ShortHelp as _;
 
@@ -28,7 +29,8 @@ Examples:
 
 Exit codes:
   0  agrees, or pending: an answer is due, or the node was just repaired
-  1  differs, or behind: the node has no snapshot of the latest epoch
+  1  differs, or behind: the node has no snapshot of the latest epoch, or its
+     database has not reached its snapshot
   2  invalid command line
   3  unchecked: nothing to compare with, or something cannot be read";
 
@@ -47,6 +49,10 @@ pub(crate) struct StatusArgs {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(short_help = "File with an epoch and other nodes' digests or blob IDs on each line")]
     pub(super) reference: Option<PathBuf>,
+    /// Number of shards of the Walrus network, on which blob IDs depend [default: from the chain,
+    /// or else 1000]
+    #[arg(long, value_name = "N", value_parser = shards())]
+    pub(super) n_shards: Option<ShardCount>,
     /// Mirror to download the other snapshot from, in addition to the peers; can be repeated
     /// [default: the network's public aggregator]
     #[arg(long, value_name = "URL", value_parser = location(), value_hint = ValueHint::Url)]
@@ -128,6 +134,9 @@ impl StatusArgs {
             if let Some(path) = path {
                 options += &format!(" {name} {}", quoted_path(path));
             }
+        }
+        if let Some(shards) = self.n_shards {
+            options += &format!(" --n-shards {shards}");
         }
         if let Some(name) = &self.node_name {
             options += &format!(" --node-name {}", quoted(name));

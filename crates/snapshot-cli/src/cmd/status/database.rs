@@ -1,34 +1,66 @@
 //! What `status` reads from the node's database. A build without RocksDB reads nothing.
 
+use std::path::Path;
+
 #[cfg(feature = "database")]
 pub(super) use self::with_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
 #[cfg(not(feature = "database"))]
 pub(super) use self::without_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
+use crate::error::Result;
+use crate::input::NodeDatabase;
+use crate::input::artifacts::stamp_of;
+use crate::output::Output;
+
+/// The node's database, which is opened at most once: that reads a WAL of up to 10 GiB.
+pub(super) struct LazyDatabase {
+    /// Identifies the node's present run on this database; `None` if there is no database. RocksDB
+    /// replaces `CURRENT` at every start, and so does every restore.
+    pub(super) run: Option<String>,
+    pub(super) has_failed: bool,
+    opened: Option<NodeDatabase>,
+}
+
+impl LazyDatabase {
+    pub(super) fn new(db: &Path) -> Self {
+        Self {
+            run: stamp_of(&db.join("CURRENT")).ok(),
+            has_failed: false,
+            opened: None,
+        }
+    }
+
+    pub(super) fn open(&mut self, db: &Path, out: &mut Output) -> Result<&NodeDatabase> {
+        let database = match self.opened.take() {
+            Some(database) => database,
+            None => NodeDatabase::open(db, out).inspect_err(|_| self.has_failed = true)?,
+        };
+        Ok(self.opened.insert(database))
+    }
+
+    pub(super) fn close(&mut self) {
+        self.opened = None;
+    }
+}
 
 #[cfg(feature = "database")]
 mod with_rocksdb {
     use std::path::{Path, PathBuf};
 
     use node_tables::ColumnFamily;
-    use snapshot_file::SnapshotReader;
-    use snapshot_format::{Epoch, InvalidBlobs};
+    use snapshot_format::InvalidBlobs;
     pub(crate) use snapshot_store::restore::lacks_marks;
 
     use crate::error::Result;
-    use crate::input::node_marks;
+    use crate::input::{Boundary, NodeDatabase, node_marks};
     use crate::output::Output;
 
-    /// The marks in `db` for the node's snapshot or checkpoint `artifact`.
+    /// The marks in `database` from before `boundary`.
     pub(crate) fn read_list(
-        db: &Path,
-        epoch: Epoch,
-        artifact: &Path,
-        out: &mut Output,
+        database: &NodeDatabase,
+        boundary: Boundary,
+        out: &Output,
     ) -> Result<InvalidBlobs> {
-        // A checkpoint has no header.
-        let reader = SnapshotReader::open(artifact).ok();
-        let header = reader.as_ref().map(SnapshotReader::header);
-        Ok(node_marks::read(db, epoch, header, out)?.list)
+        Ok(node_marks::read(database, boundary, out)?.list)
     }
 
     /// A number that changes whenever the table with the marks is replaced: the ID of its column
@@ -51,12 +83,13 @@ mod with_rocksdb {
 mod without_rocksdb {
     use std::path::{Path, PathBuf};
 
-    use snapshot_format::{Epoch, InvalidBlobs};
+    use snapshot_format::InvalidBlobs;
 
     use crate::error::{CliError, FailureKind, Result};
+    use crate::input::{Boundary, NodeDatabase};
     use crate::output::Output;
 
-    pub(crate) fn read_list(_: &Path, _: Epoch, _: &Path, _: &mut Output) -> Result<InvalidBlobs> {
+    pub(crate) fn read_list(_: &NodeDatabase, _: Boundary, _: &Output) -> Result<InvalidBlobs> {
         Err(CliError::not_built(FailureKind::Database, "read databases"))
     }
 

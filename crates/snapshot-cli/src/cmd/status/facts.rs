@@ -20,6 +20,10 @@ pub(super) struct Facts {
     pub(super) restored: Option<Epoch>,
     /// The days since the newest snapshot, or else since the restore.
     pub(super) age: u64,
+    /// Says how far the database is behind the node's own snapshot, if it is.
+    pub(super) database_lag: Option<String>,
+    /// The value of `--n-shards`.
+    pub(super) given_shards: Option<ShardCount>,
     /// `None` if no chain is configured, or it cannot be read.
     pub(super) chain: Option<ChainFacts>,
     /// Whether a chain is configured, and cannot be read.
@@ -213,12 +217,16 @@ impl Facts {
         self.n_shards().max(ShardCount::MAINNET.get())
     }
 
-    /// The number of shards of the network; Mainnet's if the chain is unknown.
+    /// The number of shards of the network: the chain's, the given one, or else Mainnet's.
     pub(super) fn n_shards(&self) -> u16 {
         match &self.chain {
             Some(chain) => chain.n_shards,
-            None => ShardCount::MAINNET.get(),
+            None => self.given_shards.unwrap_or(ShardCount::MAINNET).get(),
         }
+    }
+
+    pub(super) const fn are_shards_assumed(&self) -> bool {
+        self.chain.is_none() && self.given_shards.is_none()
     }
 }
 

@@ -21,7 +21,7 @@ use super::node::Node;
 use super::other::{FailedDownload, Other, is_fault_of_mirrors};
 use super::sources::Sources;
 use super::verdict::compare_with_network;
-use super::{last_ballots, marks, recall};
+use super::{last_ballots, marks, position, recall};
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt::cancellable_progress;
 use crate::output::{Output, one_line};
@@ -51,7 +51,10 @@ impl<'a> Check<'a> {
     /// Asks the sources and lists the node's snapshots, without comparing them.
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
         let db = args.db()?;
-        let mut facts = Facts::default();
+        let mut facts = Facts {
+            given_shards: args.n_shards,
+            ..Facts::default()
+        };
         let sources = Sources::read(args, &db, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
@@ -106,6 +109,11 @@ impl<'a> Check<'a> {
             }
             self.report_incomparable(epoch);
         }
+
+        if !self.args.as_watch {
+            self.facts.database_lag = position::lag(&mut self.node, out)?;
+        }
+        self.node.database.close();
 
         // Downloads that a signal has cancelled only look like failures of the sources.
         Ok(cancellable_progress().check()?)

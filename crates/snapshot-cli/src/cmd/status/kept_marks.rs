@@ -9,8 +9,9 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, Epoch, EventId, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 
-use super::database;
+use super::database::{self, LazyDatabase};
 use crate::error::Result;
+use crate::input::Boundary;
 use crate::output::Output;
 use crate::peers::{Count, Lists};
 
@@ -34,8 +35,8 @@ pub(super) struct KeptMarks {
 pub(super) fn own_marks(
     earlier: Option<KeptMarks>,
     db: &Path,
-    epoch: Epoch,
-    artifact: &Path,
+    database: &mut LazyDatabase,
+    boundary: Boundary,
     out: &mut Output,
 ) -> Result<KeptMarks> {
     // An ID that cannot be read is no sign of a restore.
@@ -46,7 +47,7 @@ pub(super) fn own_marks(
         return Ok(earlier);
     }
 
-    let list = database::read_list(db, epoch, artifact, out)?;
+    let list = database::read_list(database.open(db, out)?, boundary, out)?;
     Ok(KeptMarks {
         tables_id,
         own: list.digest(),

@@ -15,6 +15,7 @@ use super::kept_marks::own_marks;
 use super::lookups::ListCache;
 use super::node::Node;
 use crate::error::{CliError, Result};
+use crate::input::Boundary;
 use crate::interrupt::signal_behind;
 use crate::output::{Escaped, Output, joined, one_line};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
@@ -49,7 +50,9 @@ pub(super) fn compare(
         return Ok(None);
     }
 
-    let marks = match own_marks(kept.marks.take(), &node.db, epoch, artifact, out) {
+    let boundary = Boundary::of_artifact(artifact).unwrap_or(Boundary::of_epoch(epoch));
+    let earlier = kept.marks.take();
+    let marks = match own_marks(earlier, &node.db, &mut node.database, boundary, out) {
         Ok(marks) => kept.marks.insert(marks),
         Err(error) if signal_behind(&error).is_some() => return Err(error),
         Err(error) => {

@@ -1,7 +1,7 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! 1. `gather` collects the `facts` from the `sources`, the `node` and its `marks`. `recall` and
-//!    `last_ballots` add what sources that fail have said before.
+//! 1. `gather` collects the `facts` from the `sources`, the `node`, its `marks` and its `position`.
+//!    `recall` and `last_ballots` add what sources that fail have said before.
 //! 2. `verdict` decides, as a pure function, and `readiness` asks for the plan of a lost disk.
 //! 3. The `textfile` and the `report` publish the verdict.
 //! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
@@ -26,6 +26,7 @@ mod lookups;
 mod marks;
 mod node;
 mod other;
+mod position;
 mod readiness;
 mod recall;
 mod record;

@@ -25,6 +25,7 @@ use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
 use super::args::StatusArgs;
+use super::database::LazyDatabase;
 use super::facts::{Claim, Facts};
 use super::kept_marks::KeptMarks;
 use super::record::DigestRecord;
@@ -33,8 +34,10 @@ use crate::args::SNAPSHOTS;
 use crate::command_line::cited;
 use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::FileKind;
-use crate::input::artifacts::{Digests, changed, list, restore_record, stamp_of};
-use crate::input::{InputPath, location_options};
+use crate::input::artifacts::{
+    Digests, changed, list, restore_record, restored_snapshot, stamp_of,
+};
+use crate::input::{Boundary, InputPath, location_options};
 use crate::output::{Output, SnapshotReport};
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
@@ -60,6 +63,9 @@ pub(super) struct Kept {
     pub(super) claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) marks: Option<KeptMarks>,
+    /// The [run](LazyDatabase::run) of the node in which its database had reached this snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) reached_in: Option<String>,
 }
 
 impl Kept {
@@ -80,6 +86,7 @@ impl Kept {
         // The marks are not in the file, so equal bytes say nothing about them.
         if old.stamp == self.stamp {
             self.marks = old.marks;
+            self.reached_in = old.reached_in;
         }
     }
 }
@@ -88,6 +95,7 @@ pub(super) struct Node {
     pub(super) state_dir: StateDir,
     /// The node's database, which may not exist.
     pub(super) db: PathBuf,
+    pub(super) database: LazyDatabase,
     /// The finished artifacts of the present tables. A snapshot replaces the checkpoint of its
     /// epoch.
     pub(super) present: BTreeMap<Epoch, PathBuf>,
@@ -130,6 +138,7 @@ impl Node {
             kept: BTreeMap::new(),
             has_gone_back: saved.keys().next_back() > present.keys().next_back(),
             network: args.chain.chain()?.map(|chain| chain.network.to_string()),
+            database: LazyDatabase::new(&db),
             state_dir,
             db,
             present,
@@ -157,6 +166,18 @@ impl Node {
 
     fn newest_epoch(&self) -> Option<Epoch> {
         self.present.keys().next_back().copied()
+    }
+
+    /// The boundary of the newest artifact, or else of the snapshot that the restore has kept.
+    pub(super) fn newest_boundary(&self) -> Option<Boundary> {
+        if let Some((epoch, path)) = self.present.last_key_value() {
+            return Some(Boundary::of_artifact(path).unwrap_or(Boundary::of_epoch(*epoch)));
+        }
+
+        let epoch = self.restored?.epoch;
+        let kept = Boundary::of_artifact(&restored_snapshot(&self.db));
+        let of_this_restore = kept.filter(|kept| kept.epoch == epoch);
+        Some(of_this_restore.unwrap_or(Boundary::of_epoch(epoch)))
     }
 
     /// The days since the newest snapshot, or else since the restore.
@@ -216,6 +237,7 @@ impl Node {
             restored: self.restored,
             claims: Vec::new(),
             marks: None,
+            reached_in: None,
         };
         if stamp_of(path)? != kept.stamp {
             return Err(InputPath::File(path.clone()).changed("it was replaced"));

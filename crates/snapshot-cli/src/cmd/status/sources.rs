@@ -46,6 +46,15 @@ impl Sources {
             sources.chain = Some(chain);
         }
 
+        if let Some(given) = args.n_shards
+            && given.get() != facts.n_shards()
+        {
+            let shards = facts.n_shards();
+            out.warn(format_args!(
+                "ignoring --n-shards {given}: the chain has {shards} shards"
+            ));
+        }
+
         let own = NodeId::new(&args.chain.node_names()?, host_id(db));
         sources.read_peers(args, &own, facts, out);
         if let Some(path) = &args.reference {
@@ -100,11 +109,10 @@ impl Sources {
         };
         self.errors.extend(contents.errors);
 
-        // A blob ID depends on the number of shards, which only the chain can tell for a private
-        // network.
+        // A blob ID depends on the number of shards, which cannot be assumed for a private network.
         let chain = self.chain.as_ref();
         let is_private = chain.is_some_and(|chain| chain.aggregator().is_none());
-        let knows_shards = facts.chain.is_some() || !is_private;
+        let knows_shards = !facts.are_shards_assumed() || !is_private;
 
         let mut first_impossible = None;
         for entry in contents.entries {

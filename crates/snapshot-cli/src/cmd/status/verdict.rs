@@ -232,6 +232,10 @@ fn lacks_marks(facts: &Facts) -> bool {
 
 /// The reason to think that the node has missed an epoch boundary.
 pub(super) fn overdue(facts: &Facts) -> Option<String> {
+    if let Some(lag) = &facts.database_lag {
+        return Some(lag.clone());
+    }
+
     let ours = facts.epoch.or(facts.restored)?;
     let answered = facts.claims.iter().filter(|claim| !claim.is_recalled);
     if let Some(latest) = answered.max_by_key(|claim| claim.epoch)

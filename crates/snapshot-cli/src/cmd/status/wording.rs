@@ -28,10 +28,19 @@ pub(super) fn agrees(facts: &Facts, epoch: Epoch) -> String {
 
 pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
     let claims = facts.deciding(epoch);
-    format!(
-        "differs from {}",
-        sources(facts, epoch, &claims, Rows::Different)
-    )
+    let sources = sources(facts, epoch, &claims, Rows::Different);
+
+    // A catalog gives the number of shards with each blob ID, but the reference does not.
+    let has_other_blob_id = claims.iter().any(|claim| {
+        claim.is_of_reference() && claim.id.blob().is_some() && claim.is(Rows::Different)
+    });
+    if has_other_blob_id && facts.are_shards_assumed() {
+        return format!(
+            "differs from {sources}, assuming {} shards; for another number, pass --n-shards",
+            facts.n_shards()
+        );
+    }
+    format!("differs from {sources}")
 }
 
 pub(super) fn lacks_marks(facts: &Facts) -> String {

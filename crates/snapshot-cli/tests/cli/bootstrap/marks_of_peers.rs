@@ -190,7 +190,9 @@ fn status_reads_the_marks_once() {
     fleet.peer("b", &[0, 1]);
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
 
-    fs::write(fleet.path("db/CURRENT"), "MANIFEST-999999\n").expect("written");
+    // `CURRENT` stays, as it does while a node runs.
+    let manifest = fs::read_to_string(fleet.path("db/CURRENT")).expect("read");
+    fs::remove_file(fleet.path("db").join(manifest.trim_end())).expect("removed");
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
     fs::remove_dir_all(fleet.path("state")).expect("removed");
     let warnings = fleet.status("agrees", "b")["warnings"].to_string();

@@ -9,6 +9,7 @@ use std::thread;
 
 use node_tables::{
     BlobInfo, BlobInfoV1, COLLECTION_STARTED_KEY, ColumnFamily, GARBAGE_COLLECTOR_FAMILY,
+    LATEST_HANDLED_EVENT_INDEX_KEY,
 };
 use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs};
@@ -23,6 +24,8 @@ const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 const SLIVERS: &str = "shard-0/secondary-slivers";
 const SLIVER_BYTES: usize = 64 << 10;
 const MARKS_PER_EPOCH: u32 = 16;
+/// Enough to be past the snapshot of the fixtures in epoch 11.
+const EVENTS_PER_EPOCH: u64 = 4000;
 const LIST: &str = "invalid-blobs db --all -o -";
 const REPAIR: &str = "restore snapshot.bin --db db --replace-tables --allow-other-blobs";
 
@@ -79,6 +82,12 @@ impl Node {
             batch.put_cf(family(AGGREGATE), mark.blob_id.as_bytes(), row.encode());
             self.db.write(batch).expect("written");
         }
+
+        let handled = family(ColumnFamily::LatestHandledEventIndex.name());
+        let event = u64::from(epoch + 1) * EVENTS_PER_EPOCH;
+        self.db
+            .put_cf(handled, LATEST_HANDLED_EVENT_INDEX_KEY, event.to_le_bytes())
+            .expect("written");
 
         let next = (epoch + 1).to_le_bytes();
         let collector = family(GARBAGE_COLLECTOR_FAMILY);

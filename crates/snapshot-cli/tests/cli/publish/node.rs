@@ -678,15 +678,11 @@ fn publish_config_changes_no_store_after_the_node_created_an_empty_database() {
         .refused(3, &["is empty", "A lost database"]);
     assert_eq!((node.catalog(), list()), before);
 
-    // A store that lacks the epoch gets the snapshot, but no list of an empty database.
+    // Nothing shows any more whether a restore has withdrawn the snapshot, so no store gets it.
     fs::create_dir(node.path("other")).expect("created");
-    let stderr = node.run(&publish.replace("store", "other")).exits(3).stderr;
-    assert!(stderr.contains("is empty"), "{stderr}");
-    assert!(
-        !node
-            .path("other/12/snapshot_epoch_12.invalid-blobs")
-            .exists()
-    );
+    node.run(&publish.replace("store", "other"))
+        .refused(3, &["is empty"]);
+    assert!(!node.path("other/12").exists());
 }
 
 #[test]

@@ -1,0 +1,282 @@
+//! Tests that commands ask the database which moment its rows are from, and check names and side
+//! files against the answer.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{blob_snapshot, run};
+use crate::support::dir;
+
+const PUBLISH: &str = "publish --config a.yaml --to a.store --n-shards 10";
+const STATUS: &str =
+    "status --config a.yaml --peer b.store --state state --textfile a.prom --n-shards 10";
+
+/// A directory with the nodes `a`, `b` and `c`, their configurations and their stores.
+struct Nodes(TempDir);
+
+impl Nodes {
+    fn new() -> Self {
+        let nodes = Self(dir());
+        for name in ["a", "b", "c"] {
+            let db = nodes.path(name);
+            let config = format!("storage_path: {}\npublic_host: {name}\n", db.display());
+            fs::write(db.with_extension("yaml"), config).unwrap();
+            fs::create_dir(db.with_extension("store")).unwrap();
+        }
+        nodes
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn node(&self, name: &str, options: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_reference-node"));
+        command.args(["follow", "--dir"]).arg(self.path(name));
+        command.args(options.split(' '));
+        command
+    }
+
+    /// Runs a node to the end of its stream. With `--epochs=3`, that is the start of epoch 4.
+    fn follow(&self, name: &str, options: &str) {
+        run(&mut self.node(name, options), 0);
+    }
+
+    /// Runs a node, and kills it after a few events.
+    fn handle_some_events(&self, name: &str) {
+        let options = "--mode=snapshot --epochs=9 --kill-at-point=event --passes=20";
+        let ended = self.node(name, options).output().unwrap();
+        assert_eq!(ended.status.code(), None);
+    }
+
+    /// Removes the files of a node's database, and leaves its snapshots.
+    fn lose_database(&self, name: &str) {
+        for (path, _) in self.files(name) {
+            if path.parent() == Some(&self.path(name)) {
+                fs::remove_file(path).unwrap();
+            }
+        }
+    }
+
+    fn files(&self, name: &str) -> BTreeMap<PathBuf, Vec<u8>> {
+        files_below(&self.path(name))
+    }
+
+    /// Returns standard output and standard error.
+    #[track_caller]
+    fn run(&self, line: &str, code: i32) -> (String, String) {
+        let mut command = blob_snapshot();
+        command.current_dir(self.0.path()).args(line.split(' '));
+        let (stdout, stderr) = run(&mut command, code);
+        (String::from_utf8(stdout).unwrap(), stderr)
+    }
+
+    #[track_caller]
+    fn runs_without_warning(&self, line: &str) -> String {
+        let (stdout, stderr) = self.run(line, 0);
+        assert!(!stderr.contains("warning"), "{stderr}");
+        stdout
+    }
+
+    fn publish_peer(&self) {
+        self.run("publish --config b.yaml --to b.store --n-shards 10", 0);
+    }
+}
+
+fn files_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            files.extend(files_below(&path));
+        } else {
+            files.insert(path.clone(), fs::read(path).unwrap());
+        }
+    }
+    files
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no `{part}` in: {text}");
+}
+
+#[test]
+fn position_keeps_publish_from_changing_the_store_of_a_lost_database() {
+    for (runs_to_next_epoch, loses_snapshots) in [(true, false), (false, false), (true, true)] {
+        let nodes = Nodes::new();
+        nodes.follow("b", "--mode=snapshot --epochs=3");
+        nodes.follow("a", "--mode=snapshot --epochs=3 --lose-row-before=4");
+        nodes.publish_peer();
+        nodes.run(
+            "bootstrap --config a.yaml --peer b.store --replace-tables",
+            0,
+        );
+        nodes.runs_without_warning(PUBLISH);
+        if runs_to_next_epoch {
+            nodes.follow("a", "--mode=snapshot --epochs=4");
+            nodes.runs_without_warning(PUBLISH);
+        }
+        let before = nodes.files("a.store");
+
+        nodes.lose_database("a");
+        if loses_snapshots {
+            fs::remove_dir_all(nodes.path("a")).unwrap();
+        }
+        nodes.handle_some_events("a");
+        let (_, stderr) = nodes.run(PUBLISH, 3);
+        assert_has(&stderr, "behind the node's own snapshot");
+        assert!(nodes.files("a.store") == before);
+
+        nodes.follow("a", "--mode=snapshot --epochs=5");
+        assert_has(&nodes.run(PUBLISH, 0).0, "snapshot_epoch_6.bin");
+    }
+}
+
+#[test]
+fn position_makes_status_behind_on_a_new_database() {
+    // Only in version 1 does `status` read the marks.
+    for activation_epoch in [1, 100] {
+        let options = format!("--mode=snapshot --epochs=3 --activation-epoch={activation_epoch}");
+        let nodes = Nodes::new();
+        nodes.follow("a", &options);
+        nodes.follow("b", &options);
+        nodes.publish_peer();
+        assert_has(&nodes.runs_without_warning(STATUS), "agrees");
+
+        nodes.lose_database("a");
+        nodes.handle_some_events("a");
+        let (stdout, stderr) = nodes.run(STATUS, 1);
+        assert_has(&stdout, "is behind: its database is at event 19");
+        assert_has(&stderr, "A lost database");
+        let metrics = fs::read_to_string(nodes.path("a.prom")).unwrap();
+        assert_has(&metrics, "{status=\"behind\"} 1");
+
+        nodes.run(
+            "bootstrap --config a.yaml --peer b.store --replace-tables",
+            0,
+        );
+        assert_has(&nodes.runs_without_warning(STATUS), "was repaired");
+    }
+}
+
+#[test]
+fn position_shows_publish_that_the_node_writes_no_more_files() {
+    let nodes = Nodes::new();
+    nodes.follow("a", "--mode=snapshot --epochs=3");
+    nodes.runs_without_warning(PUBLISH);
+
+    nodes.follow("a", "--mode=checkpoint --epochs=4");
+    assert_has(
+        &nodes.runs_without_warning(PUBLISH),
+        "checkpoint of epoch 5",
+    );
+    nodes.follow("a", "--mode=checkpoint --epochs=5");
+    assert_has(&nodes.run(PUBLISH, 3).1, "writes no more snapshot files");
+
+    fs::remove_dir_all(nodes.path("a/blob_info_snapshots/checkpoint_epoch_6")).unwrap();
+    assert_has(&nodes.run(PUBLISH, 0).1, "the database is in epoch 6");
+}
+
+#[test]
+fn position_keeps_comparisons_from_blaming_a_node_that_stopped_earlier() {
+    const APART: &str = "the databases are at different events";
+    let nodes = Nodes::new();
+    nodes.follow("a", "--epochs=3");
+    nodes.follow("b", "--epochs=3");
+    nodes.handle_some_events("b");
+    nodes.follow("c", "--epochs=3 --lose-row-before=4");
+
+    for command in ["digest", "digest --files", "diff", "compare", "report -o -"] {
+        assert_has(&nodes.run(&format!("{command} a b"), 1).1, APART);
+        // A wrong node at the same event has no excuse.
+        let (_, stderr) = nodes.run(&format!("{command} a c"), 1);
+        assert!(!stderr.contains("different events"), "{stderr}");
+    }
+
+    let (stdout, _) = nodes.run("diff a b --json --limit 0", 1);
+    let summary: Value = serde_json::from_str(&stdout).unwrap();
+    assert_eq!(summary["causes"].as_array().unwrap().len(), 1, "{summary}");
+    assert_eq!(summary["causes"][0]["cause"], "different_events");
+    assert_eq!(summary["causes"][0]["rows"], summary["differences"]);
+
+    let (_, stderr) = nodes.run("digest a b c", 1);
+    let errors: Vec<&str> = stderr.split("error: ").skip(1).collect();
+    assert_has(errors[0], APART);
+    assert!(errors[1].starts_with("the rows differ") && !errors[1].contains(": b"));
+
+    let checkpoint = "a/blob_info_snapshots/checkpoint_epoch_4";
+    let (_, stderr) = nodes.run(&format!("diff {checkpoint} b"), 1);
+    assert_has(&stderr, "the inputs are at different events");
+    let (_, stderr) = nodes.run(&format!("diff {checkpoint} a"), 0);
+    assert!(!stderr.contains("different events"), "{stderr}");
+}
+
+#[test]
+fn position_of_restored_tables_outweighs_the_label_of_a_checkpoint() {
+    let nodes = Nodes::new();
+    let restore = |epoch: u32| {
+        let snapshot = format!("b/blob_info_snapshots/snapshot_epoch_{epoch}.bin");
+        nodes.run(&format!("restore {snapshot} --db db --replace-tables"), 0);
+    };
+    nodes.follow("a", "--epochs=4");
+    let checkpoint = nodes.path("a/blob_info_snapshots/checkpoint_epoch_5");
+    fs::rename(checkpoint, nodes.path("db")).unwrap();
+
+    nodes.follow("b", "--released-writer --activation-epoch=1 --epochs=3");
+    restore(4);
+    let cause = "restored from a snapshot of epoch 4";
+    assert_has(&nodes.run("create db -o s.bin", 3).1, cause);
+    assert_has(
+        &nodes.run("invalid-blobs db --all -o list", 0).1,
+        "for epoch 4",
+    );
+    nodes.handle_some_events("db");
+    assert_has(&nodes.run("create db -o s.bin", 3).1, cause);
+
+    // The rows of the checkpoint's own boundary make its label true again.
+    nodes.follow("b", "--released-writer --activation-epoch=1 --epochs=4");
+    restore(5);
+    nodes.runs_without_warning("create db -o s.bin");
+}
+
+#[test]
+fn boundary_of_newer_software_is_called_newer_by_every_command() {
+    let nodes = Nodes::new();
+    nodes.follow("a", "--epochs=3");
+    let checkpoint = nodes.path("a/blob_info_snapshots/checkpoint_epoch_4");
+    fs::rename(checkpoint, nodes.path("db")).unwrap();
+    let file = nodes.path("db/BOUNDARY");
+    let record = fs::read_to_string(&file).unwrap();
+
+    for newer in [
+        record.replacen('{', r#"{"format_version":127,"#, 1),
+        record.replacen('{', r#"{"shard":3,"#, 1),
+        record.replacen(r#""event_seq""#, r#""shard":3,"event_seq""#, 1),
+        r#"{"format_version":127,"boundary":4}"#.to_owned(),
+    ] {
+        fs::write(&file, newer).unwrap();
+        for line in [
+            "create db",
+            "create db --epoch 4 --format-version 1",
+            "digest db",
+            "dump db",
+            "inspect db",
+            "fingerprint db",
+            "check db",
+            "bench db",
+            "diff db a",
+            "invalid-blobs db --all -o list",
+        ] {
+            let (stdout, stderr) = nodes.run(line, 3);
+            assert_eq!(stdout, "", "{line}");
+            assert_has(&stderr, "newer software wrote it");
+            assert!(!stderr.contains("corrupt"), "{stderr}");
+        }
+    }
+}

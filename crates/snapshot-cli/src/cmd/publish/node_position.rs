@@ -1,0 +1,128 @@
+//! Checks the node's snapshots against its database, before `publish --config` changes a store.
+//!
+//! The snapshots stay when the database is lost or rolled back, but the record of a restore does
+//! not. A database that is behind them would withdraw right snapshots, and publish wrong lists.
+
+use std::path::Path;
+
+use snapshot_format::{Epoch, Event, VersionedDecoder};
+use snapshot_transport::{Catalog, Files, Location};
+
+use super::plan::{Holdings, SnapshotFile, Writer};
+use crate::args::SNAPSHOTS;
+use crate::error::{CliError, FailureKind, Result};
+use crate::input::{ADVICE_IF_BEHIND, Boundary, Position, artifacts, with_store};
+use crate::output::{Escaped, Output};
+
+/// More bytes than the header of a snapshot has.
+const HEADER_BYTES: usize = 512;
+
+/// Fails if the database `db` is behind the node's newest file, or behind what the node has
+/// published in the store at `location`.
+pub(super) fn require_caught_up(
+    db: &Path,
+    position: &Position,
+    holdings: &Holdings,
+    location: &Location,
+    catalog: &Catalog,
+    out: &mut Output,
+) -> Result<()> {
+    let require_reached = |boundary: Boundary| {
+        if !position.is_behind(boundary) {
+            return Ok(());
+        }
+        let state = match position.next_event {
+            Some(_) => position.to_string(),
+            None => "empty".to_owned(),
+        };
+        let message = format!(
+            "the database {} is {state}, and so behind the node's own snapshot of {boundary}",
+            db.display()
+        );
+        Err(CliError::new(FailureKind::Database, message)
+            .context(format_args!("{location} stays as it is"))
+            .advise(format!(
+                "{ADVICE_IF_BEHIND}; after a network reset, delete the node's old snapshots, and \
+                 publish to a new store"
+            )))
+    };
+
+    if let Some(file) = &holdings.snapshot {
+        // A file that cannot be read is reported when it is sent.
+        let recorded = Boundary::of_artifact(&file.path);
+        require_reached(recorded.unwrap_or(Boundary::of_epoch(file.epoch)))?;
+    }
+    // The node's files may have been lost together with its database.
+    if let Some(epoch) = holdings.later_published_epoch(catalog) {
+        require_reached(published_boundary(location, epoch, out)?)?;
+    }
+    Ok(())
+}
+
+/// The boundary in the header of the store's snapshot of `epoch`.
+fn published_boundary(location: &Location, epoch: Epoch, out: &mut Output) -> Result<Boundary> {
+    let name = Files::of(epoch).snapshot;
+    let start = with_store(location, out, |store| store.read(&name, HEADER_BYTES))?;
+
+    let mut boundary = Boundary::of_epoch(epoch);
+    // If the file is missing or corrupt, only its epoch is known.
+    let _ = VersionedDecoder::new().push(&start.unwrap_or_default(), |item| {
+        if let Some(Event::Header(header)) = item.event() {
+            boundary = header.into();
+        }
+    });
+    Ok(boundary)
+}
+
+/// Warns if the database has passed a whole epoch since the node's newest file.
+pub(super) fn warn_of_outdated_file(
+    position: &Position,
+    holdings: &Holdings,
+    location: &Location,
+    out: &mut Output,
+) {
+    // A node skips boundaries while it catches up, which it does after every restore.
+    if let Some(file) = &holdings.snapshot
+        && file.writer == Writer::Node
+        && !position.may_be_catching_up
+        && let Some(epoch) = position.epoch()
+        && file.is_outdated_in(epoch)
+    {
+        out.warn(format_args!(
+            "{}: the snapshot of epoch {} is outdated, because the database is in epoch {epoch}; \
+             unless the node has just caught up, it writes no more snapshot files: check \
+             blob_info_snapshot in its configuration, and its log",
+            Escaped(location),
+            file.epoch
+        ));
+    }
+}
+
+/// Reports a checkpoint of `db` that is later than the node's newest `file`. That is a failure if
+/// the node has had a whole epoch to write a newer file.
+pub(super) fn report_later_checkpoint(
+    db: &Path,
+    file: &SnapshotFile,
+    out: &mut Output,
+) -> Result<()> {
+    // A directory that cannot be read was reported when `file` was looked for.
+    let mut artifacts = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
+    artifacts.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
+    let Some((&epoch, _)) = artifacts.last_key_value() else {
+        return Ok(());
+    };
+
+    if !file.is_outdated_in(epoch) {
+        return out.line(format_args!(
+            "the node has a checkpoint of epoch {epoch}, but has not written its snapshot file"
+        ));
+    }
+    let message = format!(
+        "the node writes no more snapshot files: its newest one is from epoch {}, but it has a \
+         checkpoint of epoch {epoch}",
+        file.epoch
+    );
+    let advice = "set the hook's mode to snapshot or live, or look for errors in the node's log";
+    out.failed(&CliError::new(FailureKind::Snapshot, message).advise(advice));
+    Ok(())
+}
