@@ -188,15 +188,12 @@ const KINDS: &[Kind] = &[
     },
     Kind {
         file: "checkpoint_epoch_11/BOUNDARY",
-        changes: &[Field("format_version")],
-        called_newer_by: &[],
+        changes: &[Field("format_version"), Field("future")],
+        called_newer_by: &[
+            "digest checkpoint_epoch_11",
+            "create checkpoint_epoch_11 -o new.bin",
+        ],
         unaffected: &[],
-    },
-    Kind {
-        file: "checkpoint_epoch_11/BOUNDARY",
-        changes: &[Field("future")],
-        called_newer_by: &[],
-        unaffected: &["digest checkpoint_epoch_11"],
     },
     Kind {
         file: "restored/blob_info_snapshots/RESTORED_SNAPSHOT",
