@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
 use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
-use crate::filesystem::{file_id, if_exists, is_same};
+use crate::filesystem::{Owner, file_id, if_exists, is_same};
 use crate::os;
 
 /// How long [`holder`] waits for the kernel to release the lock of a killed process.
@@ -98,6 +98,37 @@ pub fn hold(db_dir: &Path) -> Result<Result<HeldLock, Option<u32>>, LockError> {
     held.push(inode);
     let file = Some(file);
     Ok(Ok(HeldLock { file }))
+}
+
+/// Creates the lock file in `db_dir`, so that the node can open it, unless the file exists.
+///
+/// # Errors
+///
+/// If the file cannot be created.
+#[doc(hidden)]
+pub fn create(db_dir: &Path) -> io::Result<()> {
+    let path = db_dir.join("LOCK");
+    let dir = fs::metadata(db_dir)?;
+    let current = fs::metadata(db_dir.join("CURRENT"));
+    let owner = Owner::of_lock(&dir, current.as_ref().unwrap_or(&dir));
+    let give = |file: &File| match owner.give_if_permitted(file) {
+        // Such a file system gives all files the same owner and mode.
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
+        given => given.map(drop),
+    };
+
+    // The file gets its name last. Otherwise a kill could leave a lock that only root can open.
+    if let Some(file) = os::anonymous_file(&File::open(db_dir)?, OFlags::empty())? {
+        give(&file)?;
+        if os::link_anonymous(&file, &path).is_ok() {
+            return Ok(());
+        }
+    }
+    match File::create_new(&path) {
+        Ok(file) => give(&file),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 impl HeldLock {

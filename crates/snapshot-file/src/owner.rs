@@ -36,6 +36,25 @@ impl Owner {
         Self::masked(parent, if is_dir { 0o2775 } else { 0o664 })
     }
 
+    /// Chooses them for a new `LOCK` in the database's directory `dir`. `files` is any file of that
+    /// database.
+    ///
+    /// RocksDB opens `LOCK` for writing, or creates it. So every user who may create it must be
+    /// able to write it, even if the database's files are read-only or belong to another user.
+    pub(crate) fn of_lock(dir: &Metadata, files: &Metadata) -> Self {
+        // Root needs no permission, so the files are the better guess at the node's user.
+        let uid = if dir.uid() == 0 {
+            files.uid()
+        } else {
+            dir.uid()
+        };
+        Self {
+            uid,
+            gid: dir.gid(),
+            mode: 0o600 | (dir.mode() & 0o666) | (files.mode() & 0o444),
+        }
+    }
+
     fn masked(like: &Metadata, kept: u32) -> Self {
         Self {
             uid: like.uid(),

@@ -61,7 +61,7 @@ impl TargetLock {
             if lock.made_target {
                 make_directory(target).map_err(&failed)?;
             }
-            make_lock(target, lock.owner).map_err(&failed)?;
+            lock::create(target).map_err(&failed)?;
         }
         let held = hold(target)?;
         // Another restore may have removed the file in between, and `hold` accepts a missing one.
@@ -176,15 +176,6 @@ fn make_directory(target: &Path) -> io::Result<()> {
     let like = Owner::of_parent(&fs::metadata(parent)?, true);
     like.give_if_permitted(&File::open(target)?)?;
     filesystem::sync_dir(parent)
-}
-
-/// Creates the lock file in `target`, unless another process has just done so.
-fn make_lock(target: &Path, owner: Owner) -> io::Result<()> {
-    match File::create_new(target.join(LOCK)) {
-        Ok(file) => owner.give_if_permitted(&file).map(drop),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(error) => Err(error),
-    }
 }
 
 /// New files in `target` get the owner of the database there or, for a new database, the owner
