@@ -32,9 +32,32 @@ pub fn is_checkpoint(dir: &Path) -> bool {
     matches!(opened_for_writing(dir), None | Some("LOCK"))
 }
 
+/// Whether RocksDB's reports show that every node which started on the database in `dir` failed or
+/// was killed before it had opened the database. Such a node creates `LOG` and `IDENTITY`, but
+/// writes no row.
+#[must_use]
+pub fn has_only_failed_starts(dir: &Path) -> bool {
+    // A node writes the first line of its report before it creates `IDENTITY`. Without that line,
+    // `IDENTITY` is from a run whose report was deleted or emptied.
+    let mut is_identity_explained = matches!(dir.join("IDENTITY").try_exists(), Ok(false));
+    for name in report_names(dir).iter().rev() {
+        let Some((true, lines)) = report_lines(&dir.join(name)) else {
+            return false;
+        };
+        for line in lines {
+            if line.contains("DB pointer") {
+                return false;
+            }
+            is_identity_explained |= line.contains("RocksDB version");
+        }
+    }
+    is_identity_explained
+}
+
 /// The numbers of the write-ahead logs that RocksDB's report, the file `LOG`, mentions since the
 /// database in the directory `dir` was last opened.
-pub(crate) fn reported_logs(dir: &Path) -> BTreeSet<u64> {
+#[must_use]
+pub fn reported_logs(dir: &Path) -> BTreeSet<u64> {
     // From `DBImpl::RecoverLogFiles` and `FlushJob::WriteLevel0Table`.
     let words = ["Recovering log #", " with next log file: "];
     reported_numbers(&dir.join("LOG"), &words)
@@ -68,11 +91,7 @@ enum LastRun {
 /// Reads RocksDB's reports in `dir`. A report tells of the opening (`DBImpl::Open`), and ends with
 /// the closing (`DBImpl::CloseHelper`).
 fn last_run(dir: &Path) -> LastRun {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let mut reports: Vec<_> = names.filter(|name| name.starts_with("LOG")).collect();
-    // Each process renames the report `LOG` of the one before to `LOG.old.` and the time.
-    reports.sort_by_key(|name| (name == "LOG", name.clone()));
+    let reports = report_names(dir);
     let mut are_all_read = !reports.is_empty();
     for name in reports.into_iter().rev() {
         let Some((is_whole, lines)) = report_lines(&dir.join(name)) else {
@@ -98,6 +117,16 @@ fn last_run(dir: &Path) -> LastRun {
     } else {
         LastRun::Unknown
     }
+}
+
+/// The names of RocksDB's reports in `dir`, the oldest first.
+fn report_names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let mut reports: Vec<_> = names.filter(|name| name.starts_with("LOG")).collect();
+    // Each process renames the report `LOG` of the one before to `LOG.old.` and the time.
+    reports.sort_by_key(|name| (name == "LOG", name.clone()));
+    reports
 }
 
 /// The last lines of a report, and whether these are all; `None` if it cannot be read. A report

@@ -74,6 +74,7 @@ pub use crate::wal::{cut_torn_tail, require_logs, verify_wals};
 pub use crate::{
     batch::Keep,
     extract::Extract,
+    files::{has_only_failed_starts, reported_logs},
     held::HeldFiles,
     rewrite::copy_manifest_untracked,
     wal::{Cut, Loss, Scan, Wal},

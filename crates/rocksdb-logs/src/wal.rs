@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use crate::batch::Keep;
 use crate::error::{WalError, io_error};
 use crate::extract::{Extract, Extractor};
-use crate::files::{OpenFile, log_name, opened_for_writing, reported_logs, wal_files};
+use crate::files::{
+    OpenFile, has_only_failed_starts, log_name, opened_for_writing, reported_logs, wal_files,
+};
 use crate::logs::{WalSummary, WalVerifier};
 use crate::manifest::{Manifest, read_manifest};
 
@@ -228,7 +230,8 @@ impl Wal {
 
         let newest = self.logs.keys().next_back().copied();
         let mut needed = manifest.needed_logs(newest.unwrap_or(0));
-        match opened_for_writing(dir).filter(|name| *name != "LOCK") {
+        let shows_writes = |name: &&str| *name != "LOCK" && !has_only_failed_starts(dir);
+        match opened_for_writing(dir).filter(shows_writes) {
             Some(witness) if newest.is_none() => {
                 let dir = dir.clone();
                 return Err(WalError::NoLog { dir, witness });

@@ -4,7 +4,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Converts the error for a file that does not exist to `None`. All other errors stay: the file may
@@ -28,6 +28,19 @@ pub(crate) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 /// Whether anything exists at `path`, even if it is a link that leads nowhere.
 pub(crate) fn exists(path: &Path) -> io::Result<bool> {
     Ok(if_exists(fs::symlink_metadata(path))?.is_some())
+}
+
+/// The first of `<path>.before-restore`, `<path>.before-restore-2` and so on that does not exist.
+pub(crate) fn name_before_restore(path: &Path) -> io::Result<PathBuf> {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".before-restore");
+    let mut renamed = PathBuf::from(name);
+    let mut number = 1;
+    while exists(&renamed)? {
+        number += 1;
+        renamed.set_extension(format!("before-restore-{number}"));
+    }
+    Ok(renamed)
 }
 
 /// Copies `from` to the new file `to`, and returns its length. Unlike [`fs::copy`], this works on a

@@ -79,7 +79,8 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     let reservation = if args.recovery.dry_run {
         None
     } else {
-        Some(recovery::reserve(db, &args.recovery.options())?)
+        let options = args.recovery.options();
+        Some(out.reporting(|reporter| recovery::reserve(db, &options, reporter))?)
     };
 
     out.if_interrupted(

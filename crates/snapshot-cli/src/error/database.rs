@@ -170,7 +170,7 @@ impl CliError {
         Self::new(FailureKind::Restore, error)
             .context(format_args!(
                 "the disk became full: a restore needs about {needed} free; its partial output \
-                 was removed, and nothing else was changed"
+                 was removed, and no table was changed"
             ))
             .advise("free enough disk space, and run the same command again")
     }
@@ -222,7 +222,9 @@ fn advice_on_restoring(error: &RestoreError) -> Advice {
         RestoreError::Open(error) => advice_on_replacing(error),
         RestoreError::Snapshot(error) => advice_on_verifying(error).into(),
         RestoreError::Publish(error) => advice_on_publishing(error),
-        RestoreError::NotDurable { source, .. } => advice_on_restoring(source),
+        RestoreError::NotDurable { source, .. } | RestoreError::WalTruncated { source, .. } => {
+            advice_on_restoring(source)
+        }
         RestoreError::Io { path, source, .. } => advice_on_errno(path, &**source).into(),
         _ => Advice::default(),
     }

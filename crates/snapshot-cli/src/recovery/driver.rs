@@ -38,7 +38,12 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     if request.dry_run {
         target::require_mounted(request.db)?;
     } else if request.reservation.is_none() {
-        target::prepare(request.db, request.origin.files(), &request.options)?;
+        target::prepare(
+            request.db,
+            request.origin.files(),
+            &request.options,
+            reporter,
+        )?;
     }
 
     let destination = reporter

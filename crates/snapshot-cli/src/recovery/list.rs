@@ -121,7 +121,7 @@ fn require_complete(choice: Choice) -> Result<InvalidBlobs> {
         Choice::None(cause) => cause,
     };
     Err(CliError::new(FailureKind::Restore, cause)
-        .context("--replace-marks needs a complete list of invalid blobs, so nothing was changed")
+        .context("--replace-marks needs a complete list of invalid blobs, so no table was changed")
         .advise("pass a list that `invalid-blobs --all` wrote with --invalid-blobs"))
 }
 

@@ -7,6 +7,7 @@ use std::{fs, iter};
 use snapshot_file::{filesystem, space};
 use snapshot_store::restore::{self, Action, Finding, Preflight, RestoreError, RestoreOptions};
 
+use super::Reporter;
 use super::warning::Warning;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
@@ -18,15 +19,43 @@ const ROOT: u32 = 0;
 
 /// Keeps the node from starting on `db` while the caller looks for a snapshot.
 #[cfg(feature = "transport")]
-pub(crate) fn reserve(db: &Path, options: &RestoreOptions) -> Result<restore::Reservation> {
-    prepare(db, &[], options)?;
+pub(crate) fn reserve(
+    db: &Path,
+    options: &RestoreOptions,
+    reporter: Reporter<'_>,
+) -> Result<restore::Reservation> {
+    prepare(db, &[], options, reporter)?;
     Ok(restore::Reservation::new(db, options)?)
 }
 
-/// Finishes an interrupted restore of `db`. `files` are the files of the next snapshot.
-pub(super) fn prepare(db: &Path, files: &[PathBuf], options: &RestoreOptions) -> Result<()> {
+/// Finishes an interrupted restore of `db`, and names a database that an earlier repair has kept.
+/// `files` are the files of the next snapshot.
+pub(super) fn prepare(
+    db: &Path,
+    files: &[PathBuf],
+    options: &RestoreOptions,
+    reporter: Reporter<'_>,
+) -> Result<()> {
     require_mounted(db)?;
-    Ok(restore::recover(files, db, options)?)
+    let was_kept = kept_database(db).is_some();
+    let recovered = restore::recover(files, db, options);
+
+    // With `--keep-old`, the preflight or the result names a database that was there before.
+    let is_named_later = was_kept && options.keep_old;
+    if !is_named_later && let Some(kept) = kept_database(db) {
+        reporter.warn(format_args!(
+            "an earlier repair has kept the previous database as {}; delete it when the node is \
+             Active, because it holds disk space",
+            Escaped(kept.display())
+        ));
+    }
+    Ok(recovered?)
+}
+
+/// The database that `--keep-old` has kept of `db`, if there is one.
+fn kept_database(db: &Path) -> Option<PathBuf> {
+    let kept = restore::kept(&db.canonicalize().ok()?);
+    kept.join("CURRENT").exists().then_some(kept)
 }
 
 /// Rejects a directory whose disk is not mounted: the disk would hide the new database from the

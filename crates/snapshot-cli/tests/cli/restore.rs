@@ -167,7 +167,7 @@ fn a_dry_run_says_what_stands_in_the_way_and_does_nothing() {
         .refused(3, &["is not empty and holds no database"]);
     let missing = dir.path().join("none/db");
     run(restore(&fixture("counted.bin"), &missing).arg("--dry-run"))
-        .refused(3, &["nothing was touched", "none is not a directory"]);
+        .refused(3, &["no table was changed", "none is not a directory"]);
     assert_eq!(names(dir.path()), [""; 0]);
 }
 

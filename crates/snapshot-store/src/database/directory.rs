@@ -6,6 +6,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use rocksdb_logs::Manifest;
+
 use super::error::{OpenError, OptionsFileError, unreadable};
 use crate::files::{exists, if_exists, numbered_files};
 
@@ -157,12 +159,24 @@ pub(super) fn has_restored_files(path: &Path) -> io::Result<bool> {
     Ok(exists(&path.join(WORKING))? || exists(&path.join(snapshot_file::RestoreRecord::FILE))?)
 }
 
-/// Whether RocksDB's own repair has replaced the manifest of `path`, and no node has run since. The
-/// repair moves the real manifest to `lost`, and starts a new one with a low `number`.
-pub(super) fn has_manifest_of_repair(path: &Path, number: u64) -> io::Result<bool> {
+/// Whether RocksDB's own repair has written the `manifest` of `path`, and no node has run since.
+/// The repair moves the real manifest to `lost`, and starts a new one with a low number.
+pub(super) fn has_manifest_of_repair(path: &Path, manifest: &Manifest) -> io::Result<bool> {
+    // `lost` outlives its database, so the manifest decides. The repair gives every column family
+    // the log number 0 (`Repairer::AddTables`), unlike a restore or a running node.
+    if manifest.max_log_number() > 0 {
+        return Ok(false);
+    }
+
+    // A node that creates a database among the files of a killed restore begins such a manifest
+    // too. But no node has ever opened that database, so it has no slivers to lose.
+    if newest_options_file(path)?.is_none() && rocksdb_logs::has_only_failed_starts(path) {
+        return Ok(false);
+    }
+
     let lost = numbered_files(&path.join("lost"))?;
-    let is_later_manifest = |(lost_number, name): &(u64, OsString)| {
-        name.as_encoded_bytes().starts_with(b"MANIFEST-") && *lost_number >= number
+    let is_later_manifest = |(number, name): &(u64, OsString)| {
+        name.as_encoded_bytes().starts_with(b"MANIFEST-") && *number >= manifest.number
     };
     Ok(lost.iter().any(is_later_manifest))
 }

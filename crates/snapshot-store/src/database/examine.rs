@@ -63,7 +63,7 @@ pub(crate) struct Damage {
     /// The modes in which RocksDB may read the logs, to be tried in this order.
     pub(super) modes: &'static [DBRecoveryMode],
     /// Whether the last record of the last log is incomplete, and nothing else is wrong.
-    pub(crate) is_torn_tail: bool,
+    pub(super) is_torn_tail: bool,
 }
 
 impl Damage {
@@ -192,7 +192,7 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
     }
 
     let listed = rocksdb_logs::read_manifest(path)?;
-    if has_manifest_of_repair(path, listed.number).map_err(unreadable(path))? {
+    if has_manifest_of_repair(path, &listed).map_err(unreadable(path))? {
         let path = path.to_path_buf();
         return Err(OpenError::UnfinishedRepair { path, files });
     }

@@ -27,7 +27,7 @@ pub enum RestoreError {
     Snapshot(#[from] VerifyError),
     #[error(transparent)]
     Chunks(#[from] Box<ChunkFileError>),
-    #[error("cannot restore, and nothing was touched:{}", listed(findings))]
+    #[error("cannot restore, and no table was changed:{}", listed(findings))]
     Refused { findings: Vec<Finding> },
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -68,6 +68,17 @@ pub enum RestoreError {
          make them durable"
     )]
     NotDurable { path: PathBuf, source: Box<Self> },
+    #[error(
+        "{path} has its old tables, but its WAL may be truncated at the first unreadable record, \
+         where a node stops reading too{}; run the same command again",
+        name_complete_logs(complete_logs)
+    )]
+    WalTruncated {
+        path: PathBuf,
+        /// The copies of the logs from before the truncation, if the old database was to be kept.
+        complete_logs: Vec<PathBuf>,
+        source: Box<Self>,
+    },
     #[doc(hidden)]
     #[deprecated = "never returned: a failed cleanup is a warning"]
     #[error("{path} has the restored tables, but the restore could not clean up: run it again")]
@@ -268,6 +279,14 @@ impl Finding {
 fn listed(findings: &[Finding]) -> String {
     let line = |finding: &Finding| format!("\n  - {}", with_causes(finding));
     findings.iter().map(line).collect()
+}
+
+fn name_complete_logs(logs: &[PathBuf]) -> String {
+    if logs.is_empty() {
+        return String::new();
+    }
+    let paths: Vec<String> = logs.iter().map(|log| log.display().to_string()).collect();
+    format!(" (complete copy: {})", paths.join(", "))
 }
 
 /// Converts an error of the system or of RocksDB, which prevented `action` on `path`.

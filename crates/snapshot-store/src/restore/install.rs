@@ -4,12 +4,11 @@
 //! 1. [`WorkingCopy::ingest`] creates a *working copy* of the database, which starts with the
 //!    manifest alone. RocksDB ingests the SST files there, into new column families. The old ones
 //!    are dropped from the copy's manifest.
-//! 2. If the database's own WAL ends in a torn record, or in corruption that the caller tolerates,
-//!    `ingest` also cuts that end off. The node would drop it too, but could no longer do so once
-//!    newer tables exist. This is the only change to the database before the switch.
-//! 3. [`WorkingCopy::open`] lets the caller read the new tables back.
-//! 4. [`WorkingCopy::switch`] moves the copy's files into the database's directory, and one rename
-//!    of `CURRENT` switches to them (ADR 0008).
+//! 2. [`WorkingCopy::open`] lets the caller read the new tables back.
+//! 3. [`WorkingCopy::switch`] moves the copy's files into the database's directory, and one rename
+//!    of `CURRENT` switches to them (ADR 0008). If the database's WAL ends in a torn record, or in
+//!    corruption that the caller tolerates, it first [cuts that end off](logs). This is the only
+//!    change to the database before the switch.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,11 +24,11 @@ use super::error::{RestoreError, cannot};
 use super::options::RestoreOptions;
 use super::report::{Action, RestoreWarning};
 use super::sst::SstFile;
-use super::staging::Staging;
+use super::staging::{OLD, Staging};
 use super::state::{self, BYTEWISE};
 use super::target::Target;
 use super::{logs, record};
-use crate::database::{Damage, Database, Logs, OpenError, WalRecovery, explain};
+use crate::database::{Damage, Database, Logs, OpenError, REPLAYING_WAL, explain};
 use crate::files::{copy_file, if_exists};
 use crate::options::scan_options;
 use crate::rocks::{Db, limit_open_files, options_with};
@@ -42,7 +41,7 @@ const LEVELS: i32 = 7;
 /// The working copy of a database, with the new tables in it.
 pub(super) struct WorkingCopy<'a> {
     path: PathBuf,
-    target: &'a Path,
+    target: &'a Target,
     manifest: Manifest,
 }
 
@@ -58,19 +57,18 @@ impl<'a> WorkingCopy<'a> {
         progress: &Progress,
     ) -> Result<Self, RestoreError> {
         let options = &target.options;
-        let loss = target.loss.as_ref();
-        let target = target.path.as_path();
+        let dir = target.path.as_path();
         let copy = staging.path.join("db");
 
         // `before` and `after` are the manifests of the database and of the finished copy.
         let before = match action {
-            Action::Replace => Some(rocksdb_logs::read_manifest(target).map_err(OpenError::from)?),
+            Action::Replace => Some(rocksdb_logs::read_manifest(dir).map_err(OpenError::from)?),
             _ => None,
         };
         let copied = copy_manifest(before.as_ref(), &copy, staging.first);
         copied.map_err(cannot("write into", &copy))?;
         replace_families(
-            target,
+            dir,
             before.as_ref(),
             &copy,
             files,
@@ -82,12 +80,9 @@ impl<'a> WorkingCopy<'a> {
         let after = rocksdb_logs::read_manifest(&copy).map_err(OpenError::from)?;
         if let Some(before) = &before {
             require_same_others(&copy, before, &after)?;
-            // RocksDB recovers a damaged log only if no table is newer than the damage, but the new
-            // tables are.
-            if options.wal_recovery != WalRecovery::Absolute {
-                logs::cut(staging.lock(), loss)?;
-            }
+            logs::sync(staging.lock())?;
         }
+        link_default_family(dir, &copy, &after).map_err(cannot("read", dir))?;
         Ok(Self {
             path: copy,
             target,
@@ -97,20 +92,63 @@ impl<'a> WorkingCopy<'a> {
 
     /// Opens the ingested tables for reading as the node will, with its write-ahead logs.
     pub(super) fn open(&self) -> Result<Database, RestoreError> {
-        link_default_family(self.target, &self.path, &self.manifest)
-            .map_err(cannot("read", self.target))?;
+        // RocksDB rejects a damaged log next to newer tables. `switch` tries it after the cut.
+        if self.target.wal_cuts().is_some() {
+            return self.open_with(&Logs::Own);
+        }
+        self.open_with(&Logs::Of(&self.target.path))
+    }
+
+    fn open_with(&self, logs: &Logs<'_>) -> Result<Database, RestoreError> {
         Ok(Database::open_with_logs(
             &self.path,
-            &Logs::Of(self.target),
+            logs,
             &ColumnFamily::ALL,
         )?)
     }
 
-    /// Moves the new files into the database, renames the node's stale snapshots, which the
-    /// preflight's `warnings` name, and then renames `CURRENT`. Returns whether all files got the
-    /// right owner.
+    /// Cuts a damaged WAL, moves the new files into the database, renames the node's stale
+    /// snapshots, which the preflight's `warnings` name, and then renames `CURRENT`. Returns
+    /// whether all files got the right owner.
     pub(super) fn switch(
         self,
+        staging: &mut Staging,
+        record: Option<RestoreRecord>,
+        warnings: &[RestoreWarning],
+        progress: &Progress,
+    ) -> Result<bool, RestoreError> {
+        let Some(cuts) = self.target.wal_cuts() else {
+            return self.move_and_switch(staging, record, warnings, progress);
+        };
+        let dir = &self.target.path;
+        progress.enter(REPLAYING_WAL, 0);
+        progress.check().map_err(cannot("read", dir))?;
+        logs::require_unchanged(staging.lock(), cuts)?;
+
+        let mut complete_logs = Vec::new();
+        if self.target.options.keep_old {
+            complete_logs = logs::keep_complete(staging.lock(), cuts, &staging.path.join(OLD))?;
+            staging.remove_after_switch(complete_logs.clone());
+        }
+
+        let mut cut_and_switch = || {
+            logs::cut(staging.lock(), cuts)?;
+            drop(self.open_with(&Logs::Of(dir))?);
+            // A cancelled restore claims that it has changed nothing, so this one must finish.
+            self.move_and_switch(staging, record, warnings, &Progress::new())
+        };
+        cut_and_switch().map_err(|error| match error {
+            RestoreError::NotDurable { .. } => error,
+            error => RestoreError::WalTruncated {
+                path: dir.clone(),
+                complete_logs,
+                source: Box::new(error),
+            },
+        })
+    }
+
+    fn move_and_switch(
+        &self,
         staging: &mut Staging,
         record: Option<RestoreRecord>,
         warnings: &[RestoreWarning],

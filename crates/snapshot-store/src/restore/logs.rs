@@ -2,18 +2,22 @@
 //!
 //! RocksDB recovers logs up to the damage only if no table is newer than that. The tables that a
 //! restore adds are newer, so the logs are cut at the damage first.
+//!
+//! A cut cannot be undone. So it comes after every check that can reject the restore, and from then
+//! on the restore ignores a cancellation, and each of its errors reports the cut.
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rocksdb_logs::{Loss, Manifest};
+use rocksdb_logs::{Cut, Loss, Manifest};
+use snapshot_file::filesystem;
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::state;
 use super::target_lock::TargetLock;
-use crate::files::{if_exists, numbered_files};
+use crate::files::{if_exists, name_before_restore, numbered_files};
 
 /// The obstacle if a column family that stays has rows from after a corrupt record. No node opens
 /// such a database.
@@ -41,27 +45,63 @@ fn retire_report(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Cuts the `loss` off the logs of the locked database, durably. A node would drop it, too.
-pub(super) fn cut(lock: &TargetLock, loss: Option<&Loss>) -> Result<(), RestoreError> {
+/// Syncs the logs of the locked database. If a power failure tore one after the switch, the new
+/// tables would be newer than the damage.
+pub(super) fn sync(lock: &TargetLock) -> Result<(), RestoreError> {
     let dir = lock.directory()?;
-    let cuts = loss.map_or(&[][..], |loss| &loss.cuts);
-    // The offsets are from the start of the restore. The lock does not reach a node on another
-    // machine on every network file system, and that node's writes must not be cut.
+    for (_, name) in numbered_files(dir).map_err(cannot("read", dir))? {
+        if name.as_encoded_bytes().ends_with(b".log") {
+            let log = dir.join(name);
+            let synced = File::open(&log).and_then(|file| file.sync_all());
+            synced.map_err(cannot("sync", &log))?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a log has changed since the `cuts` were computed, at the start of the restore.
+///
+/// The lock does not reach a node on another machine on every network file system, and that node's
+/// writes must not be cut.
+pub(super) fn require_unchanged(lock: &TargetLock, cuts: &[Cut]) -> Result<(), RestoreError> {
+    let dir = lock.directory()?;
     for cut in cuts {
         let log = if_exists(fs::metadata(&cut.path)).map_err(cannot("read", &cut.path))?;
         if log.is_none_or(|log| log.len() != cut.from) {
             return Err(Obstacle::Started.at(dir).into());
         }
     }
+    Ok(())
+}
 
-    let mut logs = numbered_files(dir).map_err(cannot("read", dir))?;
-    logs.retain(|(_, name)| name.as_encoded_bytes().ends_with(b".log"));
+/// Links the complete copies in the `old` database next to the logs that the `cuts` shorten,
+/// durably. Returns the links.
+///
+/// The cleanup deletes `old` if the restore fails or is killed before its switch. No cleanup
+/// deletes these links.
+pub(super) fn keep_complete(
+    lock: &TargetLock,
+    cuts: &[Cut],
+    old: &Path,
+) -> Result<Vec<PathBuf>, RestoreError> {
+    let dir = lock.directory()?;
+    let mut links = Vec::new();
+    for cut in cuts.iter().filter(|cut| cut.to < cut.from) {
+        let copy = old.join(cut.path.file_name().unwrap_or_default());
+        let link = name_before_restore(&cut.path).map_err(cannot("read", dir))?;
+        fs::hard_link(copy, &link).map_err(cannot("create", &link))?;
+        links.push(link);
+    }
+    filesystem::sync_dir(dir).map_err(cannot("sync", dir))?;
+    Ok(links)
+}
+
+/// Cuts the logs of the locked database, durably. A node would drop the same writes.
+pub(super) fn cut(lock: &TargetLock, cuts: &[Cut]) -> Result<(), RestoreError> {
+    let dir = lock.directory()?;
     // The last log is cut first, so that a node drops the same writes after an interruption.
-    for (_, name) in logs.iter().rev() {
-        let log = dir.join(name);
-        // A log without a cut is only synced.
-        let length = cuts.iter().find(|cut| cut.path == log).map(|cut| cut.to);
-        truncate_and_sync(&log, length).map_err(cannot("cut", &log))?;
+    for cut in cuts.iter().rev() {
+        truncate_and_sync(&cut.path, cut.to).map_err(cannot("cut", &cut.path))?;
     }
 
     // This must come after the cuts. The report shows that the node was killed, and without it, a
@@ -69,10 +109,8 @@ pub(super) fn cut(lock: &TargetLock, loss: Option<&Loss>) -> Result<(), RestoreE
     retire_report(dir).map_err(cannot("rename LOG in", dir))
 }
 
-fn truncate_and_sync(log: &Path, length: Option<u64>) -> io::Result<()> {
+fn truncate_and_sync(log: &Path, length: u64) -> io::Result<()> {
     let file = File::options().write(true).open(log)?;
-    if let Some(length) = length {
-        file.set_len(length)?;
-    }
+    file.set_len(length)?;
     file.sync_all()
 }

@@ -165,8 +165,15 @@ pub(super) fn bytes_to_copy(target: &Path) -> io::Result<u64> {
     Ok(copied)
 }
 
-/// Links or copies the files of the locked database into the new directory `old`, durably.
+/// Links or copies the files of the locked database into the new directory `old`, which appears
+/// complete or not at all. The caller syncs its parent.
 pub(super) fn keep(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
+    let unfinished = with_suffix(old, ".unfinished");
+    link_or_copy(lock, &unfinished, progress)?;
+    fs::rename(&unfinished, old).map_err(cannot("rename", &unfinished))
+}
+
+fn link_or_copy(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let read = cannot("read", target);
     let target_metadata = fs::metadata(target).map_err(&read)?;

@@ -43,7 +43,7 @@ use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
 /// tell whether the database had switched when this one was killed.
 const MARKER: &str = "restore";
 
-/// The name of the old database in the working directory, if it is to be kept.
+/// The name of the old database in the working directory, once it is complete.
 pub(super) const OLD: &str = "old";
 
 /// The working directory of a restore. Dropping this removes all that the run made, unless the
@@ -60,7 +60,7 @@ pub(super) struct Staging {
     lock: Arc<TargetLock>,
     is_switched: bool,
     /// Files of the old database that are removed after the switch.
-    obsolete: Vec<OsString>,
+    obsolete: Vec<PathBuf>,
 }
 
 /// Whether `file` is in the working directory of a restore to `target`, which will be removed.
@@ -234,6 +234,11 @@ impl Staging {
         &self.lock
     }
 
+    /// Has [`Self::finish`] remove these `files` of the target. They stay if the run fails.
+    pub(super) fn remove_after_switch(&mut self, files: Vec<PathBuf>) {
+        self.obsolete.extend(files);
+    }
+
     /// Moves the files `names` from the directory `from` into the database, durably. Returns
     /// whether all of them got the right owner.
     pub(super) fn add_files(
@@ -257,7 +262,8 @@ impl Staging {
         record: Option<RestoreRecord>,
         warnings: &[RestoreWarning],
     ) -> Result<(), RestoreError> {
-        self.obsolete = obsolete_tables(&self.target).unwrap_or_default();
+        let obsolete = obsolete_tables(&self.target).unwrap_or_default();
+        self.remove_after_switch(obsolete.iter().map(|name| self.target.join(name)).collect());
 
         let next = self.path.join("CURRENT");
         let write = |path: &Path, content: &[u8]| -> io::Result<()> {
@@ -295,11 +301,10 @@ impl Staging {
     /// Called after the switch. Renames the old database if it is kept, and removes the working
     /// directory.
     pub(super) fn finish(mut self) -> Result<(), RestoreError> {
-        let target = self.lock.directory()?;
-        for name in &self.obsolete {
-            // A file that cannot be removed leads to a warning when the database is read, but to no
-            // wrong row.
-            let _ = fs::remove_file(target.join(name));
+        self.lock.directory()?;
+        for file in &self.obsolete {
+            // A file that cannot be removed leads to a warning, but to no wrong row.
+            let _ = fs::remove_file(file);
         }
         match self.close_and_clear()? {
             Cleared::Completely => Ok(()),
@@ -353,9 +358,11 @@ pub(super) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
     move_or_remove_record(lock, manifest.is_some())?;
     remove_added_files(lock, &marker, manifest.as_ref())?;
 
-    // If the database was moved aside, its manifest is empty, and so the old one is kept too.
-    let is_switched = has_switched(&marker, &manifest.unwrap_or_default());
-    Ok(match remove_working_directory(lock, is_switched) {
+    let removed = match manifest {
+        Some(manifest) => remove_working_directory(lock, has_switched(&marker, &manifest)),
+        None => remove_without_database(lock),
+    };
+    Ok(match removed {
         Ok(()) => Cleared::Completely,
         Err(cause) => Cleared::Partly(cause),
     })
@@ -391,6 +398,18 @@ fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), 
     filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
+/// Removes the working directory of a target that has no database.
+///
+/// An old database in it belongs to files that were moved aside or deleted since. It may be their
+/// only copy, so it stays, and [`leftovers`] names it.
+fn remove_without_database(lock: &TargetLock) -> Result<(), RestoreError> {
+    let path = lock.directory()?.join(WORKING);
+    if exists(&path.join(OLD).join("CURRENT")).map_err(cannot("read", &path))? {
+        return set_aside(&path).map_err(cannot("rename", &path));
+    }
+    remove_working_directory(lock, false)
+}
+
 /// Removes a directory whose files were just closed. FUSE learns of that a moment later, and keeps
 /// the files under hidden names until then.
 #[expect(
@@ -411,8 +430,8 @@ fn remove_closed_tree(path: &Path) -> io::Result<()> {
     filesystem::remove_tree(path)
 }
 
-/// Renames a working directory that cannot be removed. It may contain the old database, so only
-/// the operator deletes it afterwards.
+/// Renames a working directory that cannot or must not be removed. It may contain the old database,
+/// so only the operator deletes it afterwards.
 fn set_aside(path: &Path) -> io::Result<()> {
     let numbered = |number: u32| path.with_file_name(format!("{WORKING}.{number}"));
     let mut number = 1;
@@ -422,11 +441,13 @@ fn set_aside(path: &Path) -> io::Result<()> {
     if_exists(fs::rename(path, numbered(number))).map(drop)
 }
 
-/// A warning for each working directory in `target`, including those that were set aside.
+/// A warning for each working directory in `target`, including those that were set aside, and for
+/// each log that a failed run has kept.
 pub(super) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
     let mut warnings = Vec::new();
     for entry in fs::read_dir(target).into_iter().flatten().flatten() {
-        if entry.file_name().to_string_lossy().starts_with(WORKING) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(WORKING) || name.contains(".log.before-restore") {
             let path = entry.path();
             let old_database = Some(path.join(OLD)).filter(|old| old.join("CURRENT").exists());
             warnings.push(RestoreWarning::Leftover { path, old_database });
@@ -489,9 +510,15 @@ fn remove_added_files(
         return Ok(());
     }
 
-    let live = manifest.map(live_tables).unwrap_or_default();
+    let mut needed = BTreeSet::new();
+    if let Some(manifest) = manifest {
+        needed = live_tables(manifest);
+        // A node replays every log that it finds, so it may have read the empty log of that run
+        // before it failed to start. Without that log, the database would seem to have lost writes.
+        needed.extend(rocksdb_logs::reported_logs(target));
+    }
     for name in added_files(target, marker).map_err(&read)? {
-        if number(&name).is_some_and(|number| !live.contains(&number)) {
+        if number(&name).is_some_and(|number| !needed.contains(&number)) {
             let file = target.join(name);
             fs::remove_file(&file).map_err(cannot("remove", &file))?;
         }

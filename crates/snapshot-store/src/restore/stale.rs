@@ -5,8 +5,8 @@
 //! a boundary, it votes for that file without checking it. So [`renames`](super::renames) moves
 //! these files aside, and the node creates them again.
 
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::fs;
+use std::path::Path;
 
 use node_tables::StoredEventCursor;
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
@@ -18,7 +18,7 @@ use super::preflight::Preflight;
 use super::renames::DIRECTORY;
 use super::report::{COMPARING_FILE, RestoreWarning};
 use super::target::Target;
-use crate::files::{exists, if_exists};
+use crate::files::{if_exists, name_before_restore};
 
 /// Adds a [`RestoreWarning::StaleArtifact`] to `preflight` for each file that a restore of
 /// `snapshot` renames.
@@ -58,7 +58,7 @@ pub(super) fn find(
     }
     stale.sort();
     for path in stale {
-        let renamed = unused_name(&path).map_err(&unreadable)?;
+        let renamed = name_before_restore(&path).map_err(&unreadable)?;
         preflight
             .warnings
             .push(RestoreWarning::StaleArtifact { path, renamed });
@@ -109,17 +109,4 @@ fn artifact(path: &Path) -> Option<(ArtifactKind, Epoch)> {
         .replace(".invalid-blobs", ".bin");
     let name = ArtifactName::parse(&name).filter(|name| !name.unfinished)?;
     Some((name.kind, name.epoch))
-}
-
-/// The first of `<path>.before-restore`, `<path>.before-restore-2` and so on that does not exist.
-fn unused_name(path: &Path) -> io::Result<PathBuf> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".before-restore");
-    let mut renamed = PathBuf::from(name);
-    let mut number = 1;
-    while exists(&renamed)? {
-        number += 1;
-        renamed.set_extension(format!("before-restore-{number}"));
-    }
-    Ok(renamed)
 }

@@ -132,9 +132,9 @@ impl Built {
     /// # Errors
     ///
     /// If something cannot be written, or the installed tables are not those of the snapshot. A new
-    /// database then does not appear, and an existing one has its old rows; only an end of its WAL
-    /// that the node would drop may have been cut off. After [`RestoreError::NotDurable`]
-    /// the tables are there. Any later failure is only a warning.
+    /// database then does not appear, and an existing one has its old rows. Its WAL is unchanged,
+    /// except after [`RestoreError::WalTruncated`]. After [`RestoreError::NotDurable`] the tables
+    /// are there. Any later failure is only a warning.
     pub fn install(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         self.install_if(progress, |_, _| Ok(true))
     }

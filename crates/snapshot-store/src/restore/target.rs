@@ -15,7 +15,7 @@ use std::time::Instant;
 use std::{fs, io};
 
 use node_tables::{ColumnFamily, StoredEventCursor};
-use rocksdb_logs::{Extract, Family, Loss};
+use rocksdb_logs::{Cut, Extract, Family, Loss};
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, filesystem};
 use snapshot_format::{InvalidBlob, Versioned};
@@ -30,13 +30,12 @@ use super::state::{self, BYTEWISE, REVERSE};
 use super::target_lock::TargetLock;
 use super::{logs, old_database, staging};
 use crate::check::{CheckOptions, check_versioned};
-use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
+use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning};
 use crate::files::{exists, if_exists};
 
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) path: PathBuf,
-    /// The caller's options, with the recovery mode that the logs of this database need.
     pub(super) options: RestoreOptions,
     /// The lock of the directory, which is taken before a database is examined. `None` if there is
     /// an obstacle, or if the directory does not exist yet.
@@ -47,7 +46,7 @@ pub(super) struct Target {
     /// The number of shards whose status is replaced.
     shards: usize,
     /// The end of the WAL that the restore cuts off.
-    pub(super) loss: Option<Loss>,
+    loss: Option<Loss>,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
     has_corrupt_wal: bool,
     /// The unflushed writes of the column families that are read. It saves a pass over the WAL.
@@ -197,6 +196,15 @@ impl Target {
         Logs::from_extract(&self.path, self.extract.as_ref())
     }
 
+    /// How the logs must be cut; `None` if the WAL is intact. A missing log needs no cut.
+    pub(super) fn wal_cuts(&self) -> Option<&[Cut]> {
+        match &self.loss {
+            Some(loss) => Some(&loss.cuts),
+            None if self.has_corrupt_wal => Some(&[]),
+            None => None,
+        }
+    }
+
     /// Whether the caller allows changes to the directory when the restore does `action`.
     pub(super) fn may_change(&self, action: Action) -> bool {
         action == Action::Create || self.options.replace_tables
@@ -318,11 +326,6 @@ impl Target {
             .iter()
             .any(|warning| matches!(warning, OpenWarning::DamagedWal { .. }));
 
-        if examined.damage.is_torn_tail && self.options.wal_recovery == WalRecovery::Absolute {
-            // This mode tolerates an incomplete record only if the node was killed while it wrote
-            // it. The node would drop that record, and the other mode lets the restore cut it off.
-            self.options.wal_recovery = WalRecovery::TolerateTornTail;
-        }
         let warnings = warnings.into_iter().map(RestoreWarning::Database);
         preflight.warnings.extend(warnings);
 

@@ -98,6 +98,8 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     request.options.expect_digest = expect.expect_digest;
     request.options.expect_epoch = expect.expect_epoch;
 
+    // The cleanup after an earlier run may have changed other files.
+    out.if_interrupted("interrupted: unfinished output was removed, and no table was changed");
     let outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
     if let Some(result) = RestoreResult::new(&request, &outcome, out) {
         out.result(&result)?;

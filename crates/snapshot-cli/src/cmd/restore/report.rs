@@ -291,7 +291,11 @@ impl RestoreResult {
     }
 
     fn write_would_not(&self, reason: &str, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "would change nothing in {}: {reason}", Escaped(&self.db))
+        writeln!(
+            f,
+            "would change no table in {}: {reason}",
+            Escaped(&self.db)
+        )
     }
 
     fn write_restored(&self, restored: &Restored, f: &mut Formatter<'_>) -> fmt::Result {
@@ -346,7 +350,7 @@ impl RestoreResult {
         }
         writeln!(
             f,
-            "{} already has exactly these tables; nothing was changed",
+            "{} already has exactly these tables; no table was changed",
             Escaped(&self.db)
         )?;
 

@@ -451,7 +451,7 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
         assert_eq!(fleet.marks.each_ref().map(is_named), [false, false, true]);
     }
     assert_eq!(fleet.marks_of_node(), [0, 1]);
-    assert!(fleet.run(&repair).text().contains("nothing was changed"));
+    assert!(fleet.run(&repair).text().contains("no table was changed"));
 
     // The node's own vote breaks the tie about its first mark.
     fleet

@@ -105,12 +105,14 @@ fn check_files_fails_after_an_unfinished_repair_by_rocksdb() {
     fs::create_dir(db.join("lost")).expect("created");
     fs::rename(db.join("MANIFEST-000113"), db.join("lost/MANIFEST-000113")).expect("moved");
 
-    // The repair starts the manifest of an empty database, and adds the column families first.
+    // The repair starts with the manifest of an empty database, and adds the files last.
     let empty = dir.path().join("empty");
     drop(crate::support::databases::make_database(
         &empty,
         &node_tables::ColumnFamily::ALL,
     ));
+    snapshot_store::Db::repair(&snapshot_store::rocksdb::Options::default(), &empty)
+        .expect("repaired");
     for name in names(&empty) {
         if name == "CURRENT" || name.starts_with("MANIFEST-") {
             fs::copy(empty.join(&name), db.join(&name)).expect("copied");
@@ -176,4 +178,15 @@ fn unknown_variant_or_version_may_be_corruption() {
             );
         }
     }
+}
+
+#[test]
+fn restore_names_the_database_that_an_earlier_repair_has_kept() {
+    let dir = node_at("db");
+    let repair = "restore s.bin --db db --replace-tables";
+    command(dir.path(), &format!("{repair} --keep-old")).exits(0);
+
+    // It is named even if the command then fails.
+    command(dir.path(), "restore missing.bin --db db --replace-tables")
+        .refused(3, &["an earlier repair has kept", "db.old"]);
 }

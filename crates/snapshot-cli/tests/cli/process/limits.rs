@@ -40,7 +40,7 @@ fn files_that_may_not_be_long_are_found_before_or_when_they_are_written() {
         run(&mut limited("ulimit -f 16", dir.path(), &args)).refused(
             3,
             &[
-                "nothing was touched",
+                "no table was changed",
                 "limit on the size of a file",
                 "ulimit -f",
             ],

@@ -207,7 +207,7 @@ fn restore_that_changes_nothing_leaves_the_kept_snapshot() {
     let repair = format!("restore s.bin {options} --replace-tables");
     let outcome = command(dir.path(), &repair).exits(0);
     assert!(
-        outcome.text().contains("nothing was changed"),
+        outcome.text().contains("no table was changed"),
         "{outcome:?}"
     );
     assert!(read("db/blob_info_snapshots/RESTORED_SNAPSHOT") == read("sealed.bin"));
@@ -271,10 +271,15 @@ fn restore_keeps_no_sst_files_open_and_rejects_low_limit_early() {
             .expect("created");
     }
     drop(db);
-    restore(40).refused(3, &["nothing was touched", "ulimit -n 108"]);
-    restore(107).refused(3, &["nothing was touched", "ulimit -n 108"]);
+    restore(40).refused(3, &["no table was changed", "ulimit -n 108"]);
+    restore(107).refused(3, &["no table was changed", "ulimit -n 108"]);
     restore(108).exits(0);
-    assert!(restore(108).exits(0).text().contains("nothing was changed"));
+    assert!(
+        restore(108)
+            .exits(0)
+            .text()
+            .contains("no table was changed")
+    );
 }
 
 #[test]
