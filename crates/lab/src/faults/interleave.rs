@@ -19,7 +19,7 @@ use super::supervise::{Exit, Fault, ITSELF, Run};
 use super::syscalls::Class;
 use super::worker::Worker;
 use crate::event::{BlobObject, Event, EventKind, Storage};
-use crate::node::families::Tuning;
+use crate::node::families::{Tuning, of_shard};
 use crate::node::tables::Tables;
 
 /// The command whose output is not compared, because it includes the free space.
@@ -33,6 +33,8 @@ const OBJECTS: u8 = 40;
 pub(crate) enum Action {
     /// Registers some objects, and marks a blob as invalid.
     Write,
+    /// Stores some new slivers.
+    Store,
     /// Flushes all memtables.
     Flush,
     /// Prints `ready`, and waits for a line or the end of standard input.
@@ -221,12 +223,28 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
                 register_objects(&mut tables)?;
                 mark_invalid_blob(&mut tables)?;
             }
+            Action::Store => store_slivers(&mut tables)?,
             Flush => tables.flush(tables.families())?,
             Wait => {
                 println!("ready");
                 std::io::stdout().flush()?;
                 std::io::stdin().read_line(&mut String::new())?;
             }
+        }
+    }
+    Ok(())
+}
+
+/// Stores slivers that the database does not have yet, each with one write of several pages.
+fn store_slivers(tables: &mut Tables) -> Result<()> {
+    const SLIVERS: u64 = 3;
+    const BYTES: usize = 10_000;
+
+    tables.create_shard(0)?;
+    for family in &of_shard(0)[..2] {
+        for _ in 0..SLIVERS {
+            let key = tables.database().latest_sequence_number().to_be_bytes();
+            tables.put(family, &key, &[7; BYTES])?;
         }
     }
     Ok(())

@@ -8,6 +8,7 @@ mod commands;
 mod interleave;
 mod judge;
 mod power_loss;
+mod sequences;
 mod starting_node;
 mod supervise;
 mod syscalls;
@@ -43,6 +44,8 @@ struct Cli {
 enum Part {
     /// Cut the power during commands and after them, on a mounted image; needs root
     PowerLoss(power_loss::Options),
+    /// Play random sequences of repairs, crashes, copies and backups on one directory
+    Sequences(sequences::Options),
     /// Run any program, list its file operations below a directory, and inject a fault into one of
     /// them
     Watch {
@@ -82,6 +85,7 @@ fn run(cli: Cli) -> Result<bool> {
     match cli.command {
         None => return campaign::run(&cli.campaign),
         Some(Part::PowerLoss(options)) => return power_loss::run(&options),
+        Some(Part::Sequences(options)) => return sequences::run(&options),
         Some(Part::Watch {
             below,
             at,

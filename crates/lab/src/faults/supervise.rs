@@ -44,6 +44,8 @@ pub(crate) enum Fault<'a> {
     Torn,
     /// The program is killed before the operation.
     Kill,
+    /// The program gets SIGTERM, and the operation proceeds normally.
+    Terminate,
     /// Every sync reports success without being done, whichever operation was chosen.
     NoSyncs,
     /// The callback runs while the calling thread is stopped, and then the operation proceeds
@@ -255,6 +257,10 @@ impl Watch<'_, '_> {
                         return ptrace::syscall(thread, None);
                     }
                     Fault::Torn | Fault::Kill => return kill(self.pid, Signal::SIGKILL),
+                    Fault::Terminate => {
+                        kill(self.pid, Signal::SIGTERM)?;
+                        return ptrace::cont(thread, None);
+                    }
                     Fault::Meanwhile(act) => {
                         if let Err(error) = act() {
                             eprintln!("error: what was to happen meanwhile: {error:#}");

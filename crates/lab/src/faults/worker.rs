@@ -81,7 +81,8 @@ impl<'a> Worker<'a> {
         self.supervised(program, line, "", &[], None, TIME_LIMIT)
     }
 
-    fn supervised(
+    /// Runs a program, and counts its operations of these `classes` below `place`.
+    pub(crate) fn supervised(
         &self,
         program: &Path,
         line: &str,

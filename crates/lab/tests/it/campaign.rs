@@ -19,6 +19,12 @@ const CARELESS: &str = r#"#!/bin/sh
 "$REAL" "$@" || [ "$1" = convert ]
 "#;
 
+/// A program whose restore deletes the WAL, which has slivers.
+const FORGETFUL: &str = r#"#!/bin/sh
+"$REAL" "$@" || exit
+[ "$1" != restore ] || rm -f db/*.log
+"#;
+
 /// The real `blob-snapshot`, which is built beside the programs of this crate.
 fn real() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_fault-injection")).with_file_name("blob-snapshot")
@@ -107,4 +113,20 @@ fn success_without_an_output_is_found() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let text = text(&output);
     assert!(text.contains("success without out.bin"), "{text}");
+}
+
+#[test]
+fn sequences_leave_a_node_as_startable_as_it_was() {
+    let count = sweep::size("--count=12", "--count=100");
+    let output = campaign(&real(), &["sequences", count]);
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+}
+
+#[test]
+fn sequences_find_a_restore_that_loses_slivers() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = script(dir.path(), FORGETFUL);
+    let output = campaign(&program, &["sequences", "--count=4"]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(text(&output).contains("SliversStay"), "{output:?}");
 }

@@ -1,0 +1,111 @@
+//! Plays short random sequences on one directory: what an operator, a node and bad luck do to it in
+//! turn. The campaign cannot find a fault that needs two of them.
+//!
+//! `step` draws the steps from a seed, `play` carries them out, and `rules` judges each one.
+
+mod play;
+mod rules;
+mod step;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+
+use self::play::{Player, Setting};
+use self::rules::Rule;
+use super::commands::Fixtures;
+use super::worker::Worker;
+use crate::simulation;
+
+/// The options that choose the sequences.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Number of sequences
+    #[arg(long, value_name = "N", default_value_t = 40)]
+    count: usize,
+    /// Seed of the first sequence; the others follow
+    #[arg(long, value_name = "S", default_value_t = 1)]
+    seed: u64,
+    /// Print each step with its output, and keep the directory
+    #[arg(long)]
+    verbose: bool,
+    /// Directory to work in [default: in memory, if there is room]
+    #[arg(long)]
+    dir: Option<PathBuf>,
+}
+
+/// Plays the sequences. Returns `true` if none broke a rule.
+pub(crate) fn run(options: &Options) -> Result<bool> {
+    let start = Instant::now();
+    let root = options.dir.clone().unwrap_or_else(simulation::default_root);
+    let dir = tempfile::TempDir::with_prefix_in("sequences-", root)?;
+    let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
+    let worker = |thread: usize| Worker::new(&fixtures, dir.path().join(thread.to_string()));
+    let setting = Setting::measure(&worker(0)?)?;
+
+    let threads = if options.verbose {
+        1
+    } else {
+        thread::available_parallelism()?.get()
+    };
+    let results = crate::in_parallel(threads, options.count, |thread, number| {
+        let seed = options.seed.wrapping_add(number as u64);
+        let played = play_seed(&worker(thread)?, &setting, seed, options.verbose);
+        played.with_context(|| format!("seed {seed}"))
+    })?;
+
+    let mut broken = BTreeMap::new();
+    for rule in results.into_iter().flatten() {
+        *broken.entry(rule).or_insert(0) += 1;
+    }
+    for (rule, count) in &broken {
+        println!("{count} broke the rule {rule:?}");
+    }
+    let seconds = start.elapsed().as_secs_f64();
+    println!("{} sequences in {seconds:.0} s", options.count);
+    if options.verbose {
+        println!("the directory is {}", dir.keep().join("0/case").display());
+    }
+    Ok(broken.is_empty())
+}
+
+/// Plays the sequence of `seed` up to the first step that breaks a rule, and returns that rule.
+fn play_seed(
+    worker: &Worker<'_>,
+    setting: &Setting,
+    seed: u64,
+    is_verbose: bool,
+) -> Result<Option<Rule>> {
+    let steps = step::sequence(seed);
+    let player = Player::new(worker, setting)?;
+    let mut before = setting.first_state.clone();
+
+    for (number, step) in steps.iter().enumerate() {
+        let ran = player.play(step, &before)?;
+        let after = before.next(worker, step)?;
+        if is_verbose {
+            println!("{step:?}");
+            if let Some(ran) = &ran {
+                println!(
+                    "{:?} {:?}\n{}{}",
+                    ran.ended, ran.hit, ran.stdout, ran.stderr
+                );
+            }
+        }
+
+        if let Some((rule, details)) = rules::judge(step, ran.as_ref(), &before, &after) {
+            println!(
+                "violation: {rule:?}: {details}\n  after {:?}\n  again: cargo xtask faults \
+                 sequences --seed {seed} --count 1 --verbose",
+                &steps[..=number]
+            );
+            return Ok(Some(rule));
+        }
+        before = after;
+    }
+    Ok(None)
+}

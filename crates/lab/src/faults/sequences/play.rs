@@ -1,0 +1,224 @@
+//! Carries out the steps of a sequence in a worker's directory.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use nix::errno::Errno;
+use rocksdb::checkpoint::Checkpoint;
+
+use super::rules::{State, files_in, is_log, open_copy};
+use super::step::{Mishap, MishapKind, Phase, Restore, Step};
+use crate::faults::interleave::{Action, run_node};
+use crate::faults::supervise::{Exit, Fault, ITSELF, Run, TIME_LIMIT};
+use crate::faults::worker::Worker;
+use crate::node::families::Tuning;
+use crate::node::tables::Tables;
+
+const REPAIR: &str = "--replace-tables --allow-other-blobs";
+
+/// What all sequences share.
+pub(super) struct Setting {
+    pub(super) first_state: State,
+    /// The number of operations in each phase of a typical run.
+    restore_operations: BTreeMap<Phase, usize>,
+    node_operations: BTreeMap<Phase, usize>,
+}
+
+impl Setting {
+    pub(super) fn measure(worker: &Worker<'_>) -> Result<Self> {
+        let count = |program: &Path, line: &str| -> Result<BTreeMap<Phase, usize>> {
+            let mut counts = BTreeMap::new();
+            for phase in Phase::ALL {
+                reset(worker)?;
+                let (place, classes) = phase.operations();
+                let ran = worker.supervised(program, line, place, classes, None, TIME_LIMIT)?;
+                ensure!(ran.ended == Exit::Code(0), "{line}: {}", ran.last_line());
+                counts.insert(phase, ran.operations.len());
+            }
+            Ok(counts)
+        };
+
+        shrink(&worker.fixtures.dir.join("db"))?;
+        reset(worker)?;
+        let repair = format!("restore b.bin --db db {REPAIR} --keep-old");
+        Ok(Self {
+            first_state: State::observe(worker)?,
+            restore_operations: count(&worker.fixtures.blob_snapshot, &repair)?,
+            node_operations: count(ITSELF.as_ref(), "node db store")?,
+        })
+    }
+}
+
+/// Compacts the database `db`, which each sequence copies many times, and gives it a short WAL.
+fn shrink(db: &Path) -> Result<()> {
+    Tables::open(db, Tuning::default())?.compact()?;
+    run_node(db, &[Action::Store])?;
+    for file in files_in(db)? {
+        if file.to_string_lossy().contains("/LOG.old.") {
+            fs::remove_file(file)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the worker a stopped node's database, and two snapshots.
+fn reset(worker: &Worker<'_>) -> Result<()> {
+    let case = worker.case();
+    crate::remove(&case)?;
+    fs::create_dir(&case)?;
+    for name in ["db", "a.bin", "b.bin"] {
+        crate::copy(&worker.fixtures.dir.join(name), &case.join(name), |_| false)?;
+    }
+    Ok(())
+}
+
+pub(super) struct Player<'a> {
+    worker: &'a Worker<'a>,
+    setting: &'a Setting,
+    db: PathBuf,
+}
+
+impl<'a> Player<'a> {
+    pub(super) fn new(worker: &'a Worker<'a>, setting: &'a Setting) -> Result<Self> {
+        reset(worker)?;
+        Ok(Self {
+            worker,
+            setting,
+            db: worker.case().join("db"),
+        })
+    }
+
+    /// Carries out `step` on the directory, which is in the `state`. Returns the run of its
+    /// program, if it has one.
+    pub(super) fn play(&self, step: &Step, state: &State) -> Result<Option<Run>> {
+        match *step {
+            Step::Restore(restore) => return self.restore(restore, state).map(Some),
+            Step::Node { flushes, mishap } => return self.node(flushes, mishap).map(Some),
+            Step::Copy => self.copy()?,
+            Step::Backup { is_read_only } => self.restore_backup(is_read_only, state)?,
+            Step::CorruptWal => self.corrupt_wal()?,
+            Step::Lose { tried_rocksdb } => self.lose(tried_rocksdb)?,
+        }
+        Ok(None)
+    }
+
+    fn restore(&self, restore: Restore, state: &State) -> Result<Run> {
+        let mut line = format!("restore {} --db db", restore.snapshot);
+        if state.has_database() {
+            line += &format!(" {REPAIR}");
+            if restore.keeps_old {
+                line += " --keep-old";
+            }
+            if state.has_corrupt_wal {
+                line += " --wal-recovery point-in-time";
+            }
+        }
+        if restore.is_dry_run {
+            line += " --dry-run";
+        }
+
+        let program = &self.worker.fixtures.blob_snapshot;
+        let operations = &self.setting.restore_operations;
+        self.run(program, &line, restore.mishap, operations)
+    }
+
+    fn node(&self, flushes: bool, mishap: Option<Mishap>) -> Result<Run> {
+        const PAGE: u64 = 4096;
+
+        let line = if flushes {
+            "node db store flush"
+        } else {
+            "node db store"
+        };
+        let ran = self.run(ITSELF.as_ref(), line, mishap, &self.setting.node_operations)?;
+
+        // The supervisor tears a write in the middle, but the kernel ends it after a whole page.
+        let is_torn = mishap.is_some_and(|mishap| mishap.kind == MishapKind::TornWrite);
+        if is_torn && let Some(hit) = ran.hit.as_ref().filter(|hit| is_log(&hit.path)) {
+            let log = File::options().write(true).open(&hit.path)?;
+            log.set_len(log.metadata()?.len() / PAGE * PAGE)?;
+        }
+        Ok(ran)
+    }
+
+    fn run(
+        &self,
+        program: &Path,
+        line: &str,
+        mishap: Option<Mishap>,
+        operations: &BTreeMap<Phase, usize>,
+    ) -> Result<Run> {
+        let Some(mishap) = mishap else {
+            return self.worker.run(program, line);
+        };
+        let fault = match mishap.kind {
+            MishapKind::Kill => Fault::Kill,
+            MishapKind::TornWrite => Fault::Torn,
+            MishapKind::Terminate => Fault::Terminate,
+            MishapKind::IoError => Fault::Error(Errno::EIO),
+            MishapKind::FullDisk => Fault::Error(Errno::ENOSPC),
+        };
+        let at = 1 + operations[&mishap.phase] * mishap.progress / 1000;
+        let (place, classes) = mishap.phase.operations();
+        self.worker
+            .supervised(program, line, place, classes, Some((at, fault)), TIME_LIMIT)
+    }
+
+    fn copy(&self) -> Result<()> {
+        let copy = self.db.with_file_name("copy");
+        crate::copy(&self.db, &copy, |_| false)?;
+        crate::remove(&self.db)?;
+        Ok(fs::rename(copy, &self.db)?)
+    }
+
+    /// A backup has the files of a checkpoint. Restoring it leaves the directories in place.
+    fn restore_backup(&self, is_read_only: bool, state: &State) -> Result<()> {
+        if state.slivers.is_err() {
+            return Ok(());
+        }
+        let backup = self.db.with_file_name("backup");
+        let node = open_copy(self.worker)?;
+        Checkpoint::new(&**node.database())?.create_checkpoint(&backup)?;
+        drop(node);
+
+        for file in files_in(&self.db)? {
+            fs::remove_file(file)?;
+        }
+        for file in files_in(&backup)? {
+            let restored = self.db.join(file.strip_prefix(&backup)?);
+            fs::copy(&file, &restored)?;
+            if is_read_only {
+                fs::set_permissions(restored, Permissions::from_mode(0o444))?;
+            }
+        }
+        Ok(crate::remove(&backup)?)
+    }
+
+    /// Overwrites some bytes in the middle of the newest log that has records.
+    fn corrupt_wal(&self) -> Result<()> {
+        for file in files_in(&self.db)?.iter().rev() {
+            let length = fs::metadata(file)?.len();
+            if is_log(file) && length > 0 {
+                let log = File::options().write(true).open(file)?;
+                return Ok(log.write_all_at(b"XXXX", length / 2)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// The files are deleted at once, as by an operator whose disk cannot hold both databases.
+    fn lose(&self, tried_rocksdb: bool) -> Result<()> {
+        if tried_rocksdb {
+            // The database was old, so its manifest had a high number.
+            fs::create_dir_all(self.db.join("lost"))?;
+            fs::write(self.db.join("lost/MANIFEST-900000"), "corrupt")?;
+        }
+        for file in files_in(&self.db)? {
+            fs::remove_file(file)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,162 @@
+//! The steps of a sequence, and how a seed chooses them.
+
+use rand::Rng as _;
+use rand::seq::IndexedRandom as _;
+use rand_chacha::ChaCha8Rng;
+
+use crate::faults::syscalls::Class::{self, Change, Make, Name, Open, Sync, Write};
+
+/// One thing that happens to the database's directory.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    /// A repair or, if the directory has no database, a restore.
+    Restore(Restore),
+    /// The node starts, stores slivers and stops.
+    Node {
+        flushes: bool,
+        mishap: Option<Mishap>,
+    },
+    /// The directory is replaced by a copy of itself, with other inodes and times.
+    Copy,
+    /// The database's files are replaced by those of the node's own backup.
+    Backup { is_read_only: bool },
+    /// The disk corrupts a record of the WAL.
+    CorruptWal,
+    /// The database's files are moved aside, as in "A lost database" in `docs/recovery.md`.
+    Lose {
+        /// Whether the operator has tried RocksDB's own repair first, which leaves `lost/`.
+        tried_rocksdb: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Restore {
+    pub(super) snapshot: &'static str,
+    pub(super) is_dry_run: bool,
+    pub(super) keeps_old: bool,
+    pub(super) mishap: Option<Mishap>,
+}
+
+/// A fault, and the moment at which it strikes a program.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mishap {
+    pub(super) kind: MishapKind,
+    pub(super) phase: Phase,
+    /// How much of the phase has passed, in thousandths.
+    pub(super) progress: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MishapKind {
+    Kill,
+    TornWrite,
+    Terminate,
+    IoError,
+    FullDisk,
+}
+
+/// A selection of a program's file operations. Most operations are dull, so a choice among all of
+/// them would rarely hit the few around the switch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    Anywhere,
+    Renaming,
+    Syncing,
+    Writing,
+    /// A repair copies the old database.
+    Keeping,
+    /// A repair has moved its files into the database, and is about to switch.
+    Switching,
+}
+
+impl Phase {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Anywhere,
+        Self::Renaming,
+        Self::Syncing,
+        Self::Writing,
+        Self::Keeping,
+        Self::Switching,
+    ];
+
+    /// The path below which its operations are, and their classes.
+    pub(super) const fn operations(self) -> (&'static str, &'static [Class]) {
+        const CHANGES: &[Class] = &[Write, Change, Sync, Make, Name, Open];
+        match self {
+            Self::Anywhere => ("", CHANGES),
+            Self::Renaming => ("", &[Name]),
+            Self::Syncing => ("", &[Sync]),
+            Self::Writing => ("", &[Write]),
+            Self::Keeping => ("db/.blob-snapshot-restore", &[Make]),
+            Self::Switching => ("db/.blob-snapshot-restore/CURRENT", CHANGES),
+        }
+    }
+}
+
+/// The steps of the sequence with this `seed`.
+pub(super) fn sequence(seed: u64) -> Vec<Step> {
+    let rng = &mut crate::random(seed, 0);
+    let length = rng.random_range(3..=5);
+
+    let mut steps = Vec::new();
+    while steps.len() < length {
+        match rng.random_range(0..20) {
+            0..=1 => steps.push(Step::Restore(Restore {
+                is_dry_run: true,
+                ..restore(rng, 0.2)
+            })),
+            2..=8 => steps.push(Step::Restore(restore(rng, 0.7))),
+            9..=14 => steps.push(node(rng)),
+            15 => steps.push(Step::Copy),
+            16 => steps.push(Step::Backup {
+                is_read_only: rng.random(),
+            }),
+            17 => steps.extend([Step::CorruptWal, Step::Restore(restore(rng, 0.8))]),
+            _ => {
+                let tried_rocksdb = rng.random();
+                steps.extend([
+                    Step::Lose { tried_rocksdb },
+                    Step::Restore(restore(rng, 0.3)),
+                ]);
+            }
+        }
+    }
+    steps
+}
+
+/// A restore that has a mishap with this `probability`.
+fn restore(rng: &mut ChaCha8Rng, probability: f64) -> Restore {
+    use MishapKind::{FullDisk, IoError, Kill, Terminate};
+
+    let kinds = [Kill, Kill, Kill, Terminate, IoError, FullDisk];
+    let has_mishap = rng.random_bool(probability);
+    Restore {
+        snapshot: choose(rng, &["a.bin", "b.bin"]),
+        is_dry_run: false,
+        keeps_old: rng.random(),
+        mishap: has_mishap.then(|| mishap(rng, &kinds, &Phase::ALL)),
+    }
+}
+
+fn node(rng: &mut ChaCha8Rng) -> Step {
+    let phases = [Phase::Anywhere, Phase::Renaming, Phase::Syncing];
+    let mishap = match rng.random_range(0..4) {
+        0 => None,
+        1 => Some(mishap(rng, &[MishapKind::TornWrite], &[Phase::Writing])),
+        _ => Some(mishap(rng, &[MishapKind::Kill], &phases)),
+    };
+    let flushes = rng.random();
+    Step::Node { flushes, mishap }
+}
+
+fn mishap(rng: &mut ChaCha8Rng, kinds: &[MishapKind], phases: &[Phase]) -> Mishap {
+    Mishap {
+        kind: choose(rng, kinds),
+        phase: choose(rng, phases),
+        progress: rng.random_range(0..1000),
+    }
+}
+
+fn choose<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
+    *choices.choose(rng).expect("no list of choices is empty")
+}
