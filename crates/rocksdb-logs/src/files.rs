@@ -37,9 +37,9 @@ pub fn is_checkpoint(dir: &Path) -> bool {
 /// writes no row.
 #[must_use]
 pub fn has_only_failed_starts(dir: &Path) -> bool {
-    // A node writes the first line of its report before it creates `IDENTITY`. Without that line,
-    // `IDENTITY` is from a run whose report was deleted or emptied.
-    let mut is_identity_explained = matches!(dir.join("IDENTITY").try_exists(), Ok(false));
+    let lacks_identity = matches!(dir.join("IDENTITY").try_exists(), Ok(false));
+    // An empty report shows nothing: it may have been emptied.
+    let mut shows_start = false;
     for name in report_names(dir).iter().rev() {
         let Some((true, lines)) = report_lines(&dir.join(name)) else {
             return false;
@@ -48,10 +48,11 @@ pub fn has_only_failed_starts(dir: &Path) -> bool {
             if line.contains("DB pointer") {
                 return false;
             }
-            is_identity_explained |= line.contains("RocksDB version");
+            // A node writes this first line before it creates `IDENTITY`.
+            shows_start |= lacks_identity || line.contains("RocksDB version");
         }
     }
-    is_identity_explained
+    shows_start
 }
 
 /// The numbers of the write-ahead logs that RocksDB's report, the file `LOG`, mentions since the

@@ -55,7 +55,7 @@ pub(super) fn prepare(
 /// The database that `--keep-old` has kept of `db`, if there is one.
 fn kept_database(db: &Path) -> Option<PathBuf> {
     let kept = restore::kept(&db.canonicalize().ok()?);
-    kept.join("CURRENT").exists().then_some(kept)
+    kept.is_dir().then_some(kept)
 }
 
 /// Rejects a directory whose disk is not mounted: the disk would hide the new database from the

@@ -358,11 +358,9 @@ pub(super) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
     move_or_remove_record(lock, manifest.is_some())?;
     remove_added_files(lock, &marker, manifest.as_ref())?;
 
-    let removed = match manifest {
-        Some(manifest) => remove_working_directory(lock, has_switched(&marker, &manifest)),
-        None => remove_without_database(lock),
-    };
-    Ok(match removed {
+    // If the database was moved aside, its manifest is empty, and so the old one is kept too.
+    let is_switched = has_switched(&marker, &manifest.unwrap_or_default());
+    Ok(match remove_working_directory(lock, is_switched) {
         Ok(()) => Cleared::Completely,
         Err(cause) => Cleared::Partly(cause),
     })
@@ -398,18 +396,6 @@ fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), 
     filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
-/// Removes the working directory of a target that has no database.
-///
-/// An old database in it belongs to files that were moved aside or deleted since. It may be their
-/// only copy, so it stays, and [`leftovers`] names it.
-fn remove_without_database(lock: &TargetLock) -> Result<(), RestoreError> {
-    let path = lock.directory()?.join(WORKING);
-    if exists(&path.join(OLD).join("CURRENT")).map_err(cannot("read", &path))? {
-        return set_aside(&path).map_err(cannot("rename", &path));
-    }
-    remove_working_directory(lock, false)
-}
-
 /// Removes a directory whose files were just closed. FUSE learns of that a moment later, and keeps
 /// the files under hidden names until then.
 #[expect(
@@ -430,8 +416,8 @@ fn remove_closed_tree(path: &Path) -> io::Result<()> {
     filesystem::remove_tree(path)
 }
 
-/// Renames a working directory that cannot or must not be removed. It may contain the old database,
-/// so only the operator deletes it afterwards.
+/// Renames a working directory that cannot be removed. It may contain the old database, so only
+/// the operator deletes it afterwards.
 fn set_aside(path: &Path) -> io::Result<()> {
     let numbered = |number: u32| path.with_file_name(format!("{WORKING}.{number}"));
     let mut number = 1;

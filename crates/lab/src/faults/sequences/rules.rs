@@ -29,7 +29,8 @@ pub(super) enum Rule {
     /// A node that started before a step starts after it.
     NodeStarts,
     SliversStay,
-    /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL.
+    /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL, and
+    /// a backup with an empty `LOG`.
     CheckAgrees,
     /// A restore without a mishap succeeds, if `check --files` has passed or there is no database.
     RestoreSucceeds,
@@ -95,6 +96,12 @@ impl State {
         self.file(CURRENT).is_some()
     }
 
+    /// Whether the database is a backup in which RocksDB's report is empty.
+    fn has_empty_report(&self) -> bool {
+        let is_backup = self.file("db/IDENTITY").is_none();
+        is_backup && self.file("db/LOG").is_some_and(<[u8]>::is_empty)
+    }
+
     fn file(&self, path: &str) -> Option<&[u8]> {
         self.tree.bytes(path.as_ref())
     }
@@ -104,7 +111,7 @@ impl State {
         let mut logs = Vec::new();
         for path in self.tree.0.keys() {
             let bytes = self.tree.bytes(path).unwrap_or_default();
-            if is_log(path) && path.parent() == Some("db".as_ref()) && !bytes.is_empty() {
+            if is_own_log(path) && !bytes.is_empty() {
                 logs.push((path.as_path(), bytes));
             }
         }
@@ -115,6 +122,10 @@ impl State {
         let mut paths = self.tree.0.keys();
         paths.any(|path| self.tree.bytes(path) == Some(bytes))
     }
+}
+
+fn is_own_log(path: &Path) -> bool {
+    is_log(path) && path.parent() == Some("db".as_ref())
 }
 
 pub(super) fn is_log(path: &Path) -> bool {
@@ -205,11 +216,13 @@ pub(super) fn judge(
         }
     }
 
+    // A node that is killed before its first line leaves the same `LOG` as one that was emptied.
+    let may_have_lost_writes = after.has_corrupt_wal || after.has_empty_report();
     match (&after.check, &after.slivers) {
         (Ok(()), Err(cause)) => {
             return Some((Rule::CheckAgrees, format!("it passes, but {cause}")));
         }
-        (Err(cause), Ok(_)) if !after.has_corrupt_wal => {
+        (Err(cause), Ok(_)) if !may_have_lost_writes => {
             return Some((Rule::CheckAgrees, format!("a node starts, but {cause}")));
         }
         _ => {}

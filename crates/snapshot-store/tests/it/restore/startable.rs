@@ -59,7 +59,9 @@ fn database_with_corrupt_log(db: &Path) -> PathBuf {
     let mut creating = Options::default();
     creating.create_if_missing(true);
     let mut writer = Db::open(&creating, db).unwrap();
-    writer.create_cf(OTHER, &Options::default()).unwrap();
+    for family in [OTHER, "shard-1/status"] {
+        writer.create_cf(family, &Options::default()).unwrap();
+    }
     for key in ["before", "corrupt", "after"] {
         let family = writer.cf_handle(OTHER).unwrap();
         writer.put_cf(family, key, [7; 100]).unwrap();
@@ -169,31 +171,6 @@ fn lost_directory_of_a_former_database_is_no_unfinished_repair() {
     // The node was killed during a flush.
     fs::write(db.join("009999.sst"), "").unwrap();
     assert_whole(&db);
-}
-
-#[test]
-fn old_database_of_a_killed_repair_is_named_after_its_database_is_lost() {
-    let (dir, db, file) = node();
-    let before = contents(&db);
-    let built = build(&file, &db, &keep_old(), &Progress::new());
-    // A killed run leaves its working directory.
-    let saved = dir.path().join("saved");
-    fs::rename(db.join(STAGING), &saved).unwrap();
-    drop(built);
-    for name in names(&db) {
-        fs::remove_file(db.join(name)).unwrap();
-    }
-    fs::rename(saved, db.join(STAGING)).unwrap();
-
-    let report = restored(&file, &db, &options(false)).unwrap();
-    let path = db.join(format!("{STAGING}.1"));
-    let old = path.join("old");
-    assert_eq!(contents(&old), before);
-    assert!(report.warnings.contains(&RestoreWarning::Leftover {
-        path,
-        old_database: Some(old)
-    }));
-    assert_eq!(names(dir.path()), ["db", "snapshot.bin"]);
 }
 
 #[test]
