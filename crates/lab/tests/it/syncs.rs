@@ -127,6 +127,8 @@ fn hook_syncs_the_directory_before_it_hands_over_the_snapshot_of_a_killed_node()
     // The node replays the boundary. It writes no file, so nothing else syncs the directory.
     let mut calls = follow(dir.path());
     calls.retain(|call| call.path.starts_with(SNAPSHOTS));
+    // The marker of an attempt has to outlast only a crash of the process.
+    calls.retain(|call| !call.path.to_string_lossy().contains("attempt-"));
     assert!(!calls.is_empty());
     assert!(calls.iter().all(|call| call.syncs(SNAPSHOTS)), "{calls:#?}");
 }
