@@ -80,6 +80,9 @@ fn run(cli: Cli, options: CommandOptions) -> Exit {
     let result = cli.command.run(&mut out);
     if let Err(error) = &result {
         out.error(error);
+        if error.has_changed_database {
+            out.if_interrupted("interrupted after the database was changed");
+        }
     }
     if let Some(signal) = interrupt::received() {
         out.interrupted(signal, result.is_ok() && out.exit == Exit::Ok);

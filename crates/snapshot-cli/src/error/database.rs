@@ -148,7 +148,15 @@ impl From<RestoreError> for CliError {
             FailureKind::Restore
         };
         let wrong = wrong_kind_in(&error);
-        Self::new(kind, error)
+        let has_changed_database = matches!(
+            error,
+            RestoreError::NotDurable { .. } | RestoreError::WalTruncated { .. }
+        );
+        let error = Self {
+            has_changed_database,
+            ..Self::new(kind, error)
+        };
+        error
             .exiting(Exit::of_error(is_verdict))
             .advise(advice)
             .or_wrong_kind(wrong)

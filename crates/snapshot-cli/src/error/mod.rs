@@ -102,6 +102,8 @@ pub(crate) struct CliError {
     pub(crate) is_unsound: bool,
     /// Whether a sound snapshot or list was rejected, as it would be again.
     pub(crate) is_rejection: bool,
+    /// Whether the command failed after it had changed the database.
+    pub(crate) has_changed_database: bool,
     pub(crate) advice: Advice,
     /// The output that is complete although the command failed. It is printed in place of the
     /// advice.
@@ -117,6 +119,7 @@ impl CliError {
             exit: Exit::Unusable,
             is_unsound: false,
             is_rejection: false,
+            has_changed_database: false,
             advice: advice_on_unknown_number(&*cause),
             cause,
             completed: None,
