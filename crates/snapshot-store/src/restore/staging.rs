@@ -39,9 +39,12 @@ use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
 
 /// The file in the working directory that a run keeps locked. Its first line is the smallest number
 /// of a file that the run adds to the database. If tables are replaced, the second line has the ID
-/// and name of one of the old column families. RocksDB never uses the ID again, so the next run can
-/// tell whether the database had switched when this one was killed.
+/// and name of one of the old column families, or [`NO_TABLES`]. RocksDB never uses the ID again,
+/// so the next run can tell whether the database had switched when this one was killed.
 const MARKER: &str = "restore";
+
+/// The second line of a [`MARKER`] in a database that has no column family to replace.
+const NO_TABLES: &str = "none";
 
 /// The name of the old database in the working directory, once it is complete.
 pub(super) const OLD: &str = "old";
@@ -222,6 +225,8 @@ impl Staging {
         let mut families = manifest.families.iter();
         if let Some((id, family)) = families.find(|(_, family)| is_replaced(&family.name)) {
             writeln!(marker, "{id} {}", family.name)?;
+        } else if !manifest.families.is_empty() {
+            writeln!(marker, "{NO_TABLES}")?;
         }
 
         marker.sync_all()?;
@@ -461,8 +466,13 @@ fn move_or_remove_record(lock: &TargetLock, has_current: bool) -> Result<(), Res
 }
 
 /// Whether the run that wrote `marker` has replaced the tables: the old column family that it names
-/// is gone from the database's `manifest`.
+/// is gone from the database's `manifest`, or a database that had no tables has some now.
 fn has_switched(marker: &str, manifest: &Manifest) -> bool {
+    if marker.lines().nth(1) == Some(NO_TABLES) {
+        let mut families = manifest.families.values();
+        return manifest.families.is_empty() || families.any(|family| is_replaced(&family.name));
+    }
+
     let Some((id, name)) = replaced_family(marker) else {
         return false;
     };

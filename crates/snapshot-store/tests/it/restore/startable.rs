@@ -56,10 +56,14 @@ fn lock_of_a_read_only_backup_is_writable_by_the_owner_of_its_directory() {
 
 /// Creates a database whose only log has a corrupt record in the middle. Returns that log.
 fn database_with_corrupt_log(db: &Path) -> PathBuf {
+    database_with_families_and_corrupt_log(db, &[OTHER, "shard-1/status"])
+}
+
+fn database_with_families_and_corrupt_log(db: &Path, families: &[&str]) -> PathBuf {
     let mut creating = Options::default();
     creating.create_if_missing(true);
     let mut writer = Db::open(&creating, db).unwrap();
-    for family in [OTHER, "shard-1/status"] {
+    for family in families {
         writer.create_cf(family, &Options::default()).unwrap();
     }
     for key in ["before", "corrupt", "after"] {
@@ -126,6 +130,21 @@ fn repair_that_succeeds_has_the_complete_log_only_in_the_old_database() {
     assert_eq!(contents(&dir.path().join("db.old")), before);
     assert!(!log.with_extension("log.before-restore").exists());
     assert_whole(&db);
+}
+
+#[test]
+fn repair_keeps_an_old_database_that_has_none_of_the_replaced_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
+    database_with_families_and_corrupt_log(&db, &[OTHER]);
+    let before = contents(&db);
+
+    // A run that stops before the switch keeps nothing.
+    drop(build(&file, &db, &recovering(), &Progress::new()));
+    assert!(!dir.path().join("db.old").exists());
+
+    restored(&file, &db, &recovering()).unwrap();
+    assert_eq!(contents(&dir.path().join("db.old")), before);
 }
 
 #[test]
