@@ -2,13 +2,15 @@
 //! written again.
 #![no_main]
 
-#[path = "../../crates/snapshot-transport/src/catalog.rs"]
+#[path = "../../crates/snapshot-transport/src"]
 #[allow(
     dead_code,
     unfulfilled_lint_expectations,
     reason = "only reading and writing is used"
 )]
-mod catalog;
+mod transport {
+    pub(crate) mod catalog;
+}
 
 use fuzz as _;
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
@@ -19,7 +21,7 @@ use snapshot_trust::{
     Certificate, Committee, EncodingType, Network, RootHash, blob_id_of, plain_text,
 };
 
-use crate::catalog::Catalog;
+use crate::transport::catalog::Catalog;
 
 /// Checks that the seeds are valid documents: with other seeds the target might never get past a
 /// refusal.
