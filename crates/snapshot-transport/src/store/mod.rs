@@ -150,7 +150,7 @@ pub enum StoreError {
     /// A later release has published this file, so it is not replaced or removed.
     #[error(
         "newer software wrote {name} ({unknown}), so it stays as it is: use a newer version of \
-         this program, or delete the file if you know that it is corrupt"
+         this program, or delete it if you know that it is corrupt"
     )]
     Newer {
         name: String,

@@ -59,10 +59,7 @@ impl EpochFile {
         let bytes = store.read(&name, limit)?.unwrap_or_default();
 
         let unknown = match self {
-            Self::Snapshot => catalog
-                .newer_version(epoch)
-                .or_else(|| snapshot_version(&bytes))
-                .map(|version| format!("format version {version}")),
+            Self::Snapshot => snapshot_version(&bytes).map(format_version),
             Self::Metadata => catalog
                 .get(epoch)
                 .and_then(|entry| metadata_version(&bytes, entry.blob_id)),
@@ -72,10 +69,18 @@ impl EpochFile {
                 unknown_field(InvalidBlobsCertificate::from_json(&bytes).err())
             }
         };
-        match unknown {
-            Some(unknown) => Err(StoreError::Newer { name, unknown }),
-            None => Ok(()),
+        if let Some(unknown) = unknown {
+            return Err(StoreError::Newer { name, unknown });
         }
+
+        // The advice to delete what is corrupt must not name a sound snapshot.
+        if let (Self::Snapshot, Some(version)) = (self, catalog.newer_version(epoch)) {
+            return Err(StoreError::Newer {
+                name: format!("the record of epoch {epoch} under \"nodes\" in catalog.json"),
+                unknown: format_version(version),
+            });
+        }
+        Ok(())
     }
 }
 
@@ -112,6 +117,10 @@ pub fn has_newer_file(
         Err(StoreError::Newer { .. }) => Ok(true),
         Err(error) => Err(error),
     }
+}
+
+fn format_version(version: u32) -> String {
+    format!("format version {version}")
 }
 
 fn snapshot_version(beginning: &[u8]) -> Option<u32> {

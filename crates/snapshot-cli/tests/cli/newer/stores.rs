@@ -85,6 +85,23 @@ fn newer_epoch_leaves_the_older_one_to_fetch_and_bootstrap() {
 }
 
 #[test]
+fn newer_record_of_a_known_snapshot_is_named_in_place_of_the_file() {
+    let host = Host::new();
+    host.publish_newer("store", 12);
+    host.write("store/12/snapshot_epoch_12.bin", snapshot(12));
+
+    let publish = "publish 12.bin --to store --force";
+    host.run(publish)
+        .refused(3, &["record of epoch 12", "catalog.json"]);
+
+    let mut catalog = host.json("store/catalog.json");
+    let origins = field_at(&mut catalog, "nodes/*").as_object_mut();
+    origins.expect("origins").remove("12");
+    host.write("store/catalog.json", catalog.to_string());
+    host.run(publish).exits(0);
+}
+
+#[test]
 fn newer_epoch_of_a_peer_is_named_by_status() {
     let host = Host::new();
     host.publish_newer("peer", 12);
