@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -11,7 +11,8 @@ use percent_encoding::percent_decode_str;
 use snapshot_file::{Cancelled, Progress};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{
-    FetchError, FetchOptions, Location, Proof, fetch_invalid_blobs, read_catalog_and_location,
+    Event, FetchError, FetchOptions, Location, Proof, SourceError, fetch_invalid_blobs,
+    read_catalog_and_location,
 };
 use snapshot_trust::ShardCount;
 
@@ -141,9 +142,20 @@ pub(crate) fn lists(peers: &Peers, epoch: Epoch, options: &FetchOptions) -> List
         options.timeout = Some(options.timeout.unwrap_or(TIME_LIMIT).min(TIME_LIMIT));
 
         let progress = interrupt::cancellable_progress();
-        match fetch_invalid_blobs(&options, epoch, Some(*digest), &progress, &|_| {}) {
+        let newer = OnceLock::new();
+        let note_newer = |event: Event<'_>| {
+            if let Event::Lost(failure) = event
+                && let SourceError::Newer(cause) = &failure.reason
+            {
+                newer.get_or_init(|| cause.clone());
+            }
+        };
+
+        match fetch_invalid_blobs(&options, epoch, Some(*digest), &progress, &note_newer) {
             Ok(Some(fetched)) => Ok(fetched),
-            Ok(None) => Err("the file is missing or corrupt".to_owned()),
+            Ok(None) => Err(newer
+                .into_inner()
+                .unwrap_or_else(|| "the file is missing or corrupt".to_owned())),
             Err(error) => Err(one_line(&error)),
         }
     };

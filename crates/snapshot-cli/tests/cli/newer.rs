@@ -164,6 +164,7 @@ const KINDS: &[Kind] = &[
             PUBLISH_OTHER,
             PRUNE,
             FETCH_SIGNED,
+            "bootstrap --peer store --db new",
         ],
         unaffected: &[PUBLISH_NEXT, PRUNE],
     },
