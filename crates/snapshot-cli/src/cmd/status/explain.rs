@@ -22,8 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const MAX_MARKS: usize = 10;
 
 const NO_SNAPSHOT: &str = "a running node writes one at the next epoch boundary, unless it is \
-                           catching up; a node that has lost its database needs `bootstrap` before \
-                           it starts (docs/recovery.md, \"A lost database\")";
+                           catching up; a node that has lost its database needs `bootstrap`, even \
+                           if it has started again (docs/recovery.md, \"A lost database\")";
 const SAME_ROWS: &str = "the tables that both snapshots have are equal, and only the framings or \
                          format versions differ, so no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
