@@ -6,7 +6,7 @@
 //! entry. Loading uses write batches. There is one thread. The baseline leaves out three steps of
 //! upstream's node that are not needed: a second pass for the digest, renaming the file, and
 //! collecting rows that were read. [`create`] writes the sealed framing, so that both sides write
-//! the same bytes. [`write_at_boundary`] is the node's own way with all its steps.
+//! the same bytes. `write_at_boundary` is the node's own way with all its steps.
 
 use std::fs::{self, File};
 use std::hash::Hasher as _;
