@@ -318,9 +318,9 @@ impl SnapshotHook {
     /// the handler of `EpochChangeStart`, where that writer would start. Mode `live` is the
     /// fastest.
     ///
-    /// It returns once the file is verified and durable, and does not wait for the list of invalid
-    /// blobs or for digests. It waits at most `checkpoint_timeout_secs` for the capture, and as
-    /// long again for the file.
+    /// The call returns once the file is verified and durable, and does not wait for the list of
+    /// invalid blobs or for digests. It waits at most `checkpoint_timeout_secs` for the capture,
+    /// and as long again for the file.
     ///
     /// # Errors
     ///

@@ -50,7 +50,7 @@
 //!
 //!     match hook.write_snapshot(boundary, version).await {
 //!         Ok(file) => Ok(file.path),
-//!         // The tables are not those of the boundary, so no writer may run.
+//!         // The tables are not at the boundary, so no writer may run.
 //!         Err(skipped @ SnapshotFileError::Skipped(_)) => Err(skipped.into()),
 //!         // The hook has logged and counted the cause.
 //!         Err(_) => run_own_writer(boundary).await,

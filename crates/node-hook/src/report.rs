@@ -53,7 +53,7 @@ impl Report {
     fn count_and_log(&self, stage: Stage, error: &HookError) {
         match *error {
             HookError::Stopped => {
-                return info!("stopped; the next start goes on with the snapshot");
+                return info!("stopped; the next start resumes the snapshot");
             }
             HookError::Released(_) => return,
             // Startup, a replayed boundary and the digests all meet the same cause.

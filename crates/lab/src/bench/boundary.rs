@@ -30,7 +30,7 @@ const WRITE_INTERVAL: Duration = Duration::from_micros(2500);
 /// Released nodes write this version.
 const VERSION: FormatVersion = FormatVersion::V1;
 
-/// Who writes the file, and where the node waits for it.
+/// The writer that is measured, and the place at which the node waits for its file.
 #[derive(Clone, Copy)]
 enum Side {
     Baseline,
@@ -103,7 +103,7 @@ impl Bench {
     }
 }
 
-/// Reads the table files of the blob info tables into the page cache, without those of slivers.
+/// Reads the files of the blob info tables into the page cache. Sliver files are not read.
 fn warm_tables(node: &BenchNode) -> Result<()> {
     for file in node.tables.database().live_files()? {
         if !file.column_family_name.starts_with("shard-") {

@@ -9,8 +9,8 @@ use snapshot_format::Epoch;
 /// The number of crashes after which an epoch is left alone. A single one may have another cause.
 pub(super) const MAX_CRASHES: u32 = 2;
 
-/// What an attempt does. Each kind has its own count, so that a node still gets its complete
-/// snapshot after the list or a digest has crashed.
+/// The kind of work in an attempt. Each kind has its own count, so that a node still gets its
+/// complete snapshot after the list or a digest has crashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
     /// Verifying a snapshot file that exists already.

@@ -14,7 +14,7 @@ use super::position::{Boundary, Position};
 use crate::error::Result;
 use crate::output::{Output, one_line};
 
-/// What a directory claims about its database.
+/// The labels of a directory, such as its name, which are checked against its database.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Labels {
     name: Option<Epoch>,

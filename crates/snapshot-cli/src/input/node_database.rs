@@ -6,7 +6,7 @@ use super::position::Position;
 use crate::error::Result;
 use crate::output::Output;
 
-/// What to do about a database that is behind a snapshot of its own node.
+/// The advice for a database that is behind a snapshot of its own node.
 pub(crate) const ADVICE_IF_BEHIND: &str = "if the database was lost, recover the node \
     (docs/recovery.md, \"A lost database\"); if it is from a backup, let the node catch up";
 

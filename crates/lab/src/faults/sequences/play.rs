@@ -19,7 +19,7 @@ use crate::node::tables::Tables;
 
 const REPAIR: &str = "--replace-tables --allow-other-blobs";
 
-/// What all sequences share.
+/// The initial state and the measurements that all sequences share.
 pub(super) struct Setting {
     pub(super) first_state: State,
     /// The number of operations in each phase of a typical run.

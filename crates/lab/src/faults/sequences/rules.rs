@@ -21,7 +21,7 @@ use crate::node::tables::Tables;
 const CURRENT: &str = "db/CURRENT";
 const KEPT: &str = "db.old/CURRENT";
 
-/// What a program yields on the directory, or the message with which it fails.
+/// The result of running a program on the directory, or its error message.
 type Outcome<T> = Result<T, String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

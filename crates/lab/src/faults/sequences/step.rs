@@ -18,7 +18,7 @@ pub(super) enum Step {
     },
     /// The directory is replaced by a copy of itself, with other inodes and times.
     Copy,
-    /// The database's files are replaced by those of the node's own backup.
+    /// The node's own backup replaces the database's files.
     Backup { is_read_only: bool },
     /// The disk corrupts a record of the WAL.
     CorruptWal,

@@ -96,7 +96,7 @@ impl StateDir {
             .collect()
     }
 
-    /// Replaces the records of the node `key`. Those of a later format version stay, unless
+    /// Replaces the records of the node `key`. Records of a later format version stay, unless
     /// `records` has their epoch.
     pub(super) fn save_records(
         &self,

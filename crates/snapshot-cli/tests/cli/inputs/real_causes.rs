@@ -350,7 +350,7 @@ fn restore_names_the_database_that_an_earlier_repair_has_kept() {
     let repair = "restore s.bin --db db --replace-tables";
     command(dir.path(), &format!("{repair} --keep-old")).exits(0);
 
-    // It is named even if the command then fails.
+    // The kept database is named even if the command then fails.
     command(dir.path(), "restore missing.bin --db db --replace-tables")
         .refused(3, &["an earlier repair has kept", "db.old"]);
 }
