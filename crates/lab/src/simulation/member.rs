@@ -256,7 +256,8 @@ impl<'a> Member<'a> {
         self.injector.begin_boundary(hold);
         {
             let dangers = &mut self.injector.lock().dangers;
-            dangers.reach(epoch, self.epoch.fatal_step.filter(|_| is_last));
+            let fatal_step = if is_last { self.epoch.fatal_step } else { None };
+            dangers.reach(epoch, fatal_step);
             dangers.is_scarce_at_boundary = is_last && self.epoch.is_disk_scarce;
         }
         let node = self.node.as_mut().context(Stopped)?;

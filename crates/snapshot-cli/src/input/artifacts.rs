@@ -63,8 +63,11 @@ pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
 
 /// Fails if the directory of snapshots `dir`, or its storage path, belongs to a backup repository.
 pub(crate) fn require_no_backup(dir: &Path) -> io::Result<()> {
-    let storage_path = dir.parent().filter(|_| dir.ends_with(SNAPSHOTS));
-    let Some(repository) = snapshot_file::backup_repository(storage_path.unwrap_or(dir)) else {
+    let storage_path = match dir.parent() {
+        Some(parent) if dir.ends_with(SNAPSHOTS) => parent,
+        _ => dir,
+    };
+    let Some(repository) = snapshot_file::backup_repository(storage_path) else {
         return Ok(());
     };
     Err(io::Error::other(format!(

@@ -88,9 +88,12 @@ impl Position {
         if self.collected >= self.restored {
             return self.collected;
         }
+        if self.may_be_catching_up {
+            return self.restored;
+        }
         // A node that has caught up, and has not collected garbage since its restore, may be in any
         // epoch.
-        self.restored.filter(|_| self.may_be_catching_up)
+        None
     }
 
     /// Whether the database shows that it lacks events from before `boundary`.
