@@ -15,12 +15,12 @@ use snapshot_format::{
     TransactionDigest,
 };
 use snapshot_tools::compare::{Located, compare_versioned};
-use snapshot_tools::diff::{Cause, Collector, diff_versioned};
+use snapshot_tools::diff::{Cause, Collector, diff_any};
 use snapshot_tools::fingerprint::{
     AnyFocus, InputKind, Prefix, VersionedFingerprint, VersionedFingerprinter,
 };
 use snapshot_tools::header::Origin;
-use snapshot_tools::row::Row;
+use snapshot_tools::row::AnyRow;
 use snapshot_tools::rows::Rows;
 use snapshot_tools::side::Sides;
 use snapshot_tools::table::AnyTable;
@@ -65,9 +65,9 @@ fn differences(snapshots: &Sides<Snapshot>, order: Framing, epoch: Epoch) {
     let mut found = Vec::new();
     let mut cursors = [a, b].map(|rows| Cursor(rows.iter().peekable()));
     let [from_a, from_b] = &mut cursors;
-    let walked = diff_versioned(from_a, from_b, order, &mut collector, |row| {
+    let walked = diff_any(from_a, from_b, order, &mut collector, |row| {
         assert_eq!(row.fields.is_empty(), row.only().is_some());
-        found.push((row.table, row.key, row.rows.a, row.rows.b));
+        found.push((row.table, row.key, row.rows.a.clone(), row.rows.b.clone()));
         Ok::<(), Infallible>(())
     });
     walked.expect("all rows can be read");
@@ -76,7 +76,7 @@ fn differences(snapshots: &Sides<Snapshot>, order: Framing, epoch: Epoch) {
         .map(|(place, table)| {
             let [a, b] = [a, b].map(|rows| {
                 rows.get(&place)
-                    .and_then(|row| Row::of(&item(place.1, row)))
+                    .and_then(|row| AnyRow::of(&item(place.1, row)))
             });
             (table, place.1, a, b)
         })

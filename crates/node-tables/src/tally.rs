@@ -7,7 +7,8 @@ use std::cmp::Ordering;
 use std::num::NonZeroU32;
 
 use snapshot_format::{
-    BlobId, Epoch, EventId, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo,
+    BlobId, CommonFields, Epoch, EventId, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo,
+    SectionId, Table,
 };
 
 use crate::aggregate::{
@@ -44,26 +45,40 @@ pub struct PermanentObject {
 }
 
 impl BlobObject {
-    /// The blob ID and object of a row of `per_object_blob_info`; `None` if the row is marked as
-    /// deleted.
+    /// The blob ID and object in a row of any variant; `None` if the row is not an object, or is
+    /// marked as deleted.
+    #[inline]
     #[must_use]
-    pub fn owned(object_id: ObjectId, row: &PerObjectBlobInfo) -> Option<(BlobId, Self)> {
-        let PerObjectBlobInfo::V1(row) = *row;
-        let object = match row {
-            _ if row.deleted => return None,
-            _ if row.deletable => Self::Deletable {
-                certified_epoch: row.certified_epoch,
-                end_epoch: row.end_epoch,
+    pub fn of(object_id: ObjectId, row: &CommonFields) -> Option<(BlobId, Self)> {
+        let blob_id = row.blob_id?;
+        if row.deleted == Some(true) {
+            return None;
+        }
+
+        let certified_epoch = row.certified_epoch;
+        let object = match row.end_epoch {
+            None => Self::Pooled { certified_epoch },
+            Some(end_epoch) if row.deletable == Some(true) => Self::Deletable {
+                certified_epoch,
+                end_epoch,
             },
-            _ => Self::Permanent(PermanentObject {
+            Some(end_epoch) => Self::Permanent(PermanentObject {
                 object_id,
-                registered_epoch: row.registered_epoch,
-                certified_epoch: row.certified_epoch,
-                end_epoch: row.end_epoch,
-                event: row.event,
+                registered_epoch: row.registered_epoch?,
+                certified_epoch,
+                end_epoch,
+                event: row.event?,
             }),
         };
-        Some((row.blob_id, object))
+        Some((blob_id, object))
+    }
+
+    /// As [`Self::of`], for the first variant of a row of `per_object_blob_info`.
+    #[must_use]
+    pub fn owned(object_id: ObjectId, row: &PerObjectBlobInfo) -> Option<(BlobId, Self)> {
+        let section = SectionId::Table(Table::PerObjectBlobInfo);
+        let row = CommonFields::read(section, &row.encode());
+        Self::of(object_id, &row.expect("an encoded value is canonical"))
     }
 
     /// The blob ID and object of a row of `per_object_pooled_blob_info`.

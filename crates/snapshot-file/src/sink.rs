@@ -218,10 +218,7 @@ impl From<io::Error> for OutputError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use snapshot_format::{
-        Encoder, Epoch, FormatVersion, ObjectId, Record, SealedHeader, StoragePoolInfo,
-        StoragePoolInfoV1, Table,
-    };
+    use snapshot_format::{Encoder, Epoch, FormatVersion, ObjectId, SealedHeader, Table};
 
     #[test]
     fn without_a_thread_the_digest_is_the_same() {
@@ -237,15 +234,13 @@ mod tests {
         let rows = (0..70_000_u32).map(|number| {
             let mut key = [7; ObjectId::LEN];
             key[..4].copy_from_slice(&number.to_be_bytes());
-            let pool = StoragePoolInfo::V1(StoragePoolInfoV1 {
-                start_epoch: Epoch(1),
-                end_epoch: Epoch(number),
-            });
-            (ObjectId::new(key), Record::StoragePoolInfo(pool))
+            // The variant, the start epoch and the end epoch of a pool.
+            let value = [&[0][..], &1_u32.to_le_bytes(), &number.to_le_bytes()].concat();
+            (ObjectId::new(key), value)
         });
         let mut expected = ContentHasher::new();
-        for (key, record) in rows.clone() {
-            expected.row(Table::StoragePoolInfo, &key, &record.encode());
+        for (key, value) in rows.clone() {
+            expected.row(Table::StoragePoolInfo, &key, &value);
         }
         let expected = expected.finish();
         for hasher in hashers {
@@ -256,8 +251,10 @@ mod tests {
             let header = SealedHeader::offline(Epoch(7));
             let mut encoder = Encoder::sealed_versioned(WriteSink(out), &header, FormatVersion::V1)
                 .expect("a header");
-            for (key, record) in rows.clone() {
-                encoder.record(&key, &record).expect("a row");
+            for (key, value) in rows.clone() {
+                encoder
+                    .entry(Table::StoragePoolInfo, key.as_bytes(), &value)
+                    .expect("a row");
             }
             let (file, content) = encoder
                 .finish_versioned()

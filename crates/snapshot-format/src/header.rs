@@ -46,6 +46,11 @@ impl core::fmt::Display for ChunkPosition {
 }
 
 /// The header of a sealed snapshot: 94 bytes with an event ID, 53 without.
+///
+/// ```text
+/// header       := epoch event_cursor prev_snapshot_blob_id chunk_index chunk_count     SF-040
+/// event_cursor := option(event_id) element_index
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SealedHeader {
@@ -101,7 +106,7 @@ impl SealedHeader {
         Ok(header)
     }
 
-    /// Checks the chunk position, which the types do not.
+    /// SF-041: checks the chunk position, which the types do not.
     pub(crate) fn check(&self) -> Result<(), ValueError> {
         if self.chunk.index < self.chunk.count {
             Ok(())
@@ -113,7 +118,11 @@ impl SealedHeader {
     }
 }
 
-/// The header of a counted snapshot.
+/// The header of a counted snapshot: 54 bytes.
+///
+/// ```text
+/// header := epoch 0x00 event_id next_event_index     SF-040; 0x00 is the cursor's variant
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CountedHeader {
@@ -223,7 +232,7 @@ impl Header {
         }
     }
 
-    /// Checks that the file is an entire snapshot.
+    /// Checks that the file is an entire snapshot (SF-050).
     ///
     /// # Errors
     ///

@@ -83,6 +83,7 @@ pub mod limits;
 mod location;
 mod order;
 mod record;
+mod row_fields;
 mod section;
 mod size;
 mod table;
@@ -106,9 +107,11 @@ pub use invalid_blobs::{
 };
 pub use location::{Location, Section};
 pub use record::{
-    InvalidBlob, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
-    PerObjectPooledBlobInfoV1, Record, StoragePoolInfo, StoragePoolInfoV1, validate,
+    FieldData, FieldKind, FieldSpec, InvalidBlob, PerObjectBlobInfo, PerObjectBlobInfoV1,
+    PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1, Record, StoragePoolInfo, StoragePoolInfoV1,
+    validate,
 };
+pub use row_fields::CommonFields;
 pub use section::{RawRow, SectionId};
 pub use size::{marks_size, max_size, size};
 pub use table::{PerTable, Table};

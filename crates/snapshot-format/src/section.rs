@@ -7,7 +7,7 @@
 use core::fmt;
 
 use crate::framing::Framing;
-use crate::id::{BlobId, ObjectId};
+use crate::id::ObjectId;
 use crate::record::{self, InvalidBlob};
 use crate::table::{PerTable, Table};
 use crate::value::ValueError;
@@ -61,9 +61,10 @@ impl SectionId {
 
     /// Checks that `value` is the canonical BCS of a known variant.
     pub(crate) fn validate(self, key: &ObjectId, value: &[u8]) -> Result<(), ValueError> {
+        let _ = key;
         match self {
             Self::Table(table) => record::validate(table, value),
-            Self::Marks => InvalidBlob::decode(BlobId::new(*key.as_bytes()), value).map(drop),
+            Self::Marks => record::mark::read_fields(value, |_, _| {}).map(drop),
         }
     }
 

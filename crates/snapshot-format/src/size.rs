@@ -8,8 +8,9 @@ use crate::framing::Framing;
 use crate::header::{ChunkPosition, CountedHeader, Header, SealedHeader};
 use crate::id::{Epoch, EventId, TransactionDigest};
 use crate::limits::KEY_LEN;
-use crate::record::{InvalidBlob, PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo};
-use crate::table::{PerTable, Table};
+use crate::record::InvalidBlob;
+use crate::section::SectionId;
+use crate::table::PerTable;
 use crate::version::{FormatVersion, Versioned};
 
 /// Length in bytes of a snapshot of `version` with `header` and no entries.
@@ -65,11 +66,7 @@ pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
         }),
     };
     let entries = counts.iter().map(|(table, count)| {
-        let value_len = match table {
-            Table::PerObjectBlobInfo => PerObjectBlobInfo::MAX_LEN,
-            Table::PerObjectPooledBlobInfo => PerObjectPooledBlobInfo::MAX_LEN,
-            Table::StoragePoolInfo => StoragePoolInfo::MAX_LEN,
-        };
+        let value_len = SectionId::Table(table).max_value_len();
         count.saturating_mul(entry_size(framing, value_len))
     });
     entries.fold(empty_size(&header, FormatVersion::V1), u64::saturating_add)

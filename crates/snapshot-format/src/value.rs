@@ -57,7 +57,8 @@ pub enum ValueError {
     Invalid { what: &'static str },
 }
 
-/// A strict BCS reader that parses a value in place, field by field, without allocating.
+/// A strict BCS reader that parses a value in place, field by field, without allocating. Its
+/// methods are the rules of SF-060 and SF-061.
 ///
 /// # Errors
 ///

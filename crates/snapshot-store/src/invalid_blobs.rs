@@ -15,8 +15,8 @@ use std::path::Path;
 
 use snapshot_file::{Hashing, Progress, SnapshotReader, Stage, Unit};
 use snapshot_format::{
-    BlobId, Epoch, Event, InvalidBlob, InvalidBlobs, Item, PerObjectBlobInfo,
-    PerObjectPooledBlobInfo, Table, ValueError,
+    BlobId, CommonFields, Epoch, Event, InvalidBlob, InvalidBlobs, Item, SectionId, Table,
+    ValueError,
 };
 
 use crate::marks::{InvalidBlobsScanError, decode_mark, for_each_mark, row_error, scan_error};
@@ -220,22 +220,13 @@ struct CertifiedObject {
 /// The object in a row of a snapshot's table; `None` if the object is deleted or not certified, or
 /// the row is a storage pool.
 fn certified_object(table: Table, value: &[u8]) -> Result<Option<CertifiedObject>, ValueError> {
-    let (blob_id, certified_epoch) = match table {
-        Table::PerObjectBlobInfo => {
-            let PerObjectBlobInfo::V1(row) = PerObjectBlobInfo::decode(value)?;
-            // A deleted object keeps its row until the next garbage collection.
-            if row.deleted {
-                return Ok(None);
-            }
-            (row.blob_id, row.certified_epoch)
-        }
-        Table::PerObjectPooledBlobInfo => {
-            let PerObjectPooledBlobInfo::V1(row) = PerObjectPooledBlobInfo::decode(value)?;
-            (row.blob_id, row.certified_epoch)
-        }
-        Table::StoragePoolInfo => return Ok(None),
-    };
-    Ok(certified_epoch.map(|certified_epoch| CertifiedObject {
+    let row = CommonFields::read(SectionId::Table(table), value)?;
+    // A deleted object keeps its row until the next garbage collection.
+    if row.deleted == Some(true) {
+        return Ok(None);
+    }
+    let object = row.blob_id.zip(row.certified_epoch);
+    Ok(object.map(|(blob_id, certified_epoch)| CertifiedObject {
         blob_id,
         certified_epoch,
     }))

@@ -155,4 +155,4 @@ pub use scan::{Row, RowCursor, ScanError, TableView};
 pub use snapshot_file::verify_file;
 #[doc(hidden)]
 pub use snapshot_file::{Progress, ReadError, SnapshotSummary, VerifyError};
-pub use writer::{CreateOptions, create_file_versioned, create_versioned, row};
+pub use writer::{CreateOptions, create_file_versioned, create_versioned, row, row_value};

@@ -17,7 +17,7 @@ use snapshot_file::publish::Replace;
 use snapshot_file::{ContentWriter, OutputError, Progress, SnapshotSummary};
 use snapshot_format::{
     AmendableSink, Digest, EncodeError, Encoder, EntryBlock, EntryError, FormatVersion, Framing,
-    Header, ObjectId, PerTable, Record, SectionId, Sink, Table, Versioned,
+    Header, ObjectId, PerTable, Record, SectionId, Sink, Table, ValueError, Versioned, validate,
 };
 
 use crate::blocks::Rows;
@@ -52,26 +52,50 @@ impl CreateOptions {
     }
 }
 
-/// Reads a single row; `None` if the database lacks it.
+/// Reads the value of a single row, in any known variant; `None` if the database lacks the row.
 ///
 /// # Errors
 ///
 /// If the row cannot be read, or a snapshot could not hold its value.
+pub fn row_value(
+    database: &Database,
+    table: Table,
+    key: &ObjectId,
+) -> Result<Option<Vec<u8>>, CreateError> {
+    read_row(database, table, key, |value| {
+        validate(table, value).map(|()| value.to_vec())
+    })
+}
+
+/// As [`row_value`], and decodes the value.
+///
+/// # Errors
+///
+/// As [`row_value`], and if the value is not in its first variant.
 pub fn row(
     database: &Database,
     table: Table,
     key: &ObjectId,
 ) -> Result<Option<Record>, CreateError> {
+    read_row(database, table, key, |value| Record::decode(table, value))
+}
+
+fn read_row<T>(
+    database: &Database,
+    table: Table,
+    key: &ObjectId,
+    decode: impl FnOnce(&[u8]) -> Result<T, ValueError>,
+) -> Result<Option<T>, CreateError> {
     let value = get(database, table.into(), key.as_bytes());
     let Some(value) = value.map_err(|source| CreateError::scan(database, source))? else {
         return Ok(None);
     };
 
-    let record = Record::decode(table, &value).map_err(|source| {
+    let row = decode(&value).map_err(|source| {
         let key = *key;
         CreateError::entry(database, EntryError::InvalidValue { table, key, source })
     })?;
-    Ok(Some(record))
+    Ok(Some(row))
 }
 
 /// Writes a snapshot of `version` with the rows in `view` to `out`. For version 2, `view` must

@@ -1,5 +1,5 @@
 //! Rows of all tables in one set of columns, for queries, spreadsheets and other programs. The
-//! command line writes them in several formats.
+//! columns are closed, and hold the first variant of each value.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap as _, Serializer};
 use snapshot_format::{BlobId, Epoch, ObjectId, Record, Table, TransactionDigest};
 
-use crate::row::Row;
+use crate::closed::Row;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl Row {
     /// The cells after the first column, which is [`Self::table`], in the order of [`NAMES`].
     #[must_use]
     pub fn cells(&self) -> [Cell; COLUMNS - 1] {
-        let row = self.values();
+        let row = self.open().common();
         let epoch = |epoch: Option<Epoch>| epoch.map_or(Cell::Null, Cell::Epoch);
         let flag = |flag: Option<bool>| flag.map_or(Cell::Null, Cell::Flag);
         let digest = row.event.map(|event| event.tx_digest);

@@ -15,6 +15,8 @@ use serde::ser::SerializeStruct as _;
 use serde::{Serialize, Serializer};
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, ObjectId};
 
+use crate::any_row::{AnyChange, AnyRow};
+use crate::closed::closed_changes;
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
 pub use crate::compat::{Comparison, Group, OfEpoch, TableDifference, compare};
@@ -24,8 +26,7 @@ use crate::fingerprint::{
     InputKind, Part, PartDigest, Prefix, RangePrint, RowDigest, RowPrint, VersionedFingerprint,
 };
 use crate::groups::{by_epoch, by_key, largest_first};
-use crate::header::{HeaderDifference, HeaderFacts, Origin};
-use crate::row::Row;
+use crate::header::{AnyHeaderChange, HeaderDifference, HeaderFacts, Origin, closed_differences};
 use crate::side::Sides;
 use crate::table::AnyTable;
 
@@ -40,6 +41,10 @@ pub struct VersionedEpoch {
     #[serde(flatten)]
     pub vote: Vote,
     /// Inputs whose header contradicts the header of the first input of the first group.
+    #[serde(rename = "headers")]
+    pub any_headers: Vec<AnyHeaderOutlier>,
+    /// As `any_headers`, with only the fields of versions 1 and 2.
+    #[serde(skip)]
     pub headers: Vec<HeaderOutlier>,
     /// Inputs whose header lacks a field that another input's header has.
     pub unsaid: Vec<Unsaid>,
@@ -83,6 +88,8 @@ pub struct VersionedDifference {
     /// The inputs, one of each group, whose fingerprints locate the difference most closely.
     pub inputs: Sides<usize>,
     pub located: Located,
+    /// The fields that differ, in any variant, if the difference is in a [`Located::Row`].
+    pub changes: Vec<AnyChange>,
 }
 
 /// The names of fields that the header of an input lacks, and that are therefore not compared.
@@ -92,7 +99,16 @@ pub struct Unsaid {
     pub fields: Vec<&'static str>,
 }
 
-/// An input whose header differs from that of the first input of the first group.
+/// An input whose header differs from the header of the first input of the first group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct AnyHeaderOutlier {
+    pub input: usize,
+    /// The fields that differ. `b` is the value of this input.
+    pub fields: Vec<AnyHeaderChange>,
+}
+
+/// An [`AnyHeaderOutlier`] with only the fields of versions 1 and 2.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HeaderOutlier {
     pub input: usize,
@@ -121,7 +137,8 @@ pub enum Located {
         only: Sides<Vec<ObjectId>>,
         differ: Vec<ObjectId>,
     },
-    /// In the fields of one row.
+    /// In the fields of one row. [`VersionedDifference::changes`] also has the fields of later
+    /// variants.
     Row {
         key: ObjectId,
         fields: Vec<FieldChange>,
@@ -155,7 +172,7 @@ impl VersionedEpoch {
     /// Whether all inputs have the same version, rows and header fields.
     #[must_use]
     pub fn agree(&self) -> bool {
-        self.vote.groups.len() <= 1 && self.headers.is_empty() && !self.versions_differ
+        self.vote.groups.len() <= 1 && self.any_headers.is_empty() && !self.versions_differ
     }
 }
 
@@ -170,7 +187,7 @@ impl Serialize for VersionedDifference {
             },
             Row {
                 key: FieldValue,
-                fields: &'a [FieldChange],
+                fields: &'a [AnyChange],
             },
             #[serde(untagged)]
             Other(&'a Located),
@@ -181,9 +198,9 @@ impl Serialize for VersionedDifference {
                 only: Sides::new(ids(&only.a), ids(&only.b)),
                 differ: ids(differ),
             },
-            Located::Row { key, fields } => WithIds::Row {
+            Located::Row { key, .. } => WithIds::Row {
                 key: self.table.id(*key),
-                fields,
+                fields: &self.changes,
             },
             other => WithIds::Other(other),
         };
@@ -218,7 +235,7 @@ fn facts(print: &VersionedFingerprint) -> HeaderFacts {
         InputKind::Database => Origin::Assumed,
         InputKind::File | InputKind::Stdin => Origin::Found,
     };
-    HeaderFacts::new(&print.header, origin)
+    HeaderFacts::of(print.versioned.map(|()| print.header), origin)
 }
 
 fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
@@ -228,17 +245,23 @@ fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
     let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
     let (mut headers, mut unsaid) = (Vec::new(), Vec::new());
     for (&(input, _), facts) in members.iter().zip(&all) {
-        let fields = reference.map_or_else(Vec::new, |reference| reference.differences(facts));
-        headers.push(HeaderOutlier { input, fields });
+        let fields = reference.map_or_else(Vec::new, |reference| reference.changes(facts));
+        headers.push(AnyHeaderOutlier { input, fields });
         let fields = facts.unsaid(&all);
         unsaid.push(Unsaid { input, fields });
     }
     headers.retain(|header| !header.fields.is_empty());
     unsaid.retain(|unsaid| !unsaid.fields.is_empty());
+
+    let closed = |outlier: &AnyHeaderOutlier| HeaderOutlier {
+        input: outlier.input,
+        fields: closed_differences(&outlier.fields),
+    };
     VersionedEpoch {
         epoch,
         vote: rows,
-        headers,
+        headers: headers.iter().map(closed).collect(),
+        any_headers: headers,
         unsaid,
         versions_differ,
         marks: split_in_newer_tables(first, oldest_version(members)),
@@ -309,16 +332,16 @@ fn tables(
             if (one.rows, one.digest) == (other.rows, other.digest) {
                 return None;
             }
+            let (located, changes) = match (&one.range, &other.range) {
+                (Some(one), Some(other)) if one.prefix == other.prefix => within(table, one, other),
+                _ => (Located::Unknown, Vec::new()),
+            };
             Some(VersionedDifference {
                 table,
                 rows: Sides::new(one.rows, other.rows),
                 inputs: Sides::new(*a, *b),
-                located: match (&one.range, &other.range) {
-                    (Some(one), Some(other)) if one.prefix == other.prefix => {
-                        within(table, one, other)
-                    }
-                    _ => Located::Unknown,
-                },
+                located,
+                changes,
             })
         });
         // Of several equally close results, this is the first.
@@ -338,22 +361,26 @@ fn closeness(located: &Located) -> (u8, u8) {
     }
 }
 
-/// Locates the difference within a range that both fingerprints examine.
-fn within(table: AnyTable, one: &RangePrint, other: &RangePrint) -> Located {
+/// Locates the difference within a range that both fingerprints examine. If that range is a single
+/// row, also returns the fields that differ.
+fn within(table: AnyTable, one: &RangePrint, other: &RangePrint) -> (Located, Vec<AnyChange>) {
     let prefix = one.prefix;
     if (one.rows, one.digest) == (other.rows, other.digest) {
-        return Located::Elsewhere { prefix };
+        return (Located::Elsewhere { prefix }, Vec::new());
     }
     if let (Part::Row(a), Part::Row(b), Some(key)) = (&one.part, &other.part, prefix.as_key())
-        && let (Ok(a), Ok(b)) = (Row::decode(table, key, a), Row::decode(table, key, b))
+        && let (Ok(a), Ok(b)) = (AnyRow::new(table, key, a), AnyRow::new(table, key, b))
     {
-        let fields = a.values().changes(&b.values());
-        return Located::Row { key, fields };
+        let changes = a.changes(&b);
+        let fields = closed_changes(&changes);
+        return (Located::Row { key, fields }, changes);
     }
-    match (rows(table, one), rows(table, other)) {
+
+    let located = match (rows(table, one), rows(table, other)) {
         (Some(a), Some(b)) => keys(&a, &b),
         _ => ranges(one, other),
-    }
+    };
+    (located, Vec::new())
 }
 
 /// The digests of all rows by their keys; `None` if there are too many to be listed.

@@ -6,9 +6,11 @@
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::{
-    ContentDigest, Epoch, Event, FormatVersion, Framing, Header, Item, PerTable, Table,
+    ContentDigest, Epoch, Event, FormatVersion, Framing, Header, Item, PerTable, Table, Versioned,
 };
 
+use crate::any_row::AnyRow;
+use crate::closed::Row;
 use crate::compare::{
     HeaderOutlier, Located, Unsaid, VersionedDifference, VersionedGroup, compare_versioned,
 };
@@ -19,6 +21,7 @@ use crate::fingerprint::{
     Digests, DocumentError, InputKind, Prefix, TablePrint, VersionedFingerprint,
     VersionedFingerprinter,
 };
+use crate::header::HeaderFacts;
 use crate::overview::checks::{Check, check_tables};
 use crate::overview::compare::{Divergence, divergence_with};
 use crate::overview::{self, Overview};
@@ -194,6 +197,7 @@ impl From<Fingerprint> for VersionedFingerprint {
             digests: print.digests,
             content: print.content,
             tables: Tables::new(print.tables, None),
+            versioned: Versioned::v1(()),
         }
     }
 }
@@ -361,6 +365,16 @@ impl overview::Collector {
     }
 }
 
+impl Row {
+    /// As [`AnyRow::of`], but also `None` for a row of a later variant.
+    #[doc(hidden)]
+    #[deprecated = "use `AnyRow::of`, which supports every variant of a value"]
+    #[must_use]
+    pub fn of(item: &Item<'_>) -> Option<Self> {
+        Self::closed(&AnyRow::of(item)?).ok()
+    }
+}
+
 impl RowSender {
     /// Sends the next event of a decoder. Only rows of `wanted` tables are sent.
     #[doc(hidden)]
@@ -374,7 +388,9 @@ impl RowSender {
 #[deprecated = "use `divergence_versioned`, which supports every format version"]
 #[must_use]
 pub fn divergence(overviews: &[&Overview]) -> Divergence {
-    divergence_with(overviews, |index| {
+    let facts = |overview: &&Overview| HeaderFacts::new(&overview.header, overview.origin);
+    let headers: Vec<HeaderFacts> = overviews.iter().map(facts).collect();
+    divergence_with(overviews, &headers, |index| {
         overviews.get(index).map(|overview| &overview.ranges)
     })
 }

@@ -1,9 +1,11 @@
 //! Selects rows by table, pool, end epoch and certification.
 
-use snapshot_format::{BlobId, Epoch, ObjectId, Record, Table};
+use snapshot_format::{Epoch, ObjectId, Record, Table};
 
-use crate::fields::RowFields;
-use crate::row::Row;
+use crate::any_row::AnyRow;
+use crate::closed::Row;
+pub use crate::closed::{blob_id, pool_id};
+use crate::table::AnyTable;
 
 /// Conditions that a row must meet. By default there are none, and every row is selected.
 ///
@@ -25,45 +27,34 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// As [`Self::admits`], for a row of any table. A mark has none of the fields, so every
-    /// condition excludes it.
+    /// Whether the row meets all conditions. A mark has none of the fields, so every condition
+    /// excludes it.
     #[must_use]
-    pub fn admits_row(&self, row: &Row) -> bool {
-        match row {
-            Row::Object(key, record) => self.admits(key, record),
-            Row::Mark(_) => *self == Self::default(),
-        }
-    }
-
-    /// Whether the row meets all conditions.
-    #[must_use]
-    pub fn admits(&self, key: &ObjectId, record: &Record) -> bool {
-        let row = RowFields::new(record);
+    pub fn admits_any(&self, row: &AnyRow) -> bool {
+        let fields = row.common();
         let ends = |limit: Option<Epoch>, is_met: fn(&Epoch, &Epoch) -> bool| {
-            limit.is_none_or(|limit| row.end_epoch.is_some_and(|end| is_met(&end, &limit)))
+            limit.is_none_or(|limit| fields.end_epoch.is_some_and(|end| is_met(&end, &limit)))
         };
-        let is_certified = row.blob_id.map(|_| row.certified_epoch.is_some());
-        let pool = pool_id(key, record);
-        (self.tables.is_empty() || self.tables.contains(&record.table()))
-            && (self.pools.is_empty() || pool.is_some_and(|pool| self.pools.contains(&pool)))
+        let is_certified = fields.blob_id.map(|_| fields.certified_epoch.is_some());
+        let is_table = |table: &Table| AnyTable::Objects(*table) == row.table();
+        let is_in_pools = || row.pool_id().is_some_and(|pool| self.pools.contains(&pool));
+
+        (self.tables.is_empty() || self.tables.iter().any(is_table))
+            && (self.pools.is_empty() || is_in_pools())
             && ends(self.expiring_before, Epoch::lt)
             && ends(self.expiring_after, Epoch::gt)
             && (self.certified.is_none() || self.certified == is_certified)
     }
-}
 
-/// The blob ID in a row; `None` for a pool.
-#[must_use]
-pub const fn blob_id(record: &Record) -> Option<BlobId> {
-    RowFields::new(record).blob_id
-}
+    /// As [`Self::admits_any`], for the first variant of a value.
+    #[must_use]
+    pub fn admits_row(&self, row: &Row) -> bool {
+        self.admits_any(&row.open())
+    }
 
-/// The ID of the pool in the row, or of the pool that the object is in; `None` for an object
-/// outside of pools.
-#[must_use]
-pub const fn pool_id(key: &ObjectId, record: &Record) -> Option<ObjectId> {
-    match record {
-        Record::StoragePoolInfo(_) => Some(*key),
-        _ => RowFields::new(record).storage_pool_id,
+    /// As [`Self::admits_row`], for a row of the three tables.
+    #[must_use]
+    pub fn admits(&self, key: &ObjectId, record: &Record) -> bool {
+        self.admits_row(&Row::Object(*key, *record))
     }
 }

@@ -4,12 +4,12 @@
 //! such field, or because it was unknown when the snapshot was made.
 
 use serde::Serialize;
-use snapshot_format::{BlobId, CountedHeader, Epoch, EventCursor, Header, SealedHeader};
+use snapshot_format::{CountedHeader, Epoch, FormatVersion, Header, SealedHeader, Versioned};
 
 use crate::text::named;
 
 named! {
-    /// The name of a field of headers. `docs/format.md` says what it means.
+    /// The name of a header field of versions 1 and 2. `docs/format.md` says what it means.
     #[expect(missing_docs, reason = "each variant has the name of its field")]
     HeaderField {
         Chunk = "chunk",
@@ -32,11 +32,21 @@ pub enum Origin {
 /// The known fields of a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeaderFacts {
-    header: Header,
+    header: Versioned<Header>,
     origin: Origin,
 }
 
-/// A field in which two headers differ, with its value in each.
+/// A field in which two headers of any version differ, with its value in each.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say what the fields are")]
+pub struct AnyHeaderChange {
+    pub field: &'static str,
+    pub a: String,
+    pub b: String,
+}
+
+/// An [`AnyHeaderChange`] in a field of versions 1 and 2.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct HeaderDifference {
@@ -46,11 +56,20 @@ pub struct HeaderDifference {
 }
 
 impl HeaderFacts {
-    /// The known fields of `header`.
+    /// The known fields of `header`, among those of versions 1 and 2.
     #[must_use]
     pub fn new(header: &Header, origin: Origin) -> Self {
-        let header = *header;
+        Self::of(Versioned::v1(*header), origin)
+    }
+
+    /// The known fields of a `header` of any version.
+    #[must_use]
+    pub const fn of(header: Versioned<Header>, origin: Origin) -> Self {
         Self { header, origin }
+    }
+
+    pub(crate) const fn version(&self) -> FormatVersion {
+        self.header.version
     }
 
     /// The epoch; `None` if it is unknown, which epoch 0 of a database means.
@@ -61,51 +80,57 @@ impl HeaderFacts {
     }
 
     /// The fields in which two headers differ. A field that one of them lacks is left out.
+    pub(crate) fn changes(&self, other: &Self) -> Vec<AnyHeaderChange> {
+        let others = other.known();
+        let mut changes = Vec::new();
+        for (field, a) in self.known() {
+            if let Some((_, b)) = others.iter().find(|(name, _)| *name == field)
+                && a != *b
+            {
+                let b = b.clone();
+                changes.push(AnyHeaderChange { field, a, b });
+            }
+        }
+        changes
+    }
+
+    /// The fields of versions 1 and 2 in which two headers differ. A field that one of them lacks
+    /// is left out.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<HeaderDifference> {
-        let both = self.fields().into_iter().zip(other.fields());
-        both.filter_map(|((field, a), (_, b))| {
-            let (a, b) = a.zip(b)?;
-            (a != b).then_some(HeaderDifference { field, a, b })
-        })
-        .collect()
+        closed_differences(&self.changes(other))
     }
 
     /// The fields that this header lacks and one of `others` has. They are not compared.
     #[must_use]
     pub fn unsaid(&self, others: &[Self]) -> Vec<&'static str> {
-        let others_have = |index| {
-            let mut fields = others.iter().map(Self::fields);
-            fields.any(|fields| matches!(fields.get(index), Some((_, Some(_)))))
-        };
-        let own = self.fields().into_iter().enumerate();
-        own.filter(|(index, (_, value))| value.is_none() && others_have(*index))
-            .map(|(_, (field, _))| field.as_str())
+        let has = |facts: &Self, field| facts.known().iter().any(|(name, _)| *name == field);
+        let all = self.header.fields().into_iter().map(|(field, _)| field);
+        all.filter(|field| !has(self, *field) && others.iter().any(|other| has(other, *field)))
             .collect()
     }
 
-    /// The names of all fields, with the values of known ones.
-    fn fields(&self) -> [(HeaderField, Option<String>); 5] {
-        fn text(value: Option<impl ToString>) -> Option<String> {
-            value.map(|value| value.to_string())
+    /// The names and values of the known fields.
+    fn known(&self) -> Vec<(&'static str, String)> {
+        let mut fields = self.header.fields();
+        if self.epoch().is_none() {
+            fields.retain(|(name, _)| *name != HeaderField::Epoch.as_str());
         }
-        let cursor = self.header.event_cursor();
-        let cursor = (cursor != EventCursor::default()).then_some(cursor);
-        let event = cursor.and_then(|cursor| cursor.event_id);
-        let next = cursor.map(|cursor| cursor.element_index);
-        let previous = match self.header {
-            Header::Sealed(header) => Some(header.prev_snapshot_blob_id),
-            Header::Counted(_) => None,
-        };
-        let previous = previous.filter(|id| *id != BlobId::ZERO);
-        [
-            (HeaderField::Epoch, text(self.epoch())),
-            (HeaderField::EventId, text(event)),
-            (HeaderField::NextEventIndex, text(next)),
-            (HeaderField::PrevSnapshotBlobId, text(previous)),
-            (HeaderField::Chunk, text(Some(self.header.chunk()))),
-        ]
+        let known = |(name, value): (_, Option<String>)| Some((name, value?));
+        fields.into_iter().filter_map(known).collect()
     }
+}
+
+/// The `changes` in fields of versions 1 and 2.
+pub(crate) fn closed_differences(changes: &[AnyHeaderChange]) -> Vec<HeaderDifference> {
+    let closed = |change: &AnyHeaderChange| {
+        Some(HeaderDifference {
+            field: HeaderField::from_name(change.field)?,
+            a: change.a.clone(),
+            b: change.b.clone(),
+        })
+    };
+    changes.iter().filter_map(closed).collect()
 }
 
 /// Converts a header to the other framing. `None` for a chunk, which the counted framing cannot

@@ -10,7 +10,9 @@
 //! [`snapshot_format::VersionedDecoder`], or from anything that implements [`rows::Rows`]. Nothing
 //! here opens a file or a database, prints, or depends on a framing.
 //!
-//! The marks of format version 2 are a fourth table ([`table::AnyTable`]).
+//! The marks of format version 2 are a fourth table ([`table::AnyTable`]). Types whose names start
+//! with `Any`, such as [`row::AnyRow`], name fields by text, and so cover every variant of a value
+//! and every version of the header. The types in [`fields`] and [`columns`] are closed.
 //!
 //! This program compares two snapshots of any version by their fingerprints.
 //!
@@ -51,6 +53,8 @@
 
 #![warn(clippy::indexing_slicing, clippy::unwrap_used, clippy::panic)]
 
+mod any_row;
+mod closed;
 pub mod columns;
 pub mod compare;
 mod compat;

@@ -251,8 +251,9 @@ impl Rows for RowReceiver {
     fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Interrupted> {
         Ok(match self.wait_for_row()? {
             Some((row, value)) if row.section == SectionId::Marks => {
-                // Decoding cannot fail, since the sender has encoded a mark.
-                InvalidBlob::decode(BlobId::new(*row.key.as_bytes()), value).ok()
+                // A later variant does not fit the result, and must not look like the end.
+                let mark = InvalidBlob::decode(BlobId::new(*row.key.as_bytes()), value);
+                Some(mark.map_err(|_| Interrupted)?)
             }
             _ => None,
         })

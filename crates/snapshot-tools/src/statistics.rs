@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use snapshot_format::{Epoch, Event, Header, Item, SectionId, Table, size};
+use snapshot_format::{CommonFields, Epoch, Event, Header, Item, SectionId, Table, size};
 
-use crate::fields::RowFields;
-use crate::row::Row;
-use crate::table::{AnyTable, PerAnyTable, Tables};
+use crate::table::{PerAnyTable, Tables};
 
 /// Collects statistics from a snapshot's events.
 #[derive(Clone, Debug, Default)]
@@ -84,8 +82,8 @@ impl Statistics {
         *tally.value_lens.entry(row.value().len()).or_default() += 1;
         tally.statistics.rows += 1;
         // Decoding cannot fail, since the decoder has validated the value.
-        if let Ok(row) = Row::decode(AnyTable::of(row.section), row.key, row.value()) {
-            tally.statistics.add(&row.values(), epoch);
+        if let Ok(fields) = CommonFields::read(row.section, row.value()) {
+            tally.statistics.add(&fields, epoch);
         }
     }
 
@@ -129,7 +127,7 @@ impl TableStatistics {
         }
     }
 
-    fn add(&mut self, row: &RowFields, epoch: Epoch) {
+    fn add(&mut self, row: &CommonFields, epoch: Epoch) {
         widen(&mut self.registered_epoch, row.registered_epoch);
         widen(&mut self.certified_epoch, row.certified_epoch);
         widen(&mut self.start_epoch, row.start_epoch);

@@ -96,12 +96,23 @@ pub struct Tables<T> {
     /// The value of the marks; `None` in version 1.
     #[serde(rename = "invalid_blobs", skip_serializing_if = "Option::is_none")]
     pub marks: Option<T>,
+    /// Two versions can have the same tables, so the tables do not tell the version.
+    #[serde(skip)]
+    pub(crate) version: FormatVersion,
 }
 
 impl<T> Tables<T> {
-    /// Combines the values of the three tables and of the marks.
+    /// Combines the values of a snapshot of version 1, or of version 2 if it has `marks`.
     pub const fn new(objects: PerTable<T>, marks: Option<T>) -> Self {
-        Self { objects, marks }
+        let version = match marks {
+            Some(_) => FormatVersion::V2,
+            None => FormatVersion::V1,
+        };
+        Self {
+            objects,
+            marks,
+            version,
+        }
     }
 
     /// Calls `make` for each table of `version`.
@@ -109,15 +120,7 @@ impl<T> Tables<T> {
         Self {
             objects: PerTable::from_fn(|table| make(AnyTable::Objects(table))),
             marks: version.has_marks().then(|| make(AnyTable::Marks)),
-        }
-    }
-
-    /// The version that has exactly these tables.
-    pub(crate) const fn version(&self) -> FormatVersion {
-        let Self { objects: _, marks } = self;
-        match marks {
-            Some(_) => FormatVersion::V2,
-            None => FormatVersion::V1,
+            version,
         }
     }
 
@@ -149,6 +152,10 @@ impl<T> PerAnyTable<T> {
             values: AnyTable::ALL.map(make),
             version: FormatVersion::V1,
         }
+    }
+
+    pub(crate) const fn version(&self) -> FormatVersion {
+        self.version
     }
 
     /// Takes note of the next item. If it is a row, returns it with the value of its table.
@@ -190,6 +197,7 @@ fn index(section: SectionId) -> usize {
 impl<T: Default> Tables<T> {
     /// The value of `table`, which is added if it is missing.
     pub fn entry(&mut self, table: AnyTable) -> &mut T {
+        self.version = self.version.max(table.section().since());
         match table {
             AnyTable::Objects(table) => &mut self.objects[table],
             AnyTable::Marks => self.marks.get_or_insert_default(),

@@ -5,9 +5,7 @@ use std::fs::File;
 use std::io::Seek as _;
 
 use snapshot_file::{Hashing, Progress, ReadError, decode_versioned};
-use snapshot_format::{
-    BlobId, Event, InvalidBlobs, PerObjectBlobInfo, PerObjectPooledBlobInfo, Table,
-};
+use snapshot_format::{BlobId, CommonFields, InvalidBlobs};
 
 /// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own
 /// partial list has no such blob (SF-110 in `docs/format.md`), so the list is from another network.
@@ -29,18 +27,10 @@ pub fn foreign_blobs(
     // Each blob that has a certified object is struck off.
     file.rewind().map_err(|error| ReadError::new(0, error))?;
     decode_versioned(file, Hashing::File, progress, |item| {
-        let Some(Event::Entry(entry)) = item.event() else {
-            return;
-        };
-        let object = match entry.table {
-            Table::PerObjectBlobInfo => PerObjectBlobInfo::decode(entry.value)
-                .map(|PerObjectBlobInfo::V1(row)| (row.blob_id, row.certified_epoch)),
-            Table::PerObjectPooledBlobInfo => PerObjectPooledBlobInfo::decode(entry.value)
-                .map(|PerObjectPooledBlobInfo::V1(row)| (row.blob_id, row.certified_epoch)),
-            Table::StoragePoolInfo => return,
-        };
-        if let Ok((blob_id, certified_epoch)) = object
-            && certified_epoch.is_some()
+        if let Some(row) = item.row()
+            && let Ok(object) = CommonFields::read(row.section, row.value())
+            && let Some(blob_id) = object.blob_id
+            && object.certified_epoch.is_some()
         {
             foreign.remove(&blob_id);
         }

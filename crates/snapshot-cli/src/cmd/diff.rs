@@ -6,12 +6,12 @@
 use std::fmt::{self, Display, Formatter};
 
 use clap::{Args, ValueHint};
-use serde::{Serialize, Serializer};
-use snapshot_format::{Header, ParseIdError};
-use snapshot_tools::diff::{Collector, Difference, TableSummary};
-use snapshot_tools::fields::{FieldChange, FieldValue};
-use snapshot_tools::header::HeaderDifference;
-use snapshot_tools::row::Row;
+use serde::Serialize;
+use snapshot_format::{Header, ParseIdError, SectionId};
+use snapshot_tools::diff::{AnyDifference, AnyTableSummary, Collector};
+use snapshot_tools::fields::FieldValue;
+use snapshot_tools::header::AnyHeaderChange;
+use snapshot_tools::row::{AnyChange, AnyRow};
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::table::{AnyTable, Tables};
 
@@ -21,7 +21,7 @@ use crate::input::{
     CauseReport, Causes, DiffEvent, InputPath, Others, ReadArgs, diff_rows, note_not_compared,
     note_unproven, open_each, require_whole, warn_of_different_events,
 };
-use crate::output::{Escaped, Output, SnapshotReport, cells, counted, joined};
+use crate::output::{Escaped, Output, SnapshotReport, added_sections, cells, counted, joined};
 use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -89,9 +89,9 @@ pub(crate) struct RowReport<'a> {
     change: &'static str,
     table: AnyTable,
     key: FieldValue,
-    fields: &'a [FieldChange],
-    a: Option<FieldsByName<'a>>,
-    b: Option<FieldsByName<'a>>,
+    fields: &'a [AnyChange],
+    a: Option<&'a AnyRow>,
+    b: Option<&'a AnyRow>,
 }
 
 #[derive(Serialize)]
@@ -106,8 +106,11 @@ struct SummaryReport {
     /// counted.
     #[serde(skip)]
     left_out: u64,
-    header: Vec<HeaderDifference>,
-    tables: Tables<TableSummary>,
+    header: Vec<AnyHeaderChange>,
+    /// The header fields that only one side has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    not_compared: Vec<&'static str>,
+    tables: Tables<AnyTableSummary>,
     #[serde(flatten)]
     causes: Causes,
 }
@@ -159,9 +162,10 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
         differences: differences.differences(),
         printed: printer.printed,
         left_out: printer.left_out,
-        tables: differences.tables(),
+        tables: differences.any_tables(),
         causes: compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown),
-        header: compared.differences.base.header,
+        header: compared.differences.header,
+        not_compared: printer.not_compared,
     })
 }
 
@@ -182,6 +186,7 @@ struct Printer<'a> {
     printed: u64,
     /// The number of rows beyond the limit.
     left_out: u64,
+    not_compared: Vec<&'static str>,
 }
 
 impl<'a> Printer<'a> {
@@ -196,13 +201,14 @@ impl<'a> Printer<'a> {
             limit: args.limit.unwrap_or(default_limit),
             printed: 0,
             left_out: 0,
+            not_compared: Vec::new(),
         }
     }
 
     /// Names the inputs, rejects an input that the options do not allow, and prints the header
     /// fields that differ.
     fn headers(
-        &self,
+        &mut self,
         headers: &Sides<Header>,
         collector: &Collector,
         out: &mut Output,
@@ -220,22 +226,29 @@ impl<'a> Printer<'a> {
             }
             require_tables(args.table.as_slice(), versions[side], source)?;
             note_not_compared(&name, missing_fields, out);
+            self.not_compared.extend(missing_fields);
         }
 
         if versions.a != versions.b {
-            out.line(format_args!(
-                "header: format version {} -> {}; the marks are not compared",
-                versions.a, versions.b
-            ))?;
+            let Sides { a, b } = versions;
+            let mut line = format!("header: format version {a} -> {b}");
+            for section in added_sections(a.min(b), a.max(b)) {
+                if section == SectionId::Marks {
+                    line.push_str("; the marks are not compared");
+                } else {
+                    line.push_str(&format!("; {section} is not compared"));
+                }
+            }
+            out.line(line)?;
         }
-        for HeaderDifference { field, a, b } in &collector.header_differences() {
+        for AnyHeaderChange { field, a, b, .. } in collector.header_changes() {
             out.line(format_args!("header: {field} {a} -> {b}"))?;
         }
         Ok(())
     }
 
     /// Prints a differing row, unless `--table` or `--limit` excludes it.
-    fn row(&mut self, row: &Difference, out: &mut Output) -> Result<()> {
+    fn row(&mut self, row: &AnyDifference, out: &mut Output) -> Result<()> {
         if self.args.table.is_some_and(|table| table != row.table) {
             return Ok(());
         }
@@ -337,7 +350,7 @@ pub(crate) fn differences(rows: u64) -> String {
 }
 
 impl<'a> RowReport<'a> {
-    pub(crate) fn new(row: &'a Difference) -> Self {
+    pub(crate) fn new(row: &'a AnyDifference) -> Self {
         let change = match row.only() {
             Some((Side::A, _)) => "only_in_a",
             Some((Side::B, _)) => "only_in_b",
@@ -348,8 +361,8 @@ impl<'a> RowReport<'a> {
             table: row.table,
             key: row.table.id(row.key),
             fields: &row.fields,
-            a: row.rows.a.as_ref().map(FieldsByName),
-            b: row.rows.b.as_ref().map(FieldsByName),
+            a: row.rows.a.as_ref(),
+            b: row.rows.b.as_ref(),
         }
     }
 }
@@ -358,19 +371,9 @@ impl Display for RowReport<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { table, key, .. } = self;
         match (&self.a, &self.b) {
-            (Some(FieldsByName(a)), None) => write!(f, "- {table} {key}  {a}"),
-            (None, Some(FieldsByName(b))) => write!(f, "+ {table} {key}  {b}"),
+            (Some(a), None) => write!(f, "- {table} {key}  {a}"),
+            (None, Some(b)) => write!(f, "+ {table} {key}  {b}"),
             _ => write!(f, "M {table} {key}  {}", joined(self.fields, ", ")),
         }
-    }
-}
-
-/// A row as a JSON object, with its fields in the order of the format.
-struct FieldsByName<'a>(&'a Row);
-
-impl Serialize for FieldsByName<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let fields = self.0.fields().into_iter();
-        serializer.collect_map(fields.map(|field| (field.name, field.value)))
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each row is written as soon as it is read, so memory does not grow with the input.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::slice;
@@ -12,17 +13,17 @@ use snapshot_file::Hashing;
 use snapshot_file::compression::{OutputFile, is_named_compressed};
 use snapshot_file::publish::PublishError;
 use snapshot_format::{FallibleCallback, ObjectId};
-use snapshot_tools::columns::NAMES;
-use snapshot_tools::row::Row;
+use snapshot_tools::row::AnyRow;
 
 use crate::args::OpenArgs;
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
-use crate::input::{Input, InputPath, warn_of_chunk};
+use crate::input::{Input, InputPath, Summary, warn_of_chunk};
 #[cfg(feature = "parquet")]
 use crate::output::ParquetWriter;
 use crate::output::{
-    Content, Escaped, ForceArg, Output, OutputPath, counted, extension, open_stdout,
+    Columns, Content, Escaped, ForceArg, Output, OutputPath, counted, extension, joined,
+    open_stdout,
 };
 use crate::short_help::ShortHelp as _;
 
@@ -136,14 +137,22 @@ fn write<W: Write + Send>(
     out: &mut Output,
 ) -> Result<(W, u64)> {
     let failed = |error| write_error(&args.output.path, error);
+    let mut columns = Columns::released();
+    // These formats name their columns before the first row.
+    let mut first_reading = None;
+    if format != Format::Jsonl && Columns::can_grow() {
+        first_reading = Some(add_columns(args, input, &mut columns, out)?);
+    }
+
     match format {
         Format::Jsonl | Format::Csv => {
             let mut sink = BufWriter::with_capacity(BUFFER, sink);
             if format == Format::Csv {
-                writeln!(sink, "{}", NAMES.map(|(name, _)| name).join(",")).map_err(failed)?;
+                let names = joined(columns.iter().map(|column| &column.name), ",");
+                writeln!(sink, "{names}").map_err(failed)?;
             }
-            let rows = export_rows(args, input, out, &mut |row| {
-                write_line(&mut sink, format, row)
+            let rows = export_rows(args, input, first_reading, out, &mut |row| {
+                write_line(&mut sink, format, &columns, row)
             })?;
             let sink = sink
                 .into_inner()
@@ -152,8 +161,8 @@ fn write<W: Write + Send>(
         }
         #[cfg(feature = "parquet")]
         Format::Parquet => {
-            let mut writer = ParquetWriter::new(sink).map_err(failed)?;
-            let rows = export_rows(args, input, out, &mut |row| writer.row(row))?;
+            let mut writer = ParquetWriter::new(sink, columns).map_err(failed)?;
+            let rows = export_rows(args, input, first_reading, out, &mut |row| writer.row(row))?;
             Ok((writer.finish().map_err(failed)?, rows))
         }
         #[cfg(not(feature = "parquet"))]
@@ -164,16 +173,38 @@ fn write<W: Write + Send>(
     }
 }
 
-/// Passes each row that the filters select to `write_row`, and returns their number.
+/// Reads the input, and adds a column for each field of a selected row that has none.
+fn add_columns(
+    args: &DumpArgs,
+    input: &mut Input,
+    columns: &mut Columns,
+    out: &Output,
+) -> Result<Summary> {
+    let is_selected = args.filter.filter(&args.pools);
+    let mut missing = BTreeSet::new();
+    let summary = input.read_keeping_copy(out, |item| {
+        if let Some(row) = AnyRow::of(&item)
+            && is_selected(&row)
+        {
+            columns.note_missing(&row, &mut missing);
+        }
+    })?;
+    columns.extend(missing);
+    Ok(summary)
+}
+
+/// Passes each row that the filters select to `write_row`, and returns their number. The rows must
+/// be the same as in the `first_reading`, if there was one.
 fn export_rows(
     args: &DumpArgs,
     input: &mut Input,
+    first_reading: Option<Summary>,
     out: &mut Output,
-    write_row: &mut dyn FnMut(&Row) -> io::Result<()>,
+    write_row: &mut dyn FnMut(&AnyRow) -> io::Result<()>,
 ) -> Result<u64> {
     let is_selected = args.filter.filter(&args.pools);
     let mut count = 0;
-    let mut writing = FallibleCallback::of_items(|item| match Row::of(&item) {
+    let mut writing = FallibleCallback::of_items(|item| match AnyRow::of(&item) {
         Some(row) if is_selected(&row) => {
             count += 1;
             write_row(&row)
@@ -184,6 +215,9 @@ fn export_rows(
     // The input is read to its end even if the output fails: an invalid input is the more
     // important error.
     let summary = input.scan(Hashing::File, out, |item| writing.item(item))?;
+    if let Some(first) = first_reading {
+        input.require_same(&first, &summary)?;
+    }
     require_tables(&args.filter.tables, summary.version, &args.source)?;
     writing
         .finish()
@@ -206,18 +240,24 @@ fn write_error(output: &Path, error: io::Error) -> CliError {
     CliError::new(FailureKind::Output, error).context(format_args!("cannot write rows to {output}"))
 }
 
-fn write_line(sink: &mut impl Write, format: Format, row: &Row) -> io::Result<()> {
+fn write_line(
+    sink: &mut impl Write,
+    format: Format,
+    columns: &Columns,
+    row: &AnyRow,
+) -> io::Result<()> {
     if format == Format::Csv {
         // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a
         // hyphen would be a formula in a spreadsheet; an apostrophe keeps it as text.
-        sink.write_all(row.table().name().as_bytes())?;
-        for cell in row.cells() {
+        let mut separator = "";
+        for cell in columns.cells(row) {
             let cell = cell.to_string();
             let mark = if cell.starts_with('-') { "'" } else { "" };
-            write!(sink, ",{mark}{cell}")?;
+            write!(sink, "{separator}{mark}{cell}")?;
+            separator = ",";
         }
     } else {
-        serde_json::to_writer(&mut *sink, row)?;
+        serde_json::to_writer(&mut *sink, &columns.json(row))?;
     }
     sink.write_all(b"\n")
 }

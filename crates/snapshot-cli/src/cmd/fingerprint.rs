@@ -132,7 +132,8 @@ pub(crate) fn fingerprint_of(
         InputPath::Database(_) => InputKind::Database,
     };
     let rows = fingerprinter.finish();
-    let fingerprint = VersionedFingerprint::new(input.source.name(), kind, summary.header, rows);
+    let header = summary.map(|summary| summary.header);
+    let fingerprint = VersionedFingerprint::of(input.source.name(), kind, header, rows);
 
     // `compare` calls inputs the same if their fingerprints have the same content digest.
     if Some(fingerprint.content) != summary.content {

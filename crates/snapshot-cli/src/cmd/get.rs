@@ -6,17 +6,17 @@ use std::collections::BTreeSet;
 
 use clap::{Args, ValueHint};
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{BlobId, FallibleCallback, Header, ObjectId};
-use snapshot_tools::fields::FieldValue;
-use snapshot_tools::filter::pool_id;
-use snapshot_tools::row::Row;
+use snapshot_format::{
+    BlobId, FallibleCallback, FieldData, FieldKind, FieldSpec, Header, ObjectId,
+};
+use snapshot_tools::row::AnyRow;
 use snapshot_tools::table::AnyTable;
 
 use crate::args::OpenArgs;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, InputPath, parse_blob_id, warn_of_chunk};
-use crate::output::Output;
+use crate::output::{Columns, Output};
 use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -78,17 +78,21 @@ pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     let mut input = args.filter.open(source, &args.open, out)?;
 
     let is_selected = args.filter.filter(&[]);
+    let columns = Columns::released();
     // The names of the IDs that matched a printed row.
     let mut found = BTreeSet::new();
     // Each row is printed as soon as it matches: collecting the blobs of a large pool would take
     // much memory.
-    let print_if_matching = |row: Row| {
+    let print_if_matching = |row: AnyRow| {
         let matches = args.ids.matching(&row);
         if matches.is_empty() || !is_selected(&row) {
             return Ok(());
         }
         found.extend(matches);
-        out.record(&row, format_args!("{} {} {row}", row.table(), row.id()))
+        out.record(
+            &columns.json(&row),
+            format_args!("{} {} {row}", row.table(), row.id()),
+        )
     };
 
     if can_look_up(args) {
@@ -104,44 +108,62 @@ pub(crate) fn run(args: &GetArgs, out: &mut Output) -> Result<()> {
     report_missing(args, &found, out)
 }
 
-/// Whether the input is a database, and every ID is a key of the tables that are searched.
+/// The field that `--pool-id` searches. `--object-id` searches every other field with an object ID.
+const POOL_FIELD: &str = "storage_pool_id";
+
+/// Whether the input is a database, and the IDs can only be keys of the tables that are searched.
 fn can_look_up(args: &GetArgs) -> bool {
-    // A blob ID is the key of a mark. In the other tables, blob and pool IDs are in the values.
-    let only_marks = args.filter.tables == [AnyTable::Marks];
-    let all_ids_are_keys = args.ids.pools.is_empty() && (args.ids.blobs.is_empty() || only_marks);
-    all_ids_are_keys && matches!(args.source, InputPath::Database(_))
+    let Ids {
+        objects,
+        blobs,
+        pools,
+    } = &args.ids;
+    let may_match = |field: &FieldSpec| {
+        let is_blob_id = field.kind == FieldKind::Blob;
+        let is_object_id = field.kind == FieldKind::Object && field.name != POOL_FIELD;
+        (is_blob_id && !blobs.is_empty()) || (is_object_id && !objects.is_empty())
+    };
+
+    let tables = &args.filter.tables;
+    let searched = AnyTable::all().filter(|table| tables.is_empty() || tables.contains(table));
+    let mut fields = searched.flat_map(|table| table.section().variants().flatten());
+    matches!(args.source, InputPath::Database(_)) && pools.is_empty() && !fields.any(may_match)
 }
 
 /// Passes the rows whose keys are among `ids` to `on_row`.
-#[warn(clippy::wildcard_enum_match_arm)]
-fn look_up(database: &Input, ids: &Ids, mut on_row: impl FnMut(Row) -> Result<()>) -> Result<()> {
+fn look_up(
+    database: &Input,
+    ids: &Ids,
+    mut on_row: impl FnMut(AnyRow) -> Result<()>,
+) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    let mut object_keys = ids.objects.clone();
+    object_keys.retain(|key| seen.insert(*key));
+    // The bytes of a blob ID are the key of its mark.
+    let blobs: BTreeSet<&BlobId> = ids.blobs.iter().collect();
+    let blob_keys: Vec<ObjectId> = blobs
+        .iter()
+        .map(|id| ObjectId::new(*id.as_bytes()))
+        .collect();
+
     for table in AnyTable::all() {
-        match table {
-            AnyTable::Objects(table) => {
-                let mut seen = BTreeSet::new();
-                for key in ids.objects.iter().filter(|key| seen.insert(*key)) {
-                    if let Some(record) = database.row(table, key)? {
-                        on_row(Row::Object(*key, record))?;
-                    }
-                }
+        let keys = if table == AnyTable::Marks {
+            &blob_keys
+        } else {
+            &object_keys
+        };
+        for key in keys {
+            if let Some(row) = database.row(table, key)? {
+                on_row(row)?;
             }
-            AnyTable::Marks => {
-                let blob_ids: BTreeSet<&BlobId> = ids.blobs.iter().collect();
-                for blob_id in blob_ids {
-                    if let Some(mark) = database.mark(blob_id)? {
-                        on_row(Row::Mark(mark))?;
-                    }
-                }
-            }
-            _ => {}
         }
     }
     Ok(())
 }
 
 /// Passes every row to `on_row`, and returns the header of the input.
-fn scan(input: &mut Input, mut on_row: impl FnMut(Row) -> Result<()>) -> Result<Header> {
-    let mut rows = FallibleCallback::of_items(|item| match Row::of(&item) {
+fn scan(input: &mut Input, mut on_row: impl FnMut(AnyRow) -> Result<()>) -> Result<Header> {
+    let mut rows = FallibleCallback::of_items(|item| match AnyRow::of(&item) {
         Some(row) => on_row(row),
         None => Ok(()),
     });
@@ -172,19 +194,27 @@ fn report_missing(args: &GetArgs, found: &BTreeSet<String>, out: &Output) -> Res
 
 impl Ids {
     /// The names of the IDs that `row` has.
-    fn matching(&self, row: &Row) -> Vec<String> {
-        let object = match row.id() {
-            FieldValue::Object(key) => Some(key),
-            _ => None,
+    fn matching(&self, row: &AnyRow) -> Vec<String> {
+        let mut objects = Vec::new();
+        let mut blobs = Vec::new();
+        let mut note = |name: &str, data: FieldData| {
+            if let FieldData::Object(id) = data
+                && name != POOL_FIELD
+                && self.objects.contains(&id)
+            {
+                objects.push(id);
+            }
+            if let FieldData::Blob(id) = data
+                && self.blobs.contains(&id)
+            {
+                blobs.push(id);
+            }
         };
-        let pool = match row {
-            Row::Object(key, record) => pool_id(key, record),
-            _ => None,
-        };
-        let object = object.filter(|key| self.objects.contains(key));
-        let blob = row.blob_id().filter(|blob| self.blobs.contains(blob));
-        let pool = pool.filter(|pool| self.pools.contains(pool));
-        names(&object, &blob, &pool)
+        note("key", row.id());
+        row.for_each_field(note);
+
+        let pool = row.pool_id().filter(|pool| self.pools.contains(pool));
+        names(&objects, &blobs, &pool)
     }
 }
 

@@ -8,11 +8,10 @@ use clap::{Args, ValueHint};
 use node_tables::ColumnFamily;
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Hashing, SnapshotReader, Unit};
-use snapshot_format::{BlobId, Epoch, Event, InvalidBlobs, Table};
+use snapshot_format::{BlobId, CommonFields, Epoch, Event, InvalidBlobs, SectionId, Table};
 use snapshot_store::{
     Database, InvalidBlobsScanError, Replay, TableView, invalid_blobs, invalid_blobs_of_snapshot,
 };
-use snapshot_tools::filter::blob_id;
 
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
@@ -121,9 +120,9 @@ fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<boo
         Input::file(snapshot).read(Hashing::File, progress, |item| {
             if let Some(Event::Entry(entry)) = item.event()
                 && blobs.len() < SAMPLE
-                && let Ok(record) = entry.record()
+                && let Ok(row) = CommonFields::read(SectionId::Table(entry.table), entry.value)
             {
-                blobs.extend(blob_id(&record));
+                blobs.extend(row.blob_id);
             }
         })
     })?;

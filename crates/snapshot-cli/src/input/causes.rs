@@ -3,8 +3,11 @@
 //! `snapshot-tools` finds the causes. The advice depends on what else is known: for some causes,
 //! two inputs alone do not show which one is wrong.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
 use serde::Serialize;
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use snapshot_tools::diff::{Cause, Reading};
 use snapshot_tools::side::{Side, Sides};
 
@@ -99,7 +102,9 @@ impl ComparedRows {
         }
 
         reading.causes.retain(|cause| match *cause {
-            Cause::DifferentVersions { .. } | Cause::TakenAfterBoundary { .. } => true,
+            Cause::DifferentVersions { .. }
+            | Cause::AnyDifferentVersions { .. }
+            | Cause::TakenAfterBoundary { .. } => true,
             // This is then described as an input from an earlier epoch.
             Cause::CollectionDisabled { side, .. } => self.outdated[side].is_some(),
             _ => false,
@@ -134,6 +139,32 @@ impl ComparedRows {
         }
         text
     }
+}
+
+/// Says which of the named inputs have which format version, with one sentence for each version
+/// after the oldest; `None` if all have the same.
+pub(crate) fn describe_versions(
+    inputs: impl IntoIterator<Item = (FormatVersion, impl Display)>,
+) -> Option<String> {
+    let mut names: BTreeMap<FormatVersion, Vec<String>> = BTreeMap::new();
+    for (version, name) in inputs {
+        names.entry(version).or_default().push(name.to_string());
+    }
+    let (oldest, older_names) = names.pop_first()?;
+    if names.is_empty() {
+        return None;
+    }
+
+    let describe = |(version, newer_names): (FormatVersion, Vec<String>)| {
+        let cause = Cause::different_versions(Sides {
+            a: oldest,
+            b: version,
+        });
+        let (a, b) = (older_names.join(", "), newer_names.join(", "));
+        cause.named(&Sides { a: &a, b: &b }).to_string()
+    };
+    let sentences: Vec<String> = names.into_iter().map(describe).collect();
+    Some(sentences.join("; "))
 }
 
 /// Describes the input `name`, whose newest row was registered in the epoch `last`.

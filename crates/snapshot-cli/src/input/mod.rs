@@ -49,7 +49,7 @@ mod transport;
 mod trust;
 
 pub(crate) use self::blob::{Blob, Bytes, blob_id, shards};
-pub(crate) use self::causes::{CauseReport, Causes, Others};
+pub(crate) use self::causes::{CauseReport, Causes, Others, describe_versions};
 #[cfg(feature = "transport")]
 pub(crate) use self::chain::{ChainArgs, Endpoint, HEADER_VARIABLE};
 #[cfg(feature = "database")]

@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek as _, Write};
+use std::mem;
 use std::path::Path;
 
 use snapshot_file::compression::{Foreign, Transport};
@@ -14,10 +15,12 @@ use snapshot_file::{
     decode_versioned,
 };
 use snapshot_format::{
-    BlobId, Epoch, FormatVersion, Framing, Header, InvalidBlob, Item, ObjectId, Record,
-    SealedHeader, Table, VersionedDecoder,
+    Epoch, FormatVersion, Framing, Header, Item, ObjectId, SealedHeader, Versioned,
+    VersionedDecoder,
 };
 use snapshot_tools::header::Origin;
+use snapshot_tools::row::AnyRow;
+use snapshot_tools::table::AnyTable;
 use snapshot_trust::plain_text;
 
 #[cfg(feature = "database")]
@@ -253,23 +256,51 @@ impl Input {
     }
 
     /// The row with this key, if the input is a database that has it. Other inputs have to be read.
-    pub(crate) fn row(&self, table: Table, key: &ObjectId) -> Result<Option<Record>> {
+    #[warn(clippy::wildcard_enum_match_arm)]
+    pub(crate) fn row(&self, table: AnyTable, key: &ObjectId) -> Result<Option<AnyRow>> {
         #[cfg(feature = "database")]
-        if let Medium::Database(database, _) = &self.medium {
-            return Ok(snapshot_store::row(&database.opened, table, key)?);
+        if let Medium::Database(database, _) = &self.medium
+            && self.version.has(table.section())
+        {
+            let value = match table {
+                AnyTable::Objects(table) => {
+                    snapshot_store::row_value(&database.opened, table, key)?
+                }
+                AnyTable::Marks => {
+                    let blob_id = snapshot_format::BlobId::new(*key.as_bytes());
+                    let mark = snapshot_store::mark(&database.opened, &blob_id)?;
+                    mark.map(|mark| mark.value().to_vec())
+                }
+                _ => return Err(self.source.rows_overlooked("searched")),
+            };
+            let row = value.map(|value| AnyRow::new(table, *key, &value));
+            return row.transpose().map_err(CliError::unsound);
         }
         Ok(None)
     }
 
-    /// As [`Self::row`], for the mark of an invalid blob. A database has marks only in version 2.
-    pub(crate) fn mark(&self, id: &BlobId) -> Result<Option<InvalidBlob>> {
-        #[cfg(feature = "database")]
-        if let Medium::Database(database, _) = &self.medium
-            && self.version.has_marks()
-        {
-            return Ok(snapshot_store::mark(&database.opened, id)?);
+    /// The header, before any row is read; `None` if it is unreadable. Reading the input reports
+    /// the error.
+    pub(super) fn header(&mut self) -> Option<Versioned<Header>> {
+        match &mut self.medium {
+            Medium::File => {
+                read_header(compression::open(self.source.path()).ok()?, &mut Vec::new())
+            }
+            Medium::Copied(file) => {
+                file.rewind().ok()?;
+                read_header(file, &mut Vec::new())
+            }
+            Medium::Stream(reader) => {
+                // A stream cannot be rewound, so the bytes are put back in front of the rest.
+                let mut bytes = Vec::new();
+                let header = read_header(&mut *reader, &mut bytes);
+                let rest = mem::replace(reader, Box::new(io::empty()));
+                *reader = Box::new(Cursor::new(bytes).chain(rest));
+                header
+            }
+            #[cfg(feature = "database")]
+            Medium::Database(_, header) => Some(Versioned::new(*header, self.version, 0)),
         }
-        Ok(None)
     }
 
     /// The text of a document of `kind`, which may have `limit` bytes.
@@ -336,6 +367,19 @@ fn framing_of(prefix: &[u8]) -> Framing {
         return Framing::Sealed;
     }
     Framing::from_byte_8(prefix[Framing::DETECTION_LEN - 1])
+}
+
+/// Reads `reader` up to the end of its header, and appends all that it has read to `bytes`.
+fn read_header(mut reader: impl Read, bytes: &mut Vec<u8>) -> Option<Versioned<Header>> {
+    let mut decoder = VersionedDecoder::new();
+    // A header is short, and a larger read from a pipe could wait for rows.
+    let mut byte = [0];
+    while decoder.header().is_none() {
+        reader.read_exact(&mut byte).ok()?;
+        bytes.extend(byte);
+        decoder.push(&byte, |_| {}).ok()?;
+    }
+    decoder.header()
 }
 
 fn version_of(prefix: &[u8]) -> Option<FormatVersion> {

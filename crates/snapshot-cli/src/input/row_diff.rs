@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{Epoch, FormatVersion, Framing, Header, Item};
+use snapshot_format::{Epoch, FormatVersion, Framing, Header, Item, Versioned};
 use snapshot_tools::diff::{
-    Cause, Collector, DiffError, Difference, VersionedSummary, diff_versioned,
+    AnyDifference, Cause, Collector, DiffError, VersionedSummary, diff_any,
 };
-use snapshot_tools::header::Origin;
+use snapshot_tools::header::{HeaderFacts, Origin};
 use snapshot_tools::rows::{Interrupted, RowReceiver, RowSender, passes, side_by_side};
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
@@ -26,7 +26,7 @@ use crate::output::one_line;
 pub(crate) enum DiffEvent<'a> {
     /// Both headers, and the collector, which knows the fields in which they differ.
     Headers(&'a Sides<Header>, &'a Collector),
-    Row(&'a Difference),
+    Row(&'a AnyDifference),
     /// Neither input can be read. This is the first input's error; [`diff_rows`] returns the second
     /// input's error.
     Unreadable(&'a CliError),
@@ -96,9 +96,9 @@ pub(crate) fn diff_rows(
             a: a.origin(),
             b: b.origin(),
         },
-        versions: Sides {
-            a: a.version,
-            b: b.version,
+        headers: Sides {
+            a: a.header(),
+            b: b.header(),
         },
     };
 
@@ -131,6 +131,13 @@ pub(crate) fn diff_rows(
         Err(error) => return Err(not_comparable(one_line(&error))),
     };
 
+    // The headers were read in a pass of their own.
+    for (side, summary) in snapshots.iter() {
+        let first = comparison.headers[side].map(|header| header.fields());
+        if first != Some(summary.map(|summary| summary.header).fields()) {
+            return Err(inputs[side].source.changed("its header changed"));
+        }
+    }
     // The decoders have hashed every row, so their digests expose a row that was not compared.
     if differences.is_same() && snapshots.a.content != snapshots.b.content {
         return Err(inputs.a.source.rows_overlooked("compared"));
@@ -148,7 +155,8 @@ pub(crate) fn diff_rows(
 struct Comparison {
     order: Framing,
     origins: Sides<Origin>,
-    versions: Sides<FormatVersion>,
+    /// A header is `None` if it is unreadable.
+    headers: Sides<Option<Versioned<Header>>>,
 }
 
 impl Comparison {
@@ -159,21 +167,24 @@ impl Comparison {
         b: &mut RowReceiver,
         mut on_event: impl FnMut(DiffEvent<'_>) -> Result<()>,
     ) -> Result<VersionedSummary, DiffError<Interrupted, CliError>> {
-        let failed = |side, source| DiffError::Rows { side, source };
-        let headers = Sides {
-            a: a.header().map_err(|error| failed(Side::A, error))?,
-            b: b.header().map_err(|error| failed(Side::B, error))?,
+        let header = |side| {
+            let source = Interrupted;
+            self.headers[side].ok_or(DiffError::Rows { side, source })
         };
+        let (header_a, header_b) = (header(Side::A)?, header(Side::B)?);
 
-        let with_origins = Sides {
-            a: (headers.a, self.origins.a),
-            b: (headers.b, self.origins.b),
+        let facts = Sides {
+            a: HeaderFacts::of(header_a, self.origins.a),
+            b: HeaderFacts::of(header_b, self.origins.b),
         };
-        let mut collector = Collector::new(with_origins, self.order);
-        collector.set_versions(self.versions);
+        let headers = Sides {
+            a: header_a.base,
+            b: header_b.base,
+        };
+        let mut collector = Collector::of(facts, self.order);
         on_event(DiffEvent::Headers(&headers, &collector)).map_err(DiffError::Consumer)?;
 
-        diff_versioned(a, b, self.order, &mut collector, |row| {
+        diff_any(a, b, self.order, &mut collector, |row| {
             on_event(DiffEvent::Row(row))
         })?;
         Ok(collector.finish_versioned())

@@ -4,7 +4,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use snapshot_format::{Epoch, FormatVersion, ObjectId, Table};
 use snapshot_tools::filter::Filter;
-use snapshot_tools::row::Row;
+use snapshot_tools::row::AnyRow;
 use snapshot_tools::table::AnyTable;
 
 use crate::args::{OpenArgs, format_version};
@@ -108,7 +108,7 @@ impl FilterArgs {
     }
 
     /// Returns a test for rows, which must also belong to one of `pools` if there are any.
-    pub(crate) fn filter(&self, pools: &[ObjectId]) -> impl Fn(&Row) -> bool + use<'_> {
+    pub(crate) fn filter(&self, pools: &[ObjectId]) -> impl Fn(&AnyRow) -> bool + use<'_> {
         // `Filter` cannot select the table of marks, so tables are tested separately.
         let filter = Filter {
             tables: Vec::new(),
@@ -119,7 +119,7 @@ impl FilterArgs {
         };
         move |row| {
             let is_selected_table = self.tables.is_empty() || self.tables.contains(&row.table());
-            is_selected_table && filter.admits_row(row)
+            is_selected_table && filter.admits_any(row)
         }
     }
 }

@@ -6,6 +6,7 @@
 //! object. A command can also print lines of text as it goes, and its result as JSON alone.
 
 mod checks;
+mod columns;
 mod destination;
 mod escape;
 #[cfg(feature = "parquet")]
@@ -34,6 +35,7 @@ pub(crate) use self::checks::{
     Content, check_output, enclosing_database, extension, is_overwritten, require_outside,
     require_outside_database, would_overwrite,
 };
+pub(crate) use self::columns::Columns;
 pub(crate) use self::destination::{
     DocumentArgs, DocumentReport, ForceArg, OutputArgs, OutputPath, WriteArgs, open_stdout,
     replace_if, warn_of,

@@ -10,8 +10,8 @@ use crate::source::{Proof, Summary};
 use indicatif::HumanCount;
 use serde::{Serialize, Serializer};
 use snapshot_format::{
-    BlobId, ContentDigest, Digest, Epoch, FormatVersion, Framing, Header, PerTable, SectionId,
-    Versioned,
+    BlobId, ContentDigest, Digest, Epoch, EventCursor, FormatVersion, Framing, Header, PerTable,
+    SectionId, Versioned,
 };
 
 /// The properties of a snapshot, as every command prints them.
@@ -113,8 +113,9 @@ impl SnapshotReport {
             Header::Sealed(header) => Some(header.prev_snapshot_blob_id.to_string()),
             Header::Counted(_) => Some("not part of this framing".to_owned()),
         };
-        // Without an event ID, the index in the header is meaningless.
-        let next = cursor.event_id.map(|_| cursor.element_index.to_string());
+        // An index of 0 without an event means that the cursor is unknown.
+        let is_known = cursor != EventCursor::default();
+        let next = is_known.then(|| cursor.element_index.to_string());
         let fields = [
             ("event", cursor.event_id.map(|event| event.to_string())),
             ("next event", next),

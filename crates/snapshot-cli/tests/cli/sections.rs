@@ -3,8 +3,9 @@
 //! These tests name no version, section or variant. They cover a new one as soon as the decoder
 //! accepts it, and then fail for each command that overlooks it.
 
-mod last_field;
+mod changed_bytes;
 mod mixed_versions;
+mod pairs;
 mod vector;
 
 use std::collections::BTreeSet;
@@ -12,8 +13,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use snapshot_format::{BlobId, FormatVersion, ObjectId, TransactionDigest, VersionedDecoder};
-use snapshot_tools::row::Row;
+use snapshot_format::{BlobId, FormatVersion, ObjectId, TransactionDigest};
 
 use self::vector::{Vector, VectorRow};
 use crate::split::chunks;
@@ -71,16 +71,38 @@ fn missing_cursor(vector: &Vector) -> String {
     format!(" --event-tx-digest {digest} --event-seq 1 --next-event-index {index}")
 }
 
-/// The option that makes `get` look for the key of `row`, which `dump` has printed as `dumped`.
-#[track_caller]
-fn key_option(row: &VectorRow, dumped: &Value) -> String {
-    let object_id = ObjectId::new(row.key).to_string();
-    if dumped["key"] == object_id {
-        return format!("--object-id={object_id}");
+/// Requires that `get` finds `row` in `input` by each object ID and blob ID that it has, and prints
+/// it as `dump` has printed it.
+fn assert_gets_row(dir: &Path, input: &str, vector: &Vector, row: &VectorRow, dumped: &Value) {
+    let table = dumped["table"].as_str().expect("a name");
+    let texts = dumped
+        .as_object()
+        .expect("a row")
+        .values()
+        .filter_map(Value::as_str);
+    // A transaction digest can look like a blob ID, but then stands for other bytes.
+    let is_in_row = |id: &BlobId| {
+        let mut windows = vector.bytes[row.key_bytes.start..row.value.end].windows(BlobId::LEN);
+        windows.any(|bytes| bytes == id.as_bytes())
+    };
+
+    let mut searches = BTreeSet::new();
+    for text in texts {
+        if text.parse::<ObjectId>().is_ok() && dumped["key"] == text {
+            searches.insert(format!("--object-id={text}"));
+        } else if text.parse::<ObjectId>().is_ok() {
+            searches.insert(format!("--object-id={text} --pool-id={text}"));
+        } else if text.parse().is_ok_and(|id| is_in_row(&id)) {
+            searches.insert(format!("--blob-id={text}"));
+        }
     }
-    let blob_id = BlobId::new(row.key).to_string();
-    assert_eq!(dumped["key"], blob_id);
-    format!("--blob-id={blob_id}")
+
+    assert!(!searches.is_empty(), "{dumped}");
+    for search in searches {
+        let line = format!("--json get {input} --table {table} {search}");
+        let found = json_lines(&command(dir, &line).exits(0));
+        assert!(found.contains(dumped), "`{line}` does not print {dumped}");
+    }
 }
 
 /// The first row of each variant in each section, with its line from `dump`. The first byte of a
@@ -102,10 +124,7 @@ fn samples<'a>(dir: &Path, vector: &'a Vector) -> Vec<(&'a VectorRow, Value)> {
 /// Requires that `get` finds each sample in `input`, and prints it as `dump` does.
 fn assert_gets_samples(dir: &Path, input: &str, vector: &Vector) {
     for (row, dumped) in samples(dir, vector) {
-        let table = dumped["table"].as_str().expect("a name");
-        let key = key_option(row, &dumped);
-        let found = command(dir, &format!("--json get {input} --table {table} {key}")).exits(0);
-        assert!(json_lines(&found).contains(&dumped), "{dumped}");
+        assert_gets_row(dir, input, vector, row, &dumped);
     }
 }
 
@@ -253,31 +272,6 @@ fn sections_survive_split_and_join() {
 #[test]
 fn sections_are_printed_by_dump_and_get() {
     for_each_vector(|dir, vector| assert_gets_samples(dir, "a.bin", vector));
-}
-
-/// A field that `Row` lacks would be missing from `dump` and `get`.
-#[test]
-fn sections_have_every_byte_of_a_value_in_a_printed_field() {
-    let printed = |vector: &Vector| {
-        let mut rows = Vec::new();
-        let pushed = VersionedDecoder::new().push(&vector.bytes, |item| {
-            rows.extend(Row::of(&item).map(|row| (row.to_string(), json!(row))));
-        });
-        pushed.expect("a valid snapshot");
-        let (text, json): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
-        (text, json)
-    };
-
-    for_each_vector(|dir, vector| {
-        let (text, json) = printed(vector);
-        for (row, _) in samples(dir, vector) {
-            for changed in vector.changes_of(row) {
-                let (changed_text, changed_json) = printed(&changed);
-                assert!(changed_text != text, "no text shows {}", changed.name);
-                assert!(changed_json != json, "no JSON shows {}", changed.name);
-            }
-        }
-    });
 }
 
 #[test]

@@ -180,6 +180,12 @@ impl VersionedDecoder {
         Self::begin(None, true)
     }
 
+    /// The header and the version, as soon as they are decoded.
+    #[must_use]
+    pub fn header(&self) -> Option<Versioned<Header>> {
+        self.machine.header()
+    }
+
     /// Rejects versions above `newest`, for a caller that cannot represent them.
     #[must_use]
     pub const fn up_to(mut self, newest: FormatVersion) -> Self {

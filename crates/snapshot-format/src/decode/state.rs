@@ -78,6 +78,10 @@ impl Machine {
         self.state == State::Complete
     }
 
+    pub(super) fn header(&self) -> Option<Versioned<Header>> {
+        self.header.map(|header| self.counts.map(|_| header))
+    }
+
     /// Header and counts, once complete.
     pub(super) fn outcome(&self) -> Option<(Header, Versioned<PerTable<u64>>)> {
         self.header

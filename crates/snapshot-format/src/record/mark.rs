@@ -2,8 +2,19 @@
 
 use serde::Serialize;
 
+use super::field::{variant, variants};
 use crate::id::{BlobId, Epoch, EventId, ObjectId};
 use crate::value::{Fields, ValueError, to_bcs};
+
+variant! {
+    /// SF-121: the value of a mark. Its key is the blob ID.
+    struct MarkV1 {
+        pub epoch: Epoch,
+        pub event: EventId,
+    }
+}
+
+variants! { 0 => MarkV1 }
 
 /// A blob that the network found to be incorrectly encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -19,7 +30,7 @@ pub struct InvalidBlob {
 /// The value of a mark in a snapshot.
 #[derive(Serialize)]
 enum Value {
-    V1 { epoch: Epoch, event_id: EventId },
+    V1(MarkV1),
 }
 
 impl InvalidBlob {
@@ -27,7 +38,7 @@ impl InvalidBlob {
     pub const TABLE: &str = "invalid_blobs";
 
     /// Length in bytes of a mark's value in a snapshot.
-    pub const VALUE_LEN: usize = 46;
+    pub const VALUE_LEN: usize = MarkV1::LAYOUT.max_len;
 
     /// The mark's key in a snapshot: the bytes of the blob ID, in the key type that all tables
     /// share.
@@ -39,8 +50,11 @@ impl InvalidBlob {
     /// The value of the mark in a snapshot, in canonical BCS.
     #[must_use]
     pub fn value(&self) -> [u8; Self::VALUE_LEN] {
-        let (epoch, event_id) = (self.epoch, self.event_id);
-        to_bcs(&Value::V1 { epoch, event_id }, Self::VALUE_LEN)
+        let v1 = MarkV1 {
+            epoch: self.epoch,
+            event: self.event_id,
+        };
+        to_bcs(&Value::V1(v1), Self::VALUE_LEN)
             .try_into()
             .expect("all fields have a fixed length")
     }
@@ -49,16 +63,16 @@ impl InvalidBlob {
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of a known variant.
+    /// If `value` is not the canonical BCS of the first variant.
     pub fn decode(blob_id: BlobId, value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);
         fields.variant_v1()?;
-        let mark = Self {
-            blob_id,
-            epoch: fields.epoch("epoch")?,
-            event_id: fields.event_id("event")?,
-        };
+        let v1 = MarkV1::read(&mut fields)?;
         fields.end()?;
-        Ok(mark)
+        Ok(Self {
+            blob_id,
+            epoch: v1.epoch,
+            event_id: v1.event,
+        })
     }
 }

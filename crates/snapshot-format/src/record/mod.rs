@@ -1,13 +1,16 @@
-//! The values of the three tables: typed, and validated in place (`docs/format.md`, "Values").
+//! The values of all sections (`docs/format.md`, "Values").
 //!
-//! `decode` is written by hand and `encode` is derived by serde, so tests can check one against the
-//! other.
+//! Each file defines the variants of one value with the macros of `field`. Those read the fields by
+//! hand, and serde writes them, so tests can check one against the other.
 
-mod mark;
+mod field;
+pub(crate) mod mark;
 mod per_object;
 mod pooled;
 mod storage_pool;
 
+pub(crate) use field::Layout;
+pub use field::{FieldData, FieldKind, FieldSpec};
 pub use mark::InvalidBlob;
 pub use per_object::{PerObjectBlobInfo, PerObjectBlobInfoV1};
 pub use pooled::{PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1};
@@ -20,7 +23,8 @@ use serde::Serialize;
 use crate::table::Table;
 use crate::value::ValueError;
 
-/// A value of any of the three tables.
+/// A value of any of the three tables, in its first variant.
+/// [`SectionId::read_fields`](crate::SectionId::read_fields) reads every variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(untagged)]
 #[expect(missing_docs, reason = "each variant has the name of its table")]
@@ -35,7 +39,7 @@ impl Record {
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of a known variant.
+    /// If `value` is not the canonical BCS of the first variant.
     pub fn decode(table: Table, value: &[u8]) -> Result<Self, ValueError> {
         Ok(match table {
             Table::PerObjectBlobInfo => Self::PerObjectBlobInfo(PerObjectBlobInfo::decode(value)?),
@@ -84,21 +88,33 @@ pub fn validate(table: Table, value: &[u8]) -> Result<(), ValueError> {
 /// the error.
 #[inline(never)]
 fn is_valid(table: Table, value: &[u8]) -> bool {
-    read(table, value).is_ok()
+    read_fields(table, value, |_, _| {}).is_ok()
 }
 
 /// Reads an invalid value again, for its error.
 #[cold]
 #[inline(never)]
 fn explain(table: Table, value: &[u8]) -> Result<(), ValueError> {
-    read(table, value)
+    read_fields(table, value, |_, _| {}).map(drop)
 }
 
 #[inline(always)]
-fn read(table: Table, value: &[u8]) -> Result<(), ValueError> {
+pub(crate) fn read_fields(
+    table: Table,
+    value: &[u8],
+    visit: impl FnMut(&'static str, FieldData),
+) -> Result<u32, ValueError> {
     match table {
-        Table::PerObjectBlobInfo => PerObjectBlobInfo::read(value).map(drop),
-        Table::PerObjectPooledBlobInfo => PerObjectPooledBlobInfo::read(value).map(drop),
-        Table::StoragePoolInfo => StoragePoolInfo::read(value).map(drop),
+        Table::PerObjectBlobInfo => per_object::read_fields(value, visit),
+        Table::PerObjectPooledBlobInfo => pooled::read_fields(value, visit),
+        Table::StoragePoolInfo => storage_pool::read_fields(value, visit),
+    }
+}
+
+pub(crate) const fn layouts(table: Table) -> &'static [Layout] {
+    match table {
+        Table::PerObjectBlobInfo => per_object::LAYOUTS,
+        Table::PerObjectPooledBlobInfo => pooled::LAYOUTS,
+        Table::StoragePoolInfo => storage_pool::LAYOUTS,
     }
 }

@@ -4,64 +4,53 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::field::{variant, variants};
 use crate::id::{BlobId, Epoch, EventId};
 use crate::value::{Fields, ValueError, to_bcs};
+
+variant! {
+    /// Version 1 of [`PerObjectBlobInfo`].
+    pub struct PerObjectBlobInfoV1 {
+        /// The ID of the object's blob.
+        pub blob_id: BlobId,
+        /// The epoch in which the object was registered.
+        pub registered_epoch: Epoch,
+        /// The epoch in which the object was certified; `None` if it is not certified.
+        pub certified_epoch: Option<Epoch>,
+        /// The first epoch in which the object is no longer stored.
+        pub end_epoch: Epoch,
+        /// Whether the owner may delete the object before `end_epoch`.
+        pub deletable: bool,
+        /// The last event about the object.
+        pub event: EventId,
+        /// Whether the owner deleted the object.
+        pub deleted: bool,
+    }
+}
+
+variants! { 0 => PerObjectBlobInfoV1 }
 
 /// A blob object that owns its storage, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PerObjectBlobInfo {
-    /// The only variant so far.
+    /// The first variant. This enum is closed, so it cannot hold a later one.
     V1(PerObjectBlobInfoV1),
-}
-
-/// Version 1 of [`PerObjectBlobInfo`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PerObjectBlobInfoV1 {
-    /// The ID of the object's blob.
-    pub blob_id: BlobId,
-    /// The epoch in which the object was registered.
-    pub registered_epoch: Epoch,
-    /// The epoch in which the object was certified; `None` if it is not certified.
-    pub certified_epoch: Option<Epoch>,
-    /// The first epoch in which the object is no longer stored.
-    pub end_epoch: Epoch,
-    /// Whether the owner may delete the object before `end_epoch`.
-    pub deletable: bool,
-    /// The last event about the object.
-    pub event: EventId,
-    /// Whether the owner deleted the object.
-    pub deleted: bool,
 }
 
 impl PerObjectBlobInfo {
     /// Length in bytes of the longest V1 value (a certified one).
-    pub const MAX_LEN: usize = 89;
+    pub const MAX_LEN: usize = PerObjectBlobInfoV1::LAYOUT.max_len;
 
     /// Decodes a value strictly, without allocating.
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of a known variant.
+    /// If `value` is not the canonical BCS of the first variant.
     #[inline]
     pub fn decode(value: &[u8]) -> Result<Self, ValueError> {
-        Self::read(value)
-    }
-
-    /// Like [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does
-    /// not build the value.
-    #[inline(always)]
-    pub(super) fn read(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);
         fields.variant_v1()?;
-        let v1 = PerObjectBlobInfoV1 {
-            blob_id: fields.blob_id("blob_id")?,
-            registered_epoch: fields.epoch("registered_epoch")?,
-            certified_epoch: fields.option("certified_epoch", Fields::epoch)?,
-            end_epoch: fields.epoch("end_epoch")?,
-            deletable: fields.bool("deletable")?,
-            event: fields.event_id("event")?,
-            deleted: fields.bool("deleted")?,
-        };
+        let v1 = PerObjectBlobInfoV1::read(&mut fields)?;
         fields.end()?;
         Ok(Self::V1(v1))
     }

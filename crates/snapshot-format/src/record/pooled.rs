@@ -4,58 +4,49 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::field::{variant, variants};
 use crate::id::{BlobId, Epoch, EventId, ObjectId};
 use crate::value::{Fields, ValueError, to_bcs};
+
+variant! {
+    /// Version 1 of [`PerObjectPooledBlobInfo`].
+    pub struct PerObjectPooledBlobInfoV1 {
+        /// The ID of the object's blob.
+        pub blob_id: BlobId,
+        /// The epoch in which the object was registered.
+        pub registered_epoch: Epoch,
+        /// The epoch in which the object was certified; `None` if it is not certified.
+        pub certified_epoch: Option<Epoch>,
+        /// The pool that stores the object. The object expires with its pool.
+        pub storage_pool_id: ObjectId,
+        /// The last event about the object.
+        pub event: EventId,
+    }
+}
+
+variants! { 0 => PerObjectPooledBlobInfoV1 }
 
 /// A blob object whose storage belongs to a pool, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PerObjectPooledBlobInfo {
-    /// The only variant so far.
+    /// The first variant. This enum is closed, so it cannot hold a later one.
     V1(PerObjectPooledBlobInfoV1),
-}
-
-/// Version 1 of [`PerObjectPooledBlobInfo`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PerObjectPooledBlobInfoV1 {
-    /// The ID of the object's blob.
-    pub blob_id: BlobId,
-    /// The epoch in which the object was registered.
-    pub registered_epoch: Epoch,
-    /// The epoch in which the object was certified; `None` if it is not certified.
-    pub certified_epoch: Option<Epoch>,
-    /// The pool that stores the object. The object expires with its pool.
-    pub storage_pool_id: ObjectId,
-    /// The last event about the object.
-    pub event: EventId,
 }
 
 impl PerObjectPooledBlobInfo {
     /// Length in bytes of the longest V1 value (a certified one).
-    pub const MAX_LEN: usize = 115;
+    pub const MAX_LEN: usize = PerObjectPooledBlobInfoV1::LAYOUT.max_len;
 
     /// Decodes a value strictly, without allocating.
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of a known variant.
+    /// If `value` is not the canonical BCS of the first variant.
     #[inline]
     pub fn decode(value: &[u8]) -> Result<Self, ValueError> {
-        Self::read(value)
-    }
-
-    /// Like [`Self::decode`]. This is always inlined, so that [`validate`](super::validate) does
-    /// not build the value.
-    #[inline(always)]
-    pub(super) fn read(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);
         fields.variant_v1()?;
-        let v1 = PerObjectPooledBlobInfoV1 {
-            blob_id: fields.blob_id("blob_id")?,
-            registered_epoch: fields.epoch("registered_epoch")?,
-            certified_epoch: fields.option("certified_epoch", Fields::epoch)?,
-            storage_pool_id: fields.object_id("storage_pool_id")?,
-            event: fields.event_id("event")?,
-        };
+        let v1 = PerObjectPooledBlobInfoV1::read(&mut fields)?;
         fields.end()?;
         Ok(Self::V1(v1))
     }

@@ -1,7 +1,7 @@
 //! Values that are read in place: the numbers at their limits, and where errors say that something
 //! is wrong.
 
-use snapshot_format::{Fields, StoragePoolInfo, ValueError};
+use snapshot_format::{FieldSpec, Fields, SectionId, StoragePoolInfo, ValueError};
 
 // SF-061
 #[test]
@@ -36,4 +36,51 @@ fn a_value_that_ends_early_says_where() {
     };
     let value = [0, 1, 0, 0, 0, 9, 0];
     assert_eq!(StoragePoolInfo::decode(&value), Err(expected));
+}
+
+/// The fields of the first variant of `section`.
+fn first_fields(section: SectionId) -> &'static [FieldSpec] {
+    section.variants().next().unwrap()
+}
+
+/// `check`, `restore`, `report` and the filters tell by `CommonFields` what a row is.
+#[test]
+fn variants_have_the_common_fields_of_their_first_variant() {
+    let common = SectionId::ALL.iter().copied().flat_map(first_fields);
+    let common: Vec<&str> = common.map(|field| field.name).collect();
+    let common_in = |fields: &[FieldSpec]| {
+        let mut fields = fields.to_vec();
+        fields.retain(|field| common.contains(&field.name));
+        fields.sort_by_key(|field| field.name);
+        fields
+    };
+
+    for &section in SectionId::ALL {
+        for fields in section.variants() {
+            assert_eq!(
+                common_in(fields),
+                common_in(first_fields(section)),
+                "a variant of {section} adds, drops or changes a field of `CommonFields`: review \
+                 each reader of that field, and then allow the difference here"
+            );
+        }
+    }
+}
+
+/// `dump` has one column for each name, and `diff` pairs fields by name.
+#[test]
+fn variants_have_one_type_for_each_field_name() {
+    let variants = SectionId::ALL.iter().flat_map(|section| section.variants());
+    let fields: Vec<&FieldSpec> = variants.flatten().collect();
+    for field in &fields {
+        let reserved = ["table", "key", "variant"];
+        assert!(
+            !reserved.contains(&field.name),
+            "`dump` uses {}",
+            field.name
+        );
+        for other in fields.iter().filter(|other| other.name == field.name) {
+            assert_eq!(field.kind, other.kind, "give {} another name", field.name);
+        }
+    }
 }

@@ -17,7 +17,7 @@ use snapshot_format::{ContentHasher, FormatVersion, Table};
 
 use self::checker::{Cause, Checker};
 pub use self::report::{CheckError, CheckOptions, CheckReport, Problem, Violation};
-pub(crate) use self::rows::check_owned;
+pub(crate) use self::rows::check_fields;
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use this name")]
 pub use crate::compat::check;

@@ -5,10 +5,7 @@ use std::collections::HashMap;
 use std::io;
 
 use node_tables::{BlobObject, ColumnFamily};
-use snapshot_format::{
-    BlobId, Epoch, ObjectId, PerObjectBlobInfo, PerObjectPooledBlobInfo, Record, StoragePoolInfo,
-    Table,
-};
+use snapshot_format::{BlobId, CommonFields, Epoch, ObjectId, SectionId, Table};
 
 use super::checker::{Cause, Checker};
 use super::report::Problem;
@@ -58,7 +55,7 @@ impl Checker<'_> {
         pools: &mut Pools,
     ) -> Result<Option<(BlobId, BlobObject)>, ScanError> {
         let family = ColumnFamily::from(table);
-        let (id, record) = match decode(table, key, value) {
+        let (id, row) = match decode(table, key, value) {
             Ok(row) => row,
             Err(problem) => {
                 self.found(family, key, problem);
@@ -74,27 +71,15 @@ impl Checker<'_> {
         let epoch = self.options.epoch;
         let database = self.database;
         let mut found = |problem| self.found(family, key, problem);
-        match record {
-            Record::PerObjectBlobInfo(row) => {
-                check_owned(&row, epoch, found);
-                Ok(BlobObject::owned(id, &row))
-            }
-            Record::PerObjectPooledBlobInfo(row) => {
-                let PerObjectPooledBlobInfo::V1(v1) = &row;
-                check_certification(v1.registered_epoch, v1.certified_epoch, &mut found);
-                // A pooled object ends with its pool.
-                let pool = v1.storage_pool_id;
-                match end_of_pool(database, pool, pools)? {
-                    Some(end) => check_ended(end, epoch, found),
-                    None => found(Problem::NoPool { pool }),
-                }
-                Ok(Some(BlobObject::pooled(&row)))
-            }
-            Record::StoragePoolInfo(StoragePoolInfo::V1(pool)) => {
-                check_lifetime(pool.start_epoch, pool.end_epoch, epoch, found);
-                Ok(None)
+        check_fields(&row, epoch, &mut found);
+        // A pooled object ends with its pool.
+        if let Some(pool) = row.storage_pool_id {
+            match end_of_pool(database, pool, pools)? {
+                Some(end) => check_ended(end, epoch, found),
+                None => found(Problem::NoPool { pool }),
             }
         }
+        Ok(BlobObject::of(id, &row))
     }
 
     /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole
@@ -114,17 +99,19 @@ impl Checker<'_> {
     }
 }
 
-/// Passes the problems of a row of `per_object_blob_info` to `found`. `epoch` is
+/// Passes the problems that a row shows by itself to `found`. `epoch` is
 /// [`CheckOptions::epoch`](super::CheckOptions::epoch).
-pub(crate) fn check_owned(
-    row: &PerObjectBlobInfo,
+#[inline]
+pub(crate) fn check_fields(
+    row: &CommonFields,
     epoch: Option<Epoch>,
     mut found: impl FnMut(Problem),
 ) {
-    let PerObjectBlobInfo::V1(row) = row;
-    check_lifetime(row.registered_epoch, row.end_epoch, epoch, &mut found);
-    check_certification(row.registered_epoch, row.certified_epoch, &mut found);
-    if row.deleted
+    if let Some(end) = row.end_epoch {
+        check_lifetime(row.begun(), end, epoch, &mut found);
+    }
+    check_certification(row.begun(), row.certified_epoch, &mut found);
+    if row.deleted == Some(true)
         && let Some(epoch) = epoch
     {
         found(Problem::Deleted { epoch });
@@ -177,15 +164,14 @@ fn end_of_pool(
 
 /// The end epoch in a row of `storage_pool_info`.
 fn end_epoch(row: &[u8]) -> Epoch {
-    match StoragePoolInfo::decode(row) {
-        Ok(StoragePoolInfo::V1(pool)) => pool.end_epoch,
-        // An invalid pool never ends, so that it is reported once and not with each of its objects.
-        Err(_) => Epoch(u32::MAX),
-    }
+    let pool = CommonFields::read(SectionId::Table(Table::StoragePoolInfo), row);
+    // An invalid pool never ends, so that it is reported once and not with each of its objects.
+    let end = pool.ok().and_then(|pool| pool.end_epoch);
+    end.unwrap_or(Epoch(u32::MAX))
 }
 
-fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<(ObjectId, Record), Problem> {
+fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<(ObjectId, CommonFields), Problem> {
     let id = <[u8; 32]>::try_from(key).map_err(|_| Problem::KeyLength { got: key.len() })?;
-    let record = Record::decode(table, value).map_err(Problem::Value)?;
-    Ok((ObjectId::new(id), record))
+    let row = CommonFields::read(SectionId::Table(table), value).map_err(Problem::Value)?;
+    Ok((ObjectId::new(id), row))
 }

@@ -146,7 +146,7 @@ pub(super) fn write_tables(
 
         let read = source.read(hashing, progress, |row| match row {
             Row::Entry(entry) => feed.push(Some(entry.table), &entry.key, entry.value),
-            Row::Mark(mark) => feed.push(None, &mark.key(), &mark.value()),
+            Row::Mark(mark) => feed.push(None, &mark.key, mark.value()),
         });
         feed.finish();
 

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
-use snapshot_format::{
-    BlobId, Epoch, PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo, Table,
-};
+use snapshot_format::{BlobId, CommonFields, Epoch, SectionId, Table};
 
 use super::previous::{METADATA, Previous};
 use super::report::RestoreWarning;
@@ -108,22 +106,25 @@ fn first_rows(
 
 /// The blob of a row of `per_object_blob_info`, and whether it should still exist in `epoch`.
 fn owned_blob(row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
-    let PerObjectBlobInfo::V1(row) = PerObjectBlobInfo::decode(row).ok()?;
-    if row.deleted {
+    let row = common_fields(Table::PerObjectBlobInfo, row)?;
+    if row.deleted == Some(true) {
         return None;
     }
-    Some((row.blob_id, row.end_epoch > epoch))
+    Some((row.blob_id?, row.end_epoch? > epoch))
 }
 
 /// As [`owned_blob`], for a row of `per_object_pooled_blob_info`.
 fn pooled_blob(database: &Previous, row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
-    let PerObjectPooledBlobInfo::V1(row) = PerObjectPooledBlobInfo::decode(row).ok()?;
-    let pool = database.get(
-        Table::StoragePoolInfo.name(),
-        row.storage_pool_id.as_bytes(),
-    )?;
-    let StoragePoolInfo::V1(pool) = StoragePoolInfo::decode(&pool).ok()?;
-    Some((row.blob_id, pool.end_epoch > epoch))
+    let row = common_fields(Table::PerObjectPooledBlobInfo, row)?;
+    let pools = Table::StoragePoolInfo;
+    let pool = database.get(pools.name(), row.storage_pool_id?.as_bytes())?;
+    let pool = common_fields(pools, &pool)?;
+    Some((row.blob_id?, pool.end_epoch? > epoch))
+}
+
+/// A corrupt row is left out of the sample, since a restore replaces it anyway.
+fn common_fields(table: Table, row: &[u8]) -> Option<CommonFields> {
+    CommonFields::read(SectionId::Table(table), row).ok()
 }
 
 /// As [`owned_blob`], for a row of `aggregate_blob_info`.

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use snapshot_format::{
-    BlobId, ChunkError, Entry, Epoch, Event, FormatVersion, Header, InvalidBlob, Item, NotWhole,
-    PerObjectBlobInfo, PerObjectPooledBlobInfo, Table, Versioned,
+    BlobId, ChunkError, CommonFields, Entry, Epoch, FormatVersion, Header, Item, NotWhole, RawRow,
+    SectionId, Table, Versioned,
 };
 
 use super::error::{Obstacle, RestoreError};
-use crate::check::check_owned;
+use crate::check::check_fields;
 use node_tables::BlobObject;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::{Hashing, Progress, SnapshotReader, SnapshotSummary, chunks, filesystem};
@@ -150,12 +150,17 @@ impl Source {
         progress: &Progress,
         mut on_row: impl FnMut(Row<'_>) -> ControlFlow<()>,
     ) -> Result<Versioned<SnapshotSummary>, RestoreError> {
-        let mut on_item = |item: &Item<'_>| match item {
-            Item::Event(Event::Entry(entry)) => on_row(Row::Entry(entry)),
-            Item::Mark(mark) => on_row(Row::Mark(mark)),
-            Item::Version(_) | Item::Event(_) => ControlFlow::Continue(()),
-            // Reading the tables back shows that the rows of an unknown section are missing.
-            _ => ControlFlow::Continue(()),
+        let mut on_item = |item: &Item<'_>| {
+            let Some(row) = item.row() else {
+                return ControlFlow::Continue(());
+            };
+            let (key, value) = (row.key, row.value());
+            match row.section {
+                SectionId::Table(table) => on_row(Row::Entry(&Entry { table, key, value })),
+                SectionId::Marks => on_row(Row::Mark(&row)),
+                // Reading the tables back shows that the rows of an unknown section are missing.
+                _ => ControlFlow::Continue(()),
+            }
         };
         if let Some(whole) = self.whole {
             return Ok(whole.decode_versioned(hashing, progress, |item| on_item(&item))?);
@@ -177,7 +182,7 @@ impl Source {
 /// A row of one of the three tables, or the mark of an invalid blob.
 pub(super) enum Row<'a> {
     Entry(&'a Entry<'a>),
-    Mark(&'a InvalidBlob),
+    Mark(&'a RawRow<'a>),
 }
 
 /// Numbers of objects that no correct node has directly after garbage collection.
@@ -199,30 +204,25 @@ impl Counts {
     /// Counts a row of a snapshot of `epoch`, which a decoder accepted. Returns the object that it
     /// adds to `aggregate_blob_info`, with its blob ID.
     pub(super) fn row(&mut self, epoch: Epoch, entry: &Entry<'_>) -> Option<(BlobId, BlobObject)> {
-        let (registered, certified, object) = match entry.table {
-            Table::PerObjectBlobInfo => {
-                let info = PerObjectBlobInfo::decode(entry.value).ok()?;
-                let PerObjectBlobInfo::V1(row) = &info;
-                self.ended += u64::from(row.end_epoch <= epoch);
-                self.deleted += u64::from(row.deleted);
-                check_owned(&info, Some(epoch), |_| self.violations += 1);
-                let object = BlobObject::owned(entry.key, &info);
-                (row.registered_epoch, row.certified_epoch, object)
-            }
-            Table::PerObjectPooledBlobInfo => {
-                let info = PerObjectPooledBlobInfo::decode(entry.value).ok()?;
-                let PerObjectPooledBlobInfo::V1(row) = &info;
-                let object = Some(BlobObject::pooled(&info));
-                (row.registered_epoch, row.certified_epoch, object)
-            }
-            Table::StoragePoolInfo => return None,
-        };
+        if entry.table == Table::StoragePoolInfo {
+            return None;
+        }
+        // This cannot fail, since the decoder has validated the value with the same function.
+        let row = CommonFields::read(SectionId::Table(entry.table), entry.value).ok()?;
 
-        let last_change = certified.unwrap_or(registered).max(registered);
+        if entry.table == Table::PerObjectBlobInfo {
+            self.ended += u64::from(row.end_epoch.is_some_and(|end| end <= epoch));
+            self.deleted += u64::from(row.deleted == Some(true));
+            check_fields(&row, Some(epoch), |_| self.violations += 1);
+        }
+
         let is_epoch_known = epoch != Epoch(0);
-        self.later += u64::from(is_epoch_known && last_change >= epoch);
-        self.contradictory += u64::from(certified.is_some_and(|certified| certified < registered));
-        object
+        let is_contradictory = row
+            .certified_epoch
+            .is_some_and(|certified| certified < row.begun());
+        self.later += u64::from(is_epoch_known && row.is_after_boundary_of(epoch));
+        self.contradictory += u64::from(is_contradictory);
+        BlobObject::of(entry.key, &row)
     }
 
     pub(super) const fn join(&mut self, other: Self) {

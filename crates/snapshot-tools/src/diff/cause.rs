@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::{fmt, mem};
 
 use serde::Serialize;
-use snapshot_format::{Epoch, ObjectId, PerTable, Table};
+use snapshot_format::{Epoch, FormatVersion, ObjectId, PerTable, Table};
 
 use super::class::Succession;
-use super::collector::{DiffSummary, KeyRun, VersionedSummary};
 use super::history::Ages;
+use super::summary::{DiffSummary, KeyRun, VersionedSummary, closed_names};
 use crate::fields::FieldName;
-use crate::header::HeaderField;
+use crate::header::{AnyHeaderChange, HeaderField};
 use crate::side::{Side, Sides};
 use crate::statistics::EpochRange;
 use crate::text::Count;
@@ -186,9 +186,67 @@ pub enum Cause {
     /// A side is a database that is at another event than the other side. The rows do not show
     /// this, so no [`Reading`] has it: only a caller that has opened the database can know.
     DifferentEvents { rows: u64 },
+    /// As [`Self::ImmutableChanged`], if a field is not in the first variant of a value.
+    #[serde(rename = "immutable_changed")]
+    AnyImmutableChanged {
+        rows: u64,
+        by_field: BTreeMap<&'static str, u64>,
+        table: Table,
+        key: ObjectId,
+    },
+    /// As [`Self::HeaderOnly`], if a field is not in versions 1 and 2.
+    #[serde(rename = "header_only")]
+    AnyHeaderOnly { fields: Vec<&'static str> },
+    /// As [`Self::DifferentVersions`], for other versions than 1 and 2. `side` has the older one.
+    #[serde(rename = "different_versions")]
+    AnyDifferentVersions {
+        side: Side,
+        #[serde(skip)]
+        versions: Sides<FormatVersion>,
+    },
 }
 
 impl Cause {
+    /// The cause that the sides have these format `versions`, which must differ.
+    #[must_use]
+    pub fn different_versions(versions: Sides<FormatVersion>) -> Self {
+        let side = if versions.a < versions.b {
+            Side::A
+        } else {
+            Side::B
+        };
+        if (versions[side], versions[side.other()]) == (FormatVersion::V1, FormatVersion::V2) {
+            return Self::DifferentVersions { side };
+        }
+        Self::AnyDifferentVersions { side, versions }
+    }
+
+    /// Converts the cause to the variant with closed types, if those can represent it. Released
+    /// programs match on that variant.
+    fn closed(self) -> Self {
+        match self {
+            Self::AnyImmutableChanged {
+                rows,
+                by_field,
+                table,
+                key,
+            } if closed_names(&by_field).len() == by_field.len() => Self::ImmutableChanged {
+                rows,
+                by_field: closed_names(&by_field),
+                table,
+                key,
+            },
+            Self::AnyHeaderOnly { ref fields } => {
+                let closed = fields.iter().map(|name| HeaderField::from_name(name));
+                match closed.collect() {
+                    Some(fields) => Self::HeaderOnly { fields },
+                    None => self,
+                }
+            }
+            cause => cause,
+        }
+    }
+
     /// Decides which side has the wrong marks, given that most nodes agree with the side
     /// `majority`.
     #[must_use]
@@ -226,6 +284,7 @@ impl Cause {
             | Self::PoolsMissing { side, .. }
             | Self::EventsMissing { side, .. }
             | Self::DifferentVersions { side }
+            | Self::AnyDifferentVersions { side, .. }
             | Self::TableEndsEarly { side, .. }
             | Self::IncompleteHistory { side, .. }
             | Self::MarksMissing { side, .. }
@@ -241,13 +300,18 @@ impl Cause {
     #[must_use]
     pub const fn rows(&self) -> u64 {
         match self {
-            Self::HeaderOnly { .. } | Self::DifferentCursors | Self::DifferentVersions { .. } => 0,
+            Self::HeaderOnly { .. }
+            | Self::AnyHeaderOnly { .. }
+            | Self::DifferentCursors
+            | Self::DifferentVersions { .. }
+            | Self::AnyDifferentVersions { .. } => 0,
             Self::DifferentEpochs { rows }
             | Self::DifferentEvents { rows }
             | Self::Unrelated { rows, .. }
             | Self::LostRows { rows, .. }
             | Self::UnknownBefore { rows, .. }
             | Self::ImmutableChanged { rows, .. }
+            | Self::AnyImmutableChanged { rows, .. }
             | Self::NothingInCommon { rows }
             | Self::GarbageNotCollected { rows, .. }
             | Self::CollectionDisabled { rows, .. }
@@ -274,9 +338,18 @@ impl DiffSummary {
     /// and knows more causes.
     #[must_use]
     pub fn reading(&self) -> Reading {
-        let base = self.clone();
+        let header = self.header.iter().map(|difference| AnyHeaderChange {
+            field: difference.field.as_str(),
+            a: difference.a.clone(),
+            b: difference.b.clone(),
+        });
+        let rewritten = self.irregular.fields.iter();
         VersionedSummary {
-            base,
+            base: self.clone(),
+            header: header.collect(),
+            rewritten_fields: rewritten
+                .map(|(field, rows)| (field.as_str(), *rows))
+                .collect(),
             ..VersionedSummary::default()
         }
         .reading()
@@ -288,7 +361,7 @@ impl VersionedSummary {
     #[must_use]
     pub fn reading(&self) -> Reading {
         let mut causes = Vec::from_iter(self.different_versions());
-        causes.extend(self.causes());
+        causes.extend(self.causes().into_iter().map(Cause::closed));
         let explained: u64 = causes.iter().map(Cause::rows).sum();
         Reading {
             unexplained: self.differences().saturating_sub(explained),
@@ -299,9 +372,9 @@ impl VersionedSummary {
     fn different_versions(&self) -> Option<Cause> {
         let Sides { a, b } = self.versions;
         let side = if a < b { Side::A } else { Side::B };
-        // A network switches from version 1 to version 2 between two epochs.
+        // A network switches to a newer version between two epochs.
         let is_switch = self.base.succession.is_some_and(|it| it.earlier == side);
-        (a != b && !is_switch).then_some(Cause::DifferentVersions { side })
+        (a != b && !is_switch).then(|| Cause::different_versions(self.versions))
     }
 
     fn causes(&self) -> Vec<Cause> {
@@ -309,17 +382,17 @@ impl VersionedSummary {
             return self.between_epochs(succession);
         }
         let rows = self.differences();
-        let fields: Vec<HeaderField> = self.base.header.iter().map(|field| field.field).collect();
+        let fields: Vec<&str> = self.header.iter().map(|change| change.field).collect();
         if rows == 0 {
-            let header = (!fields.is_empty()).then_some(Cause::HeaderOnly { fields });
+            let header = (!fields.is_empty()).then_some(Cause::AnyHeaderOnly { fields });
             return Vec::from_iter(header);
         }
         if self.has_nothing_in_common() {
             return vec![Cause::NothingInCommon { rows }];
         }
         let mut causes = Vec::new();
-        let is_cursor = |field| matches!(field, HeaderField::EventId | HeaderField::NextEventIndex);
-        if fields.into_iter().any(is_cursor) {
+        let cursor = [HeaderField::EventId, HeaderField::NextEventIndex];
+        if cursor.iter().any(|field| fields.contains(&field.as_str())) {
             causes.push(Cause::DifferentCursors);
         }
         for side in Side::ALL {
@@ -423,12 +496,16 @@ impl VersionedSummary {
             table,
             key,
         }));
-        causes.extend(rewritten.first.map(|(table, key)| Cause::ImmutableChanged {
-            rows: rewritten.rows,
-            by_field: found.fields.clone(),
-            table,
-            key,
-        }));
+        causes.extend(
+            rewritten
+                .first
+                .map(|(table, key)| Cause::AnyImmutableChanged {
+                    rows: rewritten.rows,
+                    by_field: self.rewritten_fields.clone(),
+                    table,
+                    key,
+                }),
+        );
         causes.extend(self.of_marks());
         causes
     }
@@ -630,25 +707,19 @@ impl fmt::Display for Named<'_> {
                 table,
                 key,
                 ..
-            } => format!(
-                "impossible changes between {a} and {b} in {rows} ({}; first: {key} in {table}): \
-                 one snapshot is probably corrupt or from another network",
-                Vec::from_iter(
-                    by_field
-                        .iter()
-                        .map(|(field, rows)| format!("{field} in {rows}"))
-                )
-                .join(", ")
-            ),
+            } => impossible_changes(self.names, rows, by_field, *table, key),
+            Cause::AnyImmutableChanged {
+                by_field,
+                table,
+                key,
+                ..
+            } => impossible_changes(self.names, rows, by_field, *table, key),
             Cause::NothingInCommon { .. } => format!(
                 "{a} and {b} have no key in common: they are from different networks, or one is \
                  the wrong file"
             ),
-            Cause::HeaderOnly { fields } => format!(
-                "all rows agree, but the headers differ ({}): the snapshots were created with \
-                 different cursors or options",
-                Vec::from_iter(fields.iter().map(|field| field.as_str())).join(", ")
-            ),
+            Cause::HeaderOnly { fields } => only_headers_differ(fields),
+            Cause::AnyHeaderOnly { fields } => only_headers_differ(fields),
             Cause::DifferentCursors => {
                 "the event cursors differ: the snapshots were taken at different events, or one \
                  was created with a wrong cursor"
@@ -733,6 +804,13 @@ impl fmt::Display for Named<'_> {
                  activation epoch; check its release and \
                  `blob_info_snapshot.include_invalid_blobs_from_epoch`"
             ),
+            Cause::AnyDifferentVersions { side, versions } => format!(
+                "the format versions differ (version {}: {this}; version {}: {other}), so only the \
+                 tables that both have are compared: a node runs an old binary or has a different \
+                 activation epoch; check its release and its configuration",
+                versions[*side],
+                versions[side.other()]
+            ),
             Cause::TableEndsEarly { table, run, .. } => format!(
                 "{table} ends early in {this}, without the last {rows}: before v1.55, a node \
                  silently ended its scan at a row that it could not decode, probably {}; run \
@@ -773,6 +851,33 @@ impl fmt::Display for Named<'_> {
         };
         f.write_str(&text)
     }
+}
+
+fn impossible_changes(
+    Sides { a, b }: &Sides<&str>,
+    rows: Count,
+    by_field: &BTreeMap<impl fmt::Display, u64>,
+    table: Table,
+    key: &ObjectId,
+) -> String {
+    let fields: Vec<String> = by_field
+        .iter()
+        .map(|(field, rows)| format!("{field} in {rows}"))
+        .collect();
+    format!(
+        "impossible changes between {a} and {b} in {rows} ({}; first: {key} in {table}): one \
+         snapshot is probably corrupt or from another network",
+        fields.join(", ")
+    )
+}
+
+fn only_headers_differ(fields: &[impl ToString]) -> String {
+    let fields: Vec<String> = fields.iter().map(ToString::to_string).collect();
+    format!(
+        "all rows agree, but the headers differ ({}): the snapshots were created with different \
+         cursors or options",
+        fields.join(", ")
+    )
 }
 
 fn of_epoch(epoch: Option<Epoch>) -> String {

@@ -6,31 +6,36 @@
 //! (`docs/tables.md`, "Merge operands" and "Garbage collection").
 
 use serde::Serialize;
-use snapshot_format::{Epoch, EventId, InvalidBlob, ObjectId, Record, Table};
+use snapshot_format::{CommonFields, Epoch, EventId, FieldData, ObjectId, Table};
 
-use crate::fields::{FieldChange, FieldName, FieldValue, RowFields};
-use crate::row::Row;
+use crate::any_row::{AnyChange, AnyRow};
 use crate::side::{Side, Sides};
 use crate::table::AnyTable;
 
-/// A row of any table that differs.
+// The fields that an event can change. A difference in any other field is impossible.
+const CERTIFIED_EPOCH: &str = "certified_epoch";
+const DELETED: &str = "deleted";
+const END_EPOCH: &str = "end_epoch";
+const EVENT: &str = "event";
+
+/// A row that differs, in any table and variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Difference {
+pub struct AnyDifference {
     /// The table of the row.
     pub table: AnyTable,
     /// The bytes of the key; [`AnyTable::id`] converts them for printing.
     pub key: ObjectId,
     /// The fields that differ; empty if only one side has the row.
-    pub fields: Vec<FieldChange>,
+    pub fields: Vec<AnyChange>,
     /// The row on each side; `None` if it is missing there.
-    pub rows: Sides<Option<Row>>,
+    pub rows: Sides<Option<AnyRow>>,
 }
 
-impl Difference {
-    pub(super) fn new(table: AnyTable, key: ObjectId, rows: Sides<Option<Row>>) -> Self {
-        let both = rows.a.zip(rows.b);
-        let fields = both.map_or_else(Vec::new, |(a, b)| a.values().changes(&b.values()));
+impl AnyDifference {
+    pub(super) fn new(table: AnyTable, key: ObjectId, rows: Sides<Option<AnyRow>>) -> Self {
+        let both = rows.a.as_ref().zip(rows.b.as_ref());
+        let fields = both.map_or_else(Vec::new, |(a, b)| a.changes(b));
         Self {
             table,
             key,
@@ -41,7 +46,7 @@ impl Difference {
 
     /// The side that has the row and the row, if it is missing on the other side.
     #[must_use]
-    pub const fn only(&self) -> Option<(Side, &Row)> {
+    pub const fn only(&self) -> Option<(Side, &AnyRow)> {
         match (&self.rows.a, &self.rows.b) {
             (Some(row), None) => Some((Side::A, row)),
             (None, Some(row)) => Some((Side::B, row)),
@@ -49,60 +54,15 @@ impl Difference {
         }
     }
 
-    /// The same difference, unless it is in the marks.
-    pub(crate) fn of_objects(&self) -> Option<RowDifference> {
-        let AnyTable::Objects(table) = self.table else {
-            return None;
-        };
-        let [a, b] = [self.rows.a, self.rows.b].map(|row| match row {
-            Some(Row::Object(_, record)) => Some(record),
-            // A wildcard would turn a new kind of row into a missing row.
-            Some(Row::Mark(_)) | None => None,
-        });
-        let (key, fields) = (self.key, self.fields.clone());
-        Some(RowDifference {
-            table,
-            key,
-            fields,
-            a,
-            b,
-        })
-    }
-}
-
-/// A row of the three tables that differs. `a` and `b` are the row on each side; `None` if the side
-/// lacks it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(missing_docs, reason = "the names say what the fields are")]
-pub struct RowDifference {
-    pub table: Table,
-    pub key: ObjectId,
-    /// The fields that differ; empty if only one side has the row.
-    pub fields: Vec<FieldChange>,
-    #[serde(skip)]
-    pub a: Option<Record>,
-    #[serde(skip)]
-    pub b: Option<Record>,
-}
-
-impl RowDifference {
-    /// The side that has the row, if the other one lacks it.
-    #[must_use]
-    pub const fn only(&self) -> Option<Side> {
-        match (&self.a, &self.b) {
-            (Some(_), None) => Some(Side::A),
-            (None, Some(_)) => Some(Side::B),
-            _ => None,
-        }
+    fn changes(&self, field: &str) -> bool {
+        self.fields.iter().any(|change| change.field == field)
     }
 
-    /// The row on `side`.
-    #[must_use]
-    pub const fn row(&self, side: Side) -> Option<&Record> {
-        match side {
-            Side::A => self.a.as_ref(),
-            Side::B => self.b.as_ref(),
-        }
+    /// Whether an event may have changed the row. An event leaves its ID in a row that has a field
+    /// for it.
+    fn may_be_from_event(&self) -> bool {
+        let mut rows = self.rows.a.iter().chain(&self.rows.b);
+        self.changes(EVENT) || rows.all(|row| row.common().event.is_none())
     }
 }
 
@@ -141,8 +101,7 @@ pub(super) enum Change {
 }
 
 /// Finds out why only one side may have the row, at the boundary of `epoch`.
-pub(super) fn why_one_sided(record: &Record, epoch: Option<Epoch>) -> OneSided {
-    let row = RowFields::new(record);
+pub(super) fn why_one_sided(row: &CommonFields, epoch: Option<Epoch>) -> OneSided {
     let has_ended = row.end_epoch.is_some_and(|end| Some(end) <= epoch);
     if row.deleted == Some(true) || has_ended {
         let earlier = row.end_epoch.is_some_and(|end| Some(end) < epoch);
@@ -155,84 +114,81 @@ pub(super) fn why_one_sided(record: &Record, epoch: Option<Epoch>) -> OneSided {
     }
 }
 
-/// Finds out how a row became different, at the boundary of `epoch`. `changes` are the fields that
-/// differ.
+/// Finds out how the row of `difference` became different, at the boundary of `epoch`. `rows` are
+/// its two sides.
 pub(super) fn change(
-    a: &Record,
-    b: &Record,
-    changes: &[FieldChange],
+    difference: &AnyDifference,
+    rows: &Sides<CommonFields>,
     epoch: Option<Epoch>,
 ) -> Change {
-    if let Some(side) = unregistered(a, b, changes) {
+    let changes = &difference.fields;
+    if let Some(side) = unregistered(difference, rows) {
         return Change::Unregistered(side);
     }
-    let event = changes.iter().find(|it| it.field == FieldName::Event);
+    let event = changes.iter().find(|change| change.field == EVENT);
     if event.is_some_and(is_damaged_event) {
         return Change::Impossible;
     }
-    let mut others = changes.iter().filter(|it| it.field != FieldName::Event);
+
+    let mut others = changes.iter().filter(|change| change.field != EVENT);
     let Some(first) = others.next() else {
         return Change::EventOnly;
     };
     let Some(side) = further(first) else {
         return Change::Impossible;
     };
-    // An event changes the row of one side, and leaves its ID there. Pools have no such field.
-    let has_event = event.is_some() || a.table() == Table::StoragePoolInfo;
-    if !has_event || others.any(|other| further(other) != Some(side)) {
+    if !difference.may_be_from_event() || others.any(|other| further(other) != Some(side)) {
         return Change::Impossible;
     }
-    let certifies = changes
-        .iter()
-        .any(|it| it.field == FieldName::CertifiedEpoch);
-    // Only one side is certified then, so the higher epoch is that of the certification.
-    let [a, b] = [a, b].map(|row| RowFields::new(row).certified_epoch);
-    let later = certifies && epoch.is_some_and(|epoch| a.max(b) >= Some(epoch));
+
+    // Only one side is certified then, so the higher epoch is the epoch of certification.
+    let certified = rows.a.certified_epoch.max(rows.b.certified_epoch);
+    let later = difference.changes(CERTIFIED_EPOCH) && epoch.is_some() && certified >= epoch;
     Change::Further { side, later }
 }
 
 /// The side on which an event certified, extended or deleted the object, according to a field that
 /// differs. `None` if no event changes the field so.
-fn further(change: &FieldChange) -> Option<Side> {
-    let is_a = match (change.field, change.values.a, change.values.b) {
-        (FieldName::CertifiedEpoch, FieldValue::Epoch(a), FieldValue::Epoch(b))
-            if a.is_none() || b.is_none() =>
-        {
-            a > b
-        }
-        (FieldName::EndEpoch, FieldValue::Epoch(a), FieldValue::Epoch(b)) => a > b,
-        (FieldName::Deleted, FieldValue::Flag(a), FieldValue::Flag(b)) => a && !b,
+fn further(change: &AnyChange) -> Option<Side> {
+    let is_a = match (change.field, change.values.a?, change.values.b?) {
+        (CERTIFIED_EPOCH, _, FieldData::None) => true,
+        (CERTIFIED_EPOCH, FieldData::None, _) => false,
+        (END_EPOCH, FieldData::Epoch(a), FieldData::Epoch(b)) => a > b,
+        (DELETED, FieldData::Flag(a), FieldData::Flag(b)) => a && !b,
         _ => return None,
     };
     Some(if is_a { Side::A } else { Side::B })
 }
 
 /// The side that never saw the registration of a blob, if nothing else differs.
-fn unregistered(a: &Record, b: &Record, changes: &[FieldChange]) -> Option<Side> {
-    let only_registered = matches!(changes, [change] if change.field == FieldName::RegisteredEpoch);
-    if !only_registered || a.table() != Table::PerObjectBlobInfo {
+fn unregistered(difference: &AnyDifference, rows: &Sides<CommonFields>) -> Option<Side> {
+    let only_registered = difference.fields.len() == 1 && difference.changes("registered_epoch");
+    if !only_registered || difference.table != AnyTable::Objects(Table::PerObjectBlobInfo) {
         return None;
     }
-    let (a, b) = (RowFields::new(a), RowFields::new(b));
-    let (side, later) = if a.registered_epoch > b.registered_epoch {
-        (Side::A, a)
+    let side = if rows.a.registered_epoch > rows.b.registered_epoch {
+        Side::A
     } else {
-        (Side::B, b)
+        Side::B
     };
-    (later.certified_epoch == later.registered_epoch).then_some(side)
+    (rows[side].certified_epoch == rows[side].registered_epoch).then_some(side)
 }
 
 /// Whether two rows differ in a single bit, as faulty memory or a faulty disk causes it.
-pub(super) fn differ_in_one_bit(a: &Record, b: &Record) -> bool {
-    let (a, b) = (a.encode(), b.encode());
-    a.len() == b.len() && differing_bits(&a, &b) == 1
+pub(super) fn differ_in_one_bit(a: &AnyRow, b: &AnyRow) -> bool {
+    let (a, b) = (a.value(), b.value());
+    a.len() == b.len() && differing_bits(a, b) == 1
 }
 
 /// Whether two event IDs differ because one is damaged, and not because they name different events.
 /// The digests of different transactions differ in about 128 of 256 bits, and practically never in
 /// fewer than 64.
-fn is_damaged_event(change: &FieldChange) -> bool {
-    let (FieldValue::Event(a), FieldValue::Event(b)) = (change.values.a, change.values.b) else {
+fn is_damaged_event(change: &AnyChange) -> bool {
+    let Sides {
+        a: Some(FieldData::Event(a)),
+        b: Some(FieldData::Event(b)),
+    } = change.values
+    else {
         return false;
     };
     are_nearly_equal(&a, &b)
@@ -245,14 +201,14 @@ fn are_nearly_equal(a: &EventId, b: &EventId) -> bool {
 
 /// The side that marked a blob by the later event; `None` if one mark is corrupt, or if the order
 /// is unknown, as it is for two transactions of one epoch.
-pub(super) fn marked_later(a: &InvalidBlob, b: &InvalidBlob) -> Option<Side> {
-    let (one, other) = (a.event_id, b.event_id);
+pub(super) fn marked_later(a: &CommonFields, b: &CommonFields) -> Option<Side> {
+    let (one, other) = (a.event?, b.event?);
     let is_ordered = if one.tx_digest == other.tx_digest {
-        a.epoch == b.epoch
+        a.begun() == b.begun() && one != other
     } else {
-        a.epoch != b.epoch && !are_nearly_equal(&one, &other)
+        a.begun() != b.begun() && !are_nearly_equal(&one, &other)
     };
-    let is_a = (a.epoch, one.event_seq) > (b.epoch, other.event_seq);
+    let is_a = (a.begun(), one.event_seq) > (b.begun(), other.event_seq);
     is_ordered.then_some(if is_a { Side::A } else { Side::B })
 }
 
@@ -284,15 +240,11 @@ pub enum Step {
 }
 
 impl Succession {
-    /// Finds out how a row changed.
-    ///
-    /// The owner may delete a deletable or pooled blob, which leaves no trace. So [`Step::Lost`] is
-    /// never about these.
-    #[must_use]
-    pub fn step(&self, row: &RowDifference) -> Step {
-        match (row.row(self.earlier), row.row(self.earlier.other())) {
-            (Some(before), None) if !self.may_end(before) => Step::Lost,
-            (None, Some(after)) if RowFields::new(after).begun() < self.from => Step::Backdated,
+    /// Finds out how a row of the three tables changed.
+    pub(super) fn step_of(&self, row: &AnyDifference) -> Step {
+        match (&row.rows[self.earlier], &row.rows[self.earlier.other()]) {
+            (Some(before), None) if !self.may_end(&before.common()) => Step::Lost,
+            (None, Some(after)) if after.common().begun() < self.from => Step::Backdated,
             (Some(_), Some(_)) if self.rewritten(row).next().is_some() => Step::Rewritten,
             _ => Step::Regular,
         }
@@ -301,21 +253,17 @@ impl Succession {
     /// Whether events and garbage collection explain a difference in any table. Marks are only ever
     /// added.
     #[must_use]
-    pub fn explains(&self, difference: &Difference) -> bool {
+    pub fn explains_any(&self, difference: &AnyDifference) -> bool {
         match difference.table {
-            AnyTable::Objects(_) => difference
-                .of_objects()
-                .is_some_and(|row| self.step(&row) == Step::Regular),
-            AnyTable::Marks => match difference.only() {
-                Some((side, Row::Mark(mark))) => side != self.earlier && mark.epoch >= self.from,
-                _ => false,
-            },
+            AnyTable::Objects(_) => self.step_of(difference) == Step::Regular,
+            AnyTable::Marks => difference.only().is_some_and(|(side, mark)| {
+                side != self.earlier && mark.common().begun() >= self.from
+            }),
         }
     }
 
     /// Whether a row of the earlier snapshot may be gone in the later one.
-    fn may_end(&self, record: &Record) -> bool {
-        let row = RowFields::new(record);
+    fn may_end(&self, row: &CommonFields) -> bool {
         let may_be_deleted = row.deletable == Some(true) || row.deleted == Some(true);
         // The owner may delete a pooled object, too. It has no end epoch, and `None` is lower than
         // any.
@@ -323,24 +271,19 @@ impl Succession {
     }
 
     /// The fields that changed as no event changes them.
-    pub(super) fn rewritten(&self, row: &RowDifference) -> impl Iterator<Item = FieldName> {
-        let mut fields = row.fields.iter().map(|change| change.field);
-        // An event that changes a row leaves its ID there. Pools have no such field.
-        let by_event =
-            row.table == Table::StoragePoolInfo || fields.any(|it| it == FieldName::Event);
-        let wrong = move |change: &&FieldChange| !by_event || !self.is_regular(change);
+    pub(super) fn rewritten(&self, row: &AnyDifference) -> impl Iterator<Item = &'static str> {
+        let by_event = row.may_be_from_event();
+        let wrong = move |change: &&AnyChange| !by_event || !self.is_regular(change);
         row.fields.iter().filter(wrong).map(|change| change.field)
     }
 
     /// Whether an event between the snapshots changes the field in this way.
-    fn is_regular(&self, change: &FieldChange) -> bool {
+    fn is_regular(&self, change: &AnyChange) -> bool {
         let later = self.earlier.other();
         let is_further = further(change) == Some(later);
         match (change.field, change.values[later]) {
-            (FieldName::Event, _) => !is_damaged_event(change),
-            (FieldName::CertifiedEpoch, FieldValue::Epoch(at)) => {
-                is_further && at >= Some(self.from)
-            }
+            (EVENT, _) => !is_damaged_event(change),
+            (CERTIFIED_EPOCH, Some(FieldData::Epoch(at))) => is_further && at >= self.from,
             _ => is_further,
         }
     }

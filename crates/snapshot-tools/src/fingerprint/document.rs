@@ -5,11 +5,10 @@
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use snapshot_format::{ContentDigest, Digest, FormatVersion, Header, PerTable};
+use snapshot_format::{ContentDigest, Digest, FormatVersion, Header, PerTable, Versioned};
 
 use super::parts::{MarksMembers, Part, Prefix, RangePrint, TablePrint};
 use super::tree::{self, AnyFocus};
-use crate::row::Row;
 use crate::table::{AnyTable, Tables};
 
 /// The maximum size of a document, in bytes. The fingerprint of tables with a billion rows has
@@ -30,6 +29,8 @@ pub struct VersionedFingerprint {
     /// The digest of all rows of all tables. It does not depend on framing and header.
     pub content: ContentDigest,
     pub tables: Tables<TablePrint>,
+    /// The version, with everything that it adds to `header`.
+    pub(crate) versioned: Versioned<()>,
 }
 
 /// The kind of input that a fingerprint was taken of.
@@ -81,13 +82,30 @@ impl VersionedFingerprint {
     /// [`super::VersionedFingerprinter`].
     #[must_use]
     pub fn new(input: String, kind: InputKind, header: Header, tables: Tables<TablePrint>) -> Self {
+        let header = Versioned::new(header, tables.version, 0);
+        Self::of(input, kind, header, tables)
+    }
+
+    /// As [`Self::new`], with the `header` from the result of the decoder. A [`Header`] alone has
+    /// only the fields that all versions share.
+    #[must_use]
+    pub fn of(
+        input: String,
+        kind: InputKind,
+        header: Versioned<Header>,
+        tables: Tables<TablePrint>,
+    ) -> Self {
+        let mut versioned = header.map(drop);
+        // The tables count the marks, and a document has no other place for their number.
+        versioned.marks = 0;
         Self {
             input,
             kind,
-            header,
+            header: header.base,
             digests: Digests::default(),
-            content: tree::content_of(&tables, tables.version()),
+            content: tree::content_of(&tables, header.version),
             tables,
+            versioned,
         }
     }
 
@@ -104,7 +122,7 @@ impl VersionedFingerprint {
     /// The version of the snapshot and of the document.
     #[must_use]
     pub const fn version(&self) -> FormatVersion {
-        self.tables.version()
+        self.versioned.version
     }
 
     /// The number of rows in all tables, including the marks.
@@ -198,7 +216,11 @@ struct TableMembers {
 
 impl Serialize for VersionedFingerprint {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Tables { objects, marks } = self.tables.clone();
+        let Tables {
+            objects,
+            marks,
+            version: _,
+        } = self.tables.clone();
         let document = Document {
             fingerprint: self.version(),
             input: self.input.clone(),
@@ -236,9 +258,11 @@ impl<'de> Deserialize<'de> for VersionedFingerprint {
             tables: Tables {
                 objects,
                 marks: marks.transpose().map_err(D::Error::custom)?,
+                version: document.fingerprint,
             },
+            versioned: Versioned::new((), document.fingerprint, 0),
         };
-        if print.version() != document.fingerprint {
+        if print.tables.marks.is_some() != print.version().has_marks() {
             return Err(D::Error::custom(
                 "version 2 must have the table invalid_blobs, and version 1 must not",
             ));
@@ -292,7 +316,10 @@ fn check_range(table: AnyTable, whole: &TablePrint, range: &RangePrint) -> Resul
             let mut hasher = tree::range_hasher(table, key.as_bytes());
             hasher.row(&key, value);
             ensure(range.rows == 1 && hasher.finalize() == range.digest.0, RULE)?;
-            (Row::decode(table, key, value).map(drop))
+            table
+                .section()
+                .read_fields(value, |_, _| {})
+                .map(drop)
                 .map_err(|error| format!("`value` is invalid: {error}"))
         }
     }

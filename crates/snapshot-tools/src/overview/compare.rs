@@ -107,9 +107,13 @@ pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Op
         .map(|it| it.marks.as_ref().map(|_| it.ranges(AnyTable::Marks)));
     let marks: Option<Vec<&KeyRanges>> = marks.collect();
 
-    let versions = overviews.iter().map(|overview| overview.tables().version());
+    let versions = overviews.iter().map(|overview| overview.header.version);
     let oldest = versions.min().unwrap_or_default();
-    let found = divergence_with(&bases, |index| {
+    let headers: Vec<HeaderFacts> = overviews
+        .iter()
+        .map(|overview| overview.header_facts())
+        .collect();
+    let found = divergence_with(&bases, &headers, |index| {
         let ranges = |table| overviews.get(index).map(|overview| overview.ranges(table));
         AnyTable::of_version(oldest).map(ranges).collect::<Vec<_>>()
     });
@@ -119,6 +123,7 @@ pub fn divergence_versioned(overviews: &[&VersionedOverview]) -> (Divergence, Op
 /// `rows_of` returns what identifies the rows of the snapshot with an index.
 pub(crate) fn divergence_with<K: PartialEq>(
     overviews: &[&Overview],
+    headers: &[HeaderFacts],
     rows_of: impl Fn(usize) -> K,
 ) -> Divergence {
     let mut groups = by_key(0..overviews.len(), |index| rows_of(*index));
@@ -127,7 +132,7 @@ pub(crate) fn divergence_with<K: PartialEq>(
         differing: PerTable::from_fn(|table| {
             differing(overviews.iter().map(|it| &it.ranges[table]))
         }),
-        header: header(overviews),
+        header: differing_fields(headers),
         groups: groups.into_iter().map(|group| group.members).collect(),
     }
 }
@@ -143,11 +148,11 @@ fn differing<'a>(ranges: impl IntoIterator<Item = &'a KeyRanges>) -> Vec<u8> {
     (0..=u8::MAX).filter(differs).collect()
 }
 
-fn header(overviews: &[&Overview]) -> Vec<&'static str> {
-    let facts = |overview: &&Overview| HeaderFacts::new(&overview.header, overview.origin);
-    let facts: Vec<HeaderFacts> = overviews.iter().map(facts).collect();
-    let pairs = facts.iter().flat_map(|a| facts.iter().map(move |b| (a, b)));
-    let differences = pairs.flat_map(|(a, b)| a.differences(b));
-    let fields: BTreeSet<&str> = differences.map(|it| it.field.as_str()).collect();
+fn differing_fields(headers: &[HeaderFacts]) -> Vec<&'static str> {
+    let pairs = headers
+        .iter()
+        .flat_map(|a| headers.iter().map(move |b| (a, b)));
+    let changes = pairs.flat_map(|(a, b)| a.changes(b));
+    let fields: BTreeSet<&str> = changes.map(|change| change.field).collect();
     fields.into_iter().collect()
 }

@@ -16,10 +16,10 @@ pub use pools::{MOST_POOLS, PoolUse, Pools};
 
 use serde::Serialize;
 use snapshot_format::{
-    Entry, Epoch, Event, Header, Item, ObjectId, PerTable, Table, TransactionDigest,
+    CommonFields, Entry, Epoch, Event, Header, Item, ObjectId, PerTable, SectionId, Table,
+    TransactionDigest, Versioned,
 };
 
-use crate::fields::RowFields;
 use crate::fingerprint::Prefix;
 use crate::fingerprint::tree::PartsHasher;
 use crate::header::{HeaderFacts, Origin};
@@ -42,6 +42,8 @@ pub struct VersionedOverview {
     pub marks: Option<TableStatistics>,
     #[serde(skip)]
     mark_ranges: KeyRanges,
+    #[serde(skip)]
+    header: Versioned<Header>,
 }
 
 impl VersionedOverview {
@@ -51,7 +53,15 @@ impl VersionedOverview {
         Tables {
             objects: self.base.tables.clone(),
             marks: self.marks.clone(),
+            version: self.header.version,
         }
+    }
+
+    /// The known fields of the header.
+    #[must_use]
+    pub fn header_facts(&self) -> HeaderFacts {
+        let header = self.header.map(|_| self.base.header);
+        HeaderFacts::of(header, self.base.origin)
     }
 
     /// The rows of a table by the first byte of their keys.
@@ -146,7 +156,7 @@ impl Suspect {
 impl Suspects {
     /// Checks the next row of the snapshot of `epoch`. Epoch 0 stands for an unknown one, and no
     /// row counts as later then.
-    fn row(&mut self, table: Table, key: &ObjectId, row: &RowFields, epoch: Epoch) {
+    fn row(&mut self, table: Table, key: &ObjectId, row: &CommonFields, epoch: Epoch) {
         if epoch != Epoch(0) && row.is_after_boundary_of(epoch) {
             self.later.count(table, key);
         }
@@ -223,16 +233,27 @@ impl Collector {
     /// the last item.
     #[must_use]
     pub fn finish_versioned(self) -> Option<VersionedOverview> {
-        let header = self.statistics.header?;
+        let header = Versioned::new(self.statistics.header?, self.ranges.version(), 0);
+        Some(self.finish_with(header))
+    }
+
+    /// As [`Self::finish_versioned`], with the `header` from the result of the decoder. Items have
+    /// only the header fields that all versions share.
+    #[must_use]
+    pub fn finish_with(self, header: Versioned<Header>) -> VersionedOverview {
         let mut ends = self.ends;
         let pooled = &mut ends[Table::PerObjectPooledBlobInfo];
         for (end, rows) in self.pools.ends() {
             pooled.count(header.epoch(), end, rows);
         }
-        let Tables { objects, marks } = self.statistics.finish_versioned();
+        let Tables {
+            objects,
+            marks,
+            version: _,
+        } = self.statistics.finish_versioned();
         let ranges = self.ranges.finish(PartsHasher::finish);
         let base = Overview {
-            header,
+            header: header.base,
             origin: self.origin,
             tables: objects,
             ends,
@@ -240,20 +261,20 @@ impl Collector {
             suspects: self.suspects,
             ranges: ranges.objects,
         };
-        Some(VersionedOverview {
+        VersionedOverview {
             base,
             marks,
             mark_ranges: ranges.marks.unwrap_or_else(KeyRanges::empty),
-        })
+            header,
+        }
     }
 
     fn entry(&mut self, entry: &Entry<'_>) {
         // Decoding cannot fail, since the decoder has validated the value.
-        let Ok(record) = entry.record() else {
+        let Ok(row) = CommonFields::read(SectionId::Table(entry.table), entry.value) else {
             return;
         };
         let epoch = self.statistics.epoch();
-        let row = RowFields::new(&record);
         if let Some(pool) = row.storage_pool_id {
             self.pools.count_blob(pool, row.certified_epoch.is_some());
         }

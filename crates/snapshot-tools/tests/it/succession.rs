@@ -1,7 +1,7 @@
 //! `diff` of snapshots of successive epochs: which changes a normal epoch explains, and which it
 //! does not.
 
-use snapshot_format::{BlobId, Epoch, Header, ObjectId, SealedHeader, Table};
+use snapshot_format::{BlobId, Epoch, Header, ObjectId, SealedHeader, SectionId, Table};
 use snapshot_tools::diff::{Cause, VersionedSummary};
 
 use crate::support::{EPOCH, Numbers, Tables, differences, pooled, sealed_header};
@@ -192,4 +192,27 @@ fn snapshots_of_two_networks_are_called_unrelated() {
     }
     let (rows, kept) = is_unrelated(&same_keys);
     assert_eq!((rows, kept), (300, 120));
+}
+
+/// `diff` calls a change impossible unless `further` in `diff/class.rs` knows an event for it.
+#[test]
+fn variants_have_only_fields_whose_changes_are_classified() {
+    let changed_by_events = ["certified_epoch", "deleted", "end_epoch", "event"];
+    let never_changed = [
+        "blob_id",
+        "deletable",
+        "epoch",
+        "registered_epoch",
+        "start_epoch",
+        "storage_pool_id",
+    ];
+
+    let variants = SectionId::ALL.iter().flat_map(|section| section.variants());
+    for name in variants.flatten().map(|field| field.name) {
+        assert!(
+            changed_by_events.contains(&name) || never_changed.contains(&name),
+            "if an event can change {name}, add that rule to `further` in diff/class.rs; if it \
+             affects how an object is counted, change `BlobObject::of`; then list it here"
+        );
+    }
 }

@@ -49,6 +49,18 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "crates/*/src/*.rs :!crates/snapshot-cli :!crates/lab :!crates/test-support",
         "a library's user has no options; advise in crates/snapshot-cli/src/hint.rs instead",
     ),
+    (
+        r"^(?!\s*//).*\b(PerObject\w*|StoragePool)Info(V1|::V1|::decode)\b",
+        "crates/*/src/*.rs :!crates/snapshot-format/src/record :!crates/snapshot-format/src/lib.rs \
+         :!crates/node-tables/src/merge :!crates/node-tables/src/tally.rs \
+         :!crates/snapshot-tools/src/closed.rs :!crates/lab :!crates/test-support",
+        "this knows only the first variant of a value; use `CommonFields` or `AnyRow`",
+    ),
+    (
+        r"^use snapshot_(tools|format).*\b(Record|Row|Field(Name|Change)|(Header)?Difference)\b",
+        "crates/snapshot-cli/src/*.rs",
+        "this type is closed, and would hide a new field; use its counterpart with `Any`",
+    ),
 ];
 
 /// Runs every check. Each returns one line for each mistake, which says what to change.

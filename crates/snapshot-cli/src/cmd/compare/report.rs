@@ -8,17 +8,17 @@
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
-use snapshot_format::FormatVersion;
 use snapshot_tools::compare::{
     Located, RangeDifference, VersionedDifference, VersionedEpoch, VersionedGroup, Vote,
 };
 use snapshot_tools::diff::Cause;
-use snapshot_tools::header::HeaderDifference;
+use snapshot_tools::header::AnyHeaderChange;
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::table::AnyTable;
 
 use super::inputs::InputReport;
 use super::next::NextCommands;
+use crate::input::describe_versions;
 use crate::output::{Escaped, UnreadableInput, counted, joined};
 
 /// The maximum number of ranges that the text lists for one table.
@@ -95,35 +95,20 @@ impl CompareReport {
         }
 
         let reference = self.name(compared.vote.groups[0].members[0]);
-        for outlier in &compared.headers {
+        for outlier in &compared.any_headers {
             let name = self.name(outlier.input);
-            for HeaderDifference { field, a, b } in &outlier.fields {
+            for AnyHeaderChange { field, a, b, .. } in &outlier.fields {
                 writeln!(f, "  header: {field} is {a} in {reference}, {b} in {name}")?;
             }
         }
         Ok(())
     }
 
-    /// Writes which inputs have format version 1, and which have version 2.
+    /// Writes which inputs have which format version.
     fn write_versions(&self, vote: &Vote, f: &mut Formatter<'_>) -> fmt::Result {
-        let names_with = |version: FormatVersion| {
-            let names = vote
-                .groups
-                .iter()
-                .flat_map(|group| &group.members)
-                .filter(|input| self.inputs[**input].version == version)
-                .map(|input| self.name(*input));
-            joined(names, ", ")
-        };
-        let version_1 = names_with(FormatVersion::V1);
-        let version_2 = names_with(FormatVersion::V2);
-
-        let names = Sides {
-            a: version_1.as_str(),
-            b: version_2.as_str(),
-        };
-        let cause = Cause::DifferentVersions { side: Side::A };
-        writeln!(f, "{}", cause.named(&names))
+        let members = vote.groups.iter().flat_map(|group| &group.members);
+        let versions = members.map(|input| (self.inputs[*input].version, self.name(*input)));
+        writeln!(f, "{}", describe_versions(versions).unwrap_or_default())
     }
 
     /// Writes the result of a vote on `what`, its groups, and their differences.
@@ -255,8 +240,9 @@ fn write_table(
                 }
             }
         }
-        Located::Row { key, fields } => {
-            writeln!(f, "    {}  {}", table.table.id(*key), joined(fields, ", "))?;
+        Located::Row { key, .. } => {
+            let changes = joined(&table.changes, ", ");
+            writeln!(f, "    {}  {changes}", table.table.id(*key))?;
         }
         _ => {}
     }

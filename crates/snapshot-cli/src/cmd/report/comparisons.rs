@@ -5,8 +5,7 @@ use std::iter;
 use maud::{Markup, html};
 use snapshot_file::Unit;
 use snapshot_format::Table;
-use snapshot_tools::diff::{Cause, Difference};
-use snapshot_tools::fields::Field;
+use snapshot_tools::diff::{AnyDifference, Cause};
 use snapshot_tools::side::Side;
 use snapshot_tools::table::AnyTable;
 
@@ -28,6 +27,7 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
             @if compared.versions.is_some() { ", in the common tables" }
         }
         (groups(compared, &inputs))
+        @if let Some(note) = compared.note() { p.quiet { "Note: " (note) } }
         @for pair in &compared.differences {
             @let names = paths(pair.of, &findings.inputs);
             h3 { (Plain(names.b)) " compared with " (Plain(names.a)) }
@@ -173,14 +173,17 @@ fn rows(pair: &PairComparison, inputs: &[InputFindings]) -> Markup {
 }
 
 /// A row on one side: the fields that differ, or all fields if the other side lacks the row.
-fn cell(row: &Difference, side: Side) -> Markup {
-    let differs = |field: &Field| {
-        row.fields.is_empty() || row.fields.iter().any(|change| change.field == field.name)
-    };
-    let fields = row.rows[side].map(|row| row.fields()).unwrap_or_default();
+fn cell(row: &AnyDifference, side: Side) -> Markup {
+    let mut fields = Vec::new();
+    if let Some((_, only)) = row.only() {
+        fields = only.fields();
+    }
+    for change in &row.fields {
+        fields.extend(change.values[side].map(|data| (change.field, data)));
+    }
     html! {
-        @for field in fields.into_iter().filter(differs) {
-            span.quiet { (field.name) } " " span.key { (field.value.to_string()) } " "
+        @for (name, data) in fields {
+            span.quiet { (name) } " " span.key { (data.to_string()) } " "
         }
     }
 }

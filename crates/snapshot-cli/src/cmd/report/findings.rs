@@ -5,9 +5,11 @@
 //! The first input of a group represents it: only representatives are compared row by row. *Marks*
 //! are the rows of `invalid_blobs`, which only format version 2 has.
 
+use std::collections::BTreeSet;
+
 use serde::{Serialize, Serializer};
 use snapshot_format::{BlobId, Epoch};
-use snapshot_tools::diff::{Cause, Difference, TableSummary};
+use snapshot_tools::diff::{AnyDifference, AnyTableSummary, Cause};
 use snapshot_tools::groups::by_epoch;
 use snapshot_tools::overview::VersionedOverview;
 use snapshot_tools::overview::checks::{Check, Level, worst};
@@ -18,7 +20,7 @@ use snapshot_tools::table::{AnyTable, Tables};
 
 use crate::cmd::diff::RowReport;
 use crate::error::Result;
-use crate::input::{CauseReport, Causes, Others};
+use crate::input::{CauseReport, Causes, Others, describe_versions};
 use crate::output::{SnapshotReport, UnreadableInput, joined};
 
 /// The maximum number of differing rows that are listed for each table.
@@ -63,6 +65,9 @@ pub(super) struct EpochComparison {
     /// compared then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) versions: Option<Check>,
+    /// The header fields that only some members have.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) not_compared: BTreeSet<&'static str>,
     /// Whether more than half of the inputs are in the first group.
     pub(super) majority: bool,
     pub(super) check: Check,
@@ -85,7 +90,7 @@ pub(super) struct PairComparison {
     #[serde(flatten)]
     pub(super) of: Sides<usize>,
     pub(super) differences: u64,
-    pub(super) tables: Tables<TableSummary>,
+    pub(super) tables: Tables<AnyTableSummary>,
     #[serde(flatten)]
     pub(super) causes: Causes,
     pub(super) suspicious: SuspiciousRows,
@@ -96,7 +101,7 @@ pub(super) struct PairComparison {
 pub(super) struct SuspiciousRows {
     pub(super) rows: Tables<u64>,
     #[serde(serialize_with = "as_reports")]
-    pub(super) first: Vec<Difference>,
+    pub(super) first: Vec<AnyDifference>,
 }
 
 /// The paths of two inputs, given by their indices.
@@ -105,12 +110,12 @@ pub(super) fn paths(pair: Sides<usize>, inputs: &[InputFindings]) -> Sides<&str>
     Sides { a, b }
 }
 
-fn as_reports<S: Serializer>(rows: &[Difference], serializer: S) -> Result<S::Ok, S::Error> {
+fn as_reports<S: Serializer>(rows: &[AnyDifference], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(rows.iter().map(RowReport::new))
 }
 
 impl SuspiciousRows {
-    pub(super) fn add(&mut self, row: &Difference) {
+    pub(super) fn add(&mut self, row: &AnyDifference) {
         let rows = self.rows.entry(row.table);
         *rows += 1;
         if *rows <= MAX_LISTED {
@@ -232,11 +237,19 @@ impl EpochComparison {
         let overviews: Vec<_> = inputs.iter().map(|input| &input.overview).collect();
         let paths: Vec<_> = inputs.iter().map(|input| input.path.as_str()).collect();
         let (divergence, differing_marks) = divergence_versioned(&overviews);
+        let headers: Vec<_> = overviews
+            .iter()
+            .map(|overview| overview.header_facts())
+            .collect();
 
         Self {
             epoch,
             differing_marks,
             versions: mixed_versions_warning(&inputs),
+            not_compared: headers
+                .iter()
+                .flat_map(|header| header.unsaid(&headers))
+                .collect(),
             majority: divergence.has_majority(),
             check: divergence.check(&paths),
             divergence,
@@ -280,6 +293,15 @@ impl EpochComparison {
         vec![self, split]
     }
 
+    /// Names the header fields that were not compared, if there are any.
+    pub(super) fn note(&self) -> Option<String> {
+        if self.not_compared.is_empty() {
+            return None;
+        }
+        let fields = joined(&self.not_compared, ", ");
+        Some(format!("not comparing {fields}: missing from some headers"))
+    }
+
     /// The index of the first input of a group.
     fn representative(&self, group: usize) -> usize {
         let member = self.divergence.groups[group][0];
@@ -311,22 +333,10 @@ impl EpochComparison {
 
 /// A warning that names the older and the newer inputs, if their format versions differ.
 fn mixed_versions_warning(inputs: &[&InputFindings]) -> Option<Check> {
-    let oldest = inputs.iter().map(|input| input.snapshot.version).min()?;
-    let (older, newer): (Vec<&InputFindings>, Vec<_>) = inputs
+    let versions = inputs
         .iter()
-        .partition(|input| input.snapshot.version == oldest);
-    if newer.is_empty() {
-        return None;
-    }
-
-    let older = joined(older.iter().map(|input| &input.path), ", ");
-    let newer = joined(newer.iter().map(|input| &input.path), ", ");
-    let names = Sides {
-        a: older.as_str(),
-        b: newer.as_str(),
-    };
-    let cause = Cause::DifferentVersions { side: Side::A };
-    Some(Check::new(Level::Doubt, cause.named(&names)))
+        .map(|input| (input.snapshot.version, &input.path));
+    Some(Check::new(Level::Doubt, describe_versions(versions)?))
 }
 
 impl EpochSeries {
@@ -336,7 +346,9 @@ impl EpochSeries {
         let check = |cause: &CauseReport| match cause.cause {
             // Every step is between two epochs.
             Cause::DifferentEpochs { .. } => None,
-            Cause::DifferentVersions { .. } => Some(Check::new(Level::Doubt, &cause.text)),
+            Cause::DifferentVersions { .. } | Cause::AnyDifferentVersions { .. } => {
+                Some(Check::new(Level::Doubt, &cause.text))
+            }
             _ => Some(Check::new(Level::Bad, &cause.text)),
         };
         let mut checks: Vec<Check> = causes.filter_map(check).collect();

@@ -25,7 +25,9 @@ use snapshot_tools::overview::checks::{Level, checks_versioned};
 use snapshot_tools::side::Sides;
 use snapshot_trust::ShardCount;
 
-use self::findings::{Findings, InputFindings, PairComparison, SuspiciousRows, paths};
+use self::findings::{
+    EpochComparison, Findings, InputFindings, PairComparison, SuspiciousRows, paths,
+};
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
@@ -33,7 +35,7 @@ use crate::input::{
     not_comparable, note_unproven, open_each, shards, warn_of_different_events,
 };
 use crate::output::{
-    Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput,
+    Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput, joined,
 };
 use crate::short_help::ShortHelp as _;
 
@@ -101,6 +103,12 @@ impl Display for PageReport {
             .iter()
             .flat_map(|epoch| &epoch.differences)
         {
+            for (table, summary) in pair.tables.iter() {
+                if !summary.fields.is_empty() {
+                    let fields = joined(summary.fields.keys(), ", ");
+                    writeln!(f, "{}: {table} differs in {fields}", path(pair.of.b))?;
+                }
+            }
             for cause in &pair.causes.causes {
                 writeln!(f, "likely cause: {}", Escaped(&cause.text))?;
             }
@@ -108,6 +116,20 @@ impl Display for PageReport {
                 let rows = differences(pair.causes.unexplained);
                 writeln!(f, "{}: {rows} without a likely cause", path(pair.of.b))?;
             }
+        }
+
+        for note in findings
+            .comparisons
+            .iter()
+            .filter_map(EpochComparison::note)
+        {
+            writeln!(f, "note: {note}")?;
+        }
+        if findings.series.is_some() {
+            writeln!(
+                f,
+                "note: inputs of different epochs are checked only for impossible changes"
+            )?;
         }
 
         write!(f, "verdict: {}", page::verdict(findings))?;
@@ -193,9 +215,7 @@ fn inspect(
     let mut collector = Collector::new(input.origin());
     let summary = input.read_keeping_copy(out, |item| collector.item(&item))?;
     note_unproven(source, input.framing, out);
-    let overview = collector
-        .finish_versioned()
-        .ok_or_else(|| not_comparable("a snapshot has no header"))?;
+    let overview = collector.finish_with(summary.map(|summary| summary.header));
 
     // Without temporary space, only the blob ID is missing from the page.
     let blob_id = blob_id(&input, &summary, args.n_shards, out).unwrap_or_else(|error| {
@@ -239,7 +259,8 @@ fn compare(
             match event {
                 DiffEvent::Headers(_, collector) => succession = collector.succession(),
                 DiffEvent::Row(row) => {
-                    let is_normal = succession.is_some_and(|succession| succession.explains(row));
+                    let is_normal =
+                        succession.is_some_and(|succession| succession.explains_any(row));
                     if !is_normal {
                         suspicious.add(row);
                     }
@@ -253,7 +274,7 @@ fn compare(
     Ok(PairComparison {
         of: pair,
         differences: compared.differences.differences(),
-        tables: compared.differences.tables(),
+        tables: compared.differences.any_tables(),
         causes: compared.causes(&paths(pair, found), others),
         suspicious,
     })

@@ -92,6 +92,7 @@ const RUNS: &[&str] = &[
     "restore c.bin --db restored",
     "restore c.bin --db restored",
     "restore s.bin --db elsewhere --dry-run",
+    "report s.bin c.bin --output framings.html",
     "restore s.bin --db elsewhere --dry-run --expect-epoch 12",
     "restore s.bin --db without-cursor",
     "restore c.bin --db without-cursor --replace-tables --keep-old",

@@ -15,11 +15,14 @@ const KEY_LEN: usize = 32;
 const CHECKSUM_LEN: usize = 8;
 
 /// A valid snapshot file.
+#[derive(Clone)]
 pub(super) struct Vector {
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
     pub(super) version: FormatVersion,
     pub(super) header: Header,
+    /// The offsets of the header in the file.
+    pub(super) header_bytes: Range<usize>,
     /// The rows of each section, in file order.
     pub(super) sections: Vec<Vec<VectorRow>>,
 }
@@ -27,13 +30,20 @@ pub(super) struct Vector {
 #[derive(Clone)]
 pub(super) struct VectorRow {
     pub(super) key: [u8; KEY_LEN],
-    /// The offsets of the value in the file.
+    /// The offsets of the key and of the value in the file.
+    pub(super) key_bytes: Range<usize>,
     pub(super) value: Range<usize>,
 }
 
 impl Vector {
     /// The accepted vectors of `version`, except chunks.
     pub(super) fn of(version: FormatVersion) -> Vec<Self> {
+        let mut vectors = Self::with_chunks(version);
+        vectors.retain(|vector| vector.header.chunk().is_whole());
+        vectors
+    }
+
+    pub(super) fn with_chunks(version: FormatVersion) -> Vec<Self> {
         let directory = format!("../../golden-vectors/v{version}/accept");
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
         names(&directory)
@@ -43,7 +53,6 @@ impl Vector {
                 let bytes = fs::read(directory.join(name)).expect("a vector");
                 Self::parse(format!("v{version}/{name}"), bytes).expect("an accepted vector")
             })
-            .filter(|vector| vector.header.chunk().is_whole())
             .collect()
     }
 
@@ -57,11 +66,13 @@ impl Vector {
             framing: decoded.header.framing(),
             offset: 0,
         };
+        let _magic_and_version = cursor.take(8);
         Ok(Self {
             name,
             version: decoded.version,
             header: decoded.header,
-            sections: cursor.file(),
+            header_bytes: cursor.field(),
+            sections: cursor.sections(),
             bytes,
         })
     }
@@ -85,19 +96,53 @@ impl Vector {
         rows
     }
 
-    /// This file with another byte at `offset`. Only a counted file can stay valid, because it has
-    /// no checksum.
-    pub(super) fn with_byte(&self, offset: usize, byte: u8) -> Result<Self, DecodeError> {
-        let mut bytes = self.bytes.clone();
-        bytes[offset] = byte;
-        Self::parse(format!("{} with {byte} at {offset}", self.name), bytes)
+    /// The first byte of a value is its variant.
+    pub(super) fn variant(&self, row: &VectorRow) -> u8 {
+        self.bytes[row.value.start]
     }
 
-    /// The valid files that differ from this file in the lowest bit of one byte of `row`'s value.
+    /// This file with another byte at `offset`. A sealed file gets a new checksum.
+    pub(super) fn with_byte(&self, offset: usize, byte: u8) -> Result<Self, DecodeError> {
+        let name = format!("{} with {byte} at {offset}", self.name);
+        let mut bytes = self.bytes.clone();
+        bytes[offset] = byte;
+
+        let parsed = Self::parse(name.clone(), bytes.clone());
+        let Err(DecodeError::ChecksumMismatch { expected, .. }) = parsed else {
+            return parsed;
+        };
+        bytes.truncate(bytes.len() - CHECKSUM_LEN);
+        bytes.extend(expected.0.to_be_bytes());
+        Self::parse(name, bytes)
+    }
+
+    /// A valid file that differs from this file in one bit at `offset`, if there is one.
+    pub(super) fn changed_at(&self, offset: usize) -> Option<Self> {
+        (0..8).find_map(|bit| self.with_byte(offset, self.bytes[offset] ^ (1 << bit)).ok())
+    }
+
+    /// The valid files that differ from this file in one byte of `row`'s value.
     pub(super) fn changes_of(&self, row: &VectorRow) -> impl Iterator<Item = Self> {
         row.value
             .clone()
-            .filter_map(|offset| self.with_byte(offset, self.bytes[offset] ^ 1).ok())
+            .filter_map(|offset| self.changed_at(offset))
+    }
+
+    /// This counted file with another `value` in `row`, if that is valid.
+    pub(super) fn with_value(&self, row: &VectorRow, value: &[u8]) -> Option<Self> {
+        let mut bytes = self.bytes[..row.key_bytes.end].to_vec();
+        // A value has at most 1 KiB, so its length in ULEB128 has one or two bytes.
+        let [low, high] =
+            [value.len() % 0x80, value.len() / 0x80].map(|part| part.to_le_bytes()[0]);
+        match high {
+            0 => bytes.push(low),
+            _ => bytes.extend([low | 0x80, high]),
+        }
+        bytes.extend(value);
+        bytes.extend(&self.bytes[row.value.end..]);
+
+        let name = format!("{} with {value:02x?} at {}", self.name, row.value.start);
+        Self::parse(name, bytes).ok()
     }
 }
 
@@ -109,10 +154,7 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    fn file(&mut self) -> Vec<Vec<VectorRow>> {
-        let _magic_and_version = self.take(8);
-        let _header = self.field();
-
+    fn sections(&mut self) -> Vec<Vec<VectorRow>> {
         let end = match self.framing {
             Framing::Sealed => self.bytes.len() - CHECKSUM_LEN,
             Framing::Counted => self.bytes.len(),
@@ -139,8 +181,10 @@ impl Cursor<'_> {
     }
 
     fn row(&mut self) -> VectorRow {
+        let key_bytes = self.field();
         VectorRow {
-            key: self.bytes[self.field()].try_into().expect("a key"),
+            key: self.bytes[key_bytes.clone()].try_into().expect("a key"),
+            key_bytes,
             value: self.field(),
         }
     }

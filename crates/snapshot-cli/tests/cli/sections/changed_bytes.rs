@@ -1,0 +1,292 @@
+//! Every command shows a change of any byte of a header or a row.
+//!
+//! These tests know no field. They take its name from `diff`, and require the same name elsewhere.
+//! Each runs in a directory with the files of a [`Pair`] as `a.bin` and `b.bin`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use snapshot_format::FormatVersion;
+
+use super::pairs::{Pair, Place, pairs};
+use super::{assert_gets_row, json_lines, write};
+use crate::support::temp_dir;
+use crate::support::ten_shards::command;
+
+#[test]
+fn sections_show_every_changed_byte_in_every_command() {
+    let pairs = pairs();
+    assert!(pairs.iter().any(|pair| pair.place == Place::Header));
+    assert!(
+        pairs
+            .iter()
+            .any(|pair| matches!(pair.place, Place::Value(_)))
+    );
+
+    for pair in pairs {
+        // The output of a failed test ends with the name of its pair.
+        println!("{:?}: {}", pair.place, pair.b.name);
+        let temporary = temp_dir();
+        let dir = temporary.path();
+        write(dir, "a.bin", &pair.a.bytes);
+        write(dir, "b.bin", &pair.b.bytes);
+
+        match pair.place {
+            Place::Header => check_header(dir, &pair),
+            Place::Key(index) => {
+                let summary = diff_lines(dir).pop().expect("a summary");
+                assert_eq!(summary["differences"], 2);
+                check_dump_and_get(dir, &pair, index);
+            }
+            Place::Value(index) | Place::Variant(index) => {
+                let [a, b] = check_dump_and_get(dir, &pair, index);
+                let difference = check_diff(dir, &pair, &a, &b);
+                check_compare(dir, &difference);
+                check_report(dir, &difference);
+            }
+        }
+        check_convert(dir, &pair);
+    }
+}
+
+fn diff_lines(dir: &Path) -> Vec<Value> {
+    json_lines(&command(dir, "--json diff a.bin b.bin").exits(1))
+}
+
+/// The names in a list of changed fields.
+fn names(changes: &Value) -> Vec<&str> {
+    let changes = changes.as_array().into_iter().flatten();
+    changes
+        .filter_map(|change| change["field"].as_str())
+        .collect()
+}
+
+/// Returns the row at `index` of both files, as `dump` prints it.
+fn check_dump_and_get(dir: &Path, pair: &Pair, index: usize) -> [Value; 2] {
+    let mut formats = vec!["jsonl", "csv"];
+    if cfg!(feature = "parquet") {
+        formats.push("parquet");
+    }
+    for format in formats {
+        let [a, b] = ["a", "b"].map(|name| {
+            command(dir, &format!("dump {name}.bin -o {name}.{format}")).exits(0);
+            fs::read(dir.join(format!("{name}.{format}"))).expect("an output")
+        });
+        assert!(a != b, "`dump` does not show the change as {format}");
+    }
+
+    let dumped = ["a.jsonl", "b.jsonl"].map(|name| {
+        let lines = fs::read_to_string(dir.join(name)).expect("an output");
+        serde_json::from_str(lines.lines().nth(index).expect("a row")).expect("JSON")
+    });
+    let row = pair.b.rows().nth(index).expect("a row");
+    assert_gets_row(dir, "b.bin", &pair.b, row, &dumped[1]);
+    dumped
+}
+
+/// Returns the one difference that `diff` prints. `a` and `b` are the row as `dump` prints it.
+fn check_diff(dir: &Path, pair: &Pair, a: &Value, b: &Value) -> Value {
+    let [difference, summary] = diff_lines(dir).try_into().expect("one difference");
+    let fields = names(&difference["fields"]);
+    assert!(!fields.is_empty(), "`diff` names no field: {difference}");
+    assert!(fields.len() == 1 || matches!(pair.place, Place::Variant(_)));
+    assert_ne!(difference["a"], difference["b"]);
+
+    // A column has the name of its field, with a suffix if the field takes several columns.
+    let columns = [a, b]
+        .into_iter()
+        .flat_map(|row| row.as_object().expect("a row").keys());
+    for column in columns.filter(|column| a[column] != b[column]) {
+        let is_named = fields.iter().any(|field| column.starts_with(field));
+        assert!(is_named, "{column} differs, but `diff` names {fields:?}");
+    }
+
+    let table = difference["table"].as_str().expect("a name");
+    let counted = summary["tables"][table]["fields"]
+        .as_object()
+        .expect("counts");
+    let counted: BTreeSet<&str> = counted.keys().map(String::as_str).collect();
+    assert_eq!(counted, fields.iter().copied().collect());
+
+    let text = command(dir, "diff a.bin b.bin").exits(1).text();
+    let line = text.lines().find(|line| line.starts_with("M "));
+    for field in fields {
+        assert!(
+            line.is_some_and(|line| line.contains(&format!(" {field} "))),
+            "{text}"
+        );
+        assert!(text.contains(&format!("\n  {field} ")), "{text}");
+    }
+    difference
+}
+
+fn check_compare(dir: &Path, difference: &Value) {
+    let [table, key] = ["table", "key"].map(|name| difference[name].as_str().expect("text"));
+    for name in ["a", "b"] {
+        let line = format!("fingerprint {name}.bin --table {table} --prefix={key}");
+        write(
+            dir,
+            &format!("{name}.json"),
+            &command(dir, &line).exits(0).stdout,
+        );
+    }
+
+    let compared = command(dir, "--json compare a.json b.json").exits(1).json();
+    let located = &compared["epochs"][0]["groups"][1]["tables"][0]["located"];
+    assert_eq!(located["fields"], difference["fields"]);
+
+    let text = command(dir, "compare a.json b.json").exits(1).text();
+    for field in names(&difference["fields"]) {
+        assert!(text.contains(&format!(" {field} ")), "{text}");
+    }
+}
+
+fn check_report(dir: &Path, difference: &Value) {
+    let report = command(dir, "--json report a.bin b.bin -o page.html")
+        .exits(1)
+        .json();
+    let compared = &report["comparisons"][0]["differences"][0];
+    assert_eq!(compared["suspicious"]["first"], json!([difference]));
+
+    let text = command(dir, "report a.bin b.bin -f -o page.html")
+        .exits(1)
+        .text();
+    let page = fs::read_to_string(dir.join("page.html")).expect("a page");
+    let table = difference["table"].as_str().expect("a name");
+    for field in names(&difference["fields"]) {
+        assert_eq!(compared["tables"][table]["fields"][field], 1, "{field}");
+        assert!(text.contains(field), "{text}");
+        assert!(
+            page.contains(&format!(">{field}</span>")),
+            "the page lacks {field}"
+        );
+    }
+}
+
+fn check_header(dir: &Path, pair: &Pair) {
+    let diff = command(dir, "--json diff a.bin b.bin --chunk");
+    let summary = diff.json();
+    // A field that one header leaves unknown is named, but is no difference.
+    let differing = names(&summary["header"]);
+    let not_compared = summary["not_compared"].as_array().into_iter().flatten();
+    let fields: Vec<&str> = not_compared
+        .filter_map(Value::as_str)
+        .chain(differing.clone())
+        .collect();
+    let [field] = fields[..] else {
+        panic!("`diff` must name one field of the header: {summary}");
+    };
+    let exit = i32::from(!differing.is_empty());
+    diff.exits(exit);
+
+    write(dir, "same.bin", &pair.a.bytes);
+    for name in ["a", "b", "same"] {
+        let document = command(dir, &format!("fingerprint {name}.bin --chunk")).exits(0);
+        write(dir, &format!("{name}.json"), &document.stdout);
+    }
+    command(dir, "compare a.bin b.bin --chunk").exits(exit);
+    command(dir, "compare a.json b.json --chunk").exits(exit);
+
+    // Some names occur in every output, so the change must add a mention.
+    let mentions = |line: &str, other: &str| {
+        let outcome = command(dir, &line.replace("OTHER", other));
+        let mut outputs = vec![outcome.text()];
+        if line.starts_with("report") {
+            outputs.push(fs::read_to_string(dir.join("page.html")).expect("a page"));
+        } else if !line.starts_with("--json") {
+            outputs[0].push_str(&outcome.stderr);
+        }
+        let counts = outputs.iter().map(|output| output.matches(field).count());
+        counts.collect::<Vec<_>>()
+    };
+    for line in [
+        "diff a.bin OTHER.bin --chunk",
+        "compare a.json OTHER.json --chunk",
+        "--json compare a.json OTHER.json --chunk",
+        "report a.bin OTHER.bin -f -o page.html",
+        "--json report a.bin OTHER.bin -f -o page.html",
+    ] {
+        let (changed, unchanged) = (mentions(line, "b"), mentions(line, "same"));
+        let is_named = changed
+            .iter()
+            .zip(unchanged)
+            .all(|(changed, unchanged)| *changed > unchanged);
+        assert!(is_named, "`{line}` does not name {field}");
+    }
+
+    check_inspect(dir);
+    check_join(dir);
+}
+
+/// `inspect` must show the change in more than the file digest.
+fn check_inspect(dir: &Path) {
+    let [a, b] = ["a.bin", "b.bin"].map(|name| {
+        let result = command(dir, &format!("--json inspect {name}"))
+            .exits(0)
+            .json();
+        let digest = result["digest"].as_str().expect("a digest");
+        let text = command(dir, &format!("inspect {name}")).exits(0).text();
+        [result.to_string(), text].map(|output| output.replace(digest, "").replace(name, ""))
+    });
+    assert_ne!(a[0], b[0], "`inspect --json` does not show the change");
+    assert_ne!(a[1], b[1], "`inspect` does not show the change");
+}
+
+/// The chunks of the two files must not form a set.
+fn check_join(dir: &Path) {
+    let [a, b] = ["a", "b"].map(|name| {
+        let line = format!("--json split {name}.bin --max-chunk-size 400 -o {name}-part.bin");
+        let split = command(dir, &line);
+        // Only an entire sealed file can be split.
+        if split.code != Some(0) {
+            return Vec::new();
+        }
+        let chunks = split.json()["chunks"].as_array().cloned().expect("chunks");
+        let name = |chunk: &Value| chunk["output"].as_str().expect("a name").to_owned();
+        chunks.iter().map(name).collect()
+    });
+
+    if let ([first, ..], [_, rest @ ..]) = (&a[..], &b[..])
+        && !rest.is_empty()
+    {
+        command(
+            dir,
+            &format!("join {first} {} -o mixed.bin", rest.join(" ")),
+        )
+        .refused(1, &["different snapshots"]);
+    }
+}
+
+/// `convert` must keep the change, or say that it drops it.
+fn check_convert(dir: &Path, pair: &Pair) {
+    let mut targets = vec![
+        "--framing sealed".to_owned(),
+        "--framing counted".to_owned(),
+    ];
+    let older_versions = FormatVersion::ALL
+        .iter()
+        .filter(|version| **version < pair.a.version);
+    targets.extend(older_versions.map(|version| format!("--format-version {version}")));
+
+    for target in targets {
+        // Both inputs have the same name, so that only their content changes the messages.
+        let [(a, said_of_a), (b, said_of_b)] = [&pair.a, &pair.b].map(|vector| {
+            write(dir, "in.bin", &vector.bytes);
+            let converted = command(dir, &format!("convert in.bin {target} -f -o out.bin"));
+            let output = (converted.code == Some(0))
+                .then(|| fs::read(dir.join("out.bin")).expect("written"));
+            (output, converted.stderr)
+        });
+
+        // A refusal is not silent.
+        let is_dropped = a.is_some() && a == b;
+        // A warning about a header field has its value. A warning about rows has their number.
+        let is_specific = said_of_a != said_of_b || pair.place != Place::Header;
+        assert!(
+            !is_dropped || (said_of_b.contains("drop") && is_specific),
+            "`convert {target}` must keep the change, or say which value it drops: {said_of_b}"
+        );
+    }
+}

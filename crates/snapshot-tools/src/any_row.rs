@@ -1,0 +1,185 @@
+//! A row of any table and variant, and its fields by name. Printing and comparing rows needs
+//! nothing else.
+
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+use snapshot_format::{BlobId, CommonFields, FieldData, Item, ObjectId, Table, ValueError};
+
+use crate::side::Sides;
+use crate::table::AnyTable;
+
+/// A valid row. It is printed as its fields on one line, and serialized as a map of its fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AnyRow {
+    table: AnyTable,
+    key: ObjectId,
+    value: Vec<u8>,
+    variant: u32,
+}
+
+/// A field in which two rows differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct AnyChange {
+    /// The name of the field.
+    pub field: &'static str,
+    /// The content on each side; `None` if the variant of that row lacks the field.
+    #[serde(flatten)]
+    pub values: Sides<Option<FieldData>>,
+}
+
+impl AnyRow {
+    /// The name of the field with the variant index.
+    pub const VARIANT: &str = "variant";
+
+    /// Validates the value of a row.
+    ///
+    /// # Errors
+    ///
+    /// If `value` is not the canonical BCS of a known variant.
+    pub fn new(table: AnyTable, key: ObjectId, value: &[u8]) -> Result<Self, ValueError> {
+        let variant = table.section().read_fields(value, |_, _| {})?;
+        Ok(Self {
+            table,
+            key,
+            value: value.to_vec(),
+            variant,
+        })
+    }
+
+    /// The row in an item of a decoder; `None` if the item is not a row.
+    #[must_use]
+    pub fn of(item: &Item<'_>) -> Option<Self> {
+        let row = item.row()?;
+        // This cannot fail, since the decoder has validated the value with the same function.
+        Self::new(AnyTable::of(row.section), row.key, row.value()).ok()
+    }
+
+    /// The table of the row.
+    #[must_use]
+    pub const fn table(&self) -> AnyTable {
+        self.table
+    }
+
+    /// The key: an object ID, or the blob ID of a mark.
+    #[must_use]
+    pub const fn id(&self) -> FieldData {
+        match self.table {
+            AnyTable::Objects(_) => FieldData::Object(self.key),
+            AnyTable::Marks => FieldData::Blob(BlobId::new(*self.key.as_bytes())),
+        }
+    }
+
+    /// The index of the value's variant.
+    #[must_use]
+    pub const fn variant(&self) -> u32 {
+        self.variant
+    }
+
+    /// The fields in the order of the bytes. [`Self::VARIANT`] comes first, unless it is 0.
+    #[must_use]
+    pub fn fields(&self) -> Vec<(&'static str, FieldData)> {
+        let mut fields = Vec::with_capacity(8);
+        self.for_each_field(|name, data| fields.push((name, data)));
+        fields
+    }
+
+    /// Passes each of [`Self::fields`] to `visit`, without allocating.
+    #[inline]
+    pub fn for_each_field(&self, mut visit: impl FnMut(&'static str, FieldData)) {
+        if self.variant != 0 {
+            visit(Self::VARIANT, FieldData::Number(self.variant.into()));
+        }
+
+        let section = self.table.section();
+        let read = section.read_fields(&self.value, |name, data| {
+            // Released output gives the epoch of a mark the same name as the first epoch of a pool.
+            let is_epoch_of_mark = self.table == AnyTable::Marks && name == "epoch";
+            visit(
+                if is_epoch_of_mark {
+                    "start_epoch"
+                } else {
+                    name
+                },
+                data,
+            );
+        });
+        read.expect("`new` has validated the value");
+    }
+
+    /// The ID of the pool in this row, or of the pool that this object is in.
+    #[must_use]
+    pub fn pool_id(&self) -> Option<ObjectId> {
+        if self.table == AnyTable::Objects(Table::StoragePoolInfo) {
+            return Some(self.key);
+        }
+        self.common().storage_pool_id
+    }
+
+    pub(crate) fn common(&self) -> CommonFields {
+        let common = CommonFields::read(self.table.section(), &self.value);
+        common.expect("`new` has validated the value")
+    }
+
+    pub(crate) const fn key(&self) -> ObjectId {
+        self.key
+    }
+
+    pub(crate) fn value(&self) -> &[u8] {
+        &self.value
+    }
+
+    /// The fields in which `other` differs from this row. Fields are paired by name.
+    pub(crate) fn changes(&self, other: &Self) -> Vec<AnyChange> {
+        let with_variant = |row: &Self| {
+            let mut fields = row.fields();
+            if row.variant == 0 {
+                fields.insert(0, (Self::VARIANT, FieldData::Number(0)));
+            }
+            fields
+        };
+        let (a, b) = (with_variant(self), with_variant(other));
+
+        let only_in_b = b.iter().filter(|(name, _)| find(&a, name).is_none());
+        a.iter()
+            .chain(only_in_b)
+            .map(|&(field, _)| AnyChange {
+                field,
+                values: Sides::new(find(&a, field), find(&b, field)),
+            })
+            .filter(|change| change.values.a != change.values.b)
+            .collect()
+    }
+}
+
+fn find(fields: &[(&str, FieldData)], wanted: &str) -> Option<FieldData> {
+    let field = fields.iter().find(|(name, _)| *name == wanted);
+    field.map(|(_, data)| *data)
+}
+
+impl fmt::Display for AnyRow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, (name, data)) in self.fields().iter().enumerate() {
+            let separator = if index > 0 { ", " } else { "" };
+            write!(f, "{separator}{name} {data}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Serialize for AnyRow {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.fields())
+    }
+}
+
+impl fmt::Display for AnyChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [a, b] = [self.values.a, self.values.b].map(|data| match data {
+            Some(data) => data.to_string(),
+            None => "absent".to_owned(),
+        });
+        write!(f, "{} {a} -> {b}", self.field)
+    }
+}

@@ -1,0 +1,157 @@
+//! Pairs the rows of two snapshots by table and key.
+
+use std::cmp::Ordering;
+use std::convert::Infallible;
+
+use snapshot_format::{CommonFields, FormatVersion, Framing, ObjectId, RawRow, Table, ValueError};
+
+use super::class::AnyDifference;
+use super::collector::Collector;
+use crate::any_row::AnyRow;
+use crate::rows::Rows;
+use crate::side::{Side, Sides};
+use crate::table::AnyTable;
+
+/// Why two snapshots cannot be compared row by row. `side` is the one at fault.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the messages say what the fields are")]
+pub enum DiffError<E, F = Infallible> {
+    #[error("cannot read the rows of {side}")]
+    Rows { side: Side, source: E },
+    /// The value of a row is not canonical.
+    #[error("{side}: cannot decode the value of {key} in {table}")]
+    Value {
+        side: Side,
+        table: Table,
+        key: ObjectId,
+        source: ValueError,
+    },
+    #[error("cannot report a difference")]
+    Consumer(F),
+    #[error("{side} has marks of invalid blobs, but is compared as version 1")]
+    Marks { side: Side },
+    /// As [`Self::Value`], outside the three tables.
+    #[error("{side}: cannot decode the value of {} in {table}", table.id(*key))]
+    OtherValue {
+        side: Side,
+        table: AnyTable,
+        key: ObjectId,
+        source: ValueError,
+    },
+}
+
+impl<E, F> DiffError<E, F> {
+    pub(super) const fn value(
+        side: Side,
+        table: AnyTable,
+        key: ObjectId,
+        source: ValueError,
+    ) -> Self {
+        match table {
+            AnyTable::Objects(table) => Self::Value {
+                side,
+                table,
+                key,
+                source,
+            },
+            AnyTable::Marks => Self::OtherValue {
+                side,
+                table,
+                key,
+                source,
+            },
+        }
+    }
+}
+
+/// Compares two snapshots, whose tables must both be in the order of the framing `order`. Counts
+/// all rows in `collector`, and calls `on_difference` for each row that differs. A table is
+/// compared if the versions of both sides have it ([`Collector::set_versions`]).
+///
+/// The time is linear in the number of rows; memory grows neither with rows nor with differences.
+///
+/// # Errors
+///
+/// If a side cannot be read to its end, a value is not canonical, or `on_difference` fails. The
+/// differences until then may be those of a damaged snapshot.
+pub fn diff_any<E, F>(
+    a: &mut impl Rows<Error = E>,
+    b: &mut impl Rows<Error = E>,
+    order: Framing,
+    collector: &mut Collector,
+    mut on_difference: impl FnMut(&AnyDifference) -> Result<(), F>,
+) -> Result<(), DiffError<E, F>> {
+    for_each_difference(a, b, order, collector, |difference| {
+        on_difference(difference).map_err(DiffError::Consumer)
+    })
+}
+
+/// As [`diff_any`], for an `on_difference` that can return any error of a comparison.
+pub(super) fn for_each_difference<E, F>(
+    a: &mut impl Rows<Error = E>,
+    b: &mut impl Rows<Error = E>,
+    order: Framing,
+    collector: &mut Collector,
+    mut on_difference: impl FnMut(&AnyDifference) -> Result<(), DiffError<E, F>>,
+) -> Result<(), DiffError<E, F>> {
+    let versions = collector.versions();
+    let common_version = versions.a.min(versions.b);
+    let position = |row: &RawRow<'_>| (row.section.tag(order), row.key);
+    loop {
+        let row_a = current(Side::A, a, versions.a)?;
+        let row_b = current(Side::B, b, versions.b)?;
+        let next = match (&row_a, &row_b) {
+            (Some(row_a), Some(row_b)) => position(row_a).cmp(&position(row_b)),
+            (Some(_), None) => Ordering::Less,
+            (None, _) => Ordering::Greater,
+        };
+        // If the keys differ, only the side with the lower key has this row.
+        let row_a = row_a.filter(|_| next.is_le());
+        let row_b = row_b.filter(|_| next.is_ge());
+        let Some(row) = row_a.or(row_b) else {
+            return Ok(());
+        };
+
+        let table = AnyTable::of(row.section);
+        if row_a.is_some() && row_b.is_some() {
+            collector.in_both(table, &row.key, || {
+                CommonFields::read(row.section, row.value()).ok()
+            });
+        }
+        let is_equal = row_a.as_ref().map(RawRow::value) == row_b.as_ref().map(RawRow::value);
+        if !is_equal && common_version.has(row.section) {
+            let a = row_a.map(|row| decode(Side::A, &row)).transpose()?;
+            let b = row_b.map(|row| decode(Side::B, &row)).transpose()?;
+            let difference = AnyDifference::new(table, row.key, Sides::new(a, b));
+            collector.differs(&difference);
+            on_difference(&difference)?;
+        }
+        if next.is_le() {
+            a.advance();
+        }
+        if next.is_ge() {
+            b.advance();
+        }
+    }
+}
+
+/// Decodes a row. Most rows are equal on both sides, and are never decoded.
+fn decode<E, F>(side: Side, row: &RawRow<'_>) -> Result<AnyRow, DiffError<E, F>> {
+    let table = AnyTable::of(row.section);
+    AnyRow::new(table, row.key, row.value())
+        .map_err(|source| DiffError::value(side, table, row.key, source))
+}
+
+/// The row at the cursor of a snapshot of `version`.
+fn current<E, F>(
+    side: Side,
+    rows: &mut impl Rows<Error = E>,
+    version: FormatVersion,
+) -> Result<Option<RawRow<'_>>, DiffError<E, F>> {
+    match rows.current_row() {
+        Ok(Some(row)) if !version.has(row.section) => Err(DiffError::Marks { side }),
+        Ok(row) => Ok(row),
+        Err(source) => Err(DiffError::Rows { side, source }),
+    }
+}

@@ -1,0 +1,255 @@
+//! The counts of a comparison. `collector` fills them in, and `cause` draws conclusions from them.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use snapshot_format::{Epoch, FormatVersion, ObjectId, PerTable, Table};
+
+use super::class::Succession;
+use super::history::History;
+use crate::fields::FieldName;
+use crate::header::{AnyHeaderChange, HeaderDifference, closed_differences};
+use crate::overview::Suspect;
+use crate::side::Sides;
+use crate::table::{AnyTable, Tables};
+
+/// A number of rows for each field name.
+pub(super) type RowsByField = BTreeMap<&'static str, u64>;
+
+/// The counts of a comparison of two snapshots of any version.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionedSummary {
+    /// The counts of the headers and the three tables.
+    pub base: DiffSummary,
+    /// The format version of each side.
+    pub versions: Sides<FormatVersion>,
+    /// The differences in the marks; `None` unless both sides have a version with marks.
+    pub marks: Option<TableSummary>,
+    /// The fields in which the headers contradict each other, in any version.
+    pub header: Vec<AnyHeaderChange>,
+    /// The rows that both sides have, for each field that differs in any variant.
+    pub(super) fields: BTreeMap<AnyTable, RowsByField>,
+    /// As [`Irregularities::fields`], in any variant.
+    pub(super) rewritten_fields: RowsByField,
+    pub(super) history: History,
+    /// The rows that are missing on each side after its last row of a table, for no known reason.
+    pub(super) tails: PerTable<Sides<Option<KeyRun>>>,
+}
+
+/// The counts of a comparison of the headers and the three tables.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct DiffSummary {
+    /// The epoch of both snapshots, which decides whether rows have ended; `None` if it is unknown
+    /// or not the same.
+    pub epoch: Option<Epoch>,
+    /// The fields of versions 1 and 2 in which the headers contradict each other.
+    pub header: Vec<HeaderDifference>,
+    /// The differences in each table.
+    pub tables: PerTable<TableSummary>,
+    /// The order of the snapshots, if they have different epochs.
+    pub succession: Option<Succession>,
+    /// If the snapshots have different epochs: the differences that no event explains.
+    pub irregular: Irregularities,
+    /// If they have the same epoch: the differences by their kind.
+    #[serde(skip)]
+    pub patterns: Patterns,
+}
+
+/// The differences in a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct TableSummary {
+    /// The number of rows on each side.
+    pub rows: Sides<u64>,
+    /// The number of rows that only one side has.
+    pub only: Sides<u64>,
+    /// The number of rows that both sides have, with different values.
+    pub differ: u64,
+    /// The number of these rows for each field of the first variant that differs.
+    pub fields: BTreeMap<FieldName, u64>,
+    /// The longest run of rows that only one side has, without a row of both sides in between. Rows
+    /// that have ended or came later do not count.
+    pub longest_run: Sides<Option<KeyRun>>,
+}
+
+/// A [`TableSummary`] with the fields of any variant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "`TableSummary` describes the fields")]
+pub struct AnyTableSummary {
+    pub rows: Sides<u64>,
+    pub only: Sides<u64>,
+    pub differ: u64,
+    pub fields: BTreeMap<&'static str, u64>,
+    pub longest_run: Sides<Option<KeyRun>>,
+}
+
+/// Rows that follow each other in key order: their number, and the first and last key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[expect(missing_docs, reason = "the names say what the fields are")]
+pub struct KeyRun {
+    pub rows: u64,
+    pub first: ObjectId,
+    pub last: ObjectId,
+}
+
+/// The number of differing rows by kind. Each row counts in one field, and again in those for "rows
+/// of" that field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Patterns {
+    /// Only this side has the row, and garbage collection at the boundary deletes it.
+    pub ended: Sides<u64>,
+    /// Rows of `ended` that garbage collection at an earlier boundary should have deleted.
+    pub ended_earlier: Sides<u64>,
+    /// Rows of `ended` in a pool that this side has deleted.
+    pub without_pool: Sides<u64>,
+    /// Only this side has the row, which is from the epoch that begins at the boundary.
+    pub later: Sides<u64>,
+    /// This side lacks the row, which does not show a reason.
+    pub missing: PerTable<Sides<u64>>,
+    /// This side lacks the row and its pool.
+    pub rows_of_missing_pools: Sides<u64>,
+    /// Both sides have the row, and this side has processed one more event.
+    pub further: Sides<u64>,
+    /// Rows of `further` whose event was in the epoch that begins at the boundary.
+    pub further_later: Sides<u64>,
+    /// Both sides have the row in the same state, but with different last events.
+    pub event_only: u64,
+    /// Both sides have the row, and this side never saw the registration.
+    pub unregistered: Sides<u64>,
+    /// Both sides have the row, and no event turns one value into the other.
+    pub odd: u64,
+    /// Rows of `odd` that differ in a single bit.
+    pub one_bit: u64,
+    /// The first row of `odd`.
+    pub first_odd: Option<(Table, ObjectId)>,
+}
+
+/// The number of rows with a change that no event explains.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Irregularities {
+    /// The rows with [`Step::Lost`](super::Step::Lost).
+    pub lost: Suspect,
+    /// The rows with [`Step::Backdated`](super::Step::Backdated).
+    pub backdated: Suspect,
+    /// The rows with [`Step::Rewritten`](super::Step::Rewritten).
+    pub rewritten: Suspect,
+    /// The number of rewritten rows for each field that changed as no event changes it.
+    pub fields: BTreeMap<FieldName, u64>,
+}
+
+impl TableSummary {
+    /// The number of rows that differ or that only one side has.
+    #[must_use]
+    pub const fn differences(&self) -> u64 {
+        self.only.total() + self.differ
+    }
+}
+
+impl VersionedSummary {
+    /// The differences in each table that was compared.
+    #[must_use]
+    pub fn tables(&self) -> Tables<TableSummary> {
+        Tables {
+            objects: self.base.tables.clone(),
+            marks: self.marks.clone(),
+            version: self.versions.a.min(self.versions.b),
+        }
+    }
+
+    /// As [`Self::tables`], with the fields of any variant.
+    #[must_use]
+    pub fn any_tables(&self) -> Tables<AnyTableSummary> {
+        let tables = self.tables();
+        Tables::from_fn(tables.version, |table| {
+            let counts = tables.get(table).cloned().unwrap_or_default();
+            AnyTableSummary {
+                rows: counts.rows,
+                only: counts.only,
+                differ: counts.differ,
+                fields: self.fields.get(&table).cloned().unwrap_or_default(),
+                longest_run: counts.longest_run,
+            }
+        })
+    }
+
+    /// The number of rows that differ or that only one side has, including marks.
+    #[must_use]
+    pub fn differences(&self) -> u64 {
+        self.tables()
+            .iter()
+            .map(|(_, table)| table.differences())
+            .sum()
+    }
+
+    /// Whether versions, headers and rows are all equal.
+    #[must_use]
+    pub fn is_same(&self) -> bool {
+        self.differences() == 0 && self.header.is_empty() && self.versions.a == self.versions.b
+    }
+
+    /// Fills in the fields whose types are closed, with the names that those types have.
+    pub(super) fn fill_closed_fields(&mut self) {
+        self.base.header = closed_differences(&self.header);
+        self.base.irregular.fields = closed_names(&self.rewritten_fields);
+        for (table, fields) in self.fields.clone() {
+            self.table(table).fields = closed_names(&fields);
+        }
+    }
+
+    pub(super) fn table(&mut self, table: AnyTable) -> &mut TableSummary {
+        match table {
+            AnyTable::Objects(table) => &mut self.base.tables[table],
+            AnyTable::Marks => self.marks.get_or_insert_default(),
+        }
+    }
+}
+
+/// The counts of the fields that first variants have.
+pub(super) fn closed_names(fields: &RowsByField) -> BTreeMap<FieldName, u64> {
+    let closed = |(name, rows): (&&str, &u64)| Some((FieldName::from_name(name)?, *rows));
+    fields.iter().filter_map(closed).collect()
+}
+
+impl KeyRun {
+    /// Appends a row to a run, or starts one.
+    pub(super) fn extend(run: &mut Option<Self>, key: ObjectId) -> Self {
+        let (rows, first) = run.map_or((1, key), |run| (run.rows + 1, run.first));
+        *run.insert(Self {
+            rows,
+            first,
+            last: key,
+        })
+    }
+}
+
+impl DiffSummary {
+    /// The number of rows that differ or that only one side has, in all tables.
+    #[must_use]
+    pub fn differences(&self) -> u64 {
+        let tables = self.tables.iter();
+        tables.map(|(_, table)| table.differences()).sum()
+    }
+
+    /// The number of rows that both sides have, without those that changed as no event changes
+    /// them.
+    #[must_use]
+    pub fn kept(&self) -> u64 {
+        let both = |(_, table): (_, &TableSummary)| table.rows.a - table.only.a;
+        let both: u64 = self.tables.iter().map(both).sum();
+        both.saturating_sub(self.irregular.rewritten.rows)
+    }
+
+    /// Whether neither rows nor headers differ.
+    #[must_use]
+    pub fn is_same(&self) -> bool {
+        self.differences() == 0 && self.header.is_empty()
+    }
+}
+
+impl Irregularities {
+    /// The number of all these rows.
+    #[must_use]
+    pub const fn rows(&self) -> u64 {
+        self.lost.rows + self.backdated.rows + self.rewritten.rows
+    }
+}
