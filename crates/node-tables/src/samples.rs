@@ -4,7 +4,7 @@
 //! `serde-reflection` cannot do this for a node's types: it needs a sample of each type that
 //! validates its input, such as a transaction digest.
 
-use serde::de::value::{Error, U32Deserializer};
+use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, SeqAccess,
     VariantAccess, Visitor,
@@ -19,6 +19,7 @@ const MAX_DEPTH: usize = 32;
 /// The variant that a sample has for one enum.
 struct Choice {
     name: &'static str,
+    /// The names of the variants, which include their aliases.
     variants: &'static [&'static str],
     index: usize,
 }
@@ -176,9 +177,11 @@ impl<'de> EnumAccess<'de> for &mut Sampler {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        let index = self.choices[self.used].index as u32;
+        // After an alias, the position of a name is not the index of its variant.
+        let choice = &self.choices[self.used];
+        let name = choice.variants[choice.index];
         self.used += 1;
-        Ok((seed.deserialize(U32Deserializer::new(index))?, self))
+        Ok((seed.deserialize(StrDeserializer::new(name))?, self))
     }
 }
 

@@ -243,6 +243,28 @@ fn check_variants_names_a_new_row_or_operand() {
 }
 
 #[test]
+fn check_variants_does_not_take_an_alias_for_a_variant() {
+    #[derive(Serialize, Deserialize)]
+    enum Known {
+        #[serde(alias = "Register")]
+        Create(u32, u32),
+        Extend(u32),
+    }
+    #[derive(Serialize, Deserialize)]
+    enum Newer {
+        #[serde(alias = "Register")]
+        Create(u32, u32),
+        Extend(u32),
+        New(Invented),
+    }
+
+    let checked = check_variants::<StoragePoolInfo, Known>("storage_pool_info");
+    assert_eq!(checked, Ok(()));
+    let checked = check_variants::<StoragePoolInfo, Newer>("storage_pool_info");
+    assert_eq!(rejected(checked), ["Newer::New"]);
+}
+
+#[test]
 fn check_variants_names_a_nested_variant() {
     #[derive(Serialize, Deserialize)]
     enum Change {
