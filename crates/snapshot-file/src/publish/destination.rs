@@ -51,12 +51,9 @@ impl Destination {
             Ok(None) => return Ok(Self::New),
             Err(source) => return Err(PublishError::classify("look at", path, 0, source)),
         };
-        let stdout = io::stdout().as_fd().try_clone_to_owned();
-        let stdout = stdout.and_then(|stdout| fs::File::from(stdout).metadata());
-        let same = stdout.is_ok_and(|stdout| os::is_same_file(&stdout, &metadata));
         // If output and standard output are both /dev/null, results may go there too.
         let is_null = metadata.file_type().is_char_device() && !io::stdout().is_terminal();
-        if same && !is_null {
+        if is_stdout(&metadata) && !is_null {
             return Ok(Self::Stdout);
         }
         if metadata.is_dir() {
@@ -70,6 +67,19 @@ impl Destination {
         }
         Ok(Self::File)
     }
+}
+
+/// Whether `file`, which was examined by its path, is standard output.
+fn is_stdout(file: &fs::Metadata) -> bool {
+    let descriptor = io::stdout().as_fd().try_clone_to_owned();
+    let by_descriptor = descriptor.and_then(|stdout| fs::File::from(stdout).metadata());
+    // On macOS, `stat` reports another inode for a pipe than `fstat` does.
+    let by_path = fs::metadata("/dev/fd/1");
+
+    [by_descriptor, by_path]
+        .iter()
+        .flatten()
+        .any(|stdout| os::is_same_file(stdout, file))
 }
 
 /// What happens to an existing file with the path of the output.

@@ -85,6 +85,47 @@ fn standard_output_is_known_by_any_name() {
     assert!(said.contains("child says: Stdout"), "{said}");
 }
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[test]
+fn standard_output_is_known_if_fstat_reports_another_inode_as_on_macos() {
+    const LIBRARY: &str = r#"
+        #include <stdio.h>
+        #include <sys/stat.h>
+        #include <sys/syscall.h>
+        #include <unistd.h>
+
+        int statx(int fd, const char *path, int flags, unsigned mask, struct statx *file) {
+            int result = syscall(SYS_statx, fd, path, flags, mask, file);
+            if (result == 0 && *path == 0 && S_ISFIFO(file->stx_mode)) {
+                file->stx_ino += 1ULL << 40;
+                dprintf(2, "changed the inode");
+            }
+            return result;
+        }"#;
+    let (dir, library) = output();
+    fs::write(dir.path().join("statx.c"), LIBRARY).unwrap();
+    let compiled = std::process::Command::new("cc")
+        .args(["-D_GNU_SOURCE", "-shared", "-fPIC", "statx.c", "-o"])
+        .arg(&library)
+        .current_dir(dir.path())
+        .status();
+    assert!(compiled.unwrap().success());
+
+    let mut command = child::command(&[], "name the destination", Path::new("/dev/stdout"));
+    // LD_PRELOAD would split an absolute path at its spaces.
+    let relative = Path::new(".").join(library.file_name().unwrap());
+    command.current_dir(dir.path()).env("LD_PRELOAD", relative);
+    let printed = command
+        .stderr(std::process::Stdio::piped())
+        .output()
+        .unwrap();
+
+    let stderr = String::from_utf8_lossy(&printed.stderr);
+    assert!(stderr.contains("changed the inode"), "{stderr}");
+    let stdout = String::from_utf8_lossy(&printed.stdout);
+    assert!(stdout.contains("child says: Stdout"), "{stdout}");
+}
+
 #[test]
 fn a_file_is_the_same_by_any_link() {
     let (dir, path) = output();
