@@ -37,7 +37,14 @@ impl PackageManager {
                  --no-install-recommends {names}"
             ),
             Self::Dnf => format!("{sudo}dnf install -y {names}"),
-            Self::Pacman => format!("{sudo}pacman -S --needed --noconfirm {names}"),
+            // A fresh image has no package databases. Arch supports syncing them only together
+            // with an upgrade, which a system that has them is spared.
+            Self::Pacman => format!(
+                "(pacman -Si pacman > /dev/null 2>&1 || {sudo}pacman -Syu --noconfirm) && \
+                 {sudo}pacman -S --needed --noconfirm {names}"
+            ),
+            // Homebrew's `gcc` provides no `c++`, and Homebrew itself needs Apple's tools.
+            Self::Homebrew if debian_names.contains(&"g++") => "xcode-select --install".to_owned(),
             Self::Homebrew => format!("brew install {names}"),
         }
     }
@@ -46,9 +53,11 @@ impl PackageManager {
         match (self, debian_name) {
             (Self::Dnf, "g++") => "gcc-c++",
             (Self::Dnf, "libclang-dev") => "clang-devel",
+            (Self::Dnf, "iproute2") => "iproute",
+            (Self::Dnf | Self::Pacman, "procps") => "procps-ng",
+            (Self::Pacman, "g++") => "gcc",
             (Self::Pacman, "libclang-dev") => "clang",
             (Self::Homebrew, "libclang-dev") => "llvm",
-            (Self::Pacman | Self::Homebrew, "g++") => "gcc",
             (Self::Pacman | Self::Homebrew, "python3") => "python",
             (Self::Pacman | Self::Homebrew, "dpkg-dev") => "dpkg",
             _ => debian_name,
@@ -66,7 +75,11 @@ mod tests {
     fn install_command_fits_the_package_manager_that_is_present() {
         for (program, expected) in [
             ("dnf", "sudo dnf install -y clang-devel jq"),
-            ("pacman", "sudo pacman -S --needed --noconfirm clang jq"),
+            (
+                "pacman",
+                "(pacman -Si pacman > /dev/null 2>&1 || sudo pacman -Syu --noconfirm) && \
+                 sudo pacman -S --needed --noconfirm clang jq",
+            ),
             ("brew", "brew install llvm jq"),
         ] {
             let sh = Shell::new().unwrap();
@@ -78,5 +91,13 @@ mod tests {
             let manager = PackageManager::find(&sh).unwrap();
             assert_eq!(manager.install(&["libclang-dev", "jq"], false), expected);
         }
+    }
+
+    #[test]
+    fn install_command_uses_the_names_of_each_system() {
+        let dnf = PackageManager::Dnf.install(&["g++", "iproute2", "procps"], true);
+        assert_eq!(dnf, "dnf install -y gcc-c++ iproute procps-ng");
+        let homebrew = PackageManager::Homebrew.install(&["g++", "libclang-dev"], false);
+        assert_eq!(homebrew, "xcode-select --install");
     }
 }

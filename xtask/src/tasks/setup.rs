@@ -50,14 +50,22 @@ const BUILD: [Need; 4] = [
     },
     Need {
         package: "libclang-dev",
-        what: "libclang, for RocksDB's Rust bindings",
+        what: "libclang and its headers, for RocksDB's Rust bindings",
         // These are the places where bindgen looks: the variable, the linker's cache, the
-        // directory that LLVM names, and Xcode's toolchain.
-        probe: r#"if [ -n "$LIBCLANG_PATH" ]; then echo "libclang in $LIBCLANG_PATH"; else
-            /sbin/ldconfig -p | grep -om1 '/.*/libclang[-.][0-9s].*' ||
-                ls "$(llvm-config --libdir)"/libclang.* ||
-                ls "$(dirname "$(xcrun --find clang)")"/../lib/libclang.dylib
-        fi"#,
+        // directory that LLVM names, and Xcode's toolchain. Debian's `libclang1-N` has
+        // `libclang-N.so` and `libclang.so.1`, but not the headers, such as `stdbool.h`.
+        probe: r#"if [ -n "$LIBCLANG_PATH" ]; then echo "libclang in $LIBCLANG_PATH"; exit; fi
+            PATH=$PATH:/sbin
+            for library in $(ldconfig -p | grep -o '/.*/libclang[-.][0-9s].*'); do
+                case $library in */libclang-[0-9]*)
+                    ls "${library%/*}"/../llvm-*/lib/clang/*/include/stdbool.h >&2 || continue
+                esac
+                echo "$library"
+                exit
+            done
+            llvm=$(llvm-config --libdir)
+            ls "$llvm/libclang.so" || ls "$llvm/libclang.dylib" ||
+                ls "$(dirname "$(xcrun --find clang)")"/../lib/libclang.dylib"#,
     },
     Need {
         package: "python3",
@@ -242,6 +250,34 @@ mod tests {
             command(&[&CARGO_DENY], None, true).unwrap(),
             "cargo install --locked cargo-deny"
         );
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn setup_misses_debians_libclang_without_its_headers() {
+        let sh = Shell::new().unwrap();
+        let root = sh.create_temp_dir().unwrap();
+        sh.change_dir(root.path());
+        // The path is relative to the probe's directory, because the root's path may have spaces.
+        let library = "/proc/self/cwd/lib/x86_64-linux-gnu/libclang-14.so.13";
+        sh.create_dir("lib/x86_64-linux-gnu").unwrap();
+        sh.write_file("lib/llvm-14/lib/libclang.so.1", "").unwrap();
+        let programs = [
+            ("ldconfig", format!("echo 'libclang-14.so.13 => {library}'")),
+            ("llvm-config", "echo lib/llvm-14/lib".to_owned()),
+        ];
+        for (name, script) in programs {
+            sh.write_file(name, script).unwrap();
+            cmd!(sh, "chmod +x {name}").run().unwrap();
+        }
+        sh.set_var("PATH", format!(".:{}", sh.var("PATH").unwrap()));
+        sh.set_var("LIBCLANG_PATH", "");
+
+        let [_, libclang, ..] = &BUILD;
+        assert_eq!(find(&sh, libclang.probe), None);
+        sh.write_file("lib/llvm-14/lib/clang/14.0.6/include/stdbool.h", "")
+            .unwrap();
+        assert_eq!(find(&sh, libclang.probe).as_deref(), Some(library));
     }
 
     #[test]
