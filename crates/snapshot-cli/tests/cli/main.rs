@@ -19,6 +19,8 @@ mod certify;
 mod chain;
 #[cfg(feature = "database")]
 mod check;
+#[cfg(all(feature = "database", feature = "transport"))]
+mod check_network;
 mod compare;
 mod completions;
 mod convert;
