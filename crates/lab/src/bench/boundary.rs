@@ -95,7 +95,9 @@ impl Bench {
         };
         let in_task = samples[2].seconds() * 1e3;
         Ok(vec![
-            against_baseline(1, "live in the handler").targets(0.5, 1.0 / 3.0),
+            against_baseline(1, "live in the handler")
+                .target(0.5)
+                .stretch(1.0 / 3.0),
             Row::new(format!("{load}: live in a task"), in_task, Millis).target(1.0),
             against_baseline(3, "snapshot in the handler"),
             against_baseline(4, "snapshot in a task"),

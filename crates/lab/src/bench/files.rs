@@ -16,12 +16,18 @@ impl Bench {
         let tasks = [Task::Create(db.into()), Task::BaselineCreate(db.into())];
         let [ours, baseline] = self.compare_briefly(3, db, &tasks)?;
         let mut table = vec![
-            Row::as_fast("create vs baseline (one thread)", &ours, &baseline).targets(5.0, 7.0),
+            Row::as_fast("create vs baseline (one thread)", &ours, &baseline)
+                .target(5.0)
+                .stretch(7.0),
         ];
         if self.is_thorough() {
             let write = Task::Write(self.sealed_snapshot()?.into());
             let [ours, write] = self.compare(db, &[Task::Create(db.into()), write])?;
-            table.push(Row::as_long("create vs write + fsync", &ours, &write).targets(1.3, 1.15));
+            table.push(
+                Row::as_long("create vs write + fsync", &ours, &write)
+                    .target(1.3)
+                    .stretch(1.15),
+            );
         }
         let [one, two] = [1, 2].map(|version| Task::create_command(db, version));
         let [one, two, scan] = self.compare(db, &[one, two, Task::ScanAggregate(db.into())])?;
@@ -36,7 +42,7 @@ impl Bench {
         let mib = fs::metadata(file)?.len() as f64 / MIB;
         let row = Row::new("verify, one core", mib / ours.seconds(), Unit::MibPerSecond);
         let row = row.details(format!("{mib:.0} MiB in {ours}"));
-        Ok(vec![row.targets(2048.0, 3072.0)])
+        Ok(vec![row.target(2048.0).stretch(3072.0)])
     }
 
     pub(super) fn blob_id(&self) -> Result<Vec<Row>> {
@@ -45,7 +51,9 @@ impl Bench {
         let [ours, plain] =
             self.compare_briefly(1, file, &[ours, Task::PlainBlobId(file.into())])?;
         Ok(vec![
-            Row::as_fast("blob-id vs a plain program", &ours, &plain).targets(2.0, 4.0),
+            Row::as_fast("blob-id vs a plain program", &ours, &plain)
+                .target(2.0)
+                .stretch(4.0),
             memory_row("blob-id", ours.peak_mib()),
         ])
     }
@@ -55,7 +63,7 @@ impl Bench {
         let tasks = [Task::Load(file.into()), Task::BaselineLoad(file.into())];
         let [ours, baseline] = self.compare_briefly(3, file, &tasks)?;
         let row = Row::as_fast("bulk load vs baseline (one thread)", &ours, &baseline);
-        Ok(vec![row.targets(5.0, 6.0)])
+        Ok(vec![row.target(5.0).stretch(6.0)])
     }
 
     pub(super) fn fetch(&self) -> Result<Vec<Row>> {
@@ -67,7 +75,9 @@ impl Bench {
         let fetch = Task::Program(format!("fetch --from=http://{address} {proof} -o {OUTPUT}"));
         let [ours, write] = self.compare("mirror", &[fetch, Task::Write(file.into())])?;
         Ok(vec![
-            Row::as_long("fetch vs write + fsync", &ours, &write).targets(2.0, 1.3),
+            Row::as_long("fetch vs write + fsync", &ours, &write)
+                .target(2.0)
+                .stretch(1.3),
             memory_row("fetch", ours.peak_mib()),
         ])
     }
@@ -99,5 +109,7 @@ impl Bench {
 }
 
 fn memory_row(of: &str, mib: f64) -> Row {
-    Row::new(format!("memory of {of}"), mib, Unit::Mib).targets(64.0, 32.0)
+    Row::new(format!("memory of {of}"), mib, Unit::Mib)
+        .target(64.0)
+        .stretch(32.0)
 }

@@ -280,17 +280,25 @@ impl Bench {
         let mut table = vec![
             Row::new("pause in mode live, median", typical, Millis)
                 .details(memtables)
-                .targets(1.0, 0.2),
-            Row::new("pause in mode live, 99th percentile", slow, Millis).targets(25.0, 5.0),
+                .target(1.0)
+                .stretch(0.2),
+            Row::new("pause in mode live, 99th percentile", slow, Millis)
+                .target(25.0)
+                .stretch(5.0),
             Row::new("pause in mode live vs a checkpoint", share, Times)
                 .details(format!("checkpoint: {checkpoint:.0} ms"))
-                .targets(0.001, 0.0001),
+                .target(0.001)
+                .stretch(0.0001),
         ];
         if self.is_thorough() {
             let prepared = node.checkpoint_of_full(bytes, true)?;
             let what = "checkpoint after prepare vs without";
             let row = Row::new(what, prepared / checkpoint, Times);
-            table.push(row.details(format!("{prepared:.0} ms")).targets(0.5, 0.1));
+            table.push(
+                row.details(format!("{prepared:.0} ms"))
+                    .target(0.5)
+                    .stretch(0.1),
+            );
         }
         Ok(table)
     }

@@ -65,7 +65,11 @@ impl Bench {
         let replace = |db: &String| Task::Replace(db.into(), snapshot.clone());
         let [on_few, on_many] = self.compare(snapshot, &[few, many].map(replace))?;
         let what = "restore --replace-tables, 100 shards vs 3";
-        let mut table = vec![Row::as_long(what, &on_many, &on_few).targets(1.5, 1.2)];
+        let mut table = vec![
+            Row::as_long(what, &on_many, &on_few)
+                .target(1.5)
+                .stretch(1.2),
+        ];
 
         let both = [large, many];
         let run = |name, rest| {
@@ -128,10 +132,13 @@ impl Bench {
         Ok(vec![
             Row::as_long("bootstrap vs blob-id + restore", &ours, &parts)
                 .details(format!("{ours} vs {encode} + {restore}"))
-                .targets(1.5, 1.2),
+                .target(1.5)
+                .stretch(1.2),
             Row::as_long("bootstrap, 1 s per request vs none", &delayed, &ours).target(1.6),
             Row::new("memory of bootstrap", peak, Unit::Mib).target(96.0),
-            Row::as_fast(against_loader, &beside, &upstream).targets(5.0, 8.0),
+            Row::as_fast(against_loader, &beside, &upstream)
+                .target(5.0)
+                .stretch(8.0),
             Row::new("memory of bootstrap vs that loader", share, Unit::Times)
                 .details(format!("{peak:.0} MiB vs {upstream_peak:.0} MiB"))
                 .target(0.1),

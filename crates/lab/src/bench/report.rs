@@ -118,6 +118,8 @@ impl Row {
         self
     }
 
+    /// Sets the worst acceptable value, in the row's unit: a minimum for a speed, and a maximum for
+    /// a time or a size.
     pub fn target(mut self, target: f64) -> Self {
         self.target = Some(target);
         self.verdict = if self.reaches(target) {
@@ -128,13 +130,13 @@ impl Row {
         self
     }
 
-    pub fn targets(self, target: f64, stretch: f64) -> Self {
-        let mut row = self.target(target);
-        row.stretch = Some(stretch);
-        if row.reaches(stretch) {
-            row.verdict = Verdict::Stretch;
+    /// Sets a stricter target, which is not required. Call this after [`target`](Self::target).
+    pub fn stretch(mut self, stretch: f64) -> Self {
+        self.stretch = Some(stretch);
+        if self.reaches(stretch) {
+            self.verdict = Verdict::Stretch;
         }
-        row
+        self
     }
 
     fn reaches(&self, target: f64) -> bool {

@@ -29,7 +29,9 @@ fn rounds_start_with_each_side_in_turn() {
     })
     .expect("no side fails");
     assert_eq!(order, "abbaab");
-    let row = Row::as_fast("x", &measured[0], &measured[1]).targets(2.0, 5.0);
+    let row = Row::as_fast("x", &measured[0], &measured[1])
+        .target(2.0)
+        .stretch(5.0);
     assert_eq!((row.value, row.verdict), (4.0, Verdict::Met));
     assert_eq!(row.details, "1.00 s vs 4.00 s; CPU 2.00 s vs 8.00 s");
 }
@@ -47,7 +49,12 @@ fn ratio_is_unaffected_by_a_machine_that_slows_down() {
 fn verdict_is_missed_however_narrowly() {
     use Verdict::{Met, Missed, NoTarget, Stretch};
     let verdicts = |unit, target, stretch, values: [f64; 4]| {
-        values.map(|value| Row::new("x", value, unit).targets(target, stretch).verdict)
+        values.map(|value| {
+            Row::new("x", value, unit)
+                .target(target)
+                .stretch(stretch)
+                .verdict
+        })
     };
     let all = [Missed, Missed, Met, Stretch];
     assert_eq!(
