@@ -17,9 +17,10 @@ use crate::marks::Marks;
 use crate::objects::Checksum;
 use crate::writer::{CreateOptions, create_versioned, digest_like};
 
-/// Fails unless `database` yields a snapshot with the digest of `snapshot`, which in version 2
-/// covers the marks, and the rows of `aggregate_blob_info` have the checksum `aggregate`. Each row
-/// is read once.
+/// Verifies that `database` contains the rows that the restore wrote, and reads each row once.
+///
+/// A snapshot of `database` must have the file digest of `snapshot`, which in format version 2 also
+/// covers the marks. The rows of `aggregate_blob_info` must have the checksum `aggregate`.
 pub(super) fn require_written(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,

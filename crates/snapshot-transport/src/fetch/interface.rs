@@ -13,13 +13,13 @@ use super::prefix::Prefix;
 use crate::location::Location;
 use crate::remote::{Role, SourceError};
 
-/// What to fetch, from where, and how.
+/// The options of a fetch: its mirrors, its proof and its limits.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FetchOptions {
-    /// Mirrors, asked all at once. None of them is trusted.
+    /// The mirrors, which are queried concurrently. None of them is trusted.
     pub sources: Vec<Location>,
-    /// What shows that a snapshot is the right one.
+    /// The evidence against which the snapshot is verified.
     pub proof: Proof,
     /// The blob IDs that the chain has certified, each with its epoch, oldest first. If there are
     /// any, they replace the blob ID of [`Proof::BlobId`], and are tried newest first.
@@ -32,16 +32,17 @@ pub struct FetchOptions {
     pub max_epoch: Option<Epoch>,
     /// Take an older epoch if the newest one is unusable.
     pub fallback: bool,
-    /// The index of the first event that the node can still get: a snapshot has to lead up to it.
+    /// The index of the first event that the node can still fetch. A snapshot from which the node
+    /// would resume at an earlier event is rejected.
     pub first_available_event: Option<u64>,
-    /// Requests at a time, to each source.
+    /// The number of concurrent requests to each source.
     pub parallel: NonZeroUsize,
-    /// Bytes per second: a source below that loses what it is sending to one that is faster.
+    /// The minimum speed in bytes per second. A slower source's ranges go to a faster source.
     pub min_speed: u64,
     /// How often in a row a failing source is retried, after increasing pauses. The count restarts
     /// when the source sends a byte.
     pub retries: u32,
-    /// How long all of it may take.
+    /// The time limit of the entire fetch.
     pub timeout: Option<Duration>,
     /// The disk space in bytes that the caller needs besides the download, for a snapshot of a
     /// given size. It is checked before the download.
@@ -49,17 +50,18 @@ pub struct FetchOptions {
     /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it
     /// through [`Event::Found`] and then removes it. No file at `path` is created or replaced.
     pub keep_partial: bool,
-    /// What the sources are asked for.
+    /// The role in which the sources are queried.
     pub(super) role: Role,
 }
 
-/// What shows that a snapshot is the right one.
+/// The evidence that a snapshot is the right one.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub enum Proof {
-    /// Its blob ID for a number of shards, which the caller has from a source of trust.
+    /// The snapshot's blob ID for a number of shards, from a source that the caller trusts.
     BlobId { blob_id: BlobId, shards: ShardCount },
-    /// A certificate that lies beside it. Only snapshots of these committees' epochs are accepted.
+    /// A certificate that a mirror stores next to the snapshot. Only snapshots of these committees'
+    /// epochs are accepted.
     Certificate {
         committees: Vec<Committee>,
         threshold: Threshold,
@@ -73,7 +75,7 @@ impl FetchOptions {
             && self.max_epoch.is_none_or(|most| most >= epoch)
     }
 
-    /// Anything that `proof` shows, from `sources`.
+    /// The default options for fetching a snapshot that satisfies `proof` from `sources`.
     #[must_use]
     pub fn new(sources: Vec<Location>, proof: Proof) -> Self {
         /// Enough to hide the latency of a mirror.
@@ -115,13 +117,13 @@ pub enum Event<'a> {
     /// An aggregator has not started its answer for some seconds. Behind a cold cache, it can take
     /// minutes.
     Waiting { source_name: &'a str },
-    /// A source is not asked any more for this snapshot.
+    /// A source has failed, and is no longer used for this snapshot.
     Lost(&'a SourceFailure),
-    /// This snapshot is the right one. If its rows can be verified one by one, the rest of it is
-    /// downloaded next. Otherwise it is complete already, because verifying it took all its bytes.
+    /// A snapshot satisfies the proof. If [`Found::rows`] is true, its download continues.
+    /// Otherwise the download is complete, because the verification needed every byte.
     Found {
         found: &'a Found,
-        /// How it can be read while it arrives.
+        /// The verified start of the file, which can be read during the download.
         prefix: &'a Prefix,
     },
 }
@@ -135,10 +137,11 @@ pub struct Found {
     pub size: u64,
     pub header: Header,
     pub version: FormatVersion,
-    /// Whether rows can be verified one by one. If not, the snapshot is verified only after its
-    /// download, so the result of [`find`](crate::find) is unverified.
+    /// Whether each row of the blob's erasure-coding matrix can be verified as it is downloaded.
+    /// If not, the snapshot is verified only after its download, so the result of
+    /// [`find`](crate::find) is unverified.
     pub rows: bool,
-    /// The weight of those who signed the certificate, if one is the proof.
+    /// The number of shards that signed the certificate, if a certificate is the proof.
     pub signed: Option<u16>,
 }
 
@@ -146,30 +149,29 @@ pub struct Found {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Fetched {
-    /// What was found.
+    /// The snapshot's blob ID, size and header.
     pub found: Found,
-    /// The snapshot, read to its end.
+    /// The result of decoding the entire snapshot.
     pub summary: SnapshotSummary,
     /// The number of marks of invalid blobs in the snapshot.
     pub marks: u64,
-    /// Bytes that were not fetched again, as the file itself or an earlier run's unfinished file
-    /// had them.
+    /// The number of bytes that were reused from the output file, or from an earlier run's partial
+    /// download.
     pub resumed: u64,
-    /// The sources, and how many bytes each sent that proved right.
+    /// Each source, with the number of verified bytes that it sent.
     pub sources: Vec<(String, u64)>,
-    /// What failed after the file was complete and had its name.
+    /// The failures that occurred after the complete file was renamed into place.
     pub warnings: Vec<PublishWarning>,
 }
 
-/// A list of invalid blobs, and what proves it.
+/// A fetched list of invalid blobs, with the weight of its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedInvalidBlobs {
     /// The list.
     pub list: InvalidBlobs,
-    /// The weight of those who signed its certificate, if that is proven by a committee of the
-    /// options. Without it, nothing shows that the list is right but the digest that the caller
-    /// expected.
+    /// The number of shards that signed the list's certificate, if a committee in the options
+    /// verifies it. With `None`, the only proof is the digest that the caller expected, if any.
     pub signed: Option<u16>,
 }
 
@@ -187,7 +189,7 @@ pub enum FetchError {
          delivered it; an aggregator's URL starts with walrus+"
     )]
     NotCertified,
-    /// No committee is of an epoch that would do.
+    /// No committee belongs to an acceptable epoch.
     #[error(
         "the committee of epoch {wanted} is required, but the newest one given is for epoch {given}"
     )]
@@ -210,9 +212,9 @@ pub enum FetchError {
         again to resume", .after.as_secs())]
     Timeout {
         after: Duration,
-        /// Bytes that arrived and are right.
+        /// The number of bytes that were downloaded and verified.
         verified: u64,
-        /// Bytes that there are, 0 if that is not known yet.
+        /// The snapshot's size, or 0 if it is not known yet.
         size: u64,
     },
     /// Sources have different lists of invalid blobs, of which at most one is right.
@@ -237,27 +239,27 @@ pub enum Refusal {
     NoCommittee,
     #[error("no valid certificate{}", listed(.0))]
     Certificate(Vec<SourceFailure>),
-    /// The events between the snapshot and those that the node can get are gone.
+    /// The first events after the snapshot are no longer available.
     #[error(
         "it is too old: a node would resume at event {next}, but the first event that is still \
          available is {first}"
     )]
     EventsGone { first: u64, next: u64 },
-    /// Sources have contradicting certificates that hold, or its header is not as its certificate
-    /// says. The message says how.
+    /// Sources have valid certificates that contradict each other, or the snapshot's header
+    /// contradicts its proof. The message has the details.
     #[error("{0}")]
     Contradiction(String),
     #[error("it could not be fetched{}", listed(.0))]
     Sources(Vec<SourceFailure>),
 }
 
-/// What is wrong with a source.
+/// The failure of one source.
 #[derive(Debug, thiserror::Error)]
 #[error("{source_name}")]
 pub struct SourceFailure {
     /// The source, without a password.
     pub source_name: String,
-    /// What is wrong.
+    /// The cause of the failure.
     #[source]
     pub reason: SourceError,
 }
@@ -268,7 +270,7 @@ impl FetchError {
         Self::Unsound { blob_id, source }
     }
 
-    /// Whether wrong data arrived, as opposed to none.
+    /// Whether the data was invalid, as opposed to unavailable.
     #[must_use]
     pub fn is_verdict(&self) -> bool {
         match self {
