@@ -99,7 +99,7 @@ impl FromStr for ByteSize {
 pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
     let value = |framing: Framing| {
         PossibleValue::new(framing.name()).help(match framing {
-            Framing::Sealed => "Canonical framing, with a built-in checksum",
+            Framing::Sealed => "This tool's framing, with a built-in checksum",
             Framing::Counted => "Format that nodes write since v1.51; requires the event cursor",
         })
     };

@@ -31,8 +31,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "\n",
     "A checkpoint taken by the snapshot hook records the event cursor and format version in its \
      BOUNDARY file. ",
-    "The result is then identical to the node's own snapshot. Options override BOUNDARY. Any other \
-     checkpoint or database ",
+    "With --framing counted, the result is then identical to the node's own snapshot. Options \
+     override BOUNDARY. Any other checkpoint or database ",
     "has no event cursor: unless you pass the cursor options, you can compare the snapshot, but a \
      node cannot resume from it.\n",
     "\n",
