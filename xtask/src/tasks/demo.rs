@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
@@ -76,17 +76,56 @@ pub(super) fn test(sh: &Shell) -> Result<()> {
 }
 
 /// Runs the README's commands for the demo's nodes, as printed, in a `checkout` that has them.
+/// Each `console` block must report a difference, with the output that the README shows.
 fn run_readme_commands(sh: &Shell, checkout: &Path) -> Result<()> {
     let readme = sh.read_file("README.md")?;
-    let section = readme.split("## Compare checkpoints").nth(1);
-    let commands = section
-        .and_then(|section| section.split("```").nth(1)?.strip_prefix("sh"))
-        .context("the README has no commands that compare checkpoints")?;
+    let (_, rest) = readme
+        .split_once("## Compare checkpoints")
+        .context("the README has no section that compares checkpoints")?;
+    let section = rest.split("\n## ").next().unwrap_or(rest);
+    let mut blocks = section.split("```").skip(1).step_by(2);
+    let preparation = blocks
+        .next()
+        .and_then(|block| block.strip_prefix("sh"))
+        .context("that section of the README must start with an `sh` block")?;
 
     let programs = Profile::Dev.directory(sh)?;
     std::os::unix::fs::symlink(programs, checkout.join("target/debug"))?;
     let _here = sh.push_dir(checkout);
-    Ok(cmd!(sh, "sh -ec {commands}").run()?)
+    for block in blocks {
+        if let Some(commands) = block.strip_prefix("sh") {
+            let script = format!("{preparation}{commands}");
+            cmd!(sh, "sh -ec {script}").run()?;
+            continue;
+        }
+
+        let (command, shown) = block
+            .strip_prefix("console\n$ ")
+            .and_then(|block| block.split_once('\n'))
+            .with_context(|| format!("the README has a block without a command: {block}"))?;
+        let script = format!("{preparation}{command} 2>&1");
+        let output = cmd!(sh, "sh -ec {script}").ignore_status().output()?;
+        let printed = String::from_utf8(output.stdout)?;
+        ensure!(
+            output.status.code() == Some(1) && is_excerpt(shown, &printed),
+            "the README is outdated: `{command}` ends with {}, and prints:\n{printed}",
+            output.status
+        );
+    }
+    Ok(())
+}
+
+/// Whether `shown` has the lines of `printed`, where a line `...` stands for any number of them.
+fn is_excerpt(shown: &str, printed: &str) -> bool {
+    let Some((line, rest)) = shown.split_once('\n') else {
+        return printed.is_empty();
+    };
+    let next_printed = printed.split_once('\n');
+    if line == "..." {
+        return is_excerpt(rest, printed)
+            || next_printed.is_some_and(|(_, later)| is_excerpt(shown, later));
+    }
+    next_printed.is_some_and(|(first, later)| first == line && is_excerpt(rest, later))
 }
 
 /// Makes an empty directory to work in. An existing one is deleted only if this task made it.
@@ -110,6 +149,17 @@ fn prepare(sh: &Shell, wanted: Option<&Path>) -> Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn readme_output_may_omit_lines_only_where_it_says_so() {
+        let printed = "one\ntwo\nthree\n";
+        for shown in [printed, "one\n...\n", "...\ntwo\n...\nthree\n"] {
+            assert!(is_excerpt(shown, printed), "{shown}");
+        }
+        for shown in ["one\nthree\n", "one\ntwo\n", "...\ntw\n...\n"] {
+            assert!(!is_excerpt(shown, printed), "{shown}");
+        }
+    }
 
     #[test]
     fn a_directory_of_somebody_else_is_left_alone() {

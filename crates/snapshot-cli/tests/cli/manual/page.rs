@@ -7,7 +7,7 @@ use super::host::{Host, Layout};
 use super::repository;
 
 /// Fenced blocks in these languages contain no commands.
-const NOT_COMMANDS: [&str; 6] = ["text", "yaml", "json", "nginx", "rust", "toml"];
+const NOT_COMMANDS: [&str; 7] = ["text", "yaml", "json", "mermaid", "nginx", "rust", "toml"];
 
 /// A line of console output that stands for any number of lines.
 const OMITTED: &str = "...";

@@ -25,6 +25,34 @@ fn manual_quotes_only_messages_that_exist() {
 }
 
 #[test]
+fn manual_readme_quotes_the_measured_times() {
+    let readme = read("README.md");
+    let performance = read("docs/performance.md");
+    // The first time in the first row that has `label`.
+    let time = |label: &str| {
+        let mut rows = performance.lines().filter(|line| line.starts_with('|'));
+        let row = rows.find(|row| row.contains(label)).expect(label);
+        let (before, _) = row.split_once(" s").expect("a time");
+        let number = before.rsplit(' ').next().expect("a number");
+        format!(" {number} s")
+    };
+
+    for (quoted, measured) in [
+        ("| `create`", "| `create`"),
+        ("| the hook", "| **`live`**"),
+        ("| the hook", "| the baseline"),
+        ("| `bootstrap`", "| `bootstrap`"),
+    ] {
+        let row = readme.lines().find(|line| line.starts_with(quoted));
+        let expected = time(measured);
+        assert!(
+            row.expect(quoted).contains(&expected),
+            "{quoted}:{expected}"
+        );
+    }
+}
+
+#[test]
 fn manual_mentions_only_options_that_exist() {
     let listing = read("api/blob-snapshot.txt");
     let exists = |command: Option<&str>, option: &str| {

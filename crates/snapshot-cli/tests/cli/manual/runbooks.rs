@@ -36,7 +36,9 @@ fn manual_readme() {
     play("README.md", Layout::sample(), |page, layout| {
         let top = "Blob info snapshots for Walrus storage nodes";
         page.skip(top, 0, "cargo xtask", "builds and runs this test");
-        page.leave_to_demo("Compare checkpoints", 0);
+        for block in 0..4 {
+            page.leave_to_demo("Compare checkpoints", block);
+        }
         page.skip(
             "Change the format",
             0,
