@@ -6,6 +6,7 @@
 #include "rocksdb/util/crc32c.cc"
 
 #if defined(__x86_64__) && !defined(__SSE4_2__)
+#include <cpuid.h>
 #include <nmmintrin.h>
 
 namespace ROCKSDB_NAMESPACE::crc32c {
@@ -26,8 +27,9 @@ static uint32_t ExtendWithSse42(uint32_t crc, const char* data, size_t size) {
 // Runs before `main`, and after the file above has set `ChosenExtend` to the table.
 static const struct ChooseAtStartup {
   ChooseAtStartup() {
-    __builtin_cpu_init();
-    if (__builtin_cpu_supports("sse4.2")) {
+    // `__builtin_cpu_supports` needs the symbol `__cpu_model`, which Rust does not link on macOS.
+    unsigned int eax, ebx, ecx, edx;
+    if (__get_cpuid(1, &eax, &ebx, &ecx, &edx) && (ecx & bit_SSE4_2)) {
       ChosenExtend = ExtendWithSse42;
     }
   }

@@ -117,6 +117,42 @@ mod tests {
     }
 
     #[test]
+    fn unity_build_never_uses_the_hosts_gcc_for_another_target() {
+        let sh = Shell::new().unwrap();
+        let dir = sh.create_temp_dir().unwrap();
+        sh.change_dir(dir.path());
+        sh.write_file("rocksdb_lib_sources.txt", "a.cc\n").unwrap();
+        sh.set_var("PATH", format!(".:{}", sh.var("PATH").unwrap()));
+        sh.set_var("OUT_DIR", dir.path());
+        sh.set_var("HOST", "x86_64-unknown-linux-gnu");
+        sh.set_var("TARGET", "invented-unknown-linux-gnu");
+        sh.set_var("CARGO_CFG_TARGET_ARCH", "invented");
+        sh.set_var("CARGO_CFG_TARGET_OS", "linux");
+
+        let install = |program: &str, prints: &str| {
+            let script = format!("#!/bin/sh\necho {prints}");
+            sh.write_file("script", script).unwrap();
+            cmd!(sh, "install script {program}").run().unwrap();
+        };
+        let wrapper = repo::root().unwrap().join("xtask/compiler/c++");
+        let compile = |file: &str| cmd!(sh, "{wrapper} -c {file}");
+
+        install("c++", "gcc");
+        let refused = compile("snappy/a.cc").ignore_status().output().unwrap();
+        let message = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success());
+        assert!(message.contains("install invented-linux-gnu-g++"));
+
+        install("c++", "clang");
+        assert_eq!(compile("snappy/a.cc").read().unwrap(), "clang");
+
+        install("invented-linux-gnu-g++", "cross");
+        for file in ["snappy/a.cc", "rocksdb/a.cc"] {
+            assert_eq!(compile(file).read().unwrap(), "cross");
+        }
+    }
+
+    #[test]
     fn the_files_of_an_unfinished_build_are_counted() {
         let sh = Shell::new().unwrap();
         let builds = sh.create_temp_dir().unwrap();
