@@ -3,7 +3,7 @@
 //! snapshot.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use snapshot_file::BoundaryRecord;
@@ -16,6 +16,9 @@ use super::snapshot::Rows;
 use super::{Artifacts, Paths, Summary, checkpoint_name, existing_file, snapshot_name, unfinished};
 use crate::error::Result;
 use crate::scheduler::Token;
+
+/// Enough bytes of a file to show that it is newer. An attestation must be read to its end.
+const PREFIX_BYTES: u64 = 64 << 10;
 
 impl Artifacts {
     fn list_path(&self, epoch: Epoch) -> PathBuf {
@@ -65,9 +68,7 @@ impl Artifacts {
             // files of that name.
             tmp: self.path_of(unfinished(snapshot_name(epoch))),
         };
-        let is_newer =
-            |found: &[u8]| InvalidBlobs::decode(found).is_err_and(|error| error.is_newer());
-        self.write_sidecar(&paths, &list.encode(), is_newer)
+        self.write_sidecar(&paths, &list.encode(), is_newer_list)
     }
 
     #[cfg(feature = "blob-id")]
@@ -88,14 +89,10 @@ impl Artifacts {
         content: &[u8],
         is_newer: fn(&[u8]) -> bool,
     ) -> Result<()> {
-        /// How many more bytes than `content` has are read. An attestation must be read to its end.
-        const MARGIN: u64 = 64 << 10;
-
-        let mut found = Vec::new();
-        let limit = content.len() as u64 + MARGIN;
-        let mut read = || File::open(&paths.path)?.take(limit).read_to_end(&mut found);
-        let is_read = existing_file(&paths.path)?.is_some() && read().is_ok();
-        if is_read && (found == content || is_newer(&found)) {
+        if existing_file(&paths.path)?.is_some()
+            && let Ok(found) = read_start(&paths.path, content.len() as u64 + PREFIX_BYTES)
+            && (found == content || is_newer(&found))
+        {
             return Ok(());
         }
         let write = || {
@@ -108,7 +105,7 @@ impl Artifacts {
     }
 
     /// Removes the lists whose snapshot does not exist. A directory or symlink with such a name is
-    /// not the hook's.
+    /// not the hook's. A list that newer software wrote, or may have, is left to that software.
     pub(crate) fn remove_orphaned_lists(&self) -> Result<()> {
         self.remove_matching(|name| {
             let list = self.path.join(name);
@@ -117,6 +114,18 @@ impl Artifacts {
             parsed.is_some_and(|name| self.list_path(name.epoch) == list)
                 && matches!(existing_file(&self.path.join(snapshot)), Ok(None))
                 && matches!(existing_file(&list), Ok(Some(_)))
+                && read_start(&list, PREFIX_BYTES).is_ok_and(|start| !is_newer_list(&start))
         })
     }
+}
+
+/// Whether the `start` of a list shows that newer software wrote it.
+fn is_newer_list(start: &[u8]) -> bool {
+    InvalidBlobs::decode(start).is_err_and(|error| error.is_newer())
+}
+
+fn read_start(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    File::open(path)?.take(limit).read_to_end(&mut start)?;
+    Ok(start)
 }

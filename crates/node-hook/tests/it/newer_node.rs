@@ -395,3 +395,21 @@ async fn newer_list_of_invalid_blobs_is_not_overwritten() {
     assert_eq!(snapshot(&hook, 7, V1).await, Ok(()));
     assert!(fs::read(&path).expect("still there") == newer);
 }
+
+#[tokio::test]
+async fn newer_list_of_invalid_blobs_outlasts_its_snapshot() {
+    let node = Node::new();
+    assert_eq!(snapshot(&node.hook(Mode::Live), 7, V1).await, Ok(()));
+    let path = node.path("snapshot_epoch_7.invalid-blobs");
+    let mut newer = fs::read(&path).expect("written");
+    newer[7] = NEW;
+    fs::write(&path, &newer).expect("written");
+
+    for epoch in [8, 9] {
+        assert_eq!(snapshot(&node.hook(Mode::Live), epoch, V1).await, Ok(()));
+    }
+    node.hook(Mode::Live).start().await;
+    assert!(!node.path("snapshot_epoch_7.bin").exists());
+    assert!(!node.path("snapshot_epoch_8.invalid-blobs").exists());
+    assert!(fs::read(&path).expect("still there") == newer);
+}
