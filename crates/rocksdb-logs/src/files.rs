@@ -38,9 +38,11 @@ pub fn is_checkpoint(dir: &Path) -> bool {
 #[must_use]
 pub fn has_only_failed_starts(dir: &Path) -> bool {
     let lacks_identity = matches!(dir.join("IDENTITY").try_exists(), Ok(false));
-    // An empty report shows nothing: it may have been emptied.
-    let mut shows_start = false;
-    for name in report_names(dir).iter().rev() {
+    let reports = report_names(dir);
+    // A node creates `IDENTITY` before it has opened the database. Next to that file, an empty
+    // report shows nothing: it may have been emptied.
+    let mut shows_start = lacks_identity && !reports.is_empty();
+    for name in reports.iter().rev() {
         let Some((true, lines)) = report_lines(&dir.join(name)) else {
             return false;
         };
@@ -49,7 +51,7 @@ pub fn has_only_failed_starts(dir: &Path) -> bool {
                 return false;
             }
             // A node writes this first line before it creates `IDENTITY`.
-            shows_start |= lacks_identity || line.contains("RocksDB version");
+            shows_start |= line.contains("RocksDB version");
         }
     }
     shows_start

@@ -109,8 +109,8 @@ fn a_log_that_is_missing_as_a_whole_is_an_error() {
         snapshot(&open(&path).expect("whole"), &fixture),
         fixture.sealed()
     );
-    for witness in ["IDENTITY", "LOG"] {
-        fs::write(path.join(witness), b"").expect("written");
+    for (witness, content) in [("IDENTITY", ""), ("LOG", "DB pointer 0x1\n")] {
+        fs::write(path.join(witness), content).expect("written");
         let error = log_error(open(&path));
         assert!(
             matches!(&error, WalError::NoLog { witness: got, .. } if *got == witness),

@@ -29,8 +29,7 @@ pub(super) enum Rule {
     /// A node that started before a step starts after it.
     NodeStarts,
     SliversStay,
-    /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL, and
-    /// a backup with an empty `LOG`.
+    /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL.
     CheckAgrees,
     /// A restore without a mishap succeeds, if `check --files` has passed or there is no database.
     RestoreSucceeds,
@@ -94,12 +93,6 @@ impl State {
 
     pub(super) fn has_database(&self) -> bool {
         self.file(CURRENT).is_some()
-    }
-
-    /// Whether the database is a backup in which RocksDB's report is empty.
-    fn has_empty_report(&self) -> bool {
-        let is_backup = self.file("db/IDENTITY").is_none();
-        is_backup && self.file("db/LOG").is_some_and(<[u8]>::is_empty)
     }
 
     fn file(&self, path: &str) -> Option<&[u8]> {
@@ -216,13 +209,11 @@ pub(super) fn judge(
         }
     }
 
-    // A node that is killed before its first line leaves the same `LOG` as one that was emptied.
-    let may_have_lost_writes = after.has_corrupt_wal || after.has_empty_report();
     match (&after.check, &after.slivers) {
         (Ok(()), Err(cause)) => {
             return Some((Rule::CheckAgrees, format!("it passes, but {cause}")));
         }
-        (Err(cause), Ok(_)) if !may_have_lost_writes => {
+        (Err(cause), Ok(_)) if !after.has_corrupt_wal => {
             return Some((Rule::CheckAgrees, format!("a node starts, but {cause}")));
         }
         _ => {}

@@ -226,4 +226,8 @@ fn backup_is_complete_after_its_node_was_killed_during_its_first_start() {
     // An emptied report shows nothing.
     fs::write(db.join("LOG"), "").unwrap();
     assert!(condition(&db).is_err());
+
+    // This node was killed before its first line, and so before it created `IDENTITY`.
+    fs::remove_file(db.join("IDENTITY")).unwrap();
+    assert_whole(&db);
 }
