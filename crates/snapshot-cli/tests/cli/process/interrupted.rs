@@ -201,6 +201,48 @@ fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
 }
 
 #[test]
+fn restore_says_if_it_was_interrupted_after_it_had_changed_the_database() {
+    let can_trace = Command::new("strace")
+        .args(["-o/dev/null", "true"])
+        .output();
+    if !can_trace.is_ok_and(|output| output.status.success()) {
+        return test_support::skip("strace is not installed, or may not trace");
+    }
+    let dir = temp_dir();
+    let db = database_with_wal(dir.path())
+        .canonicalize()
+        .expect("it exists");
+    let file = dir.path().join("s.bin");
+    fs::write(&file, fixture_bytes("counted-v2.bin")).expect("written");
+
+    let logs = names(&db).into_iter().filter(|name| name.ends_with(".log"));
+    let log = db.join(logs.max().expect("a log"));
+    let mut corrupt = fs::read(&log).expect("read");
+    *corrupt.last_mut().expect("a record") ^= 1;
+    fs::write(&log, &corrupt).expect("written");
+
+    // The repair cuts the log. The rename that would switch the tables then fails, with a signal.
+    let mut command = cleaned(Command::new("strace"));
+    command.args(["-fo/dev/null", "-etrace=/^rename"]);
+    command.arg("-einject=/^rename:error=EIO:signal=TERM");
+    command
+        .arg("-P")
+        .arg(db.join(".blob-snapshot-restore/CURRENT"));
+    command.arg(env!("CARGO_BIN_EXE_blob-snapshot"));
+    command.arg("restore").arg(&file).arg("--db").arg(&db);
+    command.args(["--replace-tables", "--wal-recovery=point-in-time"]);
+    let output = command.output().expect("it starts");
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.signal(), Some(TERM), "{stderr}");
+    assert!(fs::read(&log).unwrap_or_default().len() < corrupt.len());
+    assert!(
+        stderr.contains("interrupted after the database was changed"),
+        "{stderr}"
+    );
+}
+
+#[test]
 fn create_keeps_ignoring_inherited_sigint() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
