@@ -3,13 +3,14 @@
 //! A catalog records the snapshots of each publishing node under a key. The key is a few words:
 //!
 //! ```text
-//! cap:HASH address:HASH HOST_ID tables:HASH
+//! cap:HASH address:HASH HOST_ID tables:HASH database:HASH
 //! ```
 //!
 //! `cap` and `address` come from the node's configuration, and either one identifies the node. A
 //! bare word is a host ID, which is the whole key in release 0.3. `tables` names the restore that
-//! the snapshots descend from, and is not part of the identity. Catalogs are public, so every
-//! value is a hash.
+//! the snapshots descend from, and `database` the RocksDB database that has those tables. Only a
+//! restored node writes these two, and they are not part of the identity. Catalogs are public, so
+//! every value is a hash.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
@@ -31,6 +32,9 @@ pub(crate) struct NodeId {
     /// The oldest ID first.
     hosts: Vec<String>,
     tables: Option<String>,
+    /// Only `publish` needs this, so the state of `status` does not keep it.
+    #[serde(skip)]
+    database: Option<String>,
 }
 
 impl NodeId {
@@ -43,6 +47,7 @@ impl NodeId {
             address: host.map(|host| hash(&format!("address {host} {}", names.public_port))),
             hosts: vec![host_id],
             tables: None,
+            database: None,
         }
     }
 
@@ -54,6 +59,7 @@ impl NodeId {
                 Some(("cap", hash)) => id.cap = Some(hash.to_owned()),
                 Some(("address", hash)) => id.address = Some(hash.to_owned()),
                 Some(("tables", hash)) => id.tables = Some(hash.to_owned()),
+                Some(("database", hash)) => id.database = Some(hash.to_owned()),
                 Some(_) => {}
                 None => id.hosts.push(word.to_owned()),
             }
@@ -126,6 +132,17 @@ impl NodeId {
         self.tables.as_deref()
     }
 
+    /// The same node, on the database with this content of RocksDB's file `IDENTITY`.
+    pub(crate) fn with_database(mut self, identity: &str) -> Self {
+        self.database = Some(hash(&format!("database {identity}")));
+        self
+    }
+
+    /// The node's database; `None` if it is unknown.
+    pub(crate) fn database(&self) -> Option<&str> {
+        self.database.as_deref()
+    }
+
     /// Keeps the oldest host ID of the node's `former` key. A late copy of its store may still have
     /// only that ID.
     pub(crate) fn with_oldest_host_of(mut self, former: &Self) -> Self {
@@ -145,7 +162,10 @@ impl Display for NodeId {
         words.extend(self.cap.iter().map(|hash| format!("cap:{hash}")));
         words.extend(self.address.iter().map(|hash| format!("address:{hash}")));
         words.extend(self.hosts.iter().cloned());
-        words.extend(self.tables.iter().map(|hash| format!("tables:{hash}")));
+        if let Some(tables) = &self.tables {
+            words.push(format!("tables:{tables}"));
+            words.extend(self.database.iter().map(|hash| format!("database:{hash}")));
+        }
         f.write_str(&words.join(" "))
     }
 }

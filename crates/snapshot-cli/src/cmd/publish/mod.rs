@@ -22,7 +22,7 @@ use snapshot_transport::Location;
 
 pub(crate) use self::args::{HELP, PublishArgs};
 use self::publication::Publication;
-use self::report::{LocationReport, report};
+use self::report::{Activity, LocationReport, report};
 use crate::error::{CliError, Result};
 use crate::input::ListReport;
 use crate::interrupt;
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     let mut locations = Vec::new();
     for location in &args.to {
         let published = publication.send(location, out);
-        locations.push(report(location, published, args.dry_run, out)?);
+        locations.push(report(location, published, Activity::of(args), out)?);
     }
 
     let sent_list = publication.list.as_ref();

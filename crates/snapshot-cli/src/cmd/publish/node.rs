@@ -4,6 +4,7 @@
 //! newest snapshot with its list of invalid blobs, unless the store has both. A timer runs it every
 //! hour, so the usual run reads only the header of the snapshot, and how far the database is.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::json;
@@ -18,7 +19,7 @@ use super::node_position::{report_later_checkpoint, require_caught_up, warn_of_o
 use super::node_store::{Reconciled, StoredCopy, reconcile, withdraw_list};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
-use super::report::report;
+use super::report::{Activity, report};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{ChainArgs, Endpoint, InputPath, NodeDatabase, mismatch, with_store};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
@@ -60,7 +61,11 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
             }
             holdings = latest;
         };
-        locations.push(report(location, published, args.dry_run, out)?);
+        let activity = match holdings.snapshot {
+            Some(_) => Activity::of(args),
+            None => Activity::NothingToSend,
+        };
+        locations.push(report(location, published, activity, out)?);
     }
 
     if let Some(file) = &holdings.snapshot {
@@ -92,7 +97,7 @@ impl<'a> Node<'a> {
         let catalog = with_store(location, out, |store| store.catalog())?;
         let database = NodeDatabase::open(self.db, out);
         // The record of a restore is gone if the operator went back, or if the database was lost.
-        // Only the position tells these apart.
+        // In both cases, the node's file may be ahead of its database.
         let needs_position = holdings.restored.is_none() && holdings.is_outdated(&catalog);
         let database = match database {
             Ok(database) => {
@@ -120,12 +125,7 @@ impl<'a> Node<'a> {
             reconcile(store, catalog, holdings, dry_run)
         })?;
         if !withdrawn.is_empty() {
-            out.warn(format_args!(
-                "{}: withdrawing the epochs from before the restore, which may be wrong: {}; this \
-                 is normal after any restore",
-                Escaped(location),
-                joined(&withdrawn, ", ")
-            ));
+            warn_of_withdrawal(holdings, &withdrawn, location, out);
         }
         if !newer.is_empty() {
             out.warn(format_args!(
@@ -142,7 +142,10 @@ impl<'a> Node<'a> {
             }
             out.line(match holdings.restored {
                 Some(_) => "the node has written no snapshot since it was restored",
-                None => "the node has written no snapshot yet",
+                None => {
+                    "the node's present tables have no snapshot yet: it writes one at the next \
+                         epoch boundary"
+                }
             })?;
             return Ok(Published::default());
         };
@@ -226,6 +229,27 @@ impl<'a> Node<'a> {
             }
         }
         Ok(publication)
+    }
+}
+
+fn warn_of_withdrawal(
+    holdings: &Holdings,
+    withdrawn: &BTreeSet<Epoch>,
+    location: &Location,
+    out: &mut Output,
+) {
+    let location = Escaped(location);
+    let epochs = joined(withdrawn, ", ");
+    if holdings.restored.is_some() {
+        out.warn(format_args!(
+            "{location}: withdrawing the epochs from before the restore, which may be wrong: \
+             {epochs}; this is normal after any restore"
+        ));
+    } else {
+        out.warn(format_args!(
+            "{location}: withdrawing the epochs of restored tables that the node no longer has: \
+             {epochs}; this is normal after going back, or after returning to a backup"
+        ));
     }
 }
 

@@ -20,12 +20,27 @@ use crate::peers::NodeId;
 
 /// The holdings of the node with the database `db`, and these `names` in its configuration.
 pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
-    let id = NodeId::new(names, host_id(db));
+    let mut id = NodeId::new(names, host_id(db));
+    if let Some(identity) = database_identity(db) {
+        id = id.with_database(&identity);
+    }
     let written = newest_written(db)?;
     let restored = restore_record(db)?;
     // This comes last, because the files may be moved aside at this moment.
     require_database(db)?;
     Ok(Holdings::new(id, restored, written, kept_by_restore(db)))
+}
+
+/// The random ID that RocksDB has given to the database `db`. A repair keeps it, and so does the
+/// database that `--keep-old` leaves. A new database, or one from a backup, gets another ID.
+fn database_identity(db: &Path) -> Option<String> {
+    // The ID only lets `publish` decide earlier, so an unknown one is not an error.
+    let text = fs::read_to_string(db.join("IDENTITY")).ok()?;
+    let identity = text.trim();
+    if identity.is_empty() {
+        return None;
+    }
+    Some(identity.to_owned())
 }
 
 /// Without the database, nothing shows which of the node's snapshots a restore has withdrawn.

@@ -11,6 +11,7 @@ use snapshot_transport::{Catalog, Files, Location};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
+use crate::hint::quoted_path;
 use crate::input::{ADVICE_IF_BEHIND, Boundary, Position, artifacts, with_store};
 use crate::output::{Escaped, Output};
 
@@ -27,10 +28,7 @@ pub(super) fn require_caught_up(
     catalog: &Catalog,
     out: &mut Output,
 ) -> Result<()> {
-    let require_reached = |boundary: Boundary| {
-        if !position.is_behind(boundary) {
-            return Ok(());
-        }
+    let behind = |boundary: Boundary| {
         let state = match position.next_event {
             Some(_) => position.to_string(),
             None => "empty".to_owned(),
@@ -39,24 +37,44 @@ pub(super) fn require_caught_up(
             "the database {} is {state}, and so behind the node's own snapshot of {boundary}",
             db.display()
         );
-        Err(CliError::new(FailureKind::Database, message)
+        CliError::new(FailureKind::Database, message)
             .context(format_args!("{location} stays as it is"))
-            .advise(format!(
-                "{ADVICE_IF_BEHIND}; after a network reset, delete the node's old snapshots, and \
-                 publish to a new store"
-            )))
     };
+    let usual_advice = format!(
+        "{ADVICE_IF_BEHIND}; after a network reset, delete the node's old snapshots, and publish \
+         to a new store"
+    );
 
     if let Some(file) = &holdings.snapshot {
         // A file that cannot be read is reported when it is sent.
-        let recorded = Boundary::of_artifact(&file.path);
-        require_reached(recorded.unwrap_or(Boundary::of_epoch(file.epoch)))?;
+        let boundary = Boundary::of_artifact(&file.path).unwrap_or(Boundary::of_epoch(file.epoch));
+        if position.is_behind(boundary) {
+            if !holdings.has_gone_back(catalog) {
+                return Err(behind(boundary).advise(usual_advice));
+            }
+            return Err(behind(boundary).advise(format!(
+                "that snapshot is from the tables that you discarded, and the node would vote for \
+                 it: delete {}, and run this again to withdraw their snapshots",
+                quoted_path(&file.path)
+            )));
+        }
     }
+
     // The node's files may have been lost together with its database.
-    if let Some(epoch) = holdings.later_published_epoch(catalog) {
-        require_reached(published_boundary(location, epoch, out)?)?;
+    let Some(epoch) = holdings.later_published_epoch(catalog) else {
+        return Ok(());
+    };
+    let boundary = published_boundary(location, epoch, out)?;
+    if !position.is_behind(boundary) {
+        return Ok(());
     }
-    Ok(())
+    if !holdings.is_outdated(catalog) {
+        return Err(behind(boundary).advise(usual_advice));
+    }
+    Err(behind(boundary).advise(format!(
+        "if you went back from a wrong repair, delete the directory {epoch} and catalog.json from \
+         the store, and run this again; {usual_advice}"
+    )))
 }
 
 /// The boundary in the header of the store's snapshot of `epoch`.

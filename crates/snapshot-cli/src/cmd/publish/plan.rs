@@ -19,6 +19,9 @@
 //! store has published it too. With each epoch, a key has an *origin*: the time and digest of the
 //! node's file, by which the node recognizes that file without reading it.
 //!
+//! A node also loses its restored tables without another restore, and its key then names none. The
+//! former key names the database, which shows why ([`Continuity`]).
+//!
 //! For each store, `publish` asks in this order:
 //!
 //! 1. [`Holdings::is_outdated`]: may the catalog have snapshots of former tables? It then removes
@@ -68,6 +71,16 @@ impl SnapshotFile {
 pub(super) enum Writer {
     Node,
     Restore,
+}
+
+/// How the node's database relates to the database that a key names.
+#[derive(PartialEq)]
+enum Continuity {
+    /// Only the operator gives a database other tables: by a restore, or by going back from one.
+    Same,
+    /// The database was lost, and the node has a new one, or one from a backup.
+    Replaced,
+    Unknown,
 }
 
 /// One key of a catalog, and the files that were published under it.
@@ -128,13 +141,28 @@ impl Holdings {
         own.iter().any(|own| !self.has_present_tables(own))
     }
 
+    /// Whether the operator has discarded the restored tables that `catalog` names, and returned to
+    /// the database that `--keep-old` kept.
+    pub(super) fn has_gone_back(&self, catalog: &Catalog) -> bool {
+        let own = self.own_publishers(catalog);
+        let is_same_database = |own: &Publisher<'_>| self.continuity(own) == Continuity::Same;
+        self.restored.is_none() && own.iter().any(is_same_database)
+    }
+
+    fn continuity(&self, own: &Publisher<'_>) -> Continuity {
+        match (own.id.database(), self.id.database()) {
+            (Some(former), Some(present)) if former == present => Continuity::Same,
+            (Some(_), Some(_)) => Continuity::Replaced,
+            _ => Continuity::Unknown,
+        }
+    }
+
     /// The newest epoch in `catalog` that the node has published or would withdraw, if it is later
-    /// than the node's file, and no restore explains that.
+    /// than the node's file, and the operator has not taken the database back.
     pub(super) fn later_published_epoch(&self, catalog: &Catalog) -> Option<Epoch> {
         let mut epochs = BTreeSet::new();
         if self.is_outdated(catalog) {
-            // A restore may take the database back to any epoch.
-            if self.restored.is_some() {
+            if self.restored.is_some() || self.has_gone_back(catalog) {
                 return None;
             }
             epochs = self.withdrawals(catalog);
@@ -258,7 +286,18 @@ impl Holdings {
 
     /// Whether the node had its present tables when it published under the key `own`.
     fn has_present_tables(&self, own: &Publisher<'_>) -> bool {
-        own.id.tables() == self.id.tables() || self.is_current_in_release_0_3(own)
+        own.id.tables() == self.id.tables()
+            || self.continues_lost_database(own)
+            || self.is_current_in_release_0_3(own)
+    }
+
+    /// Whether the node has lost the database of the key `own`, and still votes for the file that
+    /// it published from there. Nothing then speaks against the snapshots of that key, so they
+    /// stay, as they do for a node that was never restored.
+    fn continues_lost_database(&self, own: &Publisher<'_>) -> bool {
+        self.restored.is_none()
+            && self.continuity(own) == Continuity::Replaced
+            && self.origin_of_snapshot(own).is_some()
     }
 
     /// Whether `own` is a key of release 0.3, under which the node has published since its restore.

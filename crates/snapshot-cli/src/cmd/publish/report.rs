@@ -8,6 +8,7 @@ use serde::Serialize;
 use snapshot_format::BlobId;
 use snapshot_transport::{Location, Published, Sent};
 
+use super::args::PublishArgs;
 use crate::error::Result;
 use crate::hint::quoted_path;
 use crate::interrupt;
@@ -22,11 +23,30 @@ pub(super) struct LocationReport {
     error: Option<String>,
 }
 
+/// Decides the wording of a result.
+#[derive(Clone, Copy)]
+pub(super) enum Activity {
+    Sending,
+    DryRun,
+    /// The node has no snapshot, so the store is not up to date although nothing is sent.
+    NothingToSend,
+}
+
+impl Activity {
+    pub(super) const fn of(args: &PublishArgs) -> Self {
+        if args.dry_run {
+            Self::DryRun
+        } else {
+            Self::Sending
+        }
+    }
+}
+
 /// Prints the result for one location. A failure there does not stop the others.
 pub(super) fn report(
     location: &Location,
     published: Result<Published>,
-    dry_run: bool,
+    activity: Activity,
     out: &mut Output,
 ) -> Result<LocationReport> {
     let mut report = LocationReport {
@@ -43,7 +63,7 @@ pub(super) fn report(
                     Escaped(closed.display())
                 ));
             }
-            let sent = describe_sent(&published.sent, dry_run);
+            let sent = describe_sent(&published.sent, activity);
             out.line(format_args!("{}: {sent}", Escaped(location)))?;
             report.sent = Some(published.sent);
             report.replaced = published.replaced;
@@ -54,13 +74,17 @@ pub(super) fn report(
     Ok(report)
 }
 
-fn describe_sent(sent: &[Sent], dry_run: bool) -> String {
+fn describe_sent(sent: &[Sent], activity: Activity) -> String {
+    let verb = match activity {
+        Activity::Sending => "sent",
+        Activity::DryRun => "would send",
+        Activity::NothingToSend => return "nothing to send".to_owned(),
+    };
     if sent.is_empty() {
         return "already up to date".to_owned();
     }
     let names = joined(sent.iter().map(|file| &file.name), ", ");
     let size = sent.iter().filter_map(|file| file.size).sum();
-    let verb = if dry_run { "would send" } else { "sent" };
     format!("{verb} {names} ({})", bytes(size))
 }
 
