@@ -18,7 +18,7 @@ use snapshot_trust::ShardCount;
 
 use super::ballot::Address;
 use super::identity::NodeId;
-use super::marks::Lists;
+use super::marks::{ListFailure, Lists};
 use super::voters::{Answer, Peers};
 use crate::interrupt;
 use crate::mount::resolved;
@@ -151,13 +151,16 @@ pub(crate) fn lists(peers: &Peers, epoch: Epoch, options: &FetchOptions) -> List
             }
         };
 
-        match fetch_invalid_blobs(&options, epoch, Some(*digest), &progress, &note_newer) {
-            Ok(Some(fetched)) => Ok(fetched),
-            Ok(None) => Err(newer
-                .into_inner()
-                .unwrap_or_else(|| "the file is missing or corrupt".to_owned())),
-            Err(error) => Err(one_line(&error)),
-        }
+        let fetched = fetch_invalid_blobs(&options, epoch, Some(*digest), &progress, &note_newer);
+        let cause = match fetched {
+            Ok(Some(fetched)) => return Ok(fetched),
+            Ok(None) => "the file is missing or corrupt".to_owned(),
+            Err(error) => one_line(&error),
+        };
+        Err(ListFailure {
+            is_newer: newer.get().is_some(),
+            cause: newer.into_inner().unwrap_or(cause),
+        })
     };
 
     let distinct: BTreeSet<_> = peers.lists(epoch).values().copied().collect();
@@ -171,8 +174,8 @@ pub(crate) fn lists(peers: &Peers, epoch: Epoch, options: &FetchOptions) -> List
                     .extend(fetched.signed.map(|weight| (*digest, weight)));
                 lists.read.insert(*digest, fetched.list);
             }
-            Err(cause) => {
-                lists.failures.insert(*digest, cause);
+            Err(failure) => {
+                lists.failures.insert(*digest, failure);
             }
         }
     }

@@ -15,14 +15,38 @@ use crate::output::{Escaped, counted, joined};
 /// The number of disputed marks that warnings name.
 const MAX_NAMED: usize = 10;
 
+/// The advice if newer software wrote a peer's list.
+pub(crate) const ADVICE_IF_NEWER: &str = "upgrade blob-snapshot (docs/upgrades.md)";
+
 /// The lists of one epoch, by their digests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lists {
     pub(crate) read: BTreeMap<InvalidBlobsDigest, InvalidBlobs>,
     /// The shards that have signed a list's certificate.
     pub(crate) signed: BTreeMap<InvalidBlobsDigest, u16>,
-    /// Why a list cannot be downloaded.
-    pub(crate) failures: BTreeMap<InvalidBlobsDigest, String>,
+    pub(crate) failures: BTreeMap<InvalidBlobsDigest, ListFailure>,
+}
+
+/// Why a list cannot be downloaded.
+#[derive(Clone, Debug)]
+pub(crate) struct ListFailure {
+    pub(super) cause: String,
+    /// Whether newer software wrote the list, so that neither waiting nor its operator helps.
+    pub(super) is_newer: bool,
+}
+
+impl Lists {
+    pub(crate) fn has_newer(&self) -> bool {
+        self.failures.values().any(|failure| failure.is_newer)
+    }
+
+    /// The advice for a command that cannot do without the lists that have failed.
+    pub(crate) fn advice_on_failures(&self) -> &'static str {
+        if self.has_newer() {
+            return ADVICE_IF_NEWER;
+        }
+        "try again, or ask those operators"
+    }
 }
 
 /// The `peers` as voters on the marks of `epoch`.
@@ -78,6 +102,8 @@ struct MarkTally {
     wins: bool,
     /// Whether it wins if each unreadable list has it.
     wins_at_best: bool,
+    /// Whether a list that was read lacks it.
+    is_omitted: bool,
 }
 
 impl PeerLists<'_> {
@@ -91,6 +117,7 @@ impl PeerLists<'_> {
         let tally_of = |mark: &InvalidBlob, node_has_it| {
             let votes = self.votes(|list| list.has(mark));
             let at_best = self.votes(|list| list.has(mark) || list.is_unreadable());
+            let omissions = self.votes(|list| matches!(list, PeerList::Read(_)) && !list.has(mark));
             MarkTally {
                 holders: votes
                     .holders(|has| *has)
@@ -99,6 +126,7 @@ impl PeerLists<'_> {
                     .collect(),
                 wins: wins(votes, node_has_it),
                 wins_at_best: wins(at_best, node_has_it),
+                is_omitted: !omissions.holders(|omits| *omits).is_empty(),
             }
         };
 
@@ -129,11 +157,14 @@ impl PeerLists<'_> {
                     break;
                 }
                 count.is_uncertain |= !node_has_it && tally.wins_at_best;
-                disputes.push(Dispute {
-                    blob_id,
-                    peers,
-                    node_has_it,
-                });
+                // A peer whose list is unknown says nothing against a mark of the node.
+                if tally.is_omitted || !node_has_it {
+                    disputes.push(Dispute {
+                        blob_id,
+                        peers,
+                        node_has_it,
+                    });
+                }
             }
             count.disputed.append(&mut disputes);
         }
@@ -159,7 +190,7 @@ impl PeerLists<'_> {
     pub(crate) fn describe_failures(&self) -> Vec<String> {
         let epoch = self.epoch;
         let digests = self.peers.lists(epoch);
-        let describe = |(digest, cause)| {
+        let describe = |(digest, ListFailure { cause, .. }): (_, &ListFailure)| {
             let holders = Escaped(joined(digests.holders(|other| other == digest), ", "));
             format!(
                 "cannot download the list of invalid blobs for epoch {epoch} from {holders}: \

@@ -24,5 +24,7 @@ mod voters;
 pub(crate) use self::ballot::Snapshot;
 pub(crate) use self::count::Count;
 pub(crate) use self::identity::NodeId;
-pub(crate) use self::marks::{Dispute, Lists, MarkCount, OwnMarks, PeerLists, describe_disputes};
+pub(crate) use self::marks::{
+    ADVICE_IF_NEWER, Dispute, Lists, MarkCount, OwnMarks, PeerLists, describe_disputes,
+};
 pub(crate) use self::voters::{Absence, LastBallots, Peers};

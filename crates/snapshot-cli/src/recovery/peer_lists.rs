@@ -39,8 +39,9 @@ pub(super) struct Offer {
 pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<ListPlan> {
     if votes.most_are_unreadable() {
         let problem = votes.describe_failures().join("; ");
-        return Err(CliError::new(FailureKind::Transport, problem)
-            .advise("try again, or ask those operators"));
+        return Err(
+            CliError::new(FailureKind::Transport, problem).advise(votes.lists.advice_on_failures())
+        );
     }
 
     let count = if former.are_replaced {

@@ -20,8 +20,7 @@ pub(super) struct Facts {
     pub(super) restored: Option<Epoch>,
     /// The days since the newest snapshot, or else since the restore.
     pub(super) age: u64,
-    /// Says how far the database is behind the node's own snapshot, if it is.
-    pub(super) database_lag: Option<String>,
+    pub(super) database: DatabaseState,
     /// The value of `--n-shards`.
     pub(super) given_shards: Option<ShardCount>,
     /// `None` if no chain is configured, or it cannot be read.
@@ -41,6 +40,17 @@ pub(super) struct Facts {
     pub(super) marks: Option<MarkFacts>,
     /// Whether the state cannot be saved, so that a late answer will never be compared.
     pub(super) is_state_lost: bool,
+}
+
+/// Whether the node's newest snapshot describes its database.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum DatabaseState {
+    /// The database has reached the snapshot, or only snapshots are judged.
+    #[default]
+    Unsuspected,
+    /// The database is older than the snapshot, or lost. The text says which.
+    Behind(String),
+    Unreadable,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,6 +93,8 @@ pub(super) struct MarkFacts {
     /// The number of peers on whose word the missing marks win in this run; `None` if any of them
     /// needs a recalled or a forgeable answer.
     pub(super) witnesses: Option<usize>,
+    /// Whether newer software wrote a list that cannot be read.
+    pub(super) has_newer_list: bool,
 }
 
 /// A source's statement about the snapshot of one epoch.

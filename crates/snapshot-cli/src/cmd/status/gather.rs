@@ -113,13 +113,16 @@ impl<'a> Check<'a> {
             self.report_incomparable(epoch);
         }
 
-        if !self.args.as_watch {
-            self.facts.database_lag = position::lag(&mut self.node, out)?;
-        }
-        self.node.database.close();
-
         // Downloads that a signal has cancelled only look like failures of the sources.
         Ok(cancellable_progress().check()?)
+    }
+
+    /// Finds out whether the node's newest snapshot describes its database, and closes that.
+    pub(super) fn check_database(&mut self, out: &mut Output) -> Result<()> {
+        let state = position::check(self.args, &mut self.node, out);
+        self.node.database.close();
+        self.facts.database = state?;
+        Ok(())
     }
 
     /// Derives the node's record of `epoch`, with a blob ID for each number of shards that the

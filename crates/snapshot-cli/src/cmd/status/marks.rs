@@ -82,7 +82,11 @@ pub(super) fn compare(
         lists: &downloaded,
     };
     let witnesses = witnesses(&count, &trusted_votes.count(OwnMarks::Voting(&own)));
-    Ok(Some(MarkFacts { count, witnesses }))
+    Ok(Some(MarkFacts {
+        count,
+        witnesses,
+        has_newer_list: known.has_newer(),
+    }))
 }
 
 /// The fewest peers that have one of the missing marks, if the `trusted` count finds all of them.

@@ -119,7 +119,7 @@ fn require_state_outside(args: &StatusArgs) -> Result<()> {
 /// Compares the node with the sources, and saves the state. Returns the verdict, and everything
 /// that could not be read or written.
 fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliError>)> {
-    let compared = check.compare(out);
+    let compared = check.compare(out).and_then(|()| check.check_database(out));
     let saved =
         last_ballots::save(&check.node, &check.facts, out).and_then(|()| check.node.save(out));
     check.facts.is_state_lost = saved.is_err();
@@ -158,16 +158,6 @@ fn warn_of_risks(check: &Check<'_>, verdict: &Verdict, readiness: &Readiness, ou
     }
     if database::lacks_marks(&check.node.db) {
         explain::warn_of_missing_list(check, verdict, out);
-    }
-
-    // A directory that `--snapshot-dir` names need not be inside a database.
-    let has_lost_database = check.args.snapshot_dir.is_none()
-        && matches!(check.node.db.join("CURRENT").try_exists(), Ok(false));
-    if has_lost_database && !check.node.present.is_empty() {
-        out.warn(
-            "storage_path has no database, so only the snapshots that are left there are judged: \
-             check storage_path, or recover the node (docs/recovery.md, \"A lost database\")",
-        );
     }
 }
 

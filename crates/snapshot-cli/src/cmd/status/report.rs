@@ -9,13 +9,13 @@ use serde::Serialize;
 use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion};
 
 use super::explain::Explanation;
-use super::facts::{ChainFacts, Facts, Reference, Rows};
+use super::facts::{ChainFacts, DatabaseState, Facts, Reference, Rows};
 use super::node::Node;
 use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind};
 use crate::output::{Escaped, Output, added_sections, grouped_rows, joined, one_line};
-use crate::peers::Dispute;
+use crate::peers::{ADVICE_IF_NEWER, Dispute};
 
 #[derive(Serialize)]
 pub(super) struct Report {
@@ -132,10 +132,24 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
         let mut claims = facts.claims_about(ours);
         claims.any(|claim| claim.is(Rows::Equal))
     });
-    let (problem, advice) = if facts.reference == Reference::Unread {
+    let has_newer_list = facts
+        .marks
+        .as_ref()
+        .is_some_and(|marks| marks.has_newer_list);
+    let (problem, advice) = if facts.database == DatabaseState::Unreadable {
+        (
+            "the node may not have the rows of its snapshot",
+            "follow the warning about the database, and run the command again",
+        )
+    } else if facts.reference == Reference::Unread {
         (
             "the reference cannot be used in full",
             "correct the reference file, and run the command again",
+        )
+    } else if facts.are_marks_uncertain() && has_newer_list {
+        (
+            "the marks of invalid blobs cannot be judged",
+            ADVICE_IF_NEWER,
         )
     } else if facts.are_marks_uncertain() {
         (

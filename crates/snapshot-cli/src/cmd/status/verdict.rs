@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use snapshot_format::Epoch;
 
-use super::facts::{Claim, Claimant, Facts, Reference, Rows, SnapshotId};
+use super::facts::{Claim, Claimant, DatabaseState, Facts, Reference, Rows, SnapshotId};
 use super::wording::{self, Due};
 use crate::peers::{Absence, Peers};
 
@@ -72,10 +72,17 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
     let compared = comparison.map(|comparison| comparison.epoch);
     let difference = comparison.and_then(|comparison| difference_in(facts, comparison));
 
-    let (status, reason) = match facts.epoch {
+    let (mut status, mut reason) = match facts.epoch {
         Some(ours) => status_with_snapshot(facts, ours, compared, difference),
         None => status_without_snapshot(facts),
     };
+    // A database that cannot be read may be behind, so only a failure is certain.
+    let is_failure = matches!(status, Status::Differs | Status::Behind);
+    if facts.database == DatabaseState::Unreadable && !is_failure {
+        status = Status::Unchecked;
+        "its database cannot be read".clone_into(&mut reason);
+    }
+
     Verdict {
         status,
         reason,
@@ -232,7 +239,7 @@ fn lacks_marks(facts: &Facts) -> bool {
 
 /// The reason to think that the node has missed an epoch boundary.
 pub(super) fn overdue(facts: &Facts) -> Option<String> {
-    if let Some(lag) = &facts.database_lag {
+    if let DatabaseState::Behind(lag) = &facts.database {
         return Some(lag.clone());
     }
 

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use snapshot_format::{ContentDigest, Epoch};
 
-use super::facts::{Rows, SnapshotId};
+use super::facts::{DatabaseState, Rows, SnapshotId};
 use super::gather::Check;
 use super::node::Node;
 use super::report::why_unchecked;
@@ -30,12 +30,18 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
         out.line(format_args!("nothing in {} yet", Escaped(dir.display())))?;
     }
 
+    errors.extend(check.check_database(out).err());
+    // The script has only ever needed access to the snapshots, so the warning must do.
+    if check.facts.database == DatabaseState::Unreadable {
+        check.facts.database = DatabaseState::Unsuspected;
+    }
+
     let has_source = !check.facts.claims.is_empty() || check.facts.chain.is_some();
     let can_judge = errors.is_empty() && has_source;
     if can_judge {
         errors.extend(judge(&mut check, out));
     } else if let Some(reason) = overdue(&check.facts) {
-        // A missed boundary is reported even without a verdict.
+        // A missed boundary or a lost database is reported even without a verdict.
         let message = format!("this node is behind: {reason}");
         errors.push(CliError::unexpected(message));
     }

@@ -195,7 +195,7 @@ fn status_reads_the_marks_once() {
     fs::remove_file(fleet.path("db").join(manifest.trim_end())).expect("removed");
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
     fs::remove_dir_all(fleet.path("state")).expect("removed");
-    let warnings = fleet.status("agrees", "b")["warnings"].to_string();
+    let warnings = fleet.status("unchecked", "b")["warnings"].to_string();
     assert!(warnings.contains("only the rows are judged"), "{warnings}");
 }
 
@@ -540,5 +540,43 @@ fn status_is_ready_only_if_a_peer_delivers_the_snapshot() {
     for (peer, expected) in [("b", true), ("c", false)] {
         fs::remove_file(fleet.path(&format!("{peer}/6/snapshot_epoch_6.bin"))).expect("published");
         assert_eq!(is_ready(), expected);
+    }
+}
+
+#[test]
+fn status_disputes_a_mark_of_the_node_only_if_a_readable_list_lacks_it() {
+    let fleet = Fleet::new();
+    fleet.node(&[0, 1]);
+    fleet.peer("b", &[0, 1, 2]);
+    fleet.lose_list("b");
+    let report = fleet.status("agrees", "b");
+    assert!(report["warnings"].to_string().contains("cannot download"));
+    assert_eq!(report["disputed_marks"], json!([]));
+
+    fleet.peer("c", &[0]);
+    let report = fleet.status("agrees", "b c");
+    let dispute = json!({"blob_id": fleet.marks[1].blob_id, "peers": [], "node_has_it": true});
+    assert_eq!(report["disputed_marks"], json!([dispute]));
+}
+
+#[test]
+fn newer_lists_of_peers_call_for_an_upgrade() {
+    const UPGRADE: &str = "hint: upgrade blob-snapshot";
+    let fleet = Fleet::new();
+    fleet.node(&[0]);
+    for peer in ["b", "c"] {
+        fleet.peer(peer, &[0, 1]);
+        let path = fleet.path(&format!("{peer}/6/snapshot_epoch_6.invalid-blobs"));
+        let mut newer = fs::read(&path).expect("published");
+        newer[7] = 127;
+        fs::write(path, newer).expect("written");
+    }
+
+    for command in [
+        "bootstrap --db new",
+        "status --config node.yaml --state state",
+    ] {
+        let outcome = fleet.run(&format!("{command} --peer b --peer c"));
+        outcome.refused(3, &["newer software", UPGRADE]);
     }
 }

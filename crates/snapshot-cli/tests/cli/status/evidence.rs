@@ -151,11 +151,12 @@ fn status_warns_of_snapshots_whose_database_is_gone() {
     fs::rename(db.join(snapshots), real.join(snapshots)).expect("moved");
     fs::rename(&real, &db).expect("replaced");
 
-    let warnings = |options| text(&node.is("agrees", options)["warnings"]);
-    assert!(!warnings("--peer peer").contains("has no database"));
+    let report = node.is("agrees", "--peer peer");
+    assert!(!text(&report["warnings"]).contains("has no database"));
 
     fs::remove_file(db.join("CURRENT")).expect("removed");
-    assert!(warnings("--peer peer").contains("storage_path has no database"));
+    let report = node.is("behind", "--peer peer");
+    assert!(text(&report["warnings"]).contains("storage_path has no database"));
 }
 
 #[test]
