@@ -112,6 +112,7 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     let start = Instant::now();
     let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     database.require_true_header(&header, &args.header)?;
+    database.warn_of_doubtful_header(&header, &args.header, out);
     note_event_cursor(args, &header, out);
     if let Some(chunks) = chunks {
         let mut input = Input::database(source, database, header);

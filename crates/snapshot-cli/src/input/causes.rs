@@ -8,6 +8,7 @@ use snapshot_format::Epoch;
 use snapshot_tools::diff::{Cause, Reading};
 use snapshot_tools::side::{Side, Sides};
 
+use super::moment::Moment;
 use super::row_diff::ComparedRows;
 
 #[derive(Debug, Serialize)]
@@ -94,12 +95,13 @@ impl ComparedRows {
         let mut reading = self.differences.reading();
         // If the headers have different epochs, the causes allow for the events in between.
         let has_different_epochs = self.differences.base.succession.is_some();
-        if !self.are_apart || has_different_epochs {
+        if !self.moments.a.is_apart_from(self.moments.b) || has_different_epochs {
             return reading;
         }
 
         reading.causes.retain(|cause| match *cause {
-            Cause::DifferentVersions { .. } | Cause::TakenAfterBoundary { .. } => true,
+            Cause::DifferentVersions { .. } => true,
+            Cause::TakenAfterBoundary { side, .. } => !self.is_node_database[side],
             // This is then described as an input from an earlier epoch.
             Cause::CollectionDisabled { side, .. } => self.outdated[side].is_some(),
             _ => false,
@@ -132,7 +134,26 @@ impl ComparedRows {
         if needs_advice {
             text += &others.advice(names);
         }
+        if matches!(cause, Cause::TakenAfterBoundary { .. })
+            && let Some(doubt) = self.describe_unknown_event(names)
+        {
+            return format!("{doubt}; {text}");
+        }
         text
+    }
+
+    /// Says that a node's database may be at another event than an input that records none.
+    fn describe_unknown_event(&self, names: &Sides<&str>) -> Option<String> {
+        let database = [Side::A, Side::B].into_iter().find(|&side| {
+            self.is_node_database[side] && matches!(self.moments[side.other()], Moment::Unknown)
+        })?;
+        Some(format!(
+            "the inputs may be at different events, because {} is {}, and the event of {} is \
+             unknown",
+            names[database],
+            self.moments[database],
+            names[database.other()]
+        ))
     }
 }
 

@@ -119,7 +119,7 @@ fn can_be_at(position: &Position, claimed: Boundary) -> bool {
     can_be_in(position, claimed.epoch) && !is_restored_earlier && !position.is_past(claimed)
 }
 
-fn can_be_in(position: &Position, claimed: Epoch) -> bool {
+pub(super) fn can_be_in(position: &Position, claimed: Epoch) -> bool {
     let Some(recorded) = position.epoch() else {
         return true;
     };

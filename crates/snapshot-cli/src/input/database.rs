@@ -15,10 +15,10 @@ use snapshot_store::{
     CreateOptions, OpenError, OpenOptions, Opener, Replay, WalRecovery, create_versioned,
 };
 
-use super::checkpoint::Labels;
-use super::header::HeaderArgs;
+use super::checkpoint::{Labels, can_be_in};
+use super::header::{HeaderArgs, epoch_of_checkpoint};
 use super::moment::Moment;
-use super::position::Position;
+use super::position::{Boundary, Position};
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::Summary;
@@ -31,6 +31,8 @@ pub(crate) struct Database {
     pub(crate) version: FormatVersion,
     threads: Option<NonZeroUsize>,
     pub(super) moment: Moment,
+    /// `None` if it cannot be read.
+    position: Option<Position>,
     is_mislabeled: bool,
 }
 
@@ -75,6 +77,7 @@ pub(crate) fn open_database(
         version,
         threads: args.threads,
         moment: position.map_or(Moment::Unknown, |position| labels.moment(&position)),
+        position,
         is_mislabeled: position.is_some_and(|position| labels.are_false(&position)),
     })
 }
@@ -155,6 +158,62 @@ fn options(args: &OpenArgs) -> OpenOptions {
 }
 
 impl Database {
+    /// Warns if the epoch in `header` is only a placeholder, or if the database contradicts a value
+    /// from `options`. Those values are the user's decision, so the header stays as it is.
+    pub(crate) fn warn_of_doubtful_header(
+        &self,
+        header: &Header,
+        options: &HeaderArgs,
+        out: &mut Output,
+    ) {
+        let path = self.opened.path();
+        let shown = path.display();
+        if options.epoch.is_none() && epoch_of_checkpoint(path).is_none() {
+            let advice = match self.position.and_then(|position| position.epoch()) {
+                Some(epoch) => {
+                    format!("the database records epoch {epoch}, so pass --epoch {epoch}")
+                }
+                None => "set --epoch".to_owned(),
+            };
+            out.warn(format_args!(
+                "cannot infer the epoch from the directory name {shown} (expected \
+                 checkpoint_epoch_<N>): using epoch 0; {advice} to compare it with other nodes"
+            ));
+        }
+
+        let Some(position) = self.position else {
+            return;
+        };
+        if let Some(epoch) = options.epoch
+            && !can_be_in(&position, epoch)
+        {
+            out.warn(format_args!(
+                "{shown}: the database is {position}, but --epoch gives epoch {epoch}: check the \
+                 option and the path"
+            ));
+        }
+
+        let claimed = Boundary::from(header);
+        if options.cursor.is_given()
+            && let Some(next_event) = claimed.next_event
+            && self.contradicts_cursor(&position, claimed)
+        {
+            out.warn(format_args!(
+                "{shown}: the database is {position}, but --next-event-index is {next_event}, so a \
+                 node that is restored from these rows would skip or repeat events: check the \
+                 event cursor, or use a checkpoint"
+            ));
+        }
+    }
+
+    fn contradicts_cursor(&self, position: &Position, claimed: Boundary) -> bool {
+        match self.moment {
+            // A true `BOUNDARY` file is more exact than the position.
+            Moment::Boundary(recorded) => recorded.next_event != claimed.next_event,
+            _ => Moment::Database(*position).is_apart_from(Moment::Boundary(claimed)),
+        }
+    }
+
     /// Refuses to keep a snapshot whose `header` has a value from a wrong label. A node that
     /// started from it would skip or repeat events. Values from `options` are the user's decision.
     pub(crate) fn require_true_header(&self, header: &Header, options: &HeaderArgs) -> Result<()> {

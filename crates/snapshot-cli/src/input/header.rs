@@ -239,19 +239,17 @@ impl HeaderArgs {
         fields.header(from.epoch())
     }
 
-    /// The epoch for the database at `path`. Warns if it is unknown, or if the option overrides it.
+    /// The epoch for the database at `path`. Warns if the option overrides it. An unknown epoch is
+    /// reported once the database is open, because that may record one.
     fn epoch_of(&self, path: &Path, record: Option<&BoundaryRecord>, out: &mut Output) -> Epoch {
-        let shown = Escaped(path.display());
         let found = epoch_from_name(path).or(record.map(|record| record.epoch));
-        match (self.epoch, found) {
-            (Some(given), Some(found)) if given != found => out.warn(format_args!(
-                "--epoch {given} overrides epoch {found} of {shown}"
-            )),
-            (None, None) => out.warn(format_args!(
-                "cannot infer the epoch from the directory name {shown} (expected \
-                 checkpoint_epoch_<N>): using epoch 0; set --epoch to compare it with other nodes"
-            )),
-            _ => {}
+        if let (Some(given), Some(found)) = (self.epoch, found)
+            && given != found
+        {
+            out.warn(format_args!(
+                "--epoch {given} overrides epoch {found} of {}",
+                Escaped(path.display())
+            ));
         }
         self.epoch.or(found).unwrap_or_default()
     }

@@ -22,7 +22,7 @@ use snapshot_trust::plain_text;
 
 #[cfg(feature = "database")]
 use super::database::{Database, open_database};
-use super::header::{HeaderArgs, recorded_version};
+use super::header::{HeaderArgs, epoch_of_checkpoint, recorded_version};
 use super::moment::{Moment, describe_different_events};
 use super::position::Boundary;
 use super::temporary::{Tee, temporary_file};
@@ -87,7 +87,11 @@ impl Input {
             InputPath::Database(path) => {
                 let database = open_database(path, version, args, out)?;
                 let header = match header {
-                    Some(header) => header.resolve(path, out)?,
+                    Some(options) => {
+                        let header = options.resolve(path, out)?;
+                        database.warn_of_doubtful_header(&header, options, out);
+                        header
+                    }
                     None => Header::Sealed(SealedHeader::offline(Epoch(0))),
                 };
                 Ok(Self::database(source.clone(), database, header))
@@ -155,6 +159,13 @@ impl Input {
             #[cfg(feature = "database")]
             Medium::Database(database, _) => database.moment,
         }
+    }
+
+    /// Whether the input is a database that does not claim to be at a boundary, as a checkpoint
+    /// does.
+    pub(super) fn is_node_database(&self) -> bool {
+        matches!(self.moment(), Moment::Database(_))
+            && epoch_of_checkpoint(self.source.path()).is_none()
     }
 
     /// How reading this input appears in the progress display.

@@ -18,7 +18,7 @@ use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::statistics::Statistics;
 
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{Input, InputPath, Summary, known_version};
+use crate::input::{Input, InputPath, Moment, Summary, known_version};
 use crate::interrupt::cancellable_progress;
 use crate::output::one_line;
 
@@ -38,8 +38,9 @@ pub(crate) struct ComparedRows {
     /// The last epoch in which a row was registered, for an input whose rows are too old for its
     /// epoch.
     pub(super) outdated: Sides<Option<Epoch>>,
-    /// Whether an input is a database at another event than the other input.
-    pub(super) are_apart: bool,
+    pub(super) moments: Sides<Moment>,
+    /// Whether an input is a node's database, which may be at any event without a fault.
+    pub(super) is_node_database: Sides<bool>,
 }
 
 /// Calls `open` for inputs that are compared with each other, and returns the results in the order
@@ -137,7 +138,14 @@ pub(crate) fn diff_rows(
     }
 
     Ok(ComparedRows {
-        are_apart: inputs.a.moment().is_apart_from(inputs.b.moment()),
+        moments: Sides {
+            a: inputs.a.moment(),
+            b: inputs.b.moment(),
+        },
+        is_node_database: Sides {
+            a: inputs.a.is_node_database(),
+            b: inputs.b.is_node_database(),
+        },
         outdated: outdated(&mut inputs, &differences, progress)?,
         snapshots,
         differences,

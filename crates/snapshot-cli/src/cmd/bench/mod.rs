@@ -152,6 +152,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let db = args.db.path();
     let database = open_database(db, args.header.version(db, None), &args.open, out)?;
     let header = args.header.resolve(db, out)?;
+    database.warn_of_doubtful_header(&header, &args.header, out);
 
     let estimated_size = max_size(header.framing(), &database.opened.estimated_counts());
     let disk = DatabaseDisk::of(db).map_err(|error| CliError::scratch("examine", db, error))?;
