@@ -16,6 +16,8 @@ const PUBLISH: &str = "publish --config a.yaml --to a.store --n-shards 10";
 const STATUS: &str =
     "status --config a.yaml --peer b.store --state state --textfile a.prom --n-shards 10";
 
+const VERSION_2: &str = "--mode=snapshot --activation-epoch=1";
+
 /// A directory with the nodes `a`, `b` and `c`, their configurations and their stores.
 struct Nodes(TempDir);
 
@@ -61,6 +63,40 @@ impl Nodes {
                 fs::remove_file(path).unwrap();
             }
         }
+    }
+
+    /// Follows "Going back" in `docs/recovery.md`.
+    fn go_back(&self, name: &str) {
+        self.lose_database(name);
+        let old = format!("{name}.old");
+        for (path, _) in self.files(&old) {
+            fs::rename(&path, self.path(name).join(path.file_name().unwrap())).unwrap();
+        }
+        fs::remove_dir(self.path(&old)).unwrap();
+    }
+
+    /// The epochs in the catalog of node `a`.
+    fn listed(&self) -> Vec<u64> {
+        let text = fs::read(self.path("a.store/catalog.json")).unwrap();
+        let catalog: Value = serde_json::from_slice(&text).unwrap();
+        let entries = catalog["snapshots"].as_array().unwrap().iter();
+        entries
+            .map(|entry| entry["epoch"].as_u64().unwrap())
+            .collect()
+    }
+
+    /// Takes node `a` to epoch 4, repairs it to `epoch` with `--keep-old`, and publishes both.
+    fn repair_to(&self, epoch: u32) {
+        self.follow("a", &format!("{VERSION_2} --epochs=3 --lose-row-before=4"));
+        self.run(PUBLISH, 0);
+        self.follow("b", &format!("{VERSION_2} --epochs={}", epoch - 1));
+        let snapshot = format!("b/blob_info_snapshots/snapshot_epoch_{epoch}.bin");
+        self.run(
+            &format!("restore {snapshot} --db a --replace-tables --keep-old"),
+            0,
+        );
+        self.run(PUBLISH, 0);
+        assert_eq!(self.listed(), [u64::from(epoch)]);
     }
 
     fn files(&self, name: &str) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -136,6 +172,150 @@ fn position_keeps_publish_from_changing_the_store_of_a_lost_database() {
         nodes.follow("a", "--mode=snapshot --epochs=5");
         assert_has(&nodes.run(PUBLISH, 0).0, "snapshot_epoch_6.bin");
     }
+}
+
+#[test]
+fn publish_withdraws_a_later_epoch_after_going_back() {
+    let nodes = Nodes::new();
+    nodes.repair_to(7);
+    nodes.go_back("a");
+    assert_has(&nodes.run(PUBLISH, 0).1, "that the node no longer has: 7;");
+    assert_eq!(nodes.listed(), [4]);
+    nodes.runs_without_warning(PUBLISH);
+}
+
+#[test]
+fn publish_keeps_a_later_epoch_of_a_lost_database_at_the_same_position() {
+    let nodes = Nodes::new();
+    nodes.repair_to(7);
+    nodes.lose_database("a");
+    nodes.follow("a", &format!("{VERSION_2} --epochs=3"));
+    let before = nodes.files("a.store");
+    assert_has(
+        &nodes.run(PUBLISH, 3).1,
+        "delete the directory 7 and catalog.json",
+    );
+    assert!(nodes.files("a.store") == before);
+
+    fs::remove_dir_all(nodes.path("a.store/7")).unwrap();
+    fs::remove_file(nodes.path("a.store/catalog.json")).unwrap();
+    nodes.run(PUBLISH, 0);
+    assert_eq!(nodes.listed(), [4]);
+}
+
+#[test]
+fn publish_names_the_snapshot_that_discarded_tables_wrote() {
+    const FILE: &str = "a/blob_info_snapshots/snapshot_epoch_5.bin";
+    let nodes = Nodes::new();
+    nodes.repair_to(4);
+    nodes.follow("a", &format!("{VERSION_2} --epochs=4"));
+    nodes.run(PUBLISH, 0);
+    nodes.go_back("a");
+    let advice = format!("delete {}, and run this again", nodes.path(FILE).display());
+    assert_has(&nodes.run(PUBLISH, 3).1, &advice);
+
+    fs::remove_file(nodes.path(FILE)).unwrap();
+    let (stdout, _) = nodes.run(PUBLISH, 0);
+    assert_has(&stdout, "present tables have no snapshot yet");
+    assert_has(&stdout, "a.store: nothing to send");
+    assert_eq!(nodes.listed(), [0; 0]);
+}
+
+#[test]
+fn publish_keeps_the_epochs_of_a_repaired_node_that_replays_its_lost_database() {
+    let nodes = Nodes::new();
+    nodes.repair_to(4);
+    let to_epoch_5 = format!("{VERSION_2} --epochs=4");
+    nodes.follow("a", &to_epoch_5);
+    nodes.run(PUBLISH, 0);
+
+    nodes.lose_database("a");
+    nodes.follow("a", &to_epoch_5);
+    nodes.runs_without_warning(PUBLISH);
+    nodes.follow("a", &format!("{VERSION_2} --epochs=5"));
+    nodes.runs_without_warning(PUBLISH);
+    assert_eq!(nodes.listed(), [4, 5, 6]);
+}
+
+#[test]
+fn status_does_not_pass_if_the_database_is_unreadable_or_missing() {
+    const WATCH: &str = "status --as-watch --snapshot-dir a/blob_info_snapshots --state watch";
+    for activation_epoch in [1, 100] {
+        let options = format!("--mode=snapshot --epochs=3 --activation-epoch={activation_epoch}");
+        let nodes = Nodes::new();
+        nodes.follow("a", &options);
+        nodes.follow("b", &options);
+        nodes.publish_peer();
+        nodes.runs_without_warning(WATCH);
+        let assert_verdict = |status: &str, code| {
+            assert_has(&nodes.run(STATUS, code).1, "database");
+            let metrics = fs::read_to_string(nodes.path("a.prom")).unwrap();
+            assert_has(&metrics, &format!("{{status=\"{status}\"}} 1"));
+        };
+
+        fs::write(nodes.path("a/CURRENT"), "MANIFEST-999999\n").unwrap();
+        assert_verdict("unchecked", 3);
+        assert_has(&nodes.run(WATCH, 0).1, "its database cannot be read");
+
+        // `status` has never read this database, but its other files are left.
+        fs::remove_file(nodes.path("a/CURRENT")).unwrap();
+        assert_verdict("behind", 1);
+
+        // Only the state shows that these snapshots had a database.
+        nodes.lose_database("a");
+        assert_has(&nodes.run(WATCH, 1).1, "is behind: its database is missing");
+
+        nodes.handle_some_events("a");
+        assert_has(
+            &nodes.run(WATCH, 1).1,
+            "is behind: its database is at event 19",
+        );
+    }
+}
+
+#[test]
+fn position_is_checked_against_the_header_options() {
+    let nodes = Nodes::new();
+    nodes.follow("a", "--mode=snapshot --epochs=3");
+    nodes.follow("b", "--mode=snapshot --epochs=3");
+    nodes.handle_some_events("b");
+
+    for command in ["create a -f -o s.bin", "digest a", "diff a a"] {
+        assert_has(
+            &nodes.run(command, 0).1,
+            "records epoch 4, so pass --epoch 4",
+        );
+        nodes.runs_without_warning(&format!("{command} --epoch 4"));
+        let (_, stderr) = nodes.run(&format!("{command} --epoch 9"), 0);
+        assert_has(&stderr, "in epoch 4, but --epoch gives epoch 9");
+    }
+
+    let create = |db: &str, next_event: u64| {
+        format!("create {db} -f -o s.bin --epoch 4 --next-event-index {next_event}")
+    };
+    nodes.runs_without_warning(&create("a", 183));
+    nodes.runs_without_warning(&create("b", 0));
+    assert_has(&nodes.run(&create("b", 183), 0).1, "skip or repeat events");
+    let too_early = "create b -f -o s.bin --epoch 5 --next-event-index 244";
+    assert_has(&nodes.run(too_early, 0).1, "skip or repeat events");
+}
+
+#[test]
+fn position_keeps_diff_from_calling_a_database_late() {
+    let nodes = Nodes::new();
+    nodes.follow("a", "--mode=snapshot --epochs=3");
+    nodes.run("create a --epoch 4 -o without-cursor.bin", 0);
+    nodes.handle_some_events("a");
+
+    let (stdout, _) = nodes.run("diff a a/blob_info_snapshots/snapshot_epoch_4.bin", 1);
+    assert_has(&stdout, "A and B are at different events");
+    assert!(!stdout.contains("too late"), "{stdout}");
+
+    let (stdout, _) = nodes.run("diff a without-cursor.bin", 1);
+    assert_has(
+        &stdout,
+        ": the inputs may be at different events, because A is at event",
+    );
 }
 
 #[test]
