@@ -1,6 +1,7 @@
 //! Runs `cargo xtask regen-golden` on copies of the vectors: released vectors never change, and
 //! `--check` finds what is wrong.
 
+use test_support::golden::{self, RELEASED};
 use xshell::{Shell, TempDir, cmd};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -18,6 +19,7 @@ impl Vectors {
         let sh = Shell::new().unwrap();
         let root = sh.create_temp_dir().unwrap();
         let to = root.path();
+        golden::explain_failure();
         let copy = cmd!(sh, "cp -r {ROOT}/golden-vectors {ROOT}/tools {to}");
         copy.quiet().run().unwrap();
         sh.change_dir(to.join("golden-vectors"));
@@ -39,6 +41,7 @@ impl Vectors {
         let before = self.checksums();
         let error = self.regenerate(&[]).unwrap_err();
         assert!(error.contains("--allow-break"), "{error}");
+        assert!(error.contains(RELEASED), "{error}");
         assert_eq!(self.checksums(), before, "something was written");
     }
 
@@ -96,6 +99,34 @@ fn released_vector_neither_changes_nor_disappears() {
     vectors.assert_needs_allow_break();
     vectors.regenerate(&["--allow-break"]).unwrap();
     assert!(!sh.path_exists(stray));
+}
+
+/// A mistake that `snapshot-format` makes in both directions keeps the bytes. The test makes it in
+/// the second decoder instead, which it can change without a compiler.
+#[test]
+fn released_vector_keeps_its_meaning() {
+    let vectors = Vectors::copy();
+    let path = "../tools/snapshot_decoder.py";
+    let decoder = vectors.sh.read_file(path).unwrap();
+    let released = vectors.checksums();
+
+    let start = r#""start_epoch": fields.u32("start_epoch")"#;
+    let end = r#""end_epoch": fields.u32("end_epoch")"#;
+    let swapped = decoder.replace(&format!("{start}, {end}"), &format!("{end}, {start}"));
+    assert_ne!(swapped, decoder);
+    vectors.sh.write_file(path, swapped).unwrap();
+
+    for options in [&[][..], &["--allow-break"]] {
+        let error = vectors.regenerate(options).unwrap_err();
+        for expected in [
+            "disagree about the meaning of v1/",
+            "storage_pool_info[0].end_epoch is ",
+            RELEASED,
+        ] {
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(vectors.checksums(), released, "something was written");
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@
 pub mod changes;
 pub mod example;
 pub mod fast_clock;
+pub mod golden;
 pub mod plain_blob_id;
 pub mod released;
 pub mod rows;

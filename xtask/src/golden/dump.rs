@@ -1,10 +1,11 @@
 //! Makes the readable dump of a vector: its description, and its bytes with the names that the
 //! second decoder gives them.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use xshell::cmd;
 
-use super::vector::{Outcome, Vector, xxh64};
+use super::meaning;
+use super::vector::{Field, Outcome, Vector, xxh64};
 use crate::repo::{self, DECODER};
 
 /// The text before the name of a part: the header, a table or an entry.
@@ -25,15 +26,6 @@ const INNER_RULES: [&str; 2] = ["SF-073", "SF-080"];
 
 /// The longest header or value, in bytes.
 const LONGEST: u64 = 1 << 10;
-
-/// A named run of bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Field {
-    /// Part and name, as edits refer to fields.
-    pub(super) path: String,
-    pub(super) start: usize,
-    pub(super) end: usize,
-}
 
 /// Returns what the second decoder prints about each file: every field up to the one for which it
 /// rejects the file.
@@ -66,7 +58,7 @@ pub(super) fn annotate<'a>(files: impl IntoIterator<Item = &'a [u8]>) -> Result<
 
 /// The fields of an annotated file that is accepted, in order and without gaps.
 pub(super) fn fields(annotation: &str) -> Vec<Field> {
-    let mut starts: Vec<(String, usize)> = Vec::new();
+    let mut starts: Vec<(String, usize, &str)> = Vec::new();
     let mut part = "";
     for line in annotation.lines() {
         if let Some(name) = line.strip_prefix(PART) {
@@ -74,20 +66,21 @@ pub(super) fn fields(annotation: &str) -> Vec<Field> {
             continue;
         }
         let offset = line.split_whitespace().next().map(str::parse);
-        let name = line.get(NAME_COLUMN..).unwrap_or_default();
-        let name = name.split_whitespace().next();
+        let words = line.get(NAME_COLUMN..).unwrap_or_default().trim();
+        let (name, value) = words.split_once(' ').unwrap_or((words, ""));
         // A line without a name continues the field above it, except for the last line, which ends
         // it.
-        if let (Some(Ok(start)), true) = (offset, name.is_some() || line.ends_with(END)) {
-            starts.push((format!("{part}.{}", name.unwrap_or_default()), start));
+        if let (Some(Ok(start)), true) = (offset, !name.is_empty() || line.ends_with(END)) {
+            starts.push((format!("{part}.{name}"), start, value.trim()));
         }
     }
     let fields = starts
         .array_windows()
-        .map(|[(path, start), (_, end)]| Field {
+        .map(|[(path, start, value), (_, end, _)]| Field {
             path: path.clone(),
             start: *start,
             end: *end,
+            value: (*value).to_owned(),
         });
     fields.collect()
 }
@@ -102,6 +95,10 @@ pub(super) fn dumps(vectors: &[Vector]) -> Result<Vec<String>> {
             agree(vector, annotation),
             "the decoders disagree about {path}:\n{annotation}"
         );
+        if matches!(vector.outcome, Outcome::Accepted { .. }) {
+            meaning::compare(&vector.bytes, &fields(annotation))
+                .with_context(|| format!("the decoders disagree about the meaning of {path}"))?;
+        }
         Ok(description(vector) + &abridged(annotation, &vector.outcome))
     };
     vectors.iter().zip(&annotations).map(dump).collect()

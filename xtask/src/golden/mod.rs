@@ -1,5 +1,5 @@
 //! `cargo xtask regen-golden`: writes and checks `golden-vectors/`. Released vectors neither change
-//! nor disappear.
+//! nor disappear, and keep their meaning.
 //!
 //! Accepted files are kept as data, and the encoder must write the same bytes again from their
 //! content. Rejected files, dumps and manifests are generated from them. `golden-vectors/README.md`
@@ -7,6 +7,7 @@
 
 mod accept;
 mod dump;
+mod meaning;
 mod reject;
 mod vector;
 
@@ -15,7 +16,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use test_support::golden::RELEASED;
 use xshell::{Shell, cmd};
 
 use self::vector::{Format, MANIFEST, Vector, manifest};
@@ -34,8 +36,13 @@ invalid-blobs-statement | what is signed about invalid-blobs/accept/typical.bin"
 type Files = BTreeMap<String, Vec<u8>>;
 
 /// Writes the vectors of all format versions, or checks them. Unless `allow_break` is given,
-/// nothing is written if a vector would change or disappear.
+/// nothing is written if a vector would change or disappear. Nothing is ever written if the two
+/// decoders disagree about a vector.
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
+    regenerate(check, allow_break).map_err(|error| anyhow!("{error:#}\n\n{RELEASED}"))
+}
+
+fn regenerate(check: bool, allow_break: bool) -> Result<()> {
     let sh = repo::shell()?;
     sh.change_dir("golden-vectors");
     let accepted = accept::vectors(&sh)?;
@@ -50,8 +57,8 @@ pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
         let what = "golden-vectors/ is not what `cargo xtask regen-golden` writes";
         fail_if_any(&differences, what)?;
     } else {
-        let what = "vectors are released and stay; give what they show a new version, or \
-            --allow-break if the version was never released";
+        let what = "vectors would change or disappear; use --allow-break only for a vector that \
+            was never released";
         let breaks = if allow_break {
             Vec::new()
         } else {

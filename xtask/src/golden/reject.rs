@@ -9,8 +9,8 @@ use std::ops::Range;
 use anyhow::{Context as _, Result, bail, ensure};
 use snapshot_format::{InvalidBlob, Table};
 
-use super::dump::{Field, annotate, fields};
-use super::vector::{Format, Outcome, Vector, xxh64};
+use super::dump::{annotate, fields};
+use super::vector::{Field, Format, Outcome, Vector, xxh64};
 
 /// The list of rejected vectors, which explains its own format.
 pub(super) const LIST: &str = include_str!("rejected.txt");

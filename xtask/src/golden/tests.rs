@@ -4,7 +4,7 @@ use super::*;
 
 fn accepted() -> Vec<Vector> {
     let sh = repo::shell().unwrap();
-    sh.change_dir("golden-vectors");
+    sh.change_dir(test_support::golden::path(""));
     accept::vectors(&sh).unwrap()
 }
 
@@ -55,4 +55,38 @@ fn both_decoders_must_say_what_a_line_says() {
         panic!("it is rejected")
     };
     assert!(agrees(offset) && !agrees(offset + 1) && !agrees(offset - 1));
+}
+
+#[test]
+fn meaning_covers_every_field_of_headers_and_rows() {
+    let mut by_hand = accepted();
+    by_hand.retain(|vector| vector.path.ends_with("by-hand"));
+    let files = by_hand.iter().map(|vector| vector.bytes.as_slice());
+    let annotations = dump::annotate(files).unwrap();
+
+    let mut ignored = BTreeSet::new();
+    for (vector, annotation) in by_hand.iter().zip(annotations) {
+        let fields = dump::fields(&annotation);
+        meaning::compare(&vector.bytes, &fields).unwrap();
+
+        for (index, field) in fields.iter().enumerate() {
+            let mut changed = fields.clone();
+            changed[index].value.push('1');
+            if meaning::compare(&vector.bytes, &changed).is_ok() {
+                ignored.insert(field.path.rsplit('.').next().unwrap().to_owned());
+            }
+        }
+
+        let mut more = fields.clone();
+        more.push(vector::Field {
+            path: "header.new".to_owned(),
+            ..fields[0].clone()
+        });
+        let error = meaning::compare(&vector.bytes, &more).unwrap_err();
+        assert!(error.to_string().starts_with("header.new is missing in"));
+    }
+
+    let ignored: Vec<String> = ignored.into_iter().collect();
+    let framing = "checksum count digest end header_len key_len len magic marker tag value_len";
+    assert_eq!(ignored.join(" "), framing);
 }

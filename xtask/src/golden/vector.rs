@@ -87,6 +87,17 @@ pub(super) struct Vector {
     pub(super) outcome: Outcome,
 }
 
+/// A named run of bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Field {
+    /// Part and name, as edits refer to fields.
+    pub(super) path: String,
+    pub(super) start: usize,
+    pub(super) end: usize,
+    /// The meaning of the bytes, as text.
+    pub(super) value: String,
+}
+
 /// The result of decoding a file with a decoder of all versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {

@@ -1,8 +1,6 @@
 //! A node goes on with what the hook of a released commit left: the directories in
 //! `golden-vectors/stored`.
 
-use std::path::Path;
-
 use node_hook::{EpochBoundary, Mode, Outcome};
 use snapshot_format::{Epoch, EventId, TransactionDigest};
 
@@ -23,7 +21,7 @@ fn boundary() -> EpochBoundary {
 
 #[tokio::test]
 async fn what_a_released_hook_left_is_kept_and_exported() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors/stored");
+    let root = test_support::golden::path("stored");
     // No directory of the hook was recorded for release 0.4.0.
     for commit in names(&root).into_iter().filter(|name| name != "2cb26754") {
         for (mode, file) in [

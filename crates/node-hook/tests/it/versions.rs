@@ -238,7 +238,7 @@ async fn version_2_fails_on_an_unreadable_aggregate_row() {
 /// A view and a checkpoint are read by different code, and each must know every section.
 #[tokio::test(flavor = "multi_thread")]
 async fn versions_of_the_golden_vectors_are_written_again_in_each_mode() {
-    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors");
+    let vectors = test_support::golden::path("");
     for &version in FormatVersion::ALL {
         for mode in FILE_MODES {
             let vector = vectors.join(format!("v{version}/accept/counted-typical.bin"));

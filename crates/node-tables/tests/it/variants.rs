@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
 use node_tables::merge::{BlobInfoOperand, ChangeInfo, MergeError, StoragePoolOperand, merge};
 use node_tables::{BlobInfo, ColumnFamily, VariantError, check_variants};
@@ -139,7 +138,7 @@ fn variants_of_operands_never_change_a_mark() {
 
 /// The table and the value of each row in the accepted golden vectors, which have every variant.
 fn golden_rows() -> Vec<(Table, Vec<u8>)> {
-    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors");
+    let vectors = test_support::golden::path("");
     let mut rows = Vec::new();
     for version in FormatVersion::ALL {
         for file in fs::read_dir(vectors.join(format!("v{version}/accept"))).expect("vectors") {

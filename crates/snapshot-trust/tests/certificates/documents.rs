@@ -7,6 +7,7 @@ use snapshot_trust::{
     Attestation, Certificate, CertificateError, Committee, DocumentError, InvalidBlobsCertificate,
     MAX_DOCUMENT, Threshold, judge,
 };
+use test_support::golden::read;
 
 use crate::support::{certificate, key, signature, statement};
 
@@ -68,7 +69,7 @@ fn the_examples_of_the_page_hold() {
     .unwrap();
     assert_eq!(tally.certificate(), Some(certificate));
     assert!(judge(&committee, Threshold::Quorum, &[attestation]).is_err());
-    let golden = include_str!("../../../../golden-vectors/trust/invalid-blobs-certificate.json");
+    let golden = String::from_utf8(read("trust/invalid-blobs-certificate.json")).unwrap();
     assert_eq!(list.trim_end(), golden.trim_end());
     InvalidBlobsCertificate::from_json(list.as_bytes()).unwrap();
 }

@@ -1,7 +1,5 @@
 //! Makes the golden vectors anew, from a snapshot file to its certificate, and compares each step.
 
-use std::fs;
-use std::path::Path;
 use std::sync::Mutex;
 
 use snapshot_format::{BlobId, Framing};
@@ -9,13 +7,9 @@ use snapshot_trust::{
     Attestation, BlobEncoder, BlobMetadata, Certificate, Committee, ShardCount, Statement,
     Threshold, judge,
 };
+use test_support::golden::read;
 
 use crate::support::key;
-
-pub(crate) fn read(name: &str) -> Vec<u8> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors");
-    fs::read(directory.join(name)).unwrap()
-}
 
 /// Writes a document as the command line does.
 fn written(document: &impl serde::Serialize) -> Vec<u8> {

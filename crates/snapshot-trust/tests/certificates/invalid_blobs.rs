@@ -6,8 +6,8 @@ use snapshot_trust::{
     Attestation, Certificate, Committee, InvalidBlobsCertificate, InvalidBlobsStatement,
     JudgeError, Signer as _, Statement, Threshold, judge_invalid_blobs,
 };
+use test_support::golden::read;
 
-use crate::golden::read;
 use crate::support::{NETWORK, committee, key, names, statement};
 
 fn about(digest: u8) -> InvalidBlobsStatement {

@@ -8,8 +8,8 @@ use snapshot_trust::{
     Attestation, BlobMetadata, Certificate, Committee, Statement, Threshold, judge,
 };
 use test_support::changes::{Change, try_changes, try_document};
+use test_support::golden::read;
 
-use crate::golden::read;
 use crate::support::{certificate, committee, key, statement};
 
 const FRAMINGS: [Framing; 2] = [Framing::Counted, Framing::Sealed];

@@ -13,7 +13,7 @@ const UNFINISHED: &str = "RESTORE-UNFINISHED";
 
 /// What the directory of each commit has, with a copy that nothing else uses.
 fn stored() -> Vec<(String, TempDir)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors/stored");
+    let root = test_support::golden::path("stored");
     let copy = |commit: &String| {
         let dir = temp_dir();
         for name in names(&root.join(commit)) {

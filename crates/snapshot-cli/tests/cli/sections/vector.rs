@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
 
 use snapshot_format::{DecodeError, FormatVersion, Framing, Header, VersionedDecoder};
 
@@ -34,8 +33,7 @@ pub(super) struct VectorRow {
 impl Vector {
     /// The accepted vectors of `version`, except chunks.
     pub(super) fn of(version: FormatVersion) -> Vec<Self> {
-        let directory = format!("../../golden-vectors/v{version}/accept");
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+        let directory = test_support::golden::path(&format!("v{version}/accept"));
         names(&directory)
             .iter()
             .filter(|name| name.ends_with(".bin"))

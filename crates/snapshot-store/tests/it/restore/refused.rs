@@ -29,7 +29,7 @@ fn findings(file: &Path, target: &Path, options: &RestoreOptions) -> Vec<Finding
 
 #[test]
 fn every_rejected_vector_is_refused_and_the_target_is_not_touched() {
-    let rejected = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors/v1/reject");
+    let rejected = test_support::golden::path("v1/reject");
     let node = Fixture::node_b();
     let before = all_rows(&node.checkpoint());
     let replace = RestoreOptions {
