@@ -24,7 +24,15 @@ fuzz_target!(|file: &[u8]| {
         .ok()
         .filter(|decoded| !decoded.version.has_marks());
     assert_eq!(old.end().ok(), without_marks.map(|decoded| decoded.base));
+
+    // The decoder for valid files must survive any bytes, and agree about the valid ones.
+    let mut trusting = VersionedDecoder::of_validated();
+    for slice in file.chunks(slice) {
+        let _ = trusting.push(slice, |_item| {});
+    }
+    let trusted = trusting.end();
     if let (_, Ok(decoded)) = whole {
+        assert_eq!(trusted, Ok(decoded));
         encodes_to_itself(file, &decoded);
     }
 });
@@ -56,6 +64,7 @@ fn read<'a>(
             }
             Item::Event(Event::SectionEnd(table)) => events.extend([b'>', table as u8]),
             Item::Mark(mark) => events.extend(mark.blob_id.as_bytes().iter().chain(&mark.value())),
+            Item::Row(row) => events.extend(row.key.as_bytes().iter().chain(row.value())),
             _ => unreachable!("unknown item {item:?}"),
         });
         if pushed.is_err() {
@@ -78,8 +87,8 @@ fn encodes_to_itself(file: &[u8], decoded: &Versioned<Decoded>) {
         if let Item::Event(Event::Entry(entry)) = item {
             let record = entry.record().expect("a value that was accepted");
             encoder.record(&entry.key, &record).expect("rows in order");
-        } else if let Item::Mark(mark) = item {
-            encoder.mark(&mark).expect("marks in order");
+        } else if let Some(row) = item.row() {
+            encoder.row(&row).expect("rows in order");
         }
     });
     rows.expect("a file that was accepted");

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use crate::digest::Digest;
 use crate::framing::Framing;
 use crate::id::{BlobId, ObjectId};
-use crate::limits::MAGIC;
+use crate::limits::{KEY_LEN, MAGIC};
 use crate::location::Location;
 use crate::record::InvalidBlob;
 use crate::section::SectionId;
@@ -146,6 +146,18 @@ fn about_marks(cause: &DecodeError) -> String {
 }
 
 impl DecodeError {
+    /// Names `section` in the error, if its location cannot.
+    #[cold]
+    pub(crate) fn in_section(self, section: SectionId) -> Self {
+        match section {
+            SectionId::Table(_) => self,
+            SectionId::Marks => Self::Marks {
+                at: self.location(),
+                cause: Box::new(self),
+            },
+        }
+    }
+
     /// Whether newer software may have written the input: it has a later format version, or a value
     /// of an unknown variant.
     #[doc(hidden)]
@@ -284,24 +296,6 @@ impl<E> EncodeError<E> {
         }
     }
 
-    pub(crate) const fn not_increasing(
-        section: SectionId,
-        previous: ObjectId,
-        key: ObjectId,
-    ) -> Self {
-        match section {
-            SectionId::Table(table) => Self::Entry(EntryError::KeysNotIncreasing {
-                table,
-                previous,
-                key,
-            }),
-            SectionId::Marks => Self::MarksNotIncreasing {
-                previous: BlobId::new(*previous.as_bytes()),
-                blob_id: BlobId::new(*key.as_bytes()),
-            },
-        }
-    }
-
     pub(crate) const fn count_mismatch(section: SectionId, expected: u64, got: u64) -> Self {
         match section {
             SectionId::Table(table) => Self::CountMismatch {
@@ -310,6 +304,45 @@ impl<E> EncodeError<E> {
                 got,
             },
             SectionId::Marks => Self::MarkCountMismatch { expected, got },
+        }
+    }
+}
+
+/// The reason why a row of any section cannot be written. The caller adds the section and the key.
+pub(crate) enum RowError {
+    InvalidValue(ValueError),
+    NotIncreasing { previous: ObjectId },
+}
+
+impl RowError {
+    #[cold]
+    pub(crate) fn in_table(self, table: Table, key: &[u8; KEY_LEN]) -> EntryError {
+        let key = ObjectId::new(*key);
+        match self {
+            Self::InvalidValue(source) => EntryError::InvalidValue { table, key, source },
+            Self::NotIncreasing { previous } => EntryError::KeysNotIncreasing {
+                table,
+                previous,
+                key,
+            },
+        }
+    }
+
+    #[cold]
+    pub(crate) fn in_section<E>(self, section: SectionId, key: &[u8; KEY_LEN]) -> EncodeError<E> {
+        match (section, self) {
+            (SectionId::Table(table), error) => error.in_table(table, key).into(),
+            (SectionId::Marks, Self::InvalidValue(source)) => EncodeError::InvalidValue {
+                section,
+                key: ObjectId::new(*key),
+                source,
+            },
+            (SectionId::Marks, Self::NotIncreasing { previous }) => {
+                EncodeError::MarksNotIncreasing {
+                    previous: BlobId::new(*previous.as_bytes()),
+                    blob_id: BlobId::new(*key),
+                }
+            }
         }
     }
 }

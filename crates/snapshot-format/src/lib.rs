@@ -62,15 +62,61 @@
 //! - [`Record`] is a typed value, and [`ObjectId`], [`BlobId`] and [`EventId`] are identifiers.
 //!
 //! Decoding errors report the section, the byte offset and the expected value.
+//!
+//! # Audit
+//!
+//! Read these files in `src/`, in this order, with `docs/format.md`. Each requirement's ID stands
+//! above the code that implements it. The step `structure` of `cargo xtask test` keeps the list
+//! complete, and forbids these files to import `auxiliary/`.
+//!
+//! Writing:
+//!
+//! 1. `encode/emit.rs`: the grammar, and every byte that is not inside the header or a value.
+//! 2. `limits.rs`, `framing.rs`, `version.rs`, `table.rs`, `section.rs`: the constants, and the
+//!    sections of each version with their tags.
+//! 3. `id.rs`, `header.rs`: the bytes of identifiers and headers.
+//! 4. `record/mod.rs`, `record/per_object.rs`, `record/pooled.rs`, `record/storage_pool.rs`,
+//!    `record/mark.rs`, `value.rs`: the bytes of values, and their validation.
+//! 5. `encode/block.rs`, `order.rs`: the checks that each row passes.
+//! 6. `encode/mod.rs`, `encode/sink.rs`, `digest.rs`: the order of the parts, and the file digest.
+//! 7. `encode/later.rs`: counts that are filled in at the end, and the read-back.
+//!
+//! Reading:
+//!
+//! 1. `wire.rs`, `decode/element.rs`: the grammar of single elements.
+//! 2. `decode/state.rs`: their order, and the checks of rows, counts and the checksum.
+//! 3. `decode/mod.rs`, `decode/event.rs`: input in slices, and the items that the caller gets.
+//! 4. `error.rs`, `location.rs`: the errors of both directions, which decide nothing.
+//!
+//! ## Outside the audit
+//!
+//! `auxiliary/` has the content digest, size estimates and deprecated names. [`VersionedDecoder`]
+//! is there too: it forwards each call to the strict decoder in `decode/`, unless it was created
+//! [for a valid file](VersionedDecoder::of_validated). These requirements are not about the bytes
+//! of one snapshot:
+//!
+//! - `auxiliary/text.rs`: text forms, SF-001.
+//! - `auxiliary/chunk.rs`: sets of chunks, SF-051.
+//! - `auxiliary/invalid_blobs.rs`: the list of invalid blobs, SF-110, SF-111, SF-112, SF-113,
+//!   SF-114, SF-115, SF-116, SF-117, SF-118 and SF-119.
+//!
+//! Other crates decide which rows and header this crate gets:
+//!
+//! - `node-tables/src/merge/`: the value of a row that has unmerged operands.
+//! - `snapshot-store/src/plan.rs`, `snapshot-store/src/scan.rs`, `snapshot-store/src/blocks.rs`,
+//!   `snapshot-store/src/writer.rs`: every row of the three tables, from one view of the database.
+//! - `snapshot-store/src/marks.rs`: the marks in `aggregate_blob_info`, SF-122.
+//! - `snapshot-store/src/invalid_blobs.rs`: the blobs in a list, SF-110 and SF-119.
+//! - `node-hook/src/pipeline.rs`, `snapshot-file/src/boundary.rs`: in a node, the moment of the
+//!   view, and the header.
+//! - `snapshot-cli/src/input/header.rs`: the header and the version, for a command.
 
 #![no_std]
 #![warn(clippy::indexing_slicing, clippy::unwrap_used, clippy::panic)]
 
 extern crate alloc;
 
-mod chunk;
-mod compat;
-mod content;
+mod auxiliary;
 mod decode;
 mod digest;
 mod encode;
@@ -78,39 +124,40 @@ mod error;
 mod framing;
 mod header;
 mod id;
-mod invalid_blobs;
 pub mod limits;
 mod location;
 mod order;
 mod record;
 mod section;
-mod size;
 mod table;
 mod value;
 mod version;
 mod wire;
 
-pub use chunk::{ChunkError, ChunkPlan, ChunkSet};
+pub use auxiliary::callback::FallibleCallback;
+pub use auxiliary::chunk::{ChunkError, ChunkPlan, ChunkSet};
 #[doc(hidden)]
-pub use compat::Decoder;
-pub use content::{ContentDigest, ContentHasher, RangeHasher};
-pub use decode::{Decoded, Entry, Event, FallibleCallback, Item, Status, VersionedDecoder};
+pub use auxiliary::compat::Decoder;
+pub use auxiliary::content::{ContentDigest, ContentHasher, RangeHasher};
+pub use auxiliary::decoder::VersionedDecoder;
+pub use auxiliary::invalid_blobs::{
+    InvalidBlobs, InvalidBlobsDecodeError, InvalidBlobsDigest, InvalidBlobsError,
+};
+pub use auxiliary::size::{CountingSink, marks_size, max_size, size};
+pub use auxiliary::text::ParseIdError;
+pub use decode::{Decoded, Entry, Event, Item, Status};
 pub use digest::Digest;
-pub use encode::{AmendableSink, CountingSink, Encoded, Encoder, EntryBlock, Sink};
+pub use encode::{AmendableSink, Encoded, Encoder, EntryBlock, Sink};
 pub use error::{DecodeError, EncodeError, EntryError};
 pub use framing::Framing;
 pub use header::{ChunkPosition, CountedHeader, EventCursor, Header, NotWhole, SealedHeader};
-pub use id::{BlobId, Epoch, EventId, ObjectId, ParseIdError, TransactionDigest};
-pub use invalid_blobs::{
-    InvalidBlobs, InvalidBlobsDecodeError, InvalidBlobsDigest, InvalidBlobsError,
-};
+pub use id::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 pub use location::{Location, Section};
 pub use record::{
     InvalidBlob, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
     PerObjectPooledBlobInfoV1, Record, StoragePoolInfo, StoragePoolInfoV1, validate,
 };
 pub use section::{RawRow, SectionId};
-pub use size::{marks_size, max_size, size};
 pub use table::{PerTable, Table};
 pub use value::{Fields, ValueError};
 pub use version::{FormatVersion, Versioned};

@@ -2,6 +2,7 @@
 
 use core::fmt;
 
+use crate::section::SectionId;
 use crate::table::Table;
 
 /// A part of a snapshot file.
@@ -18,6 +19,16 @@ pub enum Section {
     /// After the last byte of the snapshot. In [`DecodeError::Marks`](crate::DecodeError::Marks),
     /// the section after the three tables.
     End,
+}
+
+impl Section {
+    /// The location of `section`. This enum is closed, so only the three tables have their own.
+    pub(crate) const fn of(section: SectionId) -> Self {
+        match section {
+            SectionId::Table(table) => Self::Table(table),
+            SectionId::Marks => Self::End,
+        }
+    }
 }
 
 impl fmt::Display for Section {

@@ -1,4 +1,4 @@
-//! The rule that keys strictly increase within a section: one guard for encoder and decoder.
+//! SF-077: keys strictly increase within a section. The encoder and the decoder share this guard.
 
 use crate::id::ObjectId;
 use crate::limits::KEY_LEN;

@@ -4,8 +4,6 @@
 //! takes each row as a [`RawRow`], so it does not change with a version. Code that needs to know a
 //! section matches on [`SectionId`], so that the compiler or clippy reports a new section there.
 
-use core::fmt;
-
 use crate::framing::Framing;
 use crate::id::{BlobId, ObjectId};
 use crate::record::{self, InvalidBlob};
@@ -41,7 +39,8 @@ impl SectionId {
         Self::Marks,
     ];
 
-    /// The table of sections.
+    /// The table of sections. SF-020 and SF-030 order the three tables in the sealed and the
+    /// counted framing. SF-120 adds the marks in version 2.
     #[inline]
     const fn specification(self) -> Specification {
         use FormatVersion::{V1, V2};
@@ -59,11 +58,12 @@ impl SectionId {
         }
     }
 
-    /// Checks that `value` is the canonical BCS of a known variant.
-    pub(crate) fn validate(self, key: &ObjectId, value: &[u8]) -> Result<(), ValueError> {
+    /// Checks that `value` is the canonical BCS of a known variant (SF-060, SF-061, SF-121).
+    #[inline(always)]
+    pub(crate) fn validate(self, value: &[u8]) -> Result<(), ValueError> {
         match self {
             Self::Table(table) => record::validate(table, value),
-            Self::Marks => InvalidBlob::decode(BlobId::new(*key.as_bytes()), value).map(drop),
+            Self::Marks => validate_mark(value),
         }
     }
 
@@ -107,10 +107,42 @@ impl SectionId {
     }
 }
 
-impl fmt::Display for SectionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+/// Inlined, this would slow down the loops over the rows of the three tables.
+#[cold]
+#[inline(never)]
+fn validate_mark(value: &[u8]) -> Result<(), ValueError> {
+    InvalidBlob::decode(BlobId::ZERO, value).map(drop)
+}
+
+// A tag is a position: in each version and framing, the sections have the tags 1, 2, 3 and so on.
+const _: () = {
+    let mut index = 0;
+    let mut rest = SectionId::ALL;
+    while let [section, later @ ..] = rest {
+        assert!(section.index() == index, "`ALL` is in the sealed order");
+        assert_tag_is_position(*section, Framing::Sealed);
+        assert_tag_is_position(*section, Framing::Counted);
+        index += 1;
+        rest = later;
     }
+    assert!(SectionId::FIRST.tag(Framing::Sealed) == 1);
+    assert!(SectionId::FIRST.tag(Framing::Counted) == 1);
+};
+
+/// Asserts that the tag of `section` is unique, and counts only sections that are at least as old.
+const fn assert_tag_is_position(section: SectionId, framing: Framing) {
+    let mut position = 0;
+    let mut rest = SectionId::ALL;
+    while let [other, later @ ..] = rest {
+        if other.index() != section.index() {
+            assert!(other.tag(framing) != section.tag(framing), "tags differ");
+        }
+        if section.since().has(*other) && other.tag(framing) <= section.tag(framing) {
+            position += 1;
+        }
+        rest = later;
+    }
+    assert!(section.tag(framing) == position, "a tag is a position");
 }
 
 impl Framing {
@@ -197,8 +229,8 @@ pub struct RawRow<'a> {
 #[derive(Clone, Copy, Debug)]
 enum RawValue<'a> {
     Borrowed(&'a [u8]),
-    /// The decoder emits a mark without its bytes, so there is nothing to borrow.
-    Mark([u8; InvalidBlob::VALUE_LEN]),
+    /// The value of an [`InvalidBlob`], which has no bytes to borrow.
+    Owned([u8; InvalidBlob::VALUE_LEN]),
 }
 
 impl<'a> RawRow<'a> {
@@ -219,17 +251,25 @@ impl<'a> RawRow<'a> {
     pub const fn value(&self) -> &[u8] {
         match &self.value {
             RawValue::Borrowed(value) => value,
-            RawValue::Mark(value) => value,
+            RawValue::Owned(value) => value,
         }
     }
 }
+
+impl PartialEq for RawRow<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.section == other.section && self.key == other.key && self.value() == other.value()
+    }
+}
+
+impl Eq for RawRow<'_> {}
 
 impl From<&InvalidBlob> for RawRow<'_> {
     fn from(mark: &InvalidBlob) -> Self {
         Self {
             section: SectionId::Marks,
             key: mark.key(),
-            value: RawValue::Mark(mark.value()),
+            value: RawValue::Owned(mark.value()),
         }
     }
 }

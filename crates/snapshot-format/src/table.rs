@@ -2,7 +2,6 @@
 //!
 //! `section` has their order and their tags.
 
-use core::fmt;
 use core::ops::{Index, IndexMut};
 
 use serde::{Deserialize, Serialize};
@@ -35,12 +34,6 @@ impl Table {
             Self::PerObjectPooledBlobInfo => "per_object_pooled_blob_info",
             Self::StoragePoolInfo => "storage_pool_info",
         }
-    }
-}
-
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
     }
 }
 

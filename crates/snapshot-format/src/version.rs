@@ -1,12 +1,8 @@
 //! The versions of the format (`docs/format.md`, "Version history").
 
-use core::fmt;
 use core::ops::Deref;
-use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-
-use crate::id::ParseIdError;
 
 /// A version of the snapshot format. It is printed, parsed and serialized as its number.
 #[derive(
@@ -37,40 +33,27 @@ impl FormatVersion {
     /// The version with this number; `None` if it is unknown.
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
-        Self::ALL.iter().copied().find(|it| it.number() == number)
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|version| version.number() == number)
     }
 }
+
+// A version's number is its position in `ALL`, counted from 1. So `NEWEST` is the highest.
+const _: () = {
+    let mut number = 1;
+    let mut rest = FormatVersion::ALL;
+    while let [version, later @ ..] = rest {
+        assert!(version.number() == number);
+        number += 1;
+        rest = later;
+    }
+};
 
 impl From<FormatVersion> for u32 {
     fn from(version: FormatVersion) -> Self {
         version.number()
-    }
-}
-
-impl TryFrom<u32> for FormatVersion {
-    type Error = ParseIdError;
-
-    fn try_from(number: u32) -> Result<Self, ParseIdError> {
-        Self::from_number(number).ok_or_else(|| unknown(&alloc::format!("{number}")))
-    }
-}
-
-impl FromStr for FormatVersion {
-    type Err = ParseIdError;
-
-    fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let version = text.parse().ok().and_then(Self::from_number);
-        version.ok_or_else(|| unknown(text))
-    }
-}
-
-fn unknown(text: &str) -> ParseIdError {
-    ParseIdError::new(text, "a known format version: expected 1 or 2")
-}
-
-impl fmt::Display for FormatVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.number().fmt(f)
     }
 }
 

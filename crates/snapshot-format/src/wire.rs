@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         self.array().map(|bytes| u64::from_be_bytes(*bytes))
     }
 
-    /// Reads a minimal ULEB128 number of at most 32 bits.
+    /// Reads a ULEB128 number. SF-031, SF-082: it is minimal, and has at most 32 bits.
     #[inline]
     pub(crate) fn uleb128(&mut self) -> Result<u32, Stop> {
         let at = self.location();

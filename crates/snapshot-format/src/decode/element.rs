@@ -7,15 +7,28 @@
 //! than reading.
 
 use crate::error::DecodeError;
-use crate::framing::{Framing, sealed};
+use crate::framing::{END_MARKER, ENTRY_MARKER, Framing};
 use crate::header::{CountedHeader, Header, SealedHeader};
 use crate::limits::{KEY_LEN, MAGIC, MAX_FIELD_LEN, MAX_HEADER_LEN};
 use crate::location::Location;
 use crate::version::FormatVersion;
 use crate::wire::{Reader, Stop};
 
-/// Reads the magic and the version, which must not be above `newest`.
-pub(super) fn preamble(
+/// An upper bound in bytes on one element. It bounds the memory of a decoder (SF-090).
+pub(crate) const MAX_ELEMENT_LEN: usize = 2_048;
+
+/// The most bytes that a length takes in either framing (SF-031).
+const MAX_LENGTH_LEN: usize = 5;
+
+// The longest elements are a header with its length, and a sealed entry.
+const _: () = assert!(MAX_LENGTH_LEN + MAX_HEADER_LEN <= MAX_ELEMENT_LEN);
+const _: () = assert!(1 + 2 * MAX_LENGTH_LEN + KEY_LEN + MAX_FIELD_LEN <= MAX_ELEMENT_LEN);
+
+/// ```text
+/// magic       u32 BE      0xB10B1F05                               SF-071
+/// version     u32 BE      known, and not above `newest`            SF-072
+/// ```
+pub(crate) fn preamble(
     reader: &mut Reader<'_>,
     newest: FormatVersion,
 ) -> Result<FormatVersion, Stop> {
@@ -31,8 +44,15 @@ pub(super) fn preamble(
         .ok_or_else(|| DecodeError::UnknownVersion { at, got }.into())
 }
 
-/// Reads the header with its length. The first byte shows the framing.
-pub(super) fn header(reader: &mut Reader<'_>, expected: Option<Framing>) -> Result<Header, Stop> {
+/// ```text
+/// header_len  sealed: u32 BE; counted: ULEB128                     SF-079, SF-082
+///             its first byte shows the framing                     SF-010
+/// header      BCS, which `header.rs` checks for SF-040 and SF-041  SF-073
+/// ```
+///
+/// SF-050: a chunk is decoded like any file. A caller that needs a complete snapshot calls
+/// [`Header::require_whole`].
+pub(crate) fn header(reader: &mut Reader<'_>, expected: Option<Framing>) -> Result<Header, Stop> {
     let at = reader.location();
     let framing = Framing::from_byte_8(reader.clone().u8()?);
     if let Some(expected) = expected
@@ -59,8 +79,10 @@ pub(super) fn header(reader: &mut Reader<'_>, expected: Option<Framing>) -> Resu
     header.map_err(|source| DecodeError::InvalidHeader { at, source }.into())
 }
 
-/// Reads the tag of the next section.
-pub(super) fn tag(reader: &mut Reader<'_>, expected: u8) -> Result<(), Stop> {
+/// ```text
+/// tag         u8          the tag of the next section              SF-074
+/// ```
+pub(crate) fn tag(reader: &mut Reader<'_>, expected: u8) -> Result<(), Stop> {
     let at = reader.location();
     let got = reader.u8()?;
     if got == expected {
@@ -72,29 +94,34 @@ pub(super) fn tag(reader: &mut Reader<'_>, expected: u8) -> Result<(), Stop> {
 
 /// An entry that is not validated yet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RawEntry<'a> {
+pub(crate) struct RawEntry<'a> {
     /// The number of bytes that the reader had consumed before the key.
-    pub(super) key_at: usize,
-    pub(super) key: &'a [u8; KEY_LEN],
+    pub(crate) key_at: usize,
+    pub(crate) key: &'a [u8; KEY_LEN],
     /// The number of bytes that the reader had consumed before the value.
-    pub(super) value_at: usize,
-    pub(super) value: &'a [u8],
+    pub(crate) value_at: usize,
+    pub(crate) value: &'a [u8],
 }
 
 /// An entry, or the end of its section.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum EntryOrEnd<'a> {
+pub(crate) enum EntryOrEnd<'a> {
     Entry(RawEntry<'a>),
     End { at: Location, count: u64 },
 }
 
-/// Reads an entry of the sealed framing, or the end of the section.
+/// Reads an entry of the sealed framing, or the end of the section. SF-075 rejects other markers.
+///
+/// ```text
+/// entry := 0x01 key_len key value_len value     lengths are u32 BE
+/// end   := 0x00 count                           count is u64 BE
+/// ```
 #[inline(always)]
-pub(super) fn sealed_entry<'a>(reader: &mut Reader<'a>) -> Result<EntryOrEnd<'a>, Stop> {
+pub(crate) fn sealed_entry<'a>(reader: &mut Reader<'a>) -> Result<EntryOrEnd<'a>, Stop> {
     let at = reader.location();
     match reader.u8()? {
-        sealed::ENTRY_MARKER => entry(reader, Reader::u32_be).map(EntryOrEnd::Entry),
-        sealed::END_MARKER => {
+        ENTRY_MARKER => entry(reader, Reader::u32_be).map(EntryOrEnd::Entry),
+        END_MARKER => {
             let at = reader.location();
             Ok(EntryOrEnd::End {
                 at,
@@ -106,11 +133,21 @@ pub(super) fn sealed_entry<'a>(reader: &mut Reader<'a>) -> Result<EntryOrEnd<'a>
 }
 
 /// Reads an entry of the counted framing.
+///
+/// ```text
+/// entry := key_len key value_len value          lengths are ULEB128       SF-082
+/// ```
 #[inline(always)]
-pub(super) fn counted_entry<'a>(reader: &mut Reader<'a>) -> Result<RawEntry<'a>, Stop> {
+pub(crate) fn counted_entry<'a>(reader: &mut Reader<'a>) -> Result<RawEntry<'a>, Stop> {
     entry(reader, Reader::uleb128)
 }
 
+/// ```text
+/// key_len     32                                                   SF-078, SF-079
+/// key         32 bytes
+/// value_len   at most 1 KiB                                        SF-079
+/// value       `value_len` bytes
+/// ```
 #[inline(always)]
 fn entry<'a>(
     reader: &mut Reader<'a>,
@@ -136,6 +173,7 @@ fn entry<'a>(
     })
 }
 
+/// SF-079: a length above its limit is rejected before any of its bytes are awaited (SF-090).
 #[inline]
 fn bounded(at: Location, what: &'static str, got: u32, limit: usize) -> Result<usize, Stop> {
     let len = got as usize;

@@ -1,7 +1,8 @@
 //! The events of the decoder.
 
 use crate::header::Header;
-use crate::id::ObjectId;
+use crate::id::{BlobId, ObjectId};
+use crate::limits::KEY_LEN;
 use crate::record::{InvalidBlob, Record};
 use crate::section::{RawRow, SectionId};
 use crate::table::Table;
@@ -18,6 +19,9 @@ pub enum Item<'a> {
     Event(Event<'a>),
     /// The mark of an invalid blob; blob IDs strictly increase.
     Mark(InvalidBlob),
+    /// A row that no other variant can hold without loss, such as a mark with a later variant of
+    /// the value. No valid file has such a row yet. [`Self::row`] returns it like any other row.
+    Row(RawRow<'a>),
 }
 
 impl<'a> Item<'a> {
@@ -38,9 +42,40 @@ impl<'a> Item<'a> {
         match self {
             Self::Event(Event::Entry(entry)) => Some(RawRow::from(entry)),
             Self::Mark(mark) => Some(RawRow::from(mark)),
+            Self::Row(row) => Some(*row),
             Self::Version(_) | Self::Event(_) => None,
         }
     }
+}
+
+/// Passes a row of any section to `on_item`. [`Item::row`] returns the same bytes for the item.
+#[inline(always)]
+pub(crate) fn pass_row(
+    section: SectionId,
+    key: &[u8; KEY_LEN],
+    value: &[u8],
+    on_item: &mut impl FnMut(Item<'_>),
+) {
+    match section {
+        SectionId::Table(table) => {
+            let key = ObjectId::new(*key);
+            on_item(Item::Event(Event::Entry(Entry { table, key, value })));
+        }
+        SectionId::Marks => pass_mark(key, value, on_item),
+    }
+}
+
+/// Inlined, this would slow down the loops over the rows of the three tables.
+#[cold]
+#[inline(never)]
+fn pass_mark(key: &[u8; KEY_LEN], value: &[u8], on_item: &mut impl FnMut(Item<'_>)) {
+    // An `InvalidBlob` has the fields of the first variant only, and encodes as that variant.
+    let is_first_variant = value.first() == Some(&0);
+    let item = match InvalidBlob::decode(BlobId::new(*key), value) {
+        Ok(mark) if is_first_variant => Item::Mark(mark),
+        _ => Item::Row(RawRow::new(SectionId::Marks, ObjectId::new(*key), value)),
+    };
+    on_item(item);
 }
 
 /// A decoded part of the header or the three tables.

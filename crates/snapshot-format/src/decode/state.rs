@@ -1,19 +1,16 @@
 //! Knows in which order the elements of a snapshot follow each other, and checks the rules about
 //! several elements: the order of keys, and counts.
 
-use alloc::boxed::Box;
-
 use super::element::{self, EntryOrEnd, RawEntry};
-use super::event::{Entry, Event, Item};
+use super::event::{Event, Item, pass_row};
 use crate::digest::{Digest, RunningDigest};
 use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::header::Header;
-use crate::id::{BlobId, ObjectId};
+use crate::id::ObjectId;
 use crate::limits::KEY_LEN;
 use crate::location::{Location, Section};
 use crate::order::OrderGuard;
-use crate::record::{self, InvalidBlob};
 use crate::section::SectionId;
 use crate::table::PerTable;
 use crate::value::ValueError;
@@ -21,8 +18,13 @@ use crate::version::{FormatVersion, Versioned};
 use crate::wire::{Reader, Stop};
 
 /// The element that comes next.
+///
+/// ```text
+/// sealed   file := preamble header section(1) ... section(n) trailer          SF-020, SF-120
+/// counted  file := preamble header section(1) ... section(n)                  SF-030, SF-120
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(crate) enum State {
     Preamble,
     Header,
     SectionStart(SectionId),
@@ -35,16 +37,55 @@ pub(super) enum State {
     Complete,
 }
 
+impl State {
+    /// The state after the end of `section`.
+    pub(crate) fn after(section: SectionId, version: FormatVersion, framing: Framing) -> Self {
+        match (section.next(version, framing), framing) {
+            (Some(next), _) => Self::SectionStart(next),
+            (None, Framing::Sealed) => Self::Trailer,
+            (None, Framing::Counted) => Self::Complete,
+        }
+    }
+
+    /// The part of the file that the next element belongs to.
+    #[inline]
+    pub(crate) const fn section(self) -> Section {
+        match self {
+            Self::Preamble => Section::Preamble,
+            Self::Header => Section::Header,
+            Self::SectionStart(section) | Self::Entries { section, .. } => Section::of(section),
+            Self::Trailer => Section::Trailer,
+            Self::Complete => Section::End,
+        }
+    }
+
+    /// Names the section of the next element in `error`, if its location cannot.
+    pub(crate) fn locate(self, error: DecodeError) -> DecodeError {
+        match self {
+            Self::SectionStart(section) | Self::Entries { section, .. } => {
+                error.in_section(section)
+            }
+            _ => error,
+        }
+    }
+
+    /// The error for input that ends in this state, after `size` bytes (SF-083).
+    pub(crate) fn truncated(self, size: u64) -> DecodeError {
+        let at = Location {
+            section: self.section(),
+            offset: size,
+        };
+        self.locate(DecodeError::UnexpectedEnd { at })
+    }
+}
+
 /// The state of a decoder, with the values that later elements are checked against.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     expected: Option<Framing>,
-    /// Whether another decoder or the encoder vouches for rows and checksum, so that they are not
-    /// validated.
-    validated: bool,
     /// The newest version that is accepted.
     pub(super) newest: FormatVersion,
-    state: State,
+    pub(super) state: State,
     header: Option<Header>,
     order: OrderGuard,
     /// The version, and the entries of the sections that have ended.
@@ -54,10 +95,9 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(expected: Option<Framing>, validated: bool) -> Self {
+    pub(super) fn new(expected: Option<Framing>) -> Self {
         Self {
             expected,
-            validated,
             newest: FormatVersion::NEWEST,
             state: State::Preamble,
             header: None,
@@ -78,41 +118,16 @@ impl Machine {
         self.state == State::Complete
     }
 
+    pub(super) fn header(&self) -> Option<Versioned<Header>> {
+        self.header.map(|header| self.counts.map(|_| header))
+    }
+
     /// Header and counts, once complete.
     pub(super) fn outcome(&self) -> Option<(Header, Versioned<PerTable<u64>>)> {
-        self.header
-            .filter(|_| self.is_complete())
-            .map(|header| (header, self.counts))
-    }
-
-    /// The part of the file that the next element belongs to.
-    pub(super) fn section(&self) -> Section {
-        match self.state {
-            State::Preamble => Section::Preamble,
-            State::Header => Section::Header,
-            State::SectionStart(section) | State::Entries { section, .. } => match section {
-                SectionId::Table(table) => Section::Table(table),
-                // `Section` is closed, so `locate` names the other sections.
-                _ => Section::End,
-            },
-            State::Trailer => Section::Trailer,
-            State::Complete => Section::End,
+        if !self.is_complete() {
+            return None;
         }
-    }
-
-    /// Names the section of the next element in `error`, if its location cannot.
-    #[cold]
-    pub(super) fn locate(&self, error: DecodeError) -> DecodeError {
-        let (State::SectionStart(section) | State::Entries { section, .. }) = self.state else {
-            return error;
-        };
-        match section {
-            SectionId::Table(_) => error,
-            SectionId::Marks => DecodeError::Marks {
-                at: error.location(),
-                cause: Box::new(error),
-            },
-        }
+        Some((self.header?, self.counts))
     }
 
     /// The framing of the file. Before the header is read, the result does not matter.
@@ -135,7 +150,7 @@ impl Machine {
         digest: &RunningDigest,
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<usize, Stop> {
-        let mut reader = Reader::new(bytes, offset, self.section());
+        let mut reader = Reader::new(bytes, offset, self.state.section());
         match self.state {
             State::Preamble => {
                 self.counts.version = element::preamble(&mut reader, self.newest)?;
@@ -155,11 +170,12 @@ impl Machine {
                     self.counted_entries(section, left, &mut reader, on_item)?;
                 }
             },
+            // trailer := checksum, u64 BE. SF-085, SF-100: it is the digest of all earlier bytes.
             State::Trailer => {
                 let at = reader.location();
                 let got = Digest(reader.u64_be()?);
                 let expected = digest.current();
-                if got != expected && !self.validated {
+                if got != expected {
                     return Err(DecodeError::ChecksumMismatch { at, expected, got }.into());
                 }
                 self.state = State::Complete;
@@ -169,6 +185,10 @@ impl Machine {
         Ok(reader.consumed())
     }
 
+    /// ```text
+    /// sealed   section := tag entry* end
+    /// counted  section := tag count entry*          `count` is u64 BE, and as many entries follow
+    /// ```
     fn section_start(
         &mut self,
         section: SectionId,
@@ -179,8 +199,6 @@ impl Machine {
         element::tag(reader, section.tag(framing))?;
         let left = match framing {
             Framing::Sealed => 0,
-            // The count may not be filled in yet, so the section ends where no entry begins.
-            Framing::Counted if self.validated => reader.u64_be().map(|_| u64::MAX)?,
             Framing::Counted => reader.u64_be()?,
         };
         self.order.reset();
@@ -202,12 +220,7 @@ impl Machine {
             on_item(Item::Event(Event::SectionEnd(table)));
         }
 
-        let framing = self.framing();
-        self.state = match (section.next(self.counts.version, framing), framing) {
-            (Some(next), _) => State::SectionStart(next),
-            (None, Framing::Sealed) => State::Trailer,
-            (None, Framing::Counted) => State::Complete,
-        };
+        self.state = State::after(section, self.counts.version, self.framing());
     }
 
     /// Reads whole entries until the input or the section ends.
@@ -223,6 +236,7 @@ impl Machine {
             match element::sealed_entry(&mut ahead) {
                 Ok(EntryOrEnd::Entry(entry)) => self.entry(section, &entry, &ahead, on_item)?,
                 Ok(EntryOrEnd::End { at, count }) => {
+                    // SF-076: the count is the number of entries in the section.
                     let expected = self.count;
                     if count != expected {
                         return Err(DecodeError::CountMismatch {
@@ -258,7 +272,6 @@ impl Machine {
             match element::counted_entry(&mut ahead) {
                 Ok(entry) => self.entry(section, &entry, &ahead, on_item)?,
                 Err(Stop::NeedMore) if has_entries => return Ok(()),
-                Err(Stop::Error(_)) if self.validated => break,
                 Err(stop) => return Err(stop),
             }
             has_entries = true;
@@ -270,7 +283,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Validates a complete entry, and passes it on.
+    /// Validates a complete entry of any section, and passes it on. SF-122: no relation to other
+    /// sections or to the header is checked.
     #[inline(always)]
     fn entry(
         &mut self,
@@ -285,38 +299,20 @@ impl Machine {
             value_at,
             value,
         } = *entry;
-        if !self.validated {
-            self.order
-                .admit(key)
-                .map_err(|previous| not_increasing(reader.location_of(key_at), previous, key))?;
-        }
-        let invalid = |source| invalid_value(reader.location_of(value_at), key, source);
-        match section {
-            SectionId::Table(table) => {
-                if !self.validated {
-                    record::validate(table, value).map_err(invalid)?;
-                }
-                let key = ObjectId::new(*key);
-                on_item(Item::Event(Event::Entry(Entry { table, key, value })));
-            }
-            SectionId::Marks => mark(key, value, on_item).map_err(invalid)?,
-        }
+
+        // SF-077
+        self.order
+            .admit(key)
+            .map_err(|previous| not_increasing(reader.location_of(key_at), previous, key))?;
+        // SF-080, SF-081
+        section
+            .validate(value)
+            .map_err(|source| invalid_value(reader.location_of(value_at), key, source))?;
+
+        pass_row(section, key, value, on_item);
         self.count += 1;
         Ok(())
     }
-}
-
-/// Decodes a mark and passes it on. Inlined, this would slow down the loops over the rows of the
-/// three tables.
-#[cold]
-#[inline(never)]
-fn mark(
-    key: &[u8; KEY_LEN],
-    value: &[u8],
-    on_item: &mut impl FnMut(Item<'_>),
-) -> Result<(), ValueError> {
-    on_item(Item::Mark(InvalidBlob::decode(BlobId::new(*key), value)?));
-    Ok(())
 }
 
 // The errors about an entry are made in functions of their own. Inlined, they would make the
@@ -332,6 +328,7 @@ fn not_increasing(at: Location, previous: ObjectId, key: &[u8; KEY_LEN]) -> Deco
     }
 }
 
+/// An unknown variant (SF-061, SF-081) is another error than an invalid value (SF-060, SF-080).
 #[cold]
 #[inline(never)]
 fn invalid_value(at: Location, key: &[u8; KEY_LEN], source: ValueError) -> DecodeError {

@@ -1,15 +1,80 @@
-//! A run of entries of one table, framed and validated.
+//! Runs of rows that are validated and framed. Every row of every section passes through
+//! [`RowBlock::push`].
 
 use alloc::vec::Vec;
 
-use crate::decode::{Entry, entries};
-use crate::error::EntryError;
+use super::emit;
+use crate::error::{EntryError, RowError};
 use crate::framing::Framing;
 use crate::id::ObjectId;
 use crate::limits::KEY_LEN;
 use crate::order::OrderGuard;
-use crate::record;
+use crate::section::SectionId;
 use crate::table::Table;
+
+/// Rows of one section in key order, encoded as in a file.
+#[derive(Clone, Debug)]
+pub(super) struct RowBlock {
+    pub(super) framing: Framing,
+    pub(super) bytes: Vec<u8>,
+    pub(super) count: u64,
+    pub(super) first: Option<ObjectId>,
+    pub(super) order: OrderGuard,
+}
+
+impl RowBlock {
+    pub(super) fn new(framing: Framing, capacity: usize) -> Self {
+        Self {
+            framing,
+            bytes: Vec::with_capacity(capacity),
+            count: 0,
+            first: None,
+            order: OrderGuard::default(),
+        }
+    }
+
+    /// Appends a row of `section`. SF-093: this rejects each value (SF-080, SF-081) and each order
+    /// of keys (SF-077) that the decoder rejects, with the same code.
+    #[inline(always)]
+    pub(super) fn push(
+        &mut self,
+        section: SectionId,
+        key: &[u8; KEY_LEN],
+        value: &[u8],
+    ) -> Result<(), RowError> {
+        section.validate(value).map_err(RowError::InvalidValue)?;
+        self.order
+            .admit(key)
+            .map_err(|previous| RowError::NotIncreasing { previous })?;
+
+        self.first.get_or_insert(ObjectId::new(*key));
+        emit::entry(&mut self.bytes, self.framing, key, value);
+        self.count += 1;
+        Ok(())
+    }
+
+    /// Removes all rows. The block keeps its memory and its last key.
+    pub(super) fn clear(&mut self) {
+        self.bytes.clear();
+        self.count = 0;
+        self.first = None;
+    }
+
+    /// Removes all rows. Any key may follow.
+    pub(super) fn reset(&mut self) {
+        self.clear();
+        self.order.reset();
+    }
+}
+
+/// SF-093: a key has 32 bytes (SF-078).
+#[inline]
+pub(super) fn sized_key(table: Table, key: &[u8]) -> Result<&[u8; KEY_LEN], EntryError> {
+    key.try_into().map_err(|_| EntryError::KeyLength {
+        table,
+        key: key.to_vec(),
+    })
+}
 
 /// Entries of one table in key order, encoded as in a file.
 ///
@@ -17,12 +82,8 @@ use crate::table::Table;
 /// the order of blocks.
 #[derive(Clone, Debug)]
 pub struct EntryBlock {
-    framing: Framing,
     table: Table,
-    bytes: Vec<u8>,
-    count: u64,
-    first: Option<ObjectId>,
-    order: OrderGuard,
+    pub(super) rows: RowBlock,
 }
 
 impl EntryBlock {
@@ -35,14 +96,8 @@ impl EntryBlock {
     /// Creates an empty block with room for `capacity` bytes.
     #[must_use]
     pub fn with_capacity(framing: Framing, table: Table, capacity: usize) -> Self {
-        Self {
-            framing,
-            table,
-            bytes: Vec::with_capacity(capacity),
-            count: 0,
-            first: None,
-            order: OrderGuard::default(),
-        }
+        let rows = RowBlock::new(framing, capacity);
+        Self { table, rows }
     }
 
     /// Appends an entry, validated in place and copied once.
@@ -53,51 +108,28 @@ impl EntryBlock {
     /// known variant. The block is left unchanged.
     #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), EntryError> {
-        let Ok(key) = <&[u8; KEY_LEN]>::try_from(key) else {
-            return Err(EntryError::KeyLength {
-                table: self.table,
-                key: key.to_vec(),
-            });
-        };
-        let id = ObjectId::new(*key);
-        record::validate(self.table, value).map_err(|source| EntryError::InvalidValue {
-            table: self.table,
-            key: id,
-            source,
-        })?;
-        self.order
-            .admit(key)
-            .map_err(|previous| self.order_error(previous, id))?;
-        self.first.get_or_insert(id);
-        self.framing.put_entry(&mut self.bytes, key, value);
-        self.count += 1;
-        Ok(())
+        let key = sized_key(self.table, key)?;
+        self.rows
+            .push(SectionId::Table(self.table), key, value)
+            .map_err(|error| error.in_table(self.table, key))
     }
 
     /// Removes all entries but keeps the allocation. The next key must still be greater than the
     /// last one.
     pub fn clear(&mut self) {
-        self.bytes.clear();
-        self.count = 0;
-        self.first = None;
+        self.rows.clear();
     }
 
     /// Removes all entries but keeps the allocation. Any key of `table` may follow.
     pub fn reset(&mut self, table: Table) {
-        self.clear();
         self.table = table;
-        self.order.reset();
-    }
-
-    /// Requires further keys to be above `last`, the last key of a block that was appended.
-    pub(crate) fn continue_after(&mut self, last: ObjectId) {
-        self.order.restart(last);
+        self.rows.reset();
     }
 
     /// The block's framing.
     #[must_use]
     pub const fn framing(&self) -> Framing {
-        self.framing
+        self.rows.framing
     }
 
     /// The table the entries belong to.
@@ -109,34 +141,25 @@ impl EntryBlock {
     /// The encoded entries.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.bytes
-    }
-
-    /// The entries, in order.
-    pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        entries(self.framing, &self.bytes).map(|(key, value)| Entry {
-            table: self.table,
-            key: ObjectId::new(*key),
-            value,
-        })
+        &self.rows.bytes
     }
 
     /// The number of entries.
     #[must_use]
     pub const fn count(&self) -> u64 {
-        self.count
+        self.rows.count
     }
 
     /// Whether the block has no entries.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.count == 0
+        self.rows.count == 0
     }
 
     /// The first key, or `None` if the block is empty.
     #[must_use]
     pub const fn first_key(&self) -> Option<ObjectId> {
-        self.first
+        self.rows.first
     }
 
     /// The last key, or `None` if the block is empty.
@@ -145,15 +168,7 @@ impl EntryBlock {
         if self.is_empty() {
             None
         } else {
-            self.order.last()
-        }
-    }
-
-    pub(crate) const fn order_error(&self, previous: ObjectId, key: ObjectId) -> EntryError {
-        EntryError::KeysNotIncreasing {
-            table: self.table,
-            previous,
-            key,
+            self.rows.order.last()
         }
     }
 }

@@ -8,46 +8,10 @@ use core::hash::Hasher as _;
 
 use twox_hash::XxHash3_64;
 
-use super::sink::Sink;
+use super::emit;
+use super::sink::{AmendableSink, Sink};
 use crate::digest::{Digest, RunningDigest};
 use crate::error::EncodeError;
-
-/// The size of a count in bytes.
-const COUNT_LEN: u64 = 8;
-
-/// The bytes in the place of a count until it is filled in.
-const ZEROS: [u8; 8] = [0; 8];
-
-/// A [`Sink`] whose contents can be overwritten and read back.
-pub trait AmendableSink: Sink {
-    /// Overwrites previously written bytes, starting at `offset`.
-    ///
-    /// # Errors
-    ///
-    /// If the write fails. The snapshot is then corrupt.
-    fn amend(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Self::Error>;
-
-    /// Passes the entire contents to `on_bytes`, in order, in slices of any size.
-    ///
-    /// # Errors
-    ///
-    /// If a read fails.
-    fn read_again(&mut self, on_bytes: &mut dyn FnMut(&[u8])) -> Result<(), Self::Error>;
-
-    /// Like [`read_again`](Self::read_again), but the sink may call `on_bytes` on another thread
-    /// while it reads ahead. The encoder calls this method. The default implementation does not
-    /// read ahead.
-    ///
-    /// # Errors
-    ///
-    /// See [`read_again`](Self::read_again).
-    fn read_again_ahead(
-        &mut self,
-        on_bytes: &mut (dyn FnMut(&[u8]) + Send),
-    ) -> Result<(), Self::Error> {
-        self.read_again(on_bytes)
-    }
-}
 
 /// The offsets of the counts, and the function that fills them in.
 pub(super) struct LaterCounts<S: Sink> {
@@ -105,61 +69,71 @@ impl<S: Sink> fmt::Debug for LaterCounts<S> {
     }
 }
 
-/// Writes numbers at their offsets, in the place of zeros, and reads all bytes again for their
-/// digest.
+/// Writes the counts in the place of their zeros, and reads all bytes again for their digest.
 fn fill<S: AmendableSink>(
     sink: &mut S,
-    fields: &[(u64, u64)],
+    counts: &[(u64, u64)],
     written: u64,
 ) -> Result<Digest, EncodeError<S::Error>> {
-    for (offset, number) in fields {
-        sink.amend(*offset, &number.to_be_bytes())
+    for &(offset, rows) in counts {
+        sink.amend(offset, &emit::count(rows))
             .map_err(EncodeError::Sink)?;
     }
-    let (mut digest, mut with_zeros) = (RunningDigest::new(), XxHash3_64::new());
-    let mut at = 0;
-    let on_bytes = &mut |bytes: &[u8]| {
-        digest.update(bytes);
-        let mut rest = bytes;
-        // Takes the next bytes of this slice, up to the offset `end`.
-        let mut take = |end: u64| {
-            let len = end.saturating_sub(at).min(rest.len() as u64);
-            let (taken, behind) = rest.split_at(len as usize);
-            (rest, at) = (behind, at + len);
-            taken
-        };
-        for (offset, _) in fields {
-            with_zeros.write(take(*offset));
-            let count = take(offset + COUNT_LEN);
-            with_zeros.write(ZEROS.get(..count.len()).unwrap_or_default());
-        }
-        with_zeros.write(take(u64::MAX));
+
+    let mut read_back = ReadBack {
+        counts,
+        offset: 0,
+        digest: RunningDigest::new(),
+        checksum: XxHash3_64::new(),
     };
-    sink.read_again_ahead(on_bytes).map_err(EncodeError::Sink)?;
+    sink.read_again_ahead(&mut |bytes| read_back.update(bytes))
+        .map_err(EncodeError::Sink)?;
+
     // The digest covers the bytes that the sink returned, so these must be the ones written to it.
-    match with_zeros.finish() {
-        same if same == written => Ok(digest.current()),
-        got => Err(EncodeError::ReadAgain {
+    let got = read_back.checksum.finish();
+    if got != written {
+        return Err(EncodeError::ReadAgain {
             expected: Digest(written),
             got: Digest(got),
-        }),
+        });
     }
+    Ok(read_back.digest.current())
 }
 
-impl AmendableSink for Vec<u8> {
-    fn amend(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Self::Error> {
-        let there = usize::try_from(offset).ok().and_then(|offset| {
-            let end = offset.checked_add(bytes.len())?;
-            self.get_mut(offset..end)
-        });
-        there
-            .expect("the bytes to amend were written before")
-            .copy_from_slice(bytes);
-        Ok(())
+/// Hashes the bytes that a sink returns.
+struct ReadBack<'a> {
+    counts: &'a [(u64, u64)],
+    /// The offset of the next byte.
+    offset: u64,
+    digest: RunningDigest,
+    /// Equals [`LaterCounts::written`] in the end if all bytes are right, including the counts.
+    checksum: XxHash3_64,
+}
+
+impl ReadBack<'_> {
+    fn update(&mut self, mut bytes: &[u8]) {
+        self.digest.update(bytes);
+
+        for &(offset, rows) in self.counts {
+            let before = self.take(&mut bytes, offset);
+            self.checksum.write(before);
+            // The count was first written as zeros. XOR restores a zero only from the right byte.
+            for (end, expected) in (offset + 1..).zip(emit::count(rows)) {
+                if let [got] = self.take(&mut bytes, end) {
+                    self.checksum.write(&[got ^ expected]);
+                }
+            }
+        }
+        let after = self.take(&mut bytes, u64::MAX);
+        self.checksum.write(after);
     }
 
-    fn read_again(&mut self, on_bytes: &mut dyn FnMut(&[u8])) -> Result<(), Self::Error> {
-        on_bytes(self);
-        Ok(())
+    /// Takes the bytes before the offset `end` from the front of `bytes`.
+    fn take<'b>(&mut self, bytes: &mut &'b [u8], end: u64) -> &'b [u8] {
+        let len = end.saturating_sub(self.offset).min(bytes.len() as u64);
+        let (taken, rest) = bytes.split_at(len as usize);
+        *bytes = rest;
+        self.offset += len;
+        taken
     }
 }

@@ -1,29 +1,29 @@
 //! The streaming encoder: it takes entries in order and writes them to a sink in constant memory.
 //!
-//! Only [`EntryBlock`] frames table entries. Threads may fill blocks concurrently; the output
-//! depends only on the entries.
+//! This module decides the order of the parts, `block` validates rows, and `emit` has the bytes.
+//! Threads may fill blocks concurrently; the output depends only on the rows. SF-021: a [`Sink`]
+//! can only append, and the sealed framing needs nothing else.
 
 mod block;
+pub(crate) mod emit;
 mod later;
 mod sink;
 
 pub use block::EntryBlock;
-pub use later::AmendableSink;
-pub use sink::{CountingSink, Sink};
-
-use alloc::vec::Vec;
+pub use sink::{AmendableSink, Sink};
 
 use crate::digest::{Digest, RunningDigest};
-use crate::error::EncodeError;
-use crate::framing::{Framing, counted, sealed};
+use crate::error::{EncodeError, RowError};
+use crate::framing::Framing;
 use crate::header::{CountedHeader, Header, SealedHeader};
 use crate::id::ObjectId;
-use crate::limits::{ENCODE_BUFFER, MAGIC};
+use crate::limits::{ENCODE_BUFFER, KEY_LEN};
 use crate::order::OrderGuard;
 use crate::record::{InvalidBlob, Record};
 use crate::section::{RawRow, SectionId};
 use crate::table::{PerTable, Table};
 use crate::version::{FormatVersion, Versioned};
+use block::{RowBlock, sized_key};
 use later::LaterCounts;
 
 /// A finished snapshot.
@@ -64,10 +64,9 @@ pub struct Encoder<S: Sink> {
     digest: RunningDigest,
     size: u64,
     open: SectionId,
-    /// Entries of the open table that the sink does not have yet.
-    pending: EntryBlock,
-    /// The same for any other section, whose rows a block cannot hold.
-    pending_rows: Vec<u8>,
+    /// Rows of the open section that the sink does not have yet.
+    pending: RowBlock,
+    /// The last key of the open section that the sink has.
     order: OrderGuard,
     /// The version, and the entries of each section so far.
     counts: Versioned<PerTable<u64>>,
@@ -97,6 +96,7 @@ impl<S: Sink> Encoder<S> {
         header: &SealedHeader,
         version: FormatVersion,
     ) -> Result<Self, EncodeError<S::Error>> {
+        // SF-041, SF-093
         header.check().map_err(EncodeError::InvalidHeader)?;
         Self::begin(sink, Header::Sealed(*header), version, CountPosition::After)
     }
@@ -150,31 +150,18 @@ impl<S: Sink> Encoder<S> {
         version: FormatVersion,
         count_position: CountPosition<S>,
     ) -> Result<Self, EncodeError<S::Error>> {
-        let framing = header.framing();
-        let [first, ..] = framing.tables();
         let mut encoder = Self {
             sink,
             digest: RunningDigest::new(),
             size: 0,
             open: SectionId::FIRST,
-            pending: EntryBlock::new(framing, first),
-            pending_rows: Vec::new(),
+            pending: RowBlock::new(header.framing(), 0),
             order: OrderGuard::default(),
             counts: Versioned::from_counts(version, |_| 0),
             count_position,
             poisoned: false,
         };
-        let header = header.encode();
-        let header_len = u32::try_from(header.len()).expect("a header is shorter than 100 bytes");
-        let mut bytes = Vec::with_capacity(header.len() + 16);
-        bytes.extend_from_slice(&MAGIC.to_be_bytes());
-        bytes.extend_from_slice(&version.number().to_be_bytes());
-        match framing {
-            Framing::Sealed => bytes.extend_from_slice(&header_len.to_be_bytes()),
-            Framing::Counted => counted::put_uleb128(&mut bytes, header_len),
-        }
-        bytes.extend_from_slice(&header);
-        encoder.put(&bytes)?;
+        encoder.put(&emit::start(&header, version))?;
         encoder.open_section()?;
         Ok(encoder)
     }
@@ -182,7 +169,7 @@ impl<S: Sink> Encoder<S> {
     /// The framing of the snapshot.
     #[must_use]
     pub fn framing(&self) -> Framing {
-        self.pending.framing()
+        self.pending.framing
     }
 
     /// Appends an entry whose value is already encoded; it is validated without allocating.
@@ -199,11 +186,7 @@ impl<S: Sink> Encoder<S> {
     ) -> Result<(), EncodeError<S::Error>> {
         self.guarded(|encoder| {
             encoder.enter(SectionId::Table(table))?;
-            encoder.pending.push(key, value)?;
-            if encoder.pending.as_bytes().len() >= ENCODE_BUFFER {
-                encoder.flush_pending()?;
-            }
-            Ok(())
+            encoder.push(sized_key(table, key)?, value)
         })
     }
 
@@ -232,10 +215,10 @@ impl<S: Sink> Encoder<S> {
             }
             encoder.enter(SectionId::Table(block.table()))?;
             encoder.flush_pending()?;
-            encoder.write_block(block)?;
+            encoder.write_block(&block.rows)?;
             // `pending` checks the order too, so that `entry` fails at once, and not at a flush.
             if let Some(last) = block.last_key() {
-                encoder.pending.continue_after(last);
+                encoder.pending.order.restart(last);
             }
             Ok(())
         })
@@ -257,33 +240,10 @@ impl<S: Sink> Encoder<S> {
     /// As [`Self::entry`], or if the version does not have the row's section.
     #[inline]
     pub fn row(&mut self, row: &RawRow<'_>) -> Result<(), EncodeError<S::Error>> {
-        if let SectionId::Table(table) = row.section {
-            return self.entry(table, row.key.as_bytes(), row.value());
-        }
-        self.guarded(|encoder| encoder.row_without_block(row))
-    }
-
-    fn row_without_block(&mut self, row: &RawRow<'_>) -> Result<(), EncodeError<S::Error>> {
-        let RawRow { section, key, .. } = *row;
-        self.enter(section)?;
-        section
-            .validate(&key, row.value())
-            .map_err(|source| EncodeError::InvalidValue {
-                section,
-                key,
-                source,
-            })?;
-        self.order
-            .admit(key.as_bytes())
-            .map_err(|previous| EncodeError::not_increasing(section, previous, key))?;
-
-        self.framing()
-            .put_entry(&mut self.pending_rows, key.as_bytes(), row.value());
-        *self.counts.rows_in_mut(section) += 1;
-        if self.pending_rows.len() >= ENCODE_BUFFER {
-            self.flush_rows()?;
-        }
-        Ok(())
+        self.guarded(|encoder| {
+            encoder.enter(row.section)?;
+            encoder.push(row.key.as_bytes(), row.value())
+        })
     }
 
     /// Closes the remaining sections and completes the snapshot. The result has its version and the
@@ -296,13 +256,16 @@ impl<S: Sink> Encoder<S> {
         if self.poisoned {
             return Err(EncodeError::Poisoned);
         }
+        // SF-020, SF-030, SF-120: a section without rows is written too.
         while let Some(next) = self.next_section() {
             self.switch_to(next)?;
         }
         self.close_section()?;
+
+        // SF-100: the digest covers every byte except the checksum of a sealed file.
         let mut digest = self.digest.current();
         match &self.count_position {
-            CountPosition::After => self.put(&digest.0.to_be_bytes())?,
+            CountPosition::After => self.put(&emit::checksum(digest))?,
             CountPosition::Before(_) => {}
             CountPosition::Later(later) => digest = later.fill(&mut self.sink)?,
         }
@@ -327,6 +290,18 @@ impl<S: Sink> Encoder<S> {
         result
     }
 
+    /// Appends a row to the open section.
+    #[inline]
+    fn push(&mut self, key: &[u8; KEY_LEN], value: &[u8]) -> Result<(), EncodeError<S::Error>> {
+        self.pending
+            .push(self.open, key, value)
+            .map_err(|error| error.in_section(self.open, key))?;
+        if self.pending.bytes.len() >= ENCODE_BUFFER {
+            self.flush_pending()?;
+        }
+        Ok(())
+    }
+
     /// Writes bytes to the sink, and adds them to the digest.
     fn put(&mut self, bytes: &[u8]) -> Result<(), EncodeError<S::Error>> {
         self.sink.write(bytes).map_err(EncodeError::Sink)?;
@@ -339,7 +314,8 @@ impl<S: Sink> Encoder<S> {
         Ok(())
     }
 
-    /// Opens `section`, unless it is open, and closes the sections before it.
+    /// Opens `section`, unless it is open, and closes the sections before it. SF-093: sections
+    /// cannot be out of order (SF-074).
     #[inline]
     fn enter(&mut self, section: SectionId) -> Result<(), EncodeError<S::Error>> {
         if section == self.open {
@@ -366,31 +342,29 @@ impl<S: Sink> Encoder<S> {
     fn switch_to(&mut self, next: SectionId) -> Result<(), EncodeError<S::Error>> {
         self.close_section()?;
         self.open = next;
-        if let SectionId::Table(table) = next {
-            self.pending.reset(table);
-        }
+        self.pending.reset();
         self.order.reset();
         self.open_section()
     }
 
     fn open_section(&mut self) -> Result<(), EncodeError<S::Error>> {
-        self.put(&[self.open.tag(self.framing())])?;
-        let count: u64 = match &mut self.count_position {
-            CountPosition::After => return Ok(()),
+        let rows = match &self.count_position {
             CountPosition::Before(counts) => counts.rows_in(self.open),
-            CountPosition::Later(later) => {
-                later.open(self.size);
-                0
-            }
+            // The count is not written here, or its place is filled with zeros for now.
+            CountPosition::After | CountPosition::Later(_) => 0,
         };
-        self.put(&count.to_be_bytes())
+        self.put(&emit::section_start(self.framing(), self.open, rows))?;
+        if let CountPosition::Later(later) = &mut self.count_position {
+            later.open(self.size - emit::COUNT_LEN as u64);
+        }
+        Ok(())
     }
 
     fn close_section(&mut self) -> Result<(), EncodeError<S::Error>> {
         self.flush_pending()?;
-        self.flush_rows()?;
         let got = self.counts.rows_in(self.open);
         match &mut self.count_position {
+            // SF-093: a count that was written in advance must be true.
             CountPosition::Before(counts) => match counts.rows_in(self.open) {
                 expected if expected == got => Ok(()),
                 expected => Err(EncodeError::count_mismatch(self.open, expected, got)),
@@ -399,28 +373,16 @@ impl<S: Sink> Encoder<S> {
                 later.close(got);
                 Ok(())
             }
-            CountPosition::After => {
-                let mut end = Vec::with_capacity(9);
-                sealed::put_section_end(&mut end, got);
-                self.put(&end)
-            }
+            CountPosition::After => self.put(&emit::sealed_section_end(got)),
         }
     }
 
-    fn flush_rows(&mut self) -> Result<(), EncodeError<S::Error>> {
-        if self.pending_rows.is_empty() {
-            return Ok(());
-        }
-        let rows = core::mem::take(&mut self.pending_rows);
-        self.put(&rows)
-    }
-
-    /// Writes the pending entries. The block keeps its memory and its last key.
+    /// Writes the pending rows. The block keeps its memory and its last key.
     fn flush_pending(&mut self) -> Result<(), EncodeError<S::Error>> {
-        if self.pending.is_empty() {
+        if self.pending.count == 0 {
             return Ok(());
         }
-        let empty = EntryBlock::new(self.framing(), self.pending.table());
+        let empty = RowBlock::new(self.framing(), 0);
         let mut block = core::mem::replace(&mut self.pending, empty);
         self.write_block(&block)?;
         block.clear();
@@ -428,19 +390,19 @@ impl<S: Sink> Encoder<S> {
         Ok(())
     }
 
-    /// Writes a block to the open section, after checking that its keys are above those of the
-    /// section.
-    fn write_block(&mut self, block: &EntryBlock) -> Result<(), EncodeError<S::Error>> {
-        let (Some(first), Some(last)) = (block.first_key(), block.last_key()) else {
+    /// Writes a block to the open section, after checking that its keys are above the section's
+    /// earlier keys (SF-077).
+    fn write_block(&mut self, block: &RowBlock) -> Result<(), EncodeError<S::Error>> {
+        let (Some(first), Some(last)) = (block.first, block.order.last()) else {
             return Ok(());
         };
         // The keys within a block increase already, so only the first one can be out of order.
-        self.order
-            .admit(first.as_bytes())
-            .map_err(|previous| block.order_error(previous, first))?;
+        self.order.admit(first.as_bytes()).map_err(|previous| {
+            RowError::NotIncreasing { previous }.in_section(self.open, first.as_bytes())
+        })?;
         self.order.restart(last);
-        self.put(block.as_bytes())?;
-        self.counts.base[block.table()] += block.count();
+        self.put(&block.bytes)?;
+        *self.counts.rows_in_mut(self.open) += block.count;
         Ok(())
     }
 }

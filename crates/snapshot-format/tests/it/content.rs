@@ -139,6 +139,8 @@ proptest! {
             expected.pop();
         }
         prop_assert_eq!(items, expected);
+        let counts = decoder.end().map(|decoded| decoded.map(|decoded| decoded.counts));
+        prop_assert_eq!(counts, Ok(counted.counts()));
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use std::convert::Infallible;
 
-use crate::common::{Refused, decode};
+use crate::common::{Refused, decode, vectors};
 use snapshot_format::{
     AmendableSink, ChunkPosition, CountedHeader, EncodeError, Encoded, Encoder, Entry, EntryBlock,
     EntryError, Epoch, EventId, FormatVersion, Framing, ObjectId, PerObjectBlobInfo, PerTable,
-    Record, SealedHeader, Sink, Table, TransactionDigest, ValueError, Versioned,
+    Record, SealedHeader, Sink, Table, TransactionDigest, ValueError, Versioned, VersionedDecoder,
 };
 use test_support::rows;
 
@@ -410,6 +410,8 @@ struct Disk {
     bytes: Vec<u8>,
     /// The byte that the disk loses when it is read again.
     lost: Option<usize>,
+    /// Whether the disk ignores bytes that overwrite others.
+    drops_amendments: bool,
     /// Bytes handed back at a time.
     slice: usize,
 }
@@ -424,6 +426,9 @@ impl Sink for Disk {
 
 impl AmendableSink for Disk {
     fn amend(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Infallible> {
+        if self.drops_amendments {
+            return Ok(());
+        }
         self.bytes.amend(offset, bytes)
     }
 
@@ -445,6 +450,7 @@ fn counted_later(
     let disk = Disk {
         bytes: Vec::new(),
         lost,
+        drops_amendments: false,
         slice,
     };
     let mut encoder = Encoder::counted_later_versioned(disk, &counted_header(), FormatVersion::V1)?;
@@ -486,16 +492,46 @@ fn counts_that_come_later_make_the_same_snapshot() {
 #[test]
 fn a_sink_that_gives_back_other_bytes_is_found_out() {
     let size = counted_later(None, 100).unwrap().sink.bytes.len();
-    for lost in (0..size).step_by(13).chain([size - 1]) {
-        let outcome = counted_later(Some(lost), 100).map(|encoded| encoded.digest);
-        // A bit of a count is the only one that was not there before; the decoder judges it.
-        let is_count = outcome.is_ok();
-        assert!(!is_count || decode(&counted_later(Some(lost), 100).unwrap().sink.bytes).is_err());
-        if !is_count {
+    // The first 250 bytes have two counts, and the last 8 are the third.
+    let offsets = (0..250)
+        .chain((250..size).step_by(13))
+        .chain(size - 8..size);
+    for lost in offsets {
+        for slice in [3, 100] {
+            let outcome = counted_later(Some(lost), slice).map(|encoded| encoded.digest);
             assert!(
                 matches!(outcome, Err(EncodeError::ReadAgain { .. })),
                 "{lost}: {outcome:?}"
             );
         }
+    }
+}
+
+#[test]
+fn read_back_detects_a_lost_count_in_every_section() {
+    let typical = vectors::bytes_v2("accept/counted-typical.bin");
+    for section in FormatVersion::V2.sections(Framing::Counted) {
+        let disk = Disk {
+            bytes: Vec::new(),
+            lost: None,
+            drops_amendments: true,
+            slice: usize::MAX,
+        };
+        let mut encoder =
+            Encoder::counted_later_versioned(disk, &counted_header(), FormatVersion::V2).unwrap();
+        let pushed = VersionedDecoder::new().push(&typical, |item| {
+            if let Some(row) = item.row()
+                && row.section == section
+            {
+                encoder.row(&row).unwrap();
+            }
+        });
+        pushed.unwrap();
+
+        let error = encoder.finish_versioned().err();
+        assert!(
+            matches!(error, Some(EncodeError::ReadAgain { .. })),
+            "{section}: {error:?}"
+        );
     }
 }

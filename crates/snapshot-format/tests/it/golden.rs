@@ -172,6 +172,7 @@ fn key(byte: u8) -> ObjectId {
 // program.
 #[test]
 fn the_encoder_writes_the_sealed_file_that_was_assembled_by_hand() {
+    test_support::golden::explain_failure();
     let content = Content {
         header: Header::Sealed(SealedHeader {
             epoch: Epoch(12),
@@ -213,6 +214,7 @@ fn the_encoder_writes_the_sealed_file_that_was_assembled_by_hand() {
 // SF-030, SF-040, SF-060, SF-100
 #[test]
 fn the_encoder_writes_the_counted_file_that_was_assembled_by_hand() {
+    test_support::golden::explain_failure();
     let content = Content {
         header: Header::Counted(CountedHeader {
             epoch: Epoch(12),
@@ -274,4 +276,32 @@ fn by_hand_v2(header: Header) -> Content {
 fn upstream_vector_has_upstream_digest() {
     let content = Content::decode(&vectors::bytes_v2("accept/counted-upstream.bin")).unwrap();
     assert_eq!(content.encode().digest.to_string(), "0e8c2c7389687df5");
+}
+
+#[test]
+fn specification_shows_the_smallest_vector() {
+    let specification = include_str!("../../../../docs/format.md");
+    let (_, example) = specification
+        .split_once("\n### The smallest file\n")
+        .expect("a heading");
+    let (text, example) = example.split_once("```text\n").expect("a listing");
+    let (listing, _) = example.split_once("```").expect("its end");
+
+    // After the headings, each line has an offset, hex digits and an explanation.
+    let mut bytes = Vec::new();
+    for line in listing.lines().skip(1) {
+        let mut columns = line.split_whitespace();
+        let offset = columns.next().expect("an offset");
+        assert_eq!(offset, bytes.len().to_string(), "{line}");
+        bytes.extend(hex::decode(columns.next().expect("bytes")).expect("hex digits"));
+    }
+
+    let accepted = vectors::accepted();
+    let smallest = accepted.iter().min_by_key(|vector| vector.bytes.len());
+    let smallest = smallest.expect("a vector");
+    assert_eq!(bytes, smallest.bytes);
+    let size = format!("{} bytes", bytes.len());
+    for fact in [&smallest.file, &size, &smallest.outcome] {
+        assert!(text.contains(fact), "{fact} is not in: {text}");
+    }
 }

@@ -78,12 +78,8 @@ fn sections_of_a_newer_version_are_not_in_the_digest_of_an_older_one() {
         pushed.expect("a snapshot");
         hasher
     };
-    let old = hashed(include_bytes!(
-        "../../../../golden-vectors/v1/accept/sealed-typical.bin"
-    ));
-    let new = hashed(include_bytes!(
-        "../../../../golden-vectors/v2/accept/sealed-typical.bin"
-    ));
+    let old = hashed(&vectors::bytes("accept/sealed-typical.bin"));
+    let new = hashed(&vectors::bytes_v2("accept/sealed-typical.bin"));
 
     assert_eq!(new.digest_in(FormatVersion::V1), old.finish());
     assert_ne!(new.digest_in(FormatVersion::V1), new.clone().finish());

@@ -30,7 +30,7 @@ impl Vector {
 }
 
 pub(crate) fn directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../golden-vectors")
+    test_support::golden::path("")
 }
 
 /// All vectors, in the order of the manifests.

@@ -1,9 +1,11 @@
 //! Deprecated names that released programs use. Each is an adapter to a current function, for a
 //! caller that knows only format version 1. They are hidden from the documentation.
 
-use crate::chunk::{ChunkError, ChunkPlan};
-use crate::content::ContentHasher;
-use crate::decode::{Decoded, Event, FallibleCallback, Status, VersionedDecoder};
+use super::callback::FallibleCallback;
+use super::chunk::{ChunkError, ChunkPlan};
+use super::content::ContentHasher;
+use super::decoder::VersionedDecoder;
+use crate::decode::{Decoded, Event, Status};
 use crate::encode::{AmendableSink, Encoded, Encoder, Sink};
 use crate::error::{DecodeError, EncodeError};
 use crate::framing::Framing;

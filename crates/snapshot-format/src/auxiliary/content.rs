@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 
 use blake3::Hasher;
 
-use crate::decode::{Event, Item, VersionedDecoder};
-use crate::digest::digest256;
+use super::text::digest256;
+use super::validated::Scanner;
+use crate::decode::{Event, Item};
 use crate::framing::Framing;
 use crate::id::ObjectId;
 use crate::section::SectionId;
@@ -152,7 +153,7 @@ impl RangeHasher {
 #[derive(Clone, Debug)]
 pub struct ContentHasher {
     sections: Sections,
-    file: VersionedDecoder,
+    file: Scanner,
 }
 
 #[derive(Clone, Debug)]
@@ -186,15 +187,16 @@ impl ContentHasher {
                 version: FormatVersion::V1,
                 hashers,
             },
-            file: VersionedDecoder::of_validated(),
+            file: Scanner::new(),
         }
     }
 
     /// Hashes the rows in the next slice of a snapshot file of any version. The input is not
-    /// validated: the digest is correct only if a [`VersionedDecoder`] accepts the file.
+    /// validated: the digest is correct only if a [`VersionedDecoder`](crate::VersionedDecoder)
+    /// accepts the file.
     pub fn file(&mut self, bytes: &[u8]) {
         // The decoder that validates the file reports this error to the caller.
-        let _ = self.file.push(
+        let _ = self.file.push_without_digest(
             bytes,
             #[inline(always)]
             |item| self.sections.item(&item),

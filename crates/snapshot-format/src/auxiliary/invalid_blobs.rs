@@ -7,17 +7,17 @@
 
 use alloc::vec::Vec;
 
-use crate::digest::digest256;
+use super::text::digest256;
 use crate::id::{BlobId, Epoch, EventId, TransactionDigest};
 use crate::record::InvalidBlob;
 
-/// The context string from which BLAKE3 derives the key for lists of invalid blobs.
+/// SF-111: the context string from which BLAKE3 derives the key for lists of invalid blobs.
 const CONTEXT: &str = "blob-snapshot invalid blobs v1";
 
-/// The version of a list that has only the blobs with a certified object.
+/// The version of a list that has only the blobs with a certified object (SF-110).
 const PARTIAL: u32 = 1;
 
-/// The version of a list that has every invalid blob.
+/// The version of a list that has every invalid blob (SF-119).
 const COMPLETE: u32 = 2;
 
 /// Bytes of a list before its entries: magic, version, epoch and count.
@@ -196,7 +196,7 @@ impl InvalidBlobs {
         bytes
     }
 
-    /// Decodes a file. Only the canonical encoding is accepted.
+    /// Decodes a file. Only the canonical encoding is accepted (SF-112).
     ///
     /// # Errors
     ///
@@ -204,10 +204,12 @@ impl InvalidBlobs {
     pub fn decode(file: &[u8]) -> Result<Self, InvalidBlobsDecodeError> {
         let mut reader = ListReader { file, rest: file };
         let magic = reader.u32()?;
+        // SF-071
         if magic != Self::MAGIC {
             return Err(InvalidBlobsDecodeError::WrongMagic { got: magic });
         }
         let version = reader.u32()?;
+        // SF-113
         if !matches!(version, PARTIAL | COMPLETE) {
             return Err(InvalidBlobsDecodeError::UnknownVersion { got: version });
         }
@@ -243,6 +245,7 @@ impl InvalidBlobs {
         let (body, _) = file.split_at(file.len() - reader.rest.len());
         let expected = digest(body);
         let got = InvalidBlobsDigest(reader.array()?);
+        // SF-117
         if got != expected {
             return Err(InvalidBlobsDecodeError::DigestMismatch {
                 offset,
@@ -250,6 +253,7 @@ impl InvalidBlobs {
                 got,
             });
         }
+        // SF-118
         if !reader.rest.is_empty() {
             return Err(InvalidBlobsDecodeError::TrailingBytes {
                 offset: reader.offset(),
@@ -268,7 +272,12 @@ impl InvalidBlobs {
         digest(&self.encode_body())
     }
 
-    /// Encodes everything except the digest.
+    /// Encodes everything except the digest. All numbers are big-endian.
+    ///
+    /// ```text
+    /// file  := magic version epoch count entry* digest        `count` entries
+    /// entry := blob_id invalid_epoch tx_digest event_seq
+    /// ```
     fn encode_body(&self) -> Vec<u8> {
         let len = HEADER_LEN + self.blobs.len() * ENTRY_LEN + DIGEST_LEN;
         let mut bytes = Vec::with_capacity(len);
@@ -295,9 +304,11 @@ fn admit(
 ) -> Result<(), InvalidBlobsError> {
     let blob_id = blob.blob_id;
     match previous {
+        // SF-114
         Some(previous) if previous >= blob_id => {
             Err(InvalidBlobsError::NotIncreasing { previous, blob_id })
         }
+        // SF-115
         _ if blob.epoch >= epoch => Err(InvalidBlobsError::NotBefore {
             blob_id,
             got: blob.epoch,
@@ -323,6 +334,7 @@ impl ListReader<'_> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], InvalidBlobsDecodeError> {
+        // SF-116
         let end = InvalidBlobsDecodeError::UnexpectedEnd {
             offset: self.file.len() as u64,
         };

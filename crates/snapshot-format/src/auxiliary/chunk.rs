@@ -3,12 +3,12 @@
 //!
 //! The decoder reads each chunk like any other file. The caller finds and reads the files.
 
+use super::size::{empty_size, entry_size};
 use crate::decode::{Event, Item};
 use crate::framing::Framing;
 use crate::header::{ChunkPosition, Header, SealedHeader};
 use crate::id::{BlobId, ObjectId};
 use crate::section::{RawRow, SectionId};
-use crate::size::{empty_size, entry_size};
 use crate::table::Table;
 use crate::version::FormatVersion;
 
@@ -97,7 +97,7 @@ pub struct ChunkPlan {
 
 impl ChunkPlan {
     /// Creates a plan for a snapshot of `version`, with chunks of at most `limit` bytes. A mark
-    /// counts as an entry.
+    /// counts as an entry (SF-051).
     ///
     /// # Errors
     ///
@@ -207,6 +207,7 @@ impl ChunkSet {
     /// See [`Self::admit`].
     pub fn admit_item(&mut self, item: &Item<'_>) -> Result<(), ChunkError> {
         match *item {
+            // SF-051: all chunks have the same version.
             Item::Version(got) => match *self.version.get_or_insert(got) {
                 expected if expected != got => Err(ChunkError::Version { expected, got }),
                 _ => Ok(()),
@@ -216,7 +217,8 @@ impl ChunkSet {
         }
     }
 
-    /// Finishes the check and returns the header of the joined snapshot.
+    /// Finishes the check and returns the header of the joined snapshot. SF-050: only all chunks
+    /// together are a complete snapshot.
     ///
     /// # Errors
     ///

@@ -2,8 +2,9 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::convert::Infallible;
 
-use crate::encode::{CountingSink, Encoder};
+use crate::encode::{Encoder, Sink, emit};
 use crate::framing::Framing;
 use crate::header::{ChunkPosition, CountedHeader, Header, SealedHeader};
 use crate::id::{Epoch, EventId, TransactionDigest};
@@ -12,8 +13,24 @@ use crate::record::{InvalidBlob, PerObjectBlobInfo, PerObjectPooledBlobInfo, Sto
 use crate::table::{PerTable, Table};
 use crate::version::{FormatVersion, Versioned};
 
+/// A sink that only counts bytes, to estimate a size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CountingSink {
+    /// The number of bytes written.
+    pub bytes: u64,
+}
+
+impl Sink for CountingSink {
+    type Error = Infallible;
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        self.bytes += bytes.len() as u64;
+        Ok(())
+    }
+}
+
 /// Length in bytes of a snapshot of `version` with `header` and no entries.
-pub(crate) fn empty_size(header: &Header, version: FormatVersion) -> u64 {
+pub(super) fn empty_size(header: &Header, version: FormatVersion) -> u64 {
     let sink = CountingSink::default();
     let encoder = match header {
         Header::Sealed(header) => {
@@ -32,9 +49,9 @@ pub(crate) fn empty_size(header: &Header, version: FormatVersion) -> u64 {
 }
 
 /// Length in bytes of a framed entry whose value has `value_len` bytes.
-pub(crate) fn entry_size(framing: Framing, value_len: usize) -> u64 {
+pub(super) fn entry_size(framing: Framing, value_len: usize) -> u64 {
     let mut bytes = Vec::new();
-    framing.put_entry(&mut bytes, &[0; KEY_LEN], &vec![0; value_len]);
+    emit::entry(&mut bytes, framing, &[0; KEY_LEN], &vec![0; value_len]);
     bytes.len() as u64
 }
 
