@@ -24,7 +24,7 @@ pub(super) struct Module {
     /// The paths that the code needs. A name that is only re-exported is not among them.
     pub(super) imports: BTreeSet<ModulePath>,
     /// The path behind each name that `use` or `pub use` brings into scope.
-    aliases: BTreeMap<String, ModulePath>,
+    pub(super) aliases: BTreeMap<String, ModulePath>,
 }
 
 impl Crate {

@@ -6,6 +6,7 @@
 
 mod cycles;
 mod dependencies;
+mod fence;
 mod imports;
 mod interface;
 mod one_rocksdb;
@@ -40,6 +41,11 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "wait for the event, not for a time",
     ),
     (
+        r"\.\./golden-vectors",
+        "crates/*/tests/*.rs",
+        "use `test_support::golden`, so that a failure says that the bytes are released",
+    ),
+    (
         r"^\s*matches!\(.*\);$",
         "*.rs",
         "asserts nothing; write `assert!(matches!(..))`",
@@ -58,6 +64,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     mistakes.extend(interface::check(sh)?);
     mistakes.extend(one_rocksdb::check(sh)?);
     mistakes.extend(cycles::check(sh)?);
+    mistakes.extend(fence::check(sh)?);
     mistakes.extend(forbidden(sh)?);
     ensure!(mistakes.is_empty(), "\n{}", mistakes.join("\n"));
     Ok(())

@@ -11,7 +11,7 @@ use crate::repo::search;
 /// An ID, which may be part of a function's name.
 const ID: &str = r"(?<![A-Za-z0-9])(SF-|sf_)\d{3}(?!\d)";
 
-const DOCUMENT: &str = "docs/format.md";
+pub(super) const DOCUMENT: &str = "docs/format.md";
 
 /// The files in which naming a requirement counts as testing it. Manifests list those that each
 /// vector shows.
@@ -21,16 +21,19 @@ const TESTS: [&str; 3] = [
     "golden-vectors/*/MANIFEST",
 ];
 
+/// The IDs that `files` name.
+pub(super) fn ids(sh: &Shell, files: &[&str]) -> Result<BTreeSet<String>> {
+    let found = search(sh, &["-ohP", ID], files)?;
+    Ok(found
+        .lines()
+        .map(|id| id.to_uppercase().replace('_', "-"))
+        .collect())
+}
+
 pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
-    let ids = |files: &[&str]| -> Result<BTreeSet<String>> {
-        let found = search(sh, &["-ohP", ID], files)?;
-        Ok(found
-            .lines()
-            .map(|id| id.to_uppercase().replace('_', "-"))
-            .collect())
-    };
-    let (defined, tested) = (ids(&[DOCUMENT])?, ids(&TESTS)?);
-    let named = ids(&["*.rs", "*.py", "*.md", "*.txt", "MANIFEST"])?;
+    let defined = ids(sh, &[DOCUMENT])?;
+    let tested = ids(sh, &TESTS)?;
+    let named = ids(sh, &["*.rs", "*.py", "*.md", "*.txt", "MANIFEST"])?;
     let mut mistakes = Vec::new();
     if defined.is_empty() {
         mistakes.push(format!("{DOCUMENT} defines no requirement"));

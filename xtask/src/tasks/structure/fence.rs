@@ -1,0 +1,197 @@
+//! Checks the fence around the audited part of `snapshot-format`, which is every module outside
+//! `auxiliary/`: the part imports nothing from there, the front page lists its files, and each
+//! requirement leads to its code.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use xshell::Shell;
+
+use super::imports::{Crate, Module};
+use super::requirements::{DOCUMENT, ids};
+
+const SOURCE: &str = "crates/snapshot-format/src";
+const FRONT_PAGE: &str = "crates/snapshot-format/src/lib.rs";
+const AUXILIARY: &str = "auxiliary";
+
+/// The headings on the front page before and after the list of audited files.
+const AUDIT: &str = "//! # Audit\n";
+const OUTSIDE: &str = "//! ## Outside the audit\n";
+
+pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
+    let source = Crate::read(sh, FRONT_PAGE.as_ref())?;
+    let mut mistakes = Vec::new();
+    let mut audited = BTreeSet::new();
+    for (path, module) in &source.modules {
+        // The root only declares modules and re-exports their names.
+        if path.first().is_some_and(|name| name != AUXILIARY) {
+            mistakes.extend(crossings(&source, path, module));
+            audited.insert(module.file.display().to_string());
+        }
+    }
+    mistakes.extend(check_front_page(sh, &audited)?);
+    mistakes.extend(check_requirements(sh, &audited)?);
+    Ok(mistakes)
+}
+
+/// Finds the names from `auxiliary/` that the audited module at `path` uses or re-exports.
+fn crossings(source: &Crate, path: &[String], module: &Module) -> Vec<String> {
+    let names: BTreeSet<_> = module
+        .imports
+        .iter()
+        .chain(module.aliases.values())
+        .collect();
+    let mut mistakes = Vec::new();
+    for name in names {
+        let is_outside = match source.definition(path, name) {
+            // A glob of the root brings in all that the root re-exports.
+            Some(defining) => defining.first().is_none_or(|first| first == AUXILIARY),
+            // A module itself has no definition.
+            None => name.iter().any(|step| step == AUXILIARY),
+        };
+        if is_outside {
+            mistakes.push(format!(
+                "{} uses {}: audited code must import only audited modules; move one of the two",
+                module.file.display(),
+                name.join("::")
+            ));
+        }
+    }
+    mistakes
+}
+
+/// Checks that the front page lists exactly the `audited` files, and that its other paths exist.
+fn check_front_page(sh: &Shell, audited: &BTreeSet<String>) -> Result<Vec<String>> {
+    let page = sh.read_file(FRONT_PAGE)?;
+    let (_, audit) = page.split_once(AUDIT).unwrap_or_default();
+    let (inside, outside) = audit.split_once(OUTSIDE).unwrap_or((audit, ""));
+    let listed: BTreeSet<String> = quoted(inside)
+        .filter(|name| name.ends_with(".rs"))
+        .map(|name| format!("{SOURCE}/{name}"))
+        .collect();
+
+    let mut mistakes = Vec::new();
+    for file in audited.difference(&listed) {
+        mistakes.push(format!(
+            "{file} is not listed under \"Audit\" in {FRONT_PAGE}; add it there, or move it to \
+             {AUXILIARY}/"
+        ));
+    }
+    for file in listed.difference(audited) {
+        mistakes.push(format!("{FRONT_PAGE} lists {file}, which is not audited"));
+    }
+    for name in quoted(outside).filter(|name| name.contains('/')) {
+        let exists = |directory| sh.path_exists(format!("{directory}/{name}"));
+        if !exists(SOURCE) && !exists("crates") {
+            mistakes.push(format!("{FRONT_PAGE} names {name}, which does not exist"));
+        }
+    }
+    Ok(mistakes)
+}
+
+/// The words between backticks.
+fn quoted(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+/// Checks that each requirement is named in an `audited` file, or else both in `auxiliary/` and on
+/// the front page.
+fn check_requirements(sh: &Shell, audited: &BTreeSet<String>) -> Result<Vec<String>> {
+    let audited: Vec<&str> = audited.iter().map(String::as_str).collect();
+    let inside = ids(sh, &audited)?;
+    let outside = ids(sh, &[&format!("{SOURCE}/{AUXILIARY}")])?;
+    let on_front_page = ids(sh, &[FRONT_PAGE])?;
+
+    let mut mistakes = Vec::new();
+    for id in ids(sh, &[DOCUMENT])?.difference(&inside) {
+        if !outside.contains(id) {
+            mistakes.push(format!(
+                "{id} of {DOCUMENT} is in no module of {SOURCE}; name it above its code"
+            ));
+        } else if !on_front_page.contains(id) {
+            mistakes.push(format!(
+                "{id} is only in {AUXILIARY}/; say so in {FRONT_PAGE}, or name it in audited code"
+            ));
+        }
+    }
+    Ok(mistakes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::mistakes;
+    use super::*;
+
+    const LIST: &str = "//! # Audit\n//! `a.rs`, `b.rs`\n//! ## Outside the audit\n";
+
+    /// The mistakes in a crate with the audited modules `a` and `b`, and `auxiliary::text`.
+    fn found(front_page: &str, a: &str, text: &str, document: &str) -> Vec<String> {
+        let modules = "mod a; mod auxiliary; mod b; pub use {auxiliary::text::Text, b::B};";
+        let root = format!("{front_page}\n{modules}");
+        let [a_file, b_file, auxiliary, text_file] =
+            ["a.rs", "b.rs", "auxiliary/mod.rs", "auxiliary/text.rs"]
+                .map(|name| format!("{SOURCE}/{name}"));
+        let files = [
+            (FRONT_PAGE, root.as_str()),
+            (&a_file, a),
+            (&b_file, "pub struct B;"),
+            (&auxiliary, "pub(crate) mod text;"),
+            (&text_file, text),
+            (DOCUMENT, document),
+        ];
+        mistakes(check, &files)
+    }
+
+    #[track_caller]
+    fn assert_one(found: &[String], expected: &str) {
+        assert!(
+            matches!(found, [mistake] if mistake.contains(expected)),
+            "{found:?}"
+        );
+    }
+
+    #[test]
+    fn fence_rejects_every_way_to_import_auxiliary_code() {
+        for a in [
+            "use crate::auxiliary::text::Text;",
+            "use crate::auxiliary::text;",
+            "use crate::auxiliary as other;",
+            "use crate::Text;",
+            "use super::{B, Text as Other};",
+            "use crate::*;",
+            "pub use crate::Text;",
+            "fn f() { crate::Text::new(); }",
+            "fn f() { assert!(crate::auxiliary::text::g()); }",
+            "crate::auxiliary::text::declare!();",
+        ] {
+            assert_one(&found(LIST, a, "", ""), "src/a.rs uses ");
+        }
+    }
+
+    #[test]
+    fn fence_allows_imports_of_audited_code_and_links() {
+        let a = "/// [`crate::Text`]\nuse crate::B; use crate::b::B as C; use core::fmt;";
+        assert_eq!(found(LIST, a, "use crate::a::A;", ""), [""; 0]);
+    }
+
+    #[test]
+    fn fence_keeps_the_front_page_complete() {
+        for (old, new, expected) in [
+            (", `b.rs`", "", "src/b.rs is not listed"),
+            ("`b.rs`", "`b.rs` `c.rs`", "c.rs, which is not audited"),
+            ("audit\n", "audit\n//! `x/y.rs`", "x/y.rs, which does not"),
+        ] {
+            assert_one(&found(&LIST.replace(old, new), "", "", ""), expected);
+        }
+    }
+
+    #[test]
+    fn fence_leads_from_each_requirement_to_its_code() {
+        let id = "// SF-001";
+        let page = format!("{LIST}//! SF-001");
+        assert_eq!(found(LIST, id, "", id), [""; 0]);
+        assert_eq!(found(&page, "", id, id), [""; 0]);
+        assert_one(&found(&page, "", "", id), "is in no module");
+        assert_one(&found(LIST, "", id, id), "is only in auxiliary/");
+    }
+}
