@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
 
 use snapshot_format::{DecodeError, FormatVersion, Framing, Header, VersionedDecoder};
 
@@ -44,8 +43,7 @@ impl Vector {
     }
 
     pub(super) fn with_chunks(version: FormatVersion) -> Vec<Self> {
-        let directory = format!("../../golden-vectors/v{version}/accept");
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+        let directory = test_support::golden::path(&format!("v{version}/accept"));
         names(&directory)
             .iter()
             .filter(|name| name.ends_with(".bin"))
