@@ -59,8 +59,8 @@
 //! - [`ContentHasher`] computes the content digest, which covers only the rows and is used to
 //!   compare snapshots.
 //! - [`InvalidBlobs`] is the list of invalid blobs that accompanies a version 1 snapshot.
-//! - [`SectionId::read_fields`] reads a value of any variant, and [`Record`] is a typed value of the
-//!   first variant. [`ObjectId`], [`BlobId`] and [`EventId`] are identifiers.
+//! - [`SectionId::read_fields`] reads a value of any variant, and [`Record`] is a typed value of
+//!   the first variant. [`ObjectId`], [`BlobId`] and [`EventId`] are identifiers.
 //!
 //! Decoding errors report the section, the byte offset and the expected value.
 //!

@@ -155,8 +155,8 @@ impl CommonFields {
 }
 
 impl Versioned<Header> {
-    /// The fields that a header of any framing and version can have, by name and as text. A value is
-    /// `None` if this header lacks the field, or says that it is unknown.
+    /// The fields that a header of any framing and version can have, by name and as text. A value
+    /// is `None` if this header lacks the field, or says that it is unknown.
     #[must_use]
     pub fn fields(&self) -> Vec<(&'static str, Option<String>)> {
         // The pattern has no `..`, so that the compiler reports a field that a new version adds.

@@ -2,7 +2,7 @@
 //!
 //! [`diff_any`] pairs the rows of both snapshots. `collector` counts the differences, in bounded
 //! memory, and asks `class` for the kind of each; `history` keeps the ages of rows. `cause` draws
-//! conclusions from the counts, and puts them into sentences.
+//! conclusions from the counts, and `sentences` describes them.
 
 mod cause;
 mod class;
@@ -10,6 +10,7 @@ mod closed;
 mod collector;
 mod history;
 mod pair;
+mod sentences;
 mod summary;
 
 pub use cause::{Cause, Reading};
