@@ -164,7 +164,7 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
         left_out: printer.left_out,
         tables: differences.any_tables(),
         causes: compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown),
-        header: compared.differences.header,
+        header: differences.header_changes().to_vec(),
         not_compared: printer.not_compared,
     })
 }

@@ -32,7 +32,9 @@ use crate::version::{FormatVersion, Versioned};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
-pub struct VersionedDecoder(Kind);
+pub struct VersionedDecoder {
+    kind: Kind,
+}
 
 #[derive(Clone, Debug)]
 enum Kind {
@@ -50,13 +52,17 @@ impl VersionedDecoder {
     /// Creates a decoder that detects the framing.
     #[must_use]
     pub fn new() -> Self {
-        Self(Kind::Strict(StrictDecoder::new(None)))
+        Self {
+            kind: Kind::Strict(StrictDecoder::new(None)),
+        }
     }
 
     /// Creates a decoder that accepts only `framing`.
     #[must_use]
     pub fn expecting(framing: Framing) -> Self {
-        Self(Kind::Strict(StrictDecoder::new(Some(framing))))
+        Self {
+            kind: Kind::Strict(StrictDecoder::new(Some(framing))),
+        }
     }
 
     /// Creates a decoder that extracts rows without validating them. Use it only for a file that
@@ -67,13 +73,15 @@ impl VersionedDecoder {
     /// shows that the file is complete. The digest covers the counts as they are in the input.
     #[must_use]
     pub fn of_validated() -> Self {
-        Self(Kind::OfValidated(Scanner::new()))
+        Self {
+            kind: Kind::OfValidated(Scanner::new()),
+        }
     }
 
     /// Rejects versions above `newest`, for a caller that cannot represent them.
     #[must_use]
     pub const fn up_to(mut self, newest: FormatVersion) -> Self {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Strict(decoder) => decoder.up_to(newest),
             Kind::OfValidated(scanner) => scanner.up_to(newest),
         }
@@ -91,7 +99,7 @@ impl VersionedDecoder {
         input: &[u8],
         mut on_item: impl FnMut(Item<'_>),
     ) -> Result<Status, DecodeError> {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Strict(decoder) => decoder.push(input, &mut on_item),
             Kind::OfValidated(scanner) => scanner.push(input, &mut on_item),
         }
@@ -100,7 +108,7 @@ impl VersionedDecoder {
     /// The header and the version, as soon as they are decoded.
     #[must_use]
     pub fn header(&self) -> Option<Versioned<Header>> {
-        match &self.0 {
+        match &self.kind {
             Kind::Strict(decoder) => decoder.header(),
             Kind::OfValidated(scanner) => scanner.header(),
         }
@@ -109,7 +117,7 @@ impl VersionedDecoder {
     /// Bytes received so far.
     #[must_use]
     pub const fn received(&self) -> u64 {
-        match &self.0 {
+        match &self.kind {
             Kind::Strict(decoder) => decoder.received(),
             Kind::OfValidated(scanner) => scanner.received(),
         }
@@ -121,7 +129,7 @@ impl VersionedDecoder {
     ///
     /// If the snapshot is truncated or an earlier call failed.
     pub fn end(self) -> Result<Versioned<Decoded>, DecodeError> {
-        match self.0 {
+        match self.kind {
             Kind::Strict(decoder) => decoder.end(),
             Kind::OfValidated(scanner) => scanner.end(),
         }

@@ -25,8 +25,7 @@ pub struct VersionedSummary {
     pub versions: Sides<FormatVersion>,
     /// The differences in the marks; `None` unless both sides have a version with marks.
     pub marks: Option<TableSummary>,
-    /// The fields in which the headers contradict each other, in any version.
-    pub header: Vec<AnyHeaderChange>,
+    pub(super) header: Vec<AnyHeaderChange>,
     /// The rows that both sides have, for each field that differs in any variant.
     pub(super) fields: BTreeMap<AnyTable, RowsByField>,
     /// As [`Irregularities::fields`], in any variant.
@@ -146,6 +145,12 @@ impl TableSummary {
 }
 
 impl VersionedSummary {
+    /// The fields in which the headers contradict each other, in any version.
+    #[must_use]
+    pub fn header_changes(&self) -> &[AnyHeaderChange] {
+        &self.header
+    }
+
     /// The differences in each table that was compared.
     #[must_use]
     pub fn tables(&self) -> Tables<TableSummary> {

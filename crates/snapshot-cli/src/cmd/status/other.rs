@@ -176,7 +176,7 @@ impl Other {
         lines.append(&mut rows);
 
         let summary = &compared.differences;
-        for change in &summary.header {
+        for change in summary.header_changes() {
             lines.push(format!(
                 "header: {} {} -> {}",
                 change.field, change.a, change.b
