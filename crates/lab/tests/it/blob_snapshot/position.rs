@@ -294,7 +294,9 @@ fn position_is_checked_against_the_header_options() {
         format!("create {db} -f -o s.bin --epoch 4 --next-event-index {next_event}")
     };
     nodes.runs_without_warning(&create("a", 183));
-    nodes.runs_without_warning(&create("b", 0));
+    // This node was killed, perhaps in a flush, which causes a warning of its own.
+    let (_, stderr) = nodes.run(&create("b", 0), 0);
+    assert!(!stderr.contains("the database is"), "{stderr}");
     assert_has(&nodes.run(&create("b", 183), 0).1, "skip or repeat events");
     let too_early = "create b -f -o s.bin --epoch 5 --next-event-index 244";
     assert_has(&nodes.run(too_early, 0).1, "skip or repeat events");
