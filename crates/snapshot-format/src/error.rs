@@ -278,7 +278,7 @@ pub enum EncodeError<E> {
     /// The sink failed.
     #[error("the sink failed")]
     Sink(#[source] E),
-    /// An earlier call failed, so the sink does not hold a valid prefix of a snapshot.
+    /// An earlier call failed, so the bytes in the sink must be discarded.
     #[error("an earlier call failed; start again with a new encoder")]
     Poisoned,
 }

@@ -75,9 +75,11 @@
 //! 1. `encode/emit.rs`: the grammar, and every byte that is not inside the header or a value.
 //! 2. `limits.rs`, `framing.rs`, `version.rs`, `table.rs`, `section.rs`: the constants, and the
 //!    sections of each version with their tags.
-//! 3. `id.rs`, `header.rs`: the bytes of identifiers and headers.
-//! 4. `record/per_object.rs`, `record/pooled.rs`, `record/storage_pool.rs`, `record/mark.rs`: the
-//!    fields of each value. `record/field.rs`, `record/mod.rs`, `value.rs`: their validation.
+//! 3. `id.rs`, `header.rs`: identifiers and headers, whose bytes the crate `bcs` derives from their
+//!    structs.
+//! 4. `value.rs`, `record/field.rs`, `record/per_object.rs`, `record/pooled.rs`,
+//!    `record/storage_pool.rs`, `record/mark.rs`, `record/mod.rs`: the fields of values. The
+//!    encoder validates a value from a table and copies its bytes; `bcs` encodes only a typed one.
 //! 5. `encode/block.rs`, `order.rs`: the checks that each row passes.
 //! 6. `encode/mod.rs`, `encode/sink.rs`, `digest.rs`: the order of the parts, and the file digest.
 //! 7. `encode/later.rs`: counts that are filled in at the end, and the read-back.
@@ -97,7 +99,7 @@
 //! not about the bytes of one snapshot:
 //!
 //! - `auxiliary/text.rs`: text forms, SF-001.
-//! - `auxiliary/chunk.rs`: sets of chunks, SF-051.
+//! - `auxiliary/any_header.rs`, `auxiliary/chunk.rs`: chunks, SF-050 and SF-051.
 //! - `auxiliary/invalid_blobs.rs`: the list of invalid blobs, SF-110, SF-111, SF-112, SF-113,
 //!   SF-114, SF-115, SF-116, SF-117, SF-118 and SF-119.
 //!
@@ -135,6 +137,7 @@ mod value;
 mod version;
 mod wire;
 
+pub use auxiliary::any_header::NotWhole;
 pub use auxiliary::callback::FallibleCallback;
 pub use auxiliary::chunk::{ChunkError, ChunkPlan, ChunkSet};
 #[doc(hidden)]
@@ -147,17 +150,18 @@ pub use auxiliary::invalid_blobs::{
 };
 pub use auxiliary::size::{CountingSink, marks_size, max_size, size};
 pub use auxiliary::text::ParseIdError;
+pub use auxiliary::typed::Record;
 pub use decode::{Decoded, Entry, Event, Item, Status};
 pub use digest::Digest;
 pub use encode::{AmendableSink, Encoded, Encoder, EntryBlock, Sink};
 pub use error::{DecodeError, EncodeError, EntryError};
 pub use framing::Framing;
-pub use header::{ChunkPosition, CountedHeader, EventCursor, Header, NotWhole, SealedHeader};
+pub use header::{ChunkPosition, CountedHeader, EventCursor, Header, SealedHeader};
 pub use id::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 pub use location::{Location, Section};
 pub use record::{
     FieldData, FieldKind, FieldSpec, InvalidBlob, PerObjectBlobInfo, PerObjectBlobInfoV1,
-    PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1, Record, StoragePoolInfo, StoragePoolInfoV1,
+    PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1, StoragePoolInfo, StoragePoolInfoV1,
     validate,
 };
 pub use section::{RawRow, SectionId};

@@ -5,7 +5,7 @@ use crate::id::{BlobId, ObjectId};
 /// The first four bytes of every snapshot, big-endian (SF-071).
 pub const MAGIC: u32 = 0xb10b_1f05;
 
-/// The format version used by functions that take no [`FormatVersion`](crate::FormatVersion).
+/// The number of the first format version, which deprecated functions without a version use.
 pub const VERSION: u32 = 1;
 
 /// Maximum header length in bytes (SF-079). The longest known header has 94.

@@ -129,7 +129,7 @@ const _: () = {
     assert!(SectionId::FIRST.tag(Framing::Counted) == 1);
 };
 
-/// Asserts that the tag of `section` is unique, and counts only sections that are at least as old.
+/// Asserts that the tag of `section` is unique, and is its position in the version that added it.
 const fn assert_tag_is_position(section: SectionId, framing: Framing) {
     let mut position = 0;
     let mut rest = SectionId::ALL;

@@ -1,8 +1,8 @@
 //! Makes the list of invalid blobs that belongs to a snapshot from a node's tables
 //! (`docs/format.md`, "The list of invalid blobs").
 //!
-//! A *complete* list has every blob that was found invalid before the snapshot. A *partial* list
-//! has only the invalid blobs with a certified object in the snapshot.
+//! A *complete* list has every blob that was found invalid before the snapshot (SF-119). A
+//! *partial* list has only the invalid blobs with a certified object in the snapshot (SF-110).
 //!
 //! All nodes build the same list. A row of `aggregate_blob_info` has the epoch in which the blob
 //! was reported invalid. The contract accepts a report only in the epoch that it names, and the
@@ -217,8 +217,8 @@ struct CertifiedObject {
     certified_epoch: Epoch,
 }
 
-/// The object in a row of a snapshot's table; `None` if the object is deleted or not certified, or
-/// the row is a storage pool.
+/// SF-110: the object in a row of a snapshot's table; `None` if the object is deleted or not
+/// certified, or the row is a storage pool.
 fn certified_object(table: Table, value: &[u8]) -> Result<Option<CertifiedObject>, ValueError> {
     let row = CommonFields::read(SectionId::Table(table), value)?;
     // A deleted object keeps its row until the next garbage collection.

@@ -2,6 +2,7 @@
 //!
 //! No module outside this directory may import it. The step `structure` enforces that.
 
+pub(crate) mod any_header;
 pub(crate) mod callback;
 pub(crate) mod chunk;
 pub(crate) mod compat;
@@ -11,4 +12,5 @@ pub(crate) mod fields;
 pub(crate) mod invalid_blobs;
 pub(crate) mod size;
 pub(crate) mod text;
+pub(crate) mod typed;
 mod validated;

@@ -3,10 +3,9 @@
 use crate::header::Header;
 use crate::id::{BlobId, ObjectId};
 use crate::limits::KEY_LEN;
-use crate::record::{InvalidBlob, Record};
+use crate::record::InvalidBlob;
 use crate::section::{RawRow, SectionId};
 use crate::table::Table;
-use crate::value::ValueError;
 use crate::version::FormatVersion;
 
 /// A decoded part of a snapshot of any version. Items are emitted in the order of these variants.
@@ -104,16 +103,5 @@ impl<'a> From<&Entry<'a>> for RawRow<'a> {
     #[inline]
     fn from(entry: &Entry<'a>) -> Self {
         Self::new(SectionId::Table(entry.table), entry.key, entry.value)
-    }
-}
-
-impl Entry<'_> {
-    /// Decodes the value.
-    ///
-    /// # Errors
-    ///
-    /// If the value is not in its first variant. [`SectionId::read_fields`] reads every variant.
-    pub fn record(&self) -> Result<Record, ValueError> {
-        Record::decode(self.table, self.value)
     }
 }

@@ -49,7 +49,8 @@ pub struct Decoded {
 /// off.
 ///
 /// SF-070: it accepts one byte string for each content. Each rule is named where it is checked.
-/// SF-092: no input makes it panic. The lints in `lib.rs` forbid indexing, `unwrap` and `panic!`.
+/// SF-092: no input makes it panic. Clippy rejects indexing, `unwrap` and `panic!` in this crate,
+/// and the fuzz target `decoder` looks for other panics.
 #[derive(Clone, Debug)]
 pub(crate) struct StrictDecoder {
     machine: Machine,

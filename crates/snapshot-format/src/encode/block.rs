@@ -34,7 +34,7 @@ impl RowBlock {
     }
 
     /// Appends a row of `section`. SF-093: this rejects each value (SF-080, SF-081) and each order
-    /// of keys (SF-077) that the decoder rejects, with the same code.
+    /// of keys (SF-077) that the decoder rejects, since both call the same functions.
     #[inline(always)]
     pub(super) fn push(
         &mut self,

@@ -16,10 +16,9 @@ use crate::digest::{Digest, RunningDigest};
 use crate::error::{EncodeError, RowError};
 use crate::framing::Framing;
 use crate::header::{CountedHeader, Header, SealedHeader};
-use crate::id::ObjectId;
 use crate::limits::{ENCODE_BUFFER, KEY_LEN};
 use crate::order::OrderGuard;
-use crate::record::{InvalidBlob, Record};
+use crate::record::InvalidBlob;
 use crate::section::{RawRow, SectionId};
 use crate::table::{PerTable, Table};
 use crate::version::{FormatVersion, Versioned};
@@ -43,7 +42,7 @@ pub struct Encoded<S> {
 ///
 /// Rows must come in the order of [`FormatVersion::sections`], and by key within a section.
 /// Sections may be empty. After an error, further calls return [`EncodeError::Poisoned`], and the
-/// sink holds no valid snapshot.
+/// caller must discard the bytes in the sink.
 ///
 /// ```
 /// use snapshot_format::{Encoder, Epoch, ObjectId, Record, SealedHeader, StoragePoolInfo};
@@ -188,15 +187,6 @@ impl<S: Sink> Encoder<S> {
             encoder.enter(SectionId::Table(table))?;
             encoder.push(sized_key(table, key)?, value)
         })
-    }
-
-    /// Appends a typed row to the table it belongs to.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::entry`].
-    pub fn record(&mut self, key: &ObjectId, record: &Record) -> Result<(), EncodeError<S::Error>> {
-        self.entry(record.table(), key.as_bytes(), &record.encode())
     }
 
     /// Appends a block of entries that are already framed and validated.
