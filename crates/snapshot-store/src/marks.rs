@@ -159,7 +159,7 @@ pub(crate) fn decode_mark(
             epoch,
             event_id: event,
         }),
-        _ => None,
+        BlobInfo::V1(BlobInfoV1::Valid(_)) | BlobInfo::V2(BlobInfoV2::Valid(_)) => None,
     })
 }
 
