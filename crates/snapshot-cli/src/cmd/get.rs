@@ -22,9 +22,10 @@ use crate::short_help::ShortHelp as _;
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints each matching row on one line: table, key and fields, or a JSON object with --json. In \
      a database, ",
-    "--object-id is a direct lookup, as is --blob-id with --table invalid_blobs. All other \
-     searches read and verify the ",
-    "entire input. The exit code is 1 if no row is found.\n",
+    "an ID that can only be a key in the selected tables is looked up directly, such as --blob-id \
+     with --table ",
+    "invalid_blobs. All other searches read and verify the entire input. The exit code is 1 if no \
+     row is found.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot get snapshot_epoch_11.bin --object-id 0x<64 hex digits>\n",
@@ -53,9 +54,10 @@ pub(crate) struct GetArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 struct Ids {
-    /// Find the blob object or storage pool with this object ID; can be repeated
+    /// Find the rows with this object ID, as their key or in a field other than storage_pool_id;
+    /// can be repeated
     #[arg(long = "object-id", value_name = "0xHEX")]
-    #[arg(short_help = "Find the blob object or storage pool with this object ID")]
+    #[arg(short_help = "Find the rows with this object ID")]
     objects: Vec<ObjectId>,
     /// Find all objects of this blob, and its row in invalid_blobs if there is one; can be repeated
     // URL-safe base64 may begin with a hyphen.

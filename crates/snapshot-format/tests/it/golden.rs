@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::hash::Hasher as _;
 
 use crate::common::vectors::{self, Vector};
-use crate::common::{Content, cause, decode};
+use crate::common::{Content, cause, decode, encode_again};
 use snapshot_format::{
     BlobId, ChunkPosition, CountedHeader, DecodeError, Epoch, EventCursor, EventId, Header,
     InvalidBlob, ObjectId, PerObjectBlobInfo, PerObjectBlobInfoV1, PerObjectPooledBlobInfo,
@@ -35,8 +35,7 @@ fn accepted_vectors_encode_to_themselves_with_the_digest_listed() {
             vector.file
         );
         assert_eq!(decoded.size, vector.bytes.len() as u64, "{}", vector.file);
-        let content = Content::decode(&vector.bytes).unwrap();
-        let encoded = content.encode();
+        let encoded = encode_again(&vector.bytes);
         assert_eq!(encoded.sink, vector.bytes, "{}", vector.file);
         assert_eq!(encoded.digest, decoded.digest, "{}", vector.file);
         assert_eq!(encoded.counts, decoded.counts, "{}", vector.file);

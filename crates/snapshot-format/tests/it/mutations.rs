@@ -14,13 +14,13 @@ use test_support::changes::{Change, try_changes, try_document};
 use test_support::sweep;
 
 use crate::common::vectors::{self, Vector};
-use crate::common::{Content, decode};
+use crate::common::{Owned, decode, encode_again, transcript};
 
 /// Tries changes to one vector.
 struct Trial<'a> {
     vector: &'a Vector,
     decoded: Versioned<Decoded>,
-    content: Content,
+    content: Vec<Owned>,
     /// Decoders that have the first bytes, each one more.
     prefixes: Vec<VersionedDecoder>,
     /// Where sections are, and the entries of each.
@@ -69,7 +69,7 @@ impl<'a> Trial<'a> {
         Self {
             vector,
             decoded,
-            content: Content::decode(&vector.bytes).unwrap(),
+            content: transcript([&vector.bytes[..]]).0,
             prefixes,
             lists,
         }
@@ -85,10 +85,10 @@ impl<'a> Trial<'a> {
         let is_cut = change.inserted.is_empty() && change.removed.end == self.vector.bytes.len();
         assert!(!self.vector.is_sealed() && !is_cut, "{}", what());
         let changed = change.apply(&self.vector.bytes);
-        let content = Content::decode(&changed).unwrap();
+        let content = transcript([&changed[..]]).0;
         assert_ne!(content, self.content, "{}", what());
         assert_ne!(decoded.digest, self.decoded.digest, "{}", what());
-        assert_eq!(content.bytes(), changed, "{}", what());
+        assert_eq!(encode_again(&changed).sink, changed, "{}", what());
         false
     }
 

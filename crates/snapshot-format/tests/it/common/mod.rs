@@ -8,7 +8,8 @@ use std::convert::Infallible;
 
 use snapshot_format::{
     DecodeError, Decoded, EncodeError, Encoded, Encoder, Event, FormatVersion, Framing, Header,
-    InvalidBlob, Item, ObjectId, PerTable, Record, Sink, Table, Versioned, VersionedDecoder,
+    InvalidBlob, Item, ObjectId, PerTable, Record, SectionId, Sink, Table, Versioned,
+    VersionedDecoder,
 };
 
 /// The content of a snapshot, apart from how it is framed in bytes.
@@ -88,6 +89,25 @@ impl Content {
     }
 }
 
+/// Decodes a file with rows of any variant, and encodes it again.
+pub(crate) fn encode_again(bytes: &[u8]) -> Encoded<Vec<u8>> {
+    let decoded = decode(bytes).unwrap();
+    let counts = decoded.map(|decoded| decoded.counts);
+    let mut encoder = begin(&decoded.header, counts, Vec::new()).unwrap();
+    let copy = |item: Item<'_>| {
+        // A typed value is serialized by serde, which checks the reader.
+        if let Item::Event(Event::Entry(entry)) = item
+            && let Ok(record) = entry.record()
+        {
+            encoder.record(&entry.key, &record).unwrap();
+        } else if let Some(row) = item.row() {
+            encoder.row(&row).unwrap();
+        }
+    };
+    decode_slices([bytes], copy).unwrap();
+    encoder.finish_versioned().unwrap().base
+}
+
 /// An encoder of the header's framing.
 pub(crate) fn begin<S: Sink>(
     header: &Header,
@@ -122,6 +142,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Versioned<Decoded>, DecodeError> {
 pub(crate) enum Owned {
     Version(FormatVersion),
     Mark(InvalidBlob),
+    Row(SectionId, ObjectId, Vec<u8>),
     Header(Header),
     SectionStart(Table),
     Entry(Table, ObjectId, Vec<u8>),
@@ -145,6 +166,7 @@ impl From<Item<'_>> for Owned {
             Item::Version(version) => Self::Version(version),
             Item::Event(event) => event.into(),
             Item::Mark(mark) => Self::Mark(mark),
+            Item::Row(row) => Self::Row(row.section, row.key, row.value().to_vec()),
             _ => panic!("unknown item {item:?}"),
         }
     }
