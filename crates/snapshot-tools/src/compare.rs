@@ -40,7 +40,7 @@ pub struct VersionedEpoch {
     /// The inputs grouped by their rows; by their common tables if `versions_differ`.
     #[serde(flatten)]
     pub vote: Vote,
-    /// Inputs whose header contradicts the header of the first input of the first group.
+    /// Inputs whose header contradicts another header.
     #[serde(rename = "headers")]
     pub any_headers: Vec<AnyHeaderOutlier>,
     /// As `any_headers`, with only the fields of versions 1 and 2.
@@ -99,11 +99,13 @@ pub struct Unsaid {
     pub fields: Vec<&'static str>,
 }
 
-/// An input whose header differs from the header of the first input of the first group.
+/// An input whose header differs from the header of another input.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct AnyHeaderOutlier {
     pub input: usize,
+    /// The other input: the first input of the first group, or else the first with these fields.
+    pub reference: usize,
     /// The fields that differ. `b` is the value of this input.
     pub fields: Vec<AnyHeaderChange>,
 }
@@ -241,18 +243,18 @@ fn facts(print: &VersionedFingerprint) -> HeaderFacts {
 fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
     let versions_differ = by_key(members, |(_, print)| print.version()).len() > 1;
     let (rows, first) = vote(members);
-    let reference = first.first().map(|(_, print)| facts(print));
     let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
-    let (mut headers, mut unsaid) = (Vec::new(), Vec::new());
+    let mut unsaid = Vec::new();
     for (&(input, _), facts) in members.iter().zip(&all) {
-        let fields = reference.map_or_else(Vec::new, |reference| reference.changes(facts));
-        headers.push(AnyHeaderOutlier { input, fields });
         let fields = facts.unsaid(&all);
         unsaid.push(Unsaid { input, fields });
     }
-    headers.retain(|header| !header.fields.is_empty());
     unsaid.retain(|unsaid| !unsaid.fields.is_empty());
 
+    let leader = first.first().map(|(input, _)| *input);
+    let mut references: Vec<_> = members.iter().map(|(input, _)| *input).zip(all).collect();
+    references.sort_by_key(|(input, _)| Some(*input) != leader);
+    let headers = header_outliers(&references);
     let closed = |outlier: &AnyHeaderOutlier| HeaderOutlier {
         input: outlier.input,
         fields: closed_differences(&outlier.fields),
@@ -266,6 +268,35 @@ fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
         versions_differ,
         marks: split_in_newer_tables(first, oldest_version(members)),
     }
+}
+
+/// Compares each field of each header with the first of the `headers` that has this field.
+fn header_outliers(headers: &[(usize, HeaderFacts)]) -> Vec<AnyHeaderOutlier> {
+    let mut first_with: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut references: Vec<(usize, HeaderFacts)> = Vec::new();
+    let mut outliers = Vec::new();
+    for &(input, facts) in headers {
+        for &(reference, other) in &references {
+            let mut fields = other.changes(&facts);
+            fields.retain(|change| first_with.get(change.field) == Some(&reference));
+            if !fields.is_empty() {
+                outliers.push(AnyHeaderOutlier {
+                    input,
+                    reference,
+                    fields,
+                });
+            }
+        }
+
+        let fields_before = first_with.len();
+        for (field, _) in facts.known() {
+            first_with.entry(field).or_insert(input);
+        }
+        if first_with.len() > fields_before {
+            references.push((input, facts));
+        }
+    }
+    outliers
 }
 
 /// The first vote that is not unanimous, among those `members` that are newer than the version in

@@ -111,7 +111,7 @@ impl HeaderFacts {
     }
 
     /// The names and values of the known fields.
-    fn known(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn known(&self) -> Vec<(&'static str, String)> {
         let mut fields = self.header.fields();
         if self.epoch().is_none() {
             fields.retain(|(name, _)| *name != HeaderField::Epoch.as_str());

@@ -108,12 +108,17 @@ fn require_downgrade(
     out: &mut Output,
 ) -> Result<()> {
     if version > summary.version {
+        let tables = joined(added_sections(summary.version, version), " or ");
+        let missing = if tables.is_empty() {
+            "all of its header fields".to_owned()
+        } else {
+            format!("the table {tables}")
+        };
         return Err(CliError::usage(format!(
             "cannot convert {name} to format version {version}: a version {} file does not have \
-             the table {}; run `blob-snapshot create --format-version {version}` on a checkpoint \
-             of that epoch",
+             {missing}; run `blob-snapshot create --format-version {version}` on a checkpoint of \
+             that epoch",
             summary.version,
-            joined(added_sections(summary.version, version), " or "),
         )));
     }
 

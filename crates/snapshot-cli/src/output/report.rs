@@ -105,6 +105,11 @@ impl SnapshotReport {
         self.digests(", ")
     }
 
+    /// The header, with everything that the version adds to it.
+    pub(crate) fn versioned_header(&self) -> Versioned<Header> {
+        self.counts.0.map(|_| self.header)
+    }
+
     /// The header fields that a node resumes from, each with its name.
     pub(crate) fn resume_fields(&self) -> [(&'static str, String); 3] {
         let cursor = self.header.event_cursor();

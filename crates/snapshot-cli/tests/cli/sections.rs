@@ -144,6 +144,21 @@ fn assert_counts(result: &Value, vector: &Vector) {
     assert_eq!(result["rows"], vector.rows().count());
 }
 
+/// Requires that the result of a command describes the snapshot in the file `name` as `inspect`
+/// does, with every field of its header.
+#[track_caller]
+fn assert_describes(dir: &Path, result: &Value, name: &str) {
+    let only_in_inspect = [
+        "path", "kind", "proof", "blob_id", "overhead", "tables", "warnings",
+    ];
+    let inspected = json_of(dir, &format!("inspect {name}"));
+    for (member, expected) in inspected.as_object().expect("an object") {
+        if !only_in_inspect.contains(&member.as_str()) {
+            assert_eq!(result[member], *expected, "{member} in {result}");
+        }
+    }
+}
+
 /// The other tests see only what the vectors contain. They change rows only in counted files.
 #[test]
 fn sections_have_rows_of_every_variant_in_a_counted_vector() {
@@ -190,7 +205,7 @@ fn sections_survive_convert() {
         assert_eq!(converted.version, vector.version);
         assert_eq!(converted.sorted_rows(), vector.sorted_rows());
         assert_counts(&result, vector);
-        assert_eq!(result["content"], content_of(dir, "b.bin"));
+        assert_describes(dir, &result, "b.bin");
         command(dir, "diff a.bin b.bin").exits(0);
     });
 }
@@ -264,6 +279,7 @@ fn sections_survive_split_and_join() {
             let joined = json_of(dir, &format!("join {files} -o b.bin"));
             assert!(read(dir, "b.bin").bytes == sealed.bytes);
             assert_counts(&joined, vector);
+            assert_describes(dir, &joined, "b.bin");
             assert_eq!(joined["content"], split["content"]);
         }
     });
@@ -369,6 +385,7 @@ fn sections_survive_restore_and_create() {
         let line = format!("restore a.bin --db db --expect-content {expected}{cursor}");
         let restored = json_of(dir, &line);
         assert_counts(&restored, vector);
+        assert_describes(dir, &restored, "a.bin");
 
         let families = restored["restored"]["tables"].to_string();
         for section in restored["counts"].as_object().expect("counts").keys() {
@@ -413,5 +430,6 @@ fn sections_survive_publish_and_fetch() {
         let fetched = json_of(dir, &line);
         assert!(read(dir, "b.bin").bytes == vector.bytes);
         assert_counts(&fetched, vector);
+        assert_describes(dir, &fetched, "b.bin");
     });
 }

@@ -264,7 +264,7 @@ impl<'de> Deserialize<'de> for VersionedFingerprint {
         };
         if print.tables.marks.is_some() != print.version().has_marks() {
             return Err(D::Error::custom(
-                "version 2 must have the table invalid_blobs, and version 1 must not",
+                "version 1 must not have the table invalid_blobs, and later versions must",
             ));
         }
         print.check(document.rows).map_err(D::Error::custom)?;

@@ -296,6 +296,16 @@ fn headers_that_contradict_each_other_are_no_agreement() {
     };
     assert_eq!(unsaid.input, 1);
     assert_eq!(unsaid.fields, ["event_id", "next event index"]);
+
+    // An input that comes first and lacks the cursor does not hide a difference between the others.
+    let offline = fingerprint(&tables.sealed(), ALL_KEYS);
+    let comparison = compare_versioned(&[offline, with_index(1), with_index(2)]);
+    assert!(!agree(&comparison));
+    let [outlier] = comparison[0].any_headers.as_slice() else {
+        panic!("one outlier: {comparison:?}");
+    };
+    assert_eq!((outlier.reference, outlier.input), (1, 2));
+    assert_eq!(outlier.fields[0].field, "next event index");
 }
 
 #[test]

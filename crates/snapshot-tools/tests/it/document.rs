@@ -193,12 +193,12 @@ fn contradictions_of_keys_and_rows_are_refused() {
 fn other_versions_other_json_and_long_input_are_told_apart() {
     let print = fingerprint(&Tables::at_boundary(15, 10).sealed(), ALL_KEYS);
     let mut value: Value = serde_json::from_slice(&document(&print)).expect("JSON");
-    value["fingerprint"] = json!(3);
+    value["fingerprint"] = json!(99);
     value["new"] = json!("field");
     let error =
         VersionedFingerprint::parse(value.to_string().as_bytes()).expect_err("another version");
     assert!(
-        matches!(error, DocumentError::Version { got: 3 }),
+        matches!(error, DocumentError::Version { got: 99 }),
         "{error}"
     );
     for text in ["", "{}", "{\"fingerprint\":\"1\"}", "[1]", "null"] {

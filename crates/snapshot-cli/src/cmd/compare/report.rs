@@ -94,9 +94,9 @@ impl CompareReport {
             self.write_vote(newer, "rows", f)?;
         }
 
-        let reference = self.name(compared.vote.groups[0].members[0]);
         for outlier in &compared.any_headers {
             let name = self.name(outlier.input);
+            let reference = self.name(outlier.reference);
             for AnyHeaderChange { field, a, b, .. } in &outlier.fields {
                 writeln!(f, "  header: {field} is {a} in {reference}, {b} in {name}")?;
             }

@@ -103,8 +103,18 @@ fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
 /// Checks that snapshots of one epoch have the same format version. If not, the error says whether
 /// the tables that both versions have are equal.
 fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
-    let oldest = snapshots.iter().filter_map(|input| input.version()).min()?;
-    let are_tables_equal = by_key(snapshots, |input| input.contents.get(&oldest)).len() == 1;
+    // Each version but the newest is shared by the snapshots that have it or a newer one.
+    let mut shared: BTreeSet<_> = snapshots
+        .iter()
+        .filter_map(|input| input.version())
+        .collect();
+    shared.pop_last();
+    let are_tables_equal = shared.iter().all(|version| {
+        let sharing = snapshots
+            .iter()
+            .filter(|input| input.version() >= Some(*version));
+        by_key(sharing, |input| input.contents.get(version)).len() == 1
+    });
     let tables = if are_tables_equal {
         "the tables that both versions have are equal; upgrade the older node, or check the \
          nodes' activation epochs"
@@ -166,11 +176,17 @@ fn how_files_differ(files: &[&InputReport]) -> String {
         return format!("in the number of rows ({counts})");
     }
 
-    let headers = by_key(files, |file| file.snapshot.map(|snapshot| snapshot.header));
-    if headers.len() > 1 {
-        return "in their headers (event cursor or previous blob ID), and possibly in their rows: \
-                omit --files to compare rows"
-            .to_owned();
+    let fields = files
+        .iter()
+        .filter_map(|file| file.snapshot)
+        .flat_map(|snapshot| snapshot.versioned_header().fields());
+    let mut differing = by_key(fields, |(name, _)| *name);
+    differing.retain(|field| by_key(&field.members, |(_, value)| value).len() > 1);
+    if !differing.is_empty() {
+        let names = joined(differing.iter().map(|field| field.key), ", ");
+        return format!(
+            "in their headers ({names}), and possibly in their rows: omit --files to compare rows"
+        );
     }
 
     "in the values of their rows".to_owned()

@@ -221,10 +221,13 @@ fn compare(
         if let Some(diff) = record.diff(claim.id).filter(|diff| equal && !diff.same) {
             let older = diff.version.min(record.version);
             let newer = diff.version.max(record.version);
+            let mut omitted = joined(added_sections(older, newer), " or ");
+            if !omitted.is_empty() {
+                omitted = format!(", so {omitted} is not compared");
+            }
             out.warn(format!(
-                "{source} has the same rows in another format version, so {} is not compared: \
-                 upgrade the node that writes version {older}, or check its activation epoch",
-                joined(added_sections(older, newer), " or "),
+                "{source} has the same rows in another format version{omitted}: upgrade the node \
+                 that writes version {older}, or check its activation epoch"
             ));
         }
         comparisons.push(Comparison {

@@ -189,6 +189,14 @@ fn check_header(dir: &Path, pair: &Pair) {
     command(dir, "compare a.bin b.bin --chunk").exits(exit);
     command(dir, "compare a.json b.json --chunk").exits(exit);
 
+    // Only files of the same epoch and chunk are compared.
+    let digests = command(dir, "digest --files --chunk a.bin b.bin");
+    assert!(
+        digests.code == Some(0) || digests.stderr.contains(field),
+        "{}",
+        digests.stderr
+    );
+
     // Some names occur in every output, so the change must add a mention.
     let mentions = |line: &str, other: &str| {
         let outcome = command(dir, &line.replace("OTHER", other));
@@ -217,6 +225,7 @@ fn check_header(dir: &Path, pair: &Pair) {
     }
 
     check_inspect(dir);
+    check_page_of_one_file(dir);
     check_join(dir);
 }
 
@@ -232,6 +241,19 @@ fn check_inspect(dir: &Path) {
     });
     assert_ne!(a[0], b[0], "`inspect --json` does not show the change");
     assert_ne!(a[1], b[1], "`inspect` does not show the change");
+}
+
+/// The page about one file must show the change in more than the file's digest and blob ID.
+fn check_page_of_one_file(dir: &Path) {
+    let [a, b] = ["a.bin", "b.bin"].map(|name| {
+        let report = command(dir, &format!("--json report {name} -f -o page.html")).json();
+        let page = fs::read_to_string(dir.join("page.html")).expect("a page");
+        let (_, after_date) = page.split_once(" UTC").expect("a date");
+        let of_file = ["path", "digest", "blob_id"].map(|member| &report["snapshots"][0][member]);
+        let of_file = of_file.into_iter().filter_map(Value::as_str);
+        of_file.fold(after_date.to_owned(), |page, text| page.replace(text, ""))
+    });
+    assert!(a != b, "the page of `report` does not show the change");
 }
 
 /// The chunks of the two files must not form a set.
