@@ -33,13 +33,16 @@ pub(crate) const HELP: &str = with_exit_codes!(
      Columns that a ",
     "table does not have are empty or null. In invalid_blobs (format version 2), key and blob_id \
      are the blob ID, and ",
-    "start_epoch is the epoch in which the blob was declared invalid.\n",
+    "start_epoch is the epoch in which the blob was declared invalid. Rows in a later variant of \
+     their value add ",
+    "the column variant and their other fields; CSV and Parquet may read the input twice to find \
+     these.\n",
     "\n",
     "The format comes from --format or the file extension: .jsonl, .csv, .parquet, or .jsonl.zst \
      and .csv.zst for ",
     "compressed output. In CSV, a blob ID that starts with - is prefixed with an apostrophe, so \
      that spreadsheets treat ",
-    "it as text. Rows are printed before the input is fully verified: discard them if the exit \
+    "it as text. Rows may be printed before the input is fully verified: discard them if the exit \
      code is 3. An output file ",
     "is created only on success.\n",
     "\n",

@@ -59,7 +59,8 @@ struct Ids {
     #[arg(long = "object-id", value_name = "0xHEX")]
     #[arg(short_help = "Find the rows with this object ID")]
     objects: Vec<ObjectId>,
-    /// Find all objects of this blob, and its row in invalid_blobs if there is one; can be repeated
+    /// Find the rows with this blob ID, such as the blob's objects and its row in invalid_blobs;
+    /// can be repeated
     // URL-safe base64 may begin with a hyphen.
     #[arg(
         long = "blob-id",
@@ -67,7 +68,7 @@ struct Ids {
         allow_hyphen_values = true,
         value_parser = |id: &str| parse_blob_id("--blob-id", id),
     )]
-    #[arg(short_help = "Find all objects of this blob")]
+    #[arg(short_help = "Find the rows with this blob ID")]
     blobs: Vec<BlobId>,
     /// Find this storage pool and the blobs in it; can be repeated
     #[arg(long = "pool-id", value_name = "0xHEX")]
