@@ -8,11 +8,10 @@ pub const MAGIC: u32 = 0xb10b_1f05;
 /// The number of the first format version, which deprecated functions without a version use.
 pub const VERSION: u32 = 1;
 
-/// Maximum header length in bytes (SF-079). The longest known header has 94.
+/// Maximum header length in bytes (SF-079).
 pub const MAX_HEADER_LEN: usize = 1024;
 
-/// Maximum key or value length in bytes (SF-079). The longest known value has 115, so this leaves
-/// room for new variants.
+/// Maximum key or value length in bytes (SF-079). This leaves room for new variants.
 pub const MAX_FIELD_LEN: usize = 1024;
 
 /// Length in bytes of every key: an object ID or a blob ID (SF-078).

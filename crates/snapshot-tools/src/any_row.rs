@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 use snapshot_format::{BlobId, CommonFields, FieldData, Item, ObjectId, Table, ValueError};
 
@@ -18,14 +19,13 @@ pub struct AnyRow {
     variant: u32,
 }
 
-/// A field in which two rows differ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// A field in which two rows differ. A side that lacks the field is not serialized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AnyChange {
     /// The name of the field.
     pub field: &'static str,
     /// The content on each side; `None` if the variant of that row lacks the field.
-    #[serde(flatten)]
     pub values: Sides<Option<FieldData>>,
 }
 
@@ -171,6 +171,20 @@ impl fmt::Display for AnyRow {
 impl Serialize for AnyRow {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.fields())
+    }
+}
+
+impl Serialize for AnyChange {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut members = serializer.serialize_map(None)?;
+        members.serialize_entry("field", self.field)?;
+        for (side, data) in self.values.iter() {
+            // `null` already stands for an optional field without a value.
+            if let Some(data) = data {
+                members.serialize_entry(&side, data)?;
+            }
+        }
+        members.end()
     }
 }
 

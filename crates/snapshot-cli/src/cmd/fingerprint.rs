@@ -92,8 +92,12 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
 
 /// The file digest in each framing. The input is read again to compute it for the other framing.
 fn file_digests(input: &mut Input, summary: &Summary, out: &Output) -> Result<Digests> {
+    let mut other_header = None;
+    if summary.map(|summary| summary.header).can_be_counted() {
+        other_header = reframed(&summary.header);
+    }
     let converted = out.meter().during("reframing", Unit::Bytes, |progress| {
-        input.summarize_as(reframed(&summary.header), summary, progress)
+        input.summarize_as(other_header, summary, progress)
     })?;
     if input.is_stream() {
         out.note(

@@ -249,7 +249,7 @@ impl VerifyArgs {
         if proof == Some(Proof::ExpectedContent) && framing == Framing::Counted {
             out.note(format_args!(
                 "{} is a counted file, which has no checksum: its rows have the expected digest, \
-                 but corruption of its epoch or event cursor cannot be detected",
+                 but corruption of its header cannot be detected",
                 Escaped(source.name())
             ));
         }

@@ -68,6 +68,17 @@ fn record_boundary(dir: &Path, version: FormatVersion) {
 }
 
 #[test]
+fn convert_warns_if_it_reads_a_checkpoint_in_an_older_version() {
+    let dir = fixtures();
+    record_boundary(dir.path(), FormatVersion::V2);
+    for (version, drops) in [(1, true), (2, false)] {
+        let line = format!("convert checkpoint_epoch_11 --format-version {version} -f -o out.bin");
+        let stderr = command(dir.path(), &line).exits(0).stderr;
+        assert_eq!(stderr.contains("dropping"), drops, "{stderr}");
+    }
+}
+
+#[test]
 fn create_writes_version_2_byte_for_byte() {
     let dir = fixtures();
     database_with_wal(dir.path());

@@ -155,6 +155,18 @@ impl CommonFields {
 }
 
 impl Versioned<Header> {
+    /// Whether the snapshot is entire, and its header has every field that a counted file needs.
+    #[must_use]
+    pub const fn can_be_counted(&self) -> bool {
+        // The pattern has no `..`, so that the compiler reports a field that a new version adds.
+        let Self {
+            base: header,
+            version: _,
+            marks: _,
+        } = self;
+        header.chunk().is_whole() && header.event_cursor().event_id.is_some()
+    }
+
     /// The fields that a header of any framing and version can have, by name and as text. A value
     /// is `None` if this header lacks the field, or says that it is unknown.
     #[must_use]

@@ -68,7 +68,9 @@ impl Digests {
             if let Some(without_cursor) = input.summarize_without_cursor(header, &summary, out)? {
                 files.push(without_cursor.digest);
             }
-            converted_ids = blob_ids_as_counted(&mut input, &summary, shards, out.meter())?;
+            if summary.map(|summary| summary.header).can_be_counted() {
+                converted_ids = blob_ids_as_counted(&mut input, &summary, shards, out.meter())?;
+            }
         }
 
         let mut blob_ids = BTreeMap::new();
