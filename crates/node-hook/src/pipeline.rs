@@ -25,7 +25,7 @@ use std::time::Instant;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::PublishError;
 use snapshot_file::{BoundaryRecord, with_causes};
-use snapshot_format::{Epoch, FormatVersion};
+use snapshot_format::{Epoch, FormatVersion, Framing};
 use snapshot_store::node::{NodeStore, NodeView};
 
 use crate::artifacts::{
@@ -372,8 +372,10 @@ impl Pipeline {
                 .is_err_and(HookError::is_unknown_variant_in_file)
             {
                 let newest = *FormatVersion::ALL.last().expect("there is a version");
+                // A sealed header needs none of the fields that a later version adds.
+                let sealed = job.boundary.header(Framing::Sealed);
                 self.artifacts
-                    .require_readable(&header, newest, rows, token)?;
+                    .require_readable(&sealed, newest, rows, token)?;
             }
             self.unless_corrupt(Stage::Serialize, name, existing)
         };

@@ -375,7 +375,7 @@ fn derive(
         rows: SnapshotReport::from(&read.summary).rows,
         digests: read.files,
         blob_ids: read.blob_ids,
-        has_cursor: read.summary.header.event_cursor().event_id.is_some(),
+        has_cursor: read.summary.map(|summary| summary.header).can_be_counted(),
         diffs: Vec::new(),
         is_comparable: BTreeMap::new(),
     })

@@ -25,7 +25,7 @@ pub(super) struct DigestRecord {
     /// By number of shards: the ID of the counted framing, which nodes vote for, and then the ID of
     /// a sealed file.
     pub(super) blob_ids: BTreeMap<u16, Vec<BlobId>>,
-    /// Whether the event cursor is known, without which there is no counted framing.
+    /// Whether the header has all that the counted framing needs, such as the event cursor.
     pub(super) has_cursor: bool,
     /// The other snapshots that were downloaded and compared row by row.
     pub(super) diffs: Vec<Diff>,
