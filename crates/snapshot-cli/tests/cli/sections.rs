@@ -226,6 +226,13 @@ fn sections_of_an_older_version_survive_convert() {
             assert_counts(&result, &converted);
             assert_eq!(result["content"], content_of(dir, "b.bin"));
 
+            // Commands take snapshots with the same content digest for snapshots of one version.
+            assert_ne!(
+                result["content"],
+                content_of(dir, "a.bin"),
+                "hash the version too"
+            );
+
             // The versions differ, but no row in the sections that both have.
             let diff = command(dir, "--json diff a.bin b.bin").exits(1).json();
             assert_eq!(diff["differences"], 0);

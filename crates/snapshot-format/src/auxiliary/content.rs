@@ -30,8 +30,8 @@ const HASHED_AT_ONCE: usize = 65_536;
 digest256! {
     /// The digest of all rows of a snapshot, printed as 64 lower-case hex digits.
     ///
-    /// Two snapshots have the same digest if and only if they have the same sections and rows. The
-    /// digest does not cover the header, so compare the epochs and versions too. See
+    /// Two snapshots have the same digest if and only if they have the same format version and
+    /// rows. The digest does not cover the header, so compare the epochs too. See
     /// `docs/fingerprint.md`, "The digests".
     ContentDigest, "a content digest"
 }

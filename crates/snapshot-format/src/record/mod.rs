@@ -1,7 +1,7 @@
 //! The values of all sections (`docs/format.md`, "Values").
 //!
-//! Each file defines the variants of one value with the macros of `field`. The generated reader does
-//! not use serde and the writer does, so tests can check one against the other.
+//! Each file defines the variants of one value with the macros of `field`. The generated reader
+//! does not use serde and the writer does, so tests can check one against the other.
 
 mod field;
 pub(crate) mod mark;

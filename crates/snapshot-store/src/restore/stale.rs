@@ -66,7 +66,7 @@ pub(super) fn find(
     Ok(())
 }
 
-/// Whether the node's `own` file has the epoch and the rows of the restored `snapshot`, in either
+/// Whether the node's `own` file has the header and the rows of the restored `snapshot`, in either
 /// framing, and leads to the same position `resume`.
 fn is_same_snapshot(
     own: &Path,
@@ -88,9 +88,16 @@ fn is_same_snapshot(
 
     let is_uncompressed = found.size == metadata.len();
     is_uncompressed
-        && found.header.epoch() == snapshot.header.epoch()
+        && do_headers_agree(&found, snapshot)
         && found.content == snapshot.content
         && target.options.cursor.resume(&found.header) == Ok(resume)
+}
+
+/// Whether the versions are equal, and so is each header field that both snapshots have.
+fn do_headers_agree(a: &Versioned<SnapshotSummary>, b: &Versioned<SnapshotSummary>) -> bool {
+    let [fields_a, fields_b] = [a, b].map(|summary| summary.map(|summary| summary.header).fields());
+    let mut pairs = fields_a.iter().zip(&fields_b);
+    a.version == b.version && pairs.all(|((_, a), (_, b))| a.is_none() || b.is_none() || a == b)
 }
 
 /// Whether `path` is the list of invalid blobs for the node's `own` snapshot, and equals `list`.

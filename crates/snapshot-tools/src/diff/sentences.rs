@@ -11,8 +11,8 @@ use crate::side::{Side, Sides};
 use crate::text::Count;
 
 /// The fix for a node with wrong marks. A version 1 snapshot would leave the old marks in place.
-const REPLACE: &str = "replace its tables with a snapshot of version 2 or later that most nodes agree on \
-     (docs/recovery.md)";
+const REPLACE: &str = "replace its tables with a snapshot of version 2 or later that most nodes \
+                       agree on (docs/recovery.md)";
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -58,6 +58,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     (
         r"^(?!\s*//).*\b(PerObject\w*|StoragePool)Info(V1|::V1|::decode)\b",
         "crates/*/src/*.rs :!crates/snapshot-format/src/record :!crates/snapshot-format/src/lib.rs \
+         :!crates/snapshot-format/src/auxiliary/typed.rs \
          :!crates/node-tables/src/merge :!crates/node-tables/src/tally.rs \
          :!crates/snapshot-tools/src/closed.rs :!crates/lab :!crates/test-support",
         "this knows only the first variant of a value; use `CommonFields` or `AnyRow`",

@@ -142,7 +142,7 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
         (Some(_), Framing::Counted) => (
             "content",
             "the snapshot has the expected content digest, which covers its rows, but not its \
-             epoch and event cursor",
+             header",
         ),
         (None, Framing::Sealed) => (
             "checksum",

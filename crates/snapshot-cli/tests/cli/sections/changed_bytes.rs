@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use snapshot_format::FormatVersion;
 
 use super::pairs::{Pair, Place, pairs};
-use super::{assert_gets_row, json_lines, write};
+use super::{assert_gets_row, content_of, json_lines, write};
 use crate::support::temp_dir;
 use crate::support::ten_shards::command;
 
@@ -227,6 +227,9 @@ fn check_header(dir: &Path, pair: &Pair) {
     check_inspect(dir);
     check_page_of_one_file(dir);
     check_join(dir);
+    if cfg!(feature = "database") && pair.a.is_counted() {
+        check_restore(dir, pair);
+    }
 }
 
 /// `inspect` must show the change in more than the file digest.
@@ -254,6 +257,26 @@ fn check_page_of_one_file(dir: &Path) {
         of_file.fold(after_date.to_owned(), |page, text| page.replace(text, ""))
     });
     assert!(a != b, "the page of `report` does not show the change");
+}
+
+/// A restore of one file must not leave the other file for the node to vote for.
+fn check_restore(dir: &Path, pair: &Pair) {
+    let snapshots = dir.join("db/blob_info_snapshots");
+    let own = snapshots.join(format!("snapshot_epoch_{}.bin", pair.b.header.epoch()));
+    fs::create_dir_all(&snapshots).expect("created");
+    fs::write(&own, &pair.a.bytes).expect("written");
+
+    let content = content_of(dir, "b.bin");
+    let content = content.as_str().expect("a digest");
+    command(
+        dir,
+        &format!("restore b.bin --db db --expect-content {content}"),
+    )
+    .exits(0);
+    assert!(
+        !own.exists(),
+        "`restore` has kept a file with another header"
+    );
 }
 
 /// The chunks of the two files must not form a set.
