@@ -40,8 +40,10 @@ pub(super) fn pairs() -> Vec<Pair> {
         pairs.extend(with_changed_row(&vectors));
     }
 
+    // A full sweep takes minutes, and a build without RocksDB would only repeat it.
+    let is_full = sweep::is_full() && cfg!(feature = "database");
     let mut seen = BTreeSet::new();
-    pairs.retain(|pair| seen.insert((pair.class(), sweep::size(0, pair.position))));
+    pairs.retain(|pair| seen.insert((pair.class(), if is_full { pair.position } else { 0 })));
     pairs
 }
 
