@@ -41,7 +41,10 @@ pub(crate) fn case(
     let changes_database = |operation: &&Operation| {
         let path = &operation.path;
         let is_lock = path.ends_with("LOCK") || path.ends_with(".blob-snapshot-lock");
-        path.starts_with(&database) && !is_lock
+        // `LOCK` begins as an anonymous file, which changes the directory only when it is linked.
+        let opens_anonymous_file =
+            operation.name == "openat" && path.as_os_str() == database.join(".").as_os_str();
+        path.starts_with(&database) && !is_lock && !opens_anonymous_file
     };
     if has_started && let Some(change) = ran.operations[at - 1..].iter().find(changes_database) {
         let path = change.path.display();
