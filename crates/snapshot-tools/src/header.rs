@@ -56,7 +56,7 @@ pub struct HeaderDifference {
 }
 
 impl HeaderFacts {
-    /// The known fields of `header`, among those of versions 1 and 2.
+    /// The known fields of a `header` of version 1 or 2.
     #[must_use]
     pub fn new(header: &Header, origin: Origin) -> Self {
         Self::of(Versioned::v1(*header), origin)
