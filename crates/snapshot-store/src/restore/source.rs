@@ -154,7 +154,8 @@ impl Source {
             let Some(row) = item.row() else {
                 return ControlFlow::Continue(());
             };
-            let (key, value) = (row.key, row.value());
+            let key = row.key;
+            let value = row.value();
             match row.section {
                 SectionId::Table(table) => on_row(Row::Entry(&Entry { table, key, value })),
                 SectionId::Marks => on_row(Row::Mark(&row)),

@@ -202,7 +202,8 @@ fn are_nearly_equal(a: &EventId, b: &EventId) -> bool {
 /// The side that marked a blob by the later event; `None` if one mark is corrupt, or if the order
 /// is unknown, as it is for two transactions of one epoch.
 pub(super) fn marked_later(a: &CommonFields, b: &CommonFields) -> Option<Side> {
-    let (one, other) = (a.event?, b.event?);
+    let one = a.event?;
+    let other = b.event?;
     let is_ordered = if one.tx_digest == other.tx_digest {
         a.begun() == b.begun() && one != other
     } else {

@@ -47,7 +47,8 @@ pub struct Difference {
 impl Difference {
     /// Converts `difference`. Fails if one of its rows has a later variant.
     fn closed<E, F>(difference: &AnyDifference) -> Result<Self, DiffError<E, F>> {
-        let (table, key) = (difference.table, difference.key);
+        let table = difference.table;
+        let key = difference.key;
         let row = |side| {
             let row = difference.rows[side].as_ref().map(Row::closed).transpose();
             row.map_err(|source| DiffError::value(side, table, key, source))
@@ -80,11 +81,10 @@ impl Difference {
             // A wildcard would turn a new kind of row into a missing row.
             Some(Row::Mark(_)) | None => None,
         });
-        let (key, fields) = (self.key, self.fields.clone());
         Some(RowDifference {
             table,
-            key,
-            fields,
+            key: self.key,
+            fields: self.fields.clone(),
             a,
             b,
         })

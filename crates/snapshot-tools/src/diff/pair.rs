@@ -74,7 +74,7 @@ impl<E, F> DiffError<E, F> {
 /// # Errors
 ///
 /// If a side cannot be read to its end, a value is not canonical, or `on_difference` fails. The
-/// differences until then may be those of a damaged snapshot.
+/// differences until then may come from a corrupt snapshot.
 pub fn diff_any<E, F>(
     a: &mut impl Rows<Error = E>,
     b: &mut impl Rows<Error = E>,
@@ -107,8 +107,11 @@ pub(super) fn for_each_difference<E, F>(
             (None, _) => Ordering::Greater,
         };
         // If the keys differ, only the side with the lower key has this row.
-        let row_a = row_a.filter(|_| next.is_le());
-        let row_b = row_b.filter(|_| next.is_ge());
+        let (row_a, row_b) = match next {
+            Ordering::Less => (row_a, None),
+            Ordering::Equal => (row_a, row_b),
+            Ordering::Greater => (None, row_b),
+        };
         let Some(row) = row_a.or(row_b) else {
             return Ok(());
         };
