@@ -25,7 +25,7 @@ use std::time::Instant;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::PublishError;
 use snapshot_file::{BoundaryRecord, with_causes};
-use snapshot_format::{Epoch, FormatVersion, Framing};
+use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::{NodeStore, NodeView};
 
 use crate::artifacts::{
@@ -365,17 +365,13 @@ impl Pipeline {
             self.report_other_writer();
             let existing = self.artifacts.existing_snapshot(&job.boundary, token);
             // The node may have written this file because the hook could not. The file is known to
-            // be corrupt only if the tables have no such variant. Its version may have more
-            // sections than the job's.
+            // be corrupt only if the tables have no such variant.
             if existing
                 .as_ref()
                 .is_err_and(HookError::is_unknown_variant_in_file)
             {
-                let newest = *FormatVersion::ALL.last().expect("there is a version");
-                // A sealed header needs none of the fields that a later version adds.
-                let sealed = job.boundary.header(Framing::Sealed);
                 self.artifacts
-                    .require_readable(&sealed, newest, rows, token)?;
+                    .require_readable(job.boundary.epoch, rows, token)?;
             }
             self.unless_corrupt(Stage::Serialize, name, existing)
         };

@@ -11,7 +11,7 @@ use snapshot_file::{
     BoundaryRecord, Hashing, Progress, SnapshotReader, VerifyError, decode_versioned, read_back,
     space,
 };
-use snapshot_format::{Epoch, FormatVersion, Header, SectionId, max_size};
+use snapshot_format::{Epoch, FormatVersion, Header, SealedHeader, SectionId, max_size};
 use snapshot_store::node::NodeView;
 use snapshot_store::{CreateOptions, TableView, create_versioned};
 
@@ -170,19 +170,23 @@ impl Artifacts {
         })
     }
 
-    /// Reads all `rows` as [`Self::serialize`] would, and writes nothing.
+    /// Reads all `rows` as [`Self::serialize`] would, and writes nothing. The newest version is
+    /// used, because it has every section.
     pub(crate) fn require_readable(
         &self,
-        header: &Header,
-        version: FormatVersion,
+        epoch: Epoch,
         rows: Rows<'_>,
         token: &Token,
     ) -> Result<()> {
+        let version = *FormatVersion::ALL.last().expect("there is a version");
         let view: &dyn TableView = match rows {
             Rows::View(view) => view,
-            Rows::Checkpoint => &self.open_checkpoint(header.epoch(), version)?,
+            Rows::Checkpoint => &self.open_checkpoint(epoch, version)?,
         };
-        exact_size(view, header, version, token).map_err(|error| token.or(error))?;
+
+        // A header without an event cursor is valid in every version.
+        let header = Header::Sealed(SealedHeader::offline(epoch));
+        exact_size(view, &header, version, token).map_err(|error| token.or(error))?;
         Ok(())
     }
 
