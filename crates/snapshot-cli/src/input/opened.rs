@@ -9,7 +9,7 @@ use std::io::{self, Cursor, Read, Seek as _, Write};
 use std::mem;
 use std::path::Path;
 
-use snapshot_file::compression::{Foreign, Transport};
+use snapshot_file::compression::Transport;
 use snapshot_file::{
     Hashing, Progress, ReadError, Stage, Unit, VerifyError, compression, decode_file_versioned,
     decode_versioned,
@@ -370,11 +370,10 @@ fn first_bytes(reader: impl Read) -> Vec<u8> {
     prefix
 }
 
-/// The framing of a snapshot that starts with `prefix`. If that cannot be a snapshot, the result is
-/// arbitrary, and reading the input fails later.
+/// The framing of a snapshot that starts with `prefix`. Any other input counts as sealed, so that
+/// no note calls it a counted file before reading it fails.
 fn framing_of(prefix: &[u8]) -> Framing {
-    let foreign_compression = prefix.first_chunk().copied().and_then(Foreign::of_magic);
-    if prefix.len() != Framing::DETECTION_LEN || foreign_compression.is_some() {
+    if prefix.len() != Framing::DETECTION_LEN || version_of(prefix).is_none() {
         return Framing::Sealed;
     }
     Framing::from_byte_8(prefix[Framing::DETECTION_LEN - 1])

@@ -87,6 +87,10 @@ fn assert_named(needed: &str, valid: &[&str], lines: &[&str]) {
             "{line}: {file}: {stderr}"
         );
         assert!(!stderr.contains(KEY), "{line}: {stderr}");
+        if *kind != SNAPSHOT {
+            let false_note = format!("{file} is a counted file");
+            assert!(!stderr.contains(&false_note), "{line}: {stderr}");
+        }
     }
 }
 
