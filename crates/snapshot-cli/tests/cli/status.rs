@@ -383,6 +383,21 @@ fn status_suggests_no_repair_for_another_format_version() {
     assert_eq!(node.is("agrees", "--peer peer")["node"]["version"], 2);
 }
 
+#[test]
+fn status_compares_the_event_cursor_across_format_versions() {
+    let node = Node::new();
+    let mut bytes = fixture_bytes("counted.bin");
+    let first_byte_of_the_transaction_digest = 15;
+    bytes[first_byte_of_the_transaction_digest] ^= 1;
+    bytes[7] = 2;
+    bytes.extend([4, 0, 0, 0, 0, 0, 0, 0, 0]);
+    node.write("v2.bin", bytes);
+    node.publish("v2.bin", "peer");
+
+    let report = node.is("differs", "--peer peer");
+    assert!(report.to_string().contains("header: event_id"), "{report}");
+}
+
 #[cfg(feature = "database")]
 #[test]
 fn status_compares_checkpoint_with_certified_snapshot() {

@@ -208,6 +208,7 @@ impl Other {
             same: summary.is_same(),
             version,
             differences: summary.differences(),
+            header_differs: !summary.header_changes().is_empty(),
             lines,
         })
     }

@@ -43,6 +43,9 @@ pub(super) struct Diff {
     pub(super) same: bool,
     pub(super) version: FormatVersion,
     pub(super) differences: u64,
+    /// Whether a field that both headers have differs.
+    #[serde(default)]
+    pub(super) header_differs: bool,
     /// The first rows, the summary by table and the likely causes.
     pub(super) lines: Vec<String>,
 }
@@ -119,7 +122,8 @@ impl DigestRecord {
         };
 
         if let Some(diff) = self.diff(id) {
-            let differs_only_in_version = diff.differences == 0 && diff.version != self.version;
+            let differs_only_in_version =
+                diff.differences == 0 && !diff.header_differs && diff.version != self.version;
             return of_rows(diff.same || differs_only_in_version);
         }
         match id {
