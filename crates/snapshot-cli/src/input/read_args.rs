@@ -5,7 +5,7 @@ use snapshot_format::FormatVersion;
 
 use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
-use crate::input::{HeaderArgs, Input, InputPath};
+use crate::input::{ASSUMED_VERSION, HeaderArgs, Input, InputPath, epoch_of_checkpoint};
 use crate::output::Output;
 use crate::short_help::ShortHelp as _;
 
@@ -89,6 +89,23 @@ impl ReadArgs {
         out: &mut Output,
     ) -> Result<Input> {
         let version = self.header.version(source.path(), like);
-        Input::open(source, version, &self.open, Some(&self.header), out)
+        let input = Input::open(source, version, &self.open, Some(&self.header), out)?;
+
+        // A checkpoint without a recorded version is most likely from a node that writes version 1.
+        if self.assumes_version(source, like) && epoch_of_checkpoint(source.path()).is_none() {
+            out.note(ASSUMED_VERSION);
+        }
+        Ok(input)
+    }
+
+    /// Whether `source` is a database, and neither an option nor another input gives its version.
+    pub(crate) const fn assumes_version(
+        &self,
+        source: &InputPath,
+        like: Option<FormatVersion>,
+    ) -> bool {
+        matches!(source, InputPath::Database(_))
+            && like.is_none()
+            && self.header.format_version.is_none()
     }
 }

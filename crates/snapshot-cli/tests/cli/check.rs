@@ -9,7 +9,7 @@ use snapshot_store::Db;
 use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::support::databases::{make_database, tables};
 use crate::support::{
-    Outcome, blob_snapshot, checkpoint, content_digest, fixture, names, run, temp_dir,
+    Outcome, blob_snapshot, checkpoint, command, content_digest, fixture, names, run, temp_dir,
 };
 
 fn check(db: &Path, args: &[&str]) -> Outcome {
@@ -60,20 +60,30 @@ fn a_node_s_database_is_in_order_and_stays_as_it_is() {
 }
 
 #[test]
-fn check_and_digest_note_an_assumed_format_version() {
+fn assumed_format_version_is_noted_once() {
     let dir = temp_dir();
-    let db = restored(dir.path());
-    for command in ["check", "digest"] {
-        let notes = |args: &[&str]| {
-            run(blob_snapshot().arg(command).arg(&db).args(args))
-                .exits(0)
-                .stderr
-        };
-        assert!(notes(&[]).contains("read as format version 1"), "{command}");
-        assert!(
-            !notes(&["--format-version=1"]).contains("format version"),
-            "{command}"
-        );
+    for db in ["a", "b"] {
+        run(blob_snapshot()
+            .current_dir(&dir)
+            .args(["restore", "--db", db])
+            .arg(fixture("counted.bin")))
+        .exits(0);
+    }
+
+    for line in [
+        "check a",
+        "digest a b",
+        "diff a b",
+        "compare a b",
+        "fingerprint a",
+        "report a b --n-shards 10 -f -o page.html",
+    ] {
+        let stderr = command(dir.path(), line).exits(0).stderr;
+        let notes = stderr.matches("read as format version 1").count();
+        assert_eq!(notes, 1, "{line}: {stderr}");
+
+        let with_option = command(dir.path(), &format!("{line} --format-version=1")).exits(0);
+        assert!(!with_option.stderr.contains("format version"), "{line}");
     }
 }
 

@@ -174,7 +174,11 @@ fn read_input(
     }
 
     let mismatches = args.expect.differences(&name, &summary);
-    if is_assumed_version_doubtful(args, source, newest_version, !mismatches.is_empty()) {
+    // For an epoch's checkpoint, the assumption is mentioned only as a cause of a mismatch.
+    if !mismatches.is_empty()
+        && args.inputs.read.assumes_version(source, newest_version)
+        && epoch_of_checkpoint(source.path()).is_some()
+    {
         out.note(ASSUMED_VERSION);
     }
     differences.extend(mismatches);
@@ -191,25 +195,6 @@ fn read_input(
         contents: hashed.contents,
         ..InputReport::new(source)
     })
-}
-
-/// Whether `source` is a database whose format version was assumed, and the operator should know.
-fn is_assumed_version_doubtful(
-    args: &DigestArgs,
-    source: &InputPath,
-    newest_version: Option<FormatVersion>,
-    has_mismatch: bool,
-) -> bool {
-    let InputPath::Database(path) = source else {
-        return false;
-    };
-    if newest_version.is_some() || args.inputs.read.header.format_version.is_some() {
-        return false;
-    }
-
-    // For an epoch's checkpoint, the assumption is mentioned only as a cause of a mismatch.
-    let is_checkpoint = epoch_of_checkpoint(path).is_some();
-    has_mismatch || !is_checkpoint
 }
 
 /// The digests of one snapshot or database.
