@@ -46,6 +46,10 @@ impl RestoreRecord {
     /// The name of the file.
     pub const FILE: &str = "TABLES_ORIGIN";
 
+    /// The name of the restored snapshot, which the commands keep among the node's snapshots.
+    #[doc(hidden)]
+    pub const SNAPSHOT: &str = "RESTORED_SNAPSHOT";
+
     /// The name of a restore's working directory inside the database.
     #[doc(hidden)]
     pub const WORKING: &str = ".blob-snapshot-restore";

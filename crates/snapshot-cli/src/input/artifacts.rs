@@ -101,7 +101,7 @@ pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
 
 /// Where a restore of `db` keeps its snapshot. A node would vote for a file with the usual name.
 pub(crate) fn restored_snapshot(db: &Path) -> PathBuf {
-    db.join(SNAPSHOTS).join("RESTORED_SNAPSHOT")
+    db.join(SNAPSHOTS).join(RestoreRecord::SNAPSHOT)
 }
 
 /// A text that changes whenever the file at `path` is modified or replaced.

@@ -10,11 +10,14 @@ use std::path::Path;
 
 use node_tables::StoredEventCursor;
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
-use snapshot_file::{Hashing, Progress, SnapshotSummary, decode_file_versioned, filesystem};
+use snapshot_file::{
+    Hashing, Progress, RestoreRecord, SnapshotSummary, decode_file_versioned, filesystem,
+};
 use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
 use super::error::{Obstacle, RestoreError, cannot};
 use super::preflight::Preflight;
+use super::record::last_restore;
 use super::renames::DIRECTORY;
 use super::report::{COMPARING_FILE, RestoreWarning};
 use super::target::Target;
@@ -91,6 +94,31 @@ fn is_same_snapshot(
         && do_headers_agree(&found, snapshot)
         && found.content == snapshot.content
         && target.options.cursor.resume(&found.header) == Ok(resume)
+}
+
+/// Whether the target was restored from the event and rows of `snapshot`, but in a file whose
+/// header contradicts it. The node would publish that file, so its tables must be restored again.
+pub(super) fn was_restored_with_other_header(
+    target: &Target,
+    snapshot: &Versioned<SnapshotSummary>,
+    progress: &Progress,
+) -> bool {
+    // `publish` reports a record or a file that cannot be read, and does not use it.
+    let Ok(Some(record)) = last_restore(&target.path) else {
+        return false;
+    };
+    if Some(record.content) != snapshot.content || record.digest == Some(snapshot.digest) {
+        return false;
+    }
+
+    let path = target.path.join(DIRECTORY).join(RestoreRecord::SNAPSHOT);
+    progress.enter(COMPARING_FILE, snapshot.size);
+    let Ok(kept) = decode_file_versioned(&path, Hashing::File, progress, |_| {}) else {
+        return false;
+    };
+    // An earlier boundary can have the same rows, and contradicts nothing.
+    kept.header.event_cursor() == snapshot.header.event_cursor()
+        && !do_headers_agree(&kept, snapshot)
 }
 
 /// Whether the versions are equal, and so is each header field that both snapshots have.

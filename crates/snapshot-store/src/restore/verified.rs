@@ -47,7 +47,8 @@ impl Run {
         let previous = target.previous.as_ref();
         let has_tables_already = preflight.findings.is_empty()
             && target.holds(&snapshot, marks.listed(), preflight.resume, progress)
-            && !previous.is_some_and(|previous| marks.removes_marks_of(previous));
+            && !previous.is_some_and(|previous| marks.removes_marks_of(previous))
+            && !stale::was_restored_with_other_header(target, &snapshot, progress);
         if has_tables_already {
             preflight.action = Action::Nothing;
             preflight.work_findings.clear();

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use snapshot_format::FormatVersion;
 
 use super::pairs::{Pair, Place, pairs};
+use super::vector::Vector;
 use super::{assert_gets_row, content_of, json_lines, write};
 use crate::support::temp_dir;
 use crate::support::ten_shards::command;
@@ -230,6 +231,12 @@ fn check_header(dir: &Path, pair: &Pair) {
     if cfg!(feature = "database") && pair.a.is_counted() {
         check_restore(dir, pair);
     }
+    let can_be_kept = |vector: &Vector| {
+        vector.header.chunk().is_whole() && vector.header.event_cursor().event_id.is_some()
+    };
+    if cfg!(feature = "database") && exit == 1 && can_be_kept(&pair.a) && can_be_kept(&pair.b) {
+        check_repair(dir, pair);
+    }
 }
 
 /// `inspect` must show the change in more than the file digest.
@@ -276,6 +283,21 @@ fn check_restore(dir: &Path, pair: &Pair) {
     assert!(
         !own.exists(),
         "`restore` has kept a file with another header"
+    );
+}
+
+/// After a repair with the second file, the node must not publish the first one.
+fn check_repair(dir: &Path, pair: &Pair) {
+    let content = content_of(dir, "a.bin");
+    let content = content.as_str().expect("a digest");
+    let options = format!("--db repaired --expect-content {content}");
+    command(dir, &format!("restore a.bin {options}")).exits(0);
+    command(dir, &format!("restore b.bin {options} --replace-tables")).exits(0);
+
+    let kept = fs::read(dir.join("repaired/blob_info_snapshots/RESTORED_SNAPSHOT"));
+    assert!(
+        kept.expect("a kept snapshot") == pair.b.bytes,
+        "a repair has kept a file with another header"
     );
 }
 
