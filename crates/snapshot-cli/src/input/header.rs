@@ -139,6 +139,17 @@ impl HeaderArgs {
         let record = read_boundary(path, out)?;
         let epoch = self.epoch_of(path, record.as_ref(), out);
 
+        if let (Some(given), Some(record)) = (self.cursor.event_id(), record)
+            && record.epoch == epoch
+            && given != record.event_id
+        {
+            out.warn(format_args!(
+                "the event cursor options override the event {} in {}",
+                record.event_id,
+                Escaped(path.join(BoundaryRecord::FILE).display())
+            ));
+        }
+
         let mut fields = *self;
         if !self.cursor.is_given()
             && let Some(record) = record
@@ -339,8 +350,9 @@ pub(crate) fn recorded_version(path: &Path) -> Option<FormatVersion> {
 }
 
 /// The note for a database whose format version was neither given nor recorded.
-pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1; to compare with \
-    a version 2 snapshot, pass --format-version 2";
+pub(crate) const ASSUMED_VERSION: &str = "databases are read as format version 1, which omits the \
+    marks of invalid blobs; to include them, or to compare with a version 2 snapshot, pass \
+    --format-version 2";
 
 /// The epoch of a checkpoint, by its name or by what the node recorded in it.
 pub(crate) fn epoch_of_checkpoint(path: &Path) -> Option<Epoch> {

@@ -79,6 +79,21 @@ fn convert_warns_if_it_reads_a_checkpoint_in_an_older_version() {
 }
 
 #[test]
+fn create_warns_if_options_override_the_recorded_event() {
+    let dir = fixtures();
+    record_boundary(dir.path(), FormatVersion::V2);
+    for (byte, overrides) in [(5, false), (6, true)] {
+        let line = format!(
+            "create checkpoint_epoch_11 --event-tx-digest {} --event-seq 1 \
+             --next-event-index 35939 -f -o out.bin",
+            TransactionDigest::new([byte; 32])
+        );
+        let stderr = command(dir.path(), &line).exits(0).stderr;
+        assert_eq!(stderr.contains("override the event"), overrides, "{stderr}");
+    }
+}
+
+#[test]
 fn create_writes_version_2_byte_for_byte() {
     let dir = fixtures();
     database_with_wal(dir.path());
