@@ -266,3 +266,18 @@ async fn versions_of_the_golden_vectors_are_written_again_in_each_mode() {
         }
     }
 }
+
+/// A later version may need a value that this method cannot pass. No mode may then accept it.
+#[tokio::test]
+async fn versions_are_accepted_by_all_modes_or_by_none() {
+    for &version in FormatVersion::ALL {
+        let mut has_failed = Vec::new();
+        for mode in MODES {
+            let node = Node::new();
+            let hook = node.hook(mode);
+            hook.boundary_versioned(7, version).await;
+            has_failed.push(hook.failures() > 0.0);
+        }
+        assert_eq!(has_failed, [has_failed[0]; 3], "version {version}");
+    }
+}

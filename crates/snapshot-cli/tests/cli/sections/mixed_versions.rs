@@ -92,3 +92,62 @@ fn sections_are_replaced_by_a_repair_of_each_version() {
         }
     }
 }
+
+/// A list of invalid blobs can hold only the fields of a mark's first variant.
+#[cfg(feature = "database")]
+#[test]
+fn sections_lose_no_field_of_a_mark_to_a_list() {
+    use snapshot_format::{BlobId, CommonFields, InvalidBlob, InvalidBlobs, SectionId};
+
+    use super::{content_of, for_each_vector};
+
+    for_each_vector(|dir, vector| {
+        let [objects, _, _, marks, ..] = &vector.sections[..] else {
+            return;
+        };
+        if !vector.is_counted() || objects.is_empty() || marks.is_empty() {
+            return;
+        }
+        let restore = |file: &str, options: &str| {
+            let content = content_of(dir, file);
+            let content = content.as_str().expect("a digest");
+            let line = format!("restore {file} --db db --expect-content {content}{options}");
+            command(dir, &line).exits(0);
+        };
+
+        let mut listed = Vec::new();
+        let mut fits_a_list = true;
+        for row in marks {
+            let value = &vector.bytes[row.value.clone()];
+            let fields = CommonFields::read(SectionId::Marks, value).expect("a mark");
+            let mark = InvalidBlob {
+                blob_id: BlobId::new(row.key),
+                epoch: fields.begun(),
+                event_id: fields.event.expect("an event"),
+            };
+            fits_a_list &= mark.value() == value;
+            listed.push(mark);
+        }
+
+        // The database differs from the vector, so that the repair must write it.
+        let changed = vector.changes_of(&objects[0]).last();
+        write(dir, "b.bin", &changed.expect("a valid change").bytes);
+        restore("b.bin", "");
+
+        let epoch = vector.header.epoch();
+        let line = format!("invalid-blobs db --all --epoch {epoch} -o own-list");
+        let has_listed = command(dir, &line).code == Some(0);
+        assert_eq!(has_listed, fits_a_list, "a list must not drop a field");
+
+        let list = InvalidBlobs::complete(epoch, listed).expect("a list");
+        write(dir, "list", &list.encode());
+        command(dir, "convert a.bin --format-version 1 -o v1.bin").exits(0);
+        restore(
+            "v1.bin",
+            " --replace-tables --invalid-blobs list --unproven-invalid-blobs",
+        );
+        let [kept, original] = ["db", "a.bin"]
+            .map(|input| command(dir, &format!("dump {input} --table invalid_blobs")).exits(0));
+        assert_eq!(kept.text(), original.text(), "a repair must keep the marks");
+    });
+}
