@@ -384,6 +384,16 @@ fn status_suggests_no_repair_for_another_format_version() {
 }
 
 #[test]
+fn status_names_the_header_fields_that_a_peer_lacks() {
+    let node = Node::new();
+    node.write("no-cursor.bin", variant(11, None));
+    node.publish("no-cursor.bin", "peer");
+
+    let warnings = node.is("agrees", "--peer peer")["warnings"].to_string();
+    assert!(warnings.contains("lacks: event_id"), "{warnings}");
+}
+
+#[test]
 fn status_compares_the_event_cursor_across_format_versions() {
     let node = Node::new();
     let mut bytes = fixture_bytes("counted.bin");

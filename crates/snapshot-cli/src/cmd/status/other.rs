@@ -163,12 +163,15 @@ impl Other {
         ];
 
         let mut rows = Vec::new();
+        let mut lacking_fields = Vec::new();
         let compared = out.meter().stage(a.stage(), |progress| {
             diff_rows(Sides { a, b }, progress, |event| {
-                if let DiffEvent::Row(row) = event
-                    && rows.len() < MAX_ROWS
-                {
-                    rows.push(RowReport::new(row).to_string());
+                match event {
+                    DiffEvent::Headers(_, collector) => lacking_fields = collector.unsaid().b,
+                    DiffEvent::Row(row) if rows.len() < MAX_ROWS => {
+                        rows.push(RowReport::new(row).to_string());
+                    }
+                    DiffEvent::Row(_) | DiffEvent::Unreadable(_) => {}
                 }
                 Ok(())
             })
@@ -209,6 +212,7 @@ impl Other {
             version,
             differences: summary.differences(),
             header_differs: !summary.header_changes().is_empty(),
+            lacking_fields: lacking_fields.into_iter().map(str::to_owned).collect(),
             lines,
         })
     }

@@ -46,6 +46,9 @@ pub(super) struct Diff {
     /// Whether a field that both headers have differs.
     #[serde(default)]
     pub(super) header_differs: bool,
+    /// The header fields that only the node's snapshot has.
+    #[serde(default)]
+    pub(super) lacking_fields: Vec<String>,
     /// The first rows, the summary by table and the likely causes.
     pub(super) lines: Vec<String>,
 }

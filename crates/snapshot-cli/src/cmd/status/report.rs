@@ -230,6 +230,16 @@ fn compare(
                  that writes version {older}, or check its activation epoch"
             ));
         }
+        if let Some(diff) = record.diff(claim.id)
+            && equal
+            && !diff.lacking_fields.is_empty()
+        {
+            out.warn(format!(
+                "{source} agrees on the rows, but cannot vouch for the header fields that its \
+                 snapshot lacks: {}",
+                diff.lacking_fields.join(", ")
+            ));
+        }
         comparisons.push(Comparison {
             source: source.to_string(),
             kind: claim.id.kind(),
