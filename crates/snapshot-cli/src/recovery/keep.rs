@@ -71,16 +71,15 @@ fn is_wanted(
     may_replace: bool,
 ) -> Result<bool, Cause> {
     let db = lock.directory()?;
-    let record = last_restore(db)?.filter(|record| snapshot.content == Some(record.content));
-    let Some(record) = record else {
+    let Some(record) = last_restore(db)? else {
         return Ok(may_replace);
     };
 
-    // If the database was restored from the same rows in another file, only that file is published.
-    if record
-        .digest
-        .is_some_and(|digest| digest != snapshot.digest)
-    {
+    // If the database was restored from the same rows in another file, such as one of another
+    // format version, only that file is published.
+    let is_recorded_file = snapshot.content == Some(record.content)
+        && record.digest.is_none_or(|digest| digest == snapshot.digest);
+    if !is_recorded_file {
         return Ok(false);
     }
     Ok(may_replace || !restored_snapshot(db).try_exists()?)
