@@ -190,7 +190,7 @@ fn open(args: &CheckArgs, out: &mut Output) -> Result<Database> {
         return Err(CliError::new(FailureKind::Database, finding).exiting(Exit::CheckFailed));
     }
 
-    let labels = Labels::read(path)?;
+    let labels = Labels::read(path, out)?;
     let database = open_families(path, &ColumnFamily::ALL, Replay::Wal, &args.open, out)?;
     labels.warn_unless_true(path, &Position::read(&database), out);
     Ok(database)

@@ -11,9 +11,7 @@ use snapshot_format::{BlobId, FormatVersion, Framing, Header, SectionId};
 use snapshot_tools::header::Origin;
 
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{
-    ExpectArgs, Input, InputArgs, InputPath, Summary, recorded_version, require_whole,
-};
+use crate::input::{ExpectArgs, Input, InputArgs, InputPath, Summary, require_whole};
 use crate::output::{Content, Escaped, Output, OutputArgs, added_sections, counted, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -74,18 +72,6 @@ pub(crate) fn run(args: &ConvertArgs, out: &mut Output) -> Result<()> {
     let summary = input.read_keeping_copy(out, |_| {})?;
     require_whole(&summary.header, &name)?;
     out.require_expected(args.expect.differences(&name, &summary))?;
-
-    if let InputPath::Database(path) = source
-        && let Some(recorded) = recorded_version(path)
-        && recorded > summary.version
-    {
-        out.warn(format_args!(
-            "{} is a checkpoint for format version {recorded}: dropping everything that version {} \
-             cannot hold",
-            Escaped(&name),
-            summary.version
-        ));
-    }
 
     let mut options = read.header;
     let version = options.format_version.unwrap_or(summary.version);

@@ -75,7 +75,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
         .collect();
     args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
 
-    let labels = Labels::read(path)?;
+    let labels = Labels::read(path, out)?;
     let (database, list) = if args.all {
         args.complete_list(&labels, out)?
     } else {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use snapshot_format::Epoch;
 
-use super::header::{boundary_file, epoch_from_name};
+use super::header::{epoch_from_name, read_boundary};
 use super::moment::Moment;
 use super::position::{Boundary, Position};
 use crate::error::Result;
@@ -32,14 +32,13 @@ struct Contradiction {
 impl Labels {
     /// Fails if the `BOUNDARY` file cannot be read, or is newer than this release. It may then
     /// require another format version.
-    pub(crate) fn read(path: &Path) -> Result<Self> {
+    pub(crate) fn read(path: &Path, out: &mut Output) -> Result<Self> {
         // Opening the database reports why `path` is not one.
         if !path.join("CURRENT").exists() {
             return Ok(Self::default());
         }
 
-        // A corrupt file labels nothing. The commands that would use it print a warning.
-        let record = boundary_file(path)?.record();
+        let record = read_boundary(path, out)?;
         Ok(Self {
             name: epoch_from_name(path),
             boundary: record.as_ref().map(Boundary::from),

@@ -48,7 +48,7 @@ pub(crate) fn open_database(
         // The marks of invalid blobs are read from this table.
         families.push(ColumnFamily::AggregateBlobInfo);
     }
-    let labels = Labels::read(path)?;
+    let labels = Labels::read(path, out)?;
 
     let mut state_error = None;
     let opened = open_with(path, &families, out, |opener| {

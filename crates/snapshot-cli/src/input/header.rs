@@ -139,6 +139,16 @@ impl HeaderArgs {
         let record = read_boundary(path, out)?;
         let epoch = self.epoch_of(path, record.as_ref(), out);
 
+        if let (Some(given), Some(recorded)) = (self.format_version, recorded_version(path))
+            && given < recorded
+        {
+            out.warn(format_args!(
+                "{} is a checkpoint for format version {recorded}: dropping everything that \
+                 version {given} cannot hold",
+                Escaped(path.display())
+            ));
+        }
+
         if let (Some(given), Some(record)) = (self.cursor.event_id(), record)
             && record.epoch == epoch
             && given != record.event_id
@@ -266,34 +276,26 @@ impl HeaderArgs {
     }
 }
 
-/// The content of a `BOUNDARY` file.
-pub(super) enum BoundaryFile {
-    Absent,
-    Valid(BoundaryRecord),
-    Corrupt(io::Error),
-}
-
-impl BoundaryFile {
-    pub(super) const fn record(&self) -> Option<BoundaryRecord> {
-        match self {
-            Self::Valid(record) => Some(*record),
-            Self::Absent | Self::Corrupt(_) => None,
-        }
-    }
-}
-
-/// Reads the `BOUNDARY` file of the checkpoint at `path`. Fails if the file may be intact, but
-/// cannot be read or is newer than this release.
-pub(super) fn boundary_file(path: &Path) -> Result<BoundaryFile> {
+/// The record in the `BOUNDARY` file of the checkpoint at `path`. A corrupt file causes a warning.
+/// Fails if the file may be intact, but cannot be read or is newer than this release.
+pub(super) fn read_boundary(path: &Path, out: &mut Output) -> Result<Option<BoundaryRecord>> {
     let error = match BoundaryRecord::read_versioned(path) {
-        Ok(Some((record, _version))) => return Ok(BoundaryFile::Valid(record)),
-        Ok(None) => return Ok(BoundaryFile::Absent),
+        Ok(found) => return Ok(found.map(|(record, _version)| record)),
         Err(error) => error,
     };
 
     let file = path.join(BoundaryRecord::FILE);
+    if error.kind() == io::ErrorKind::InvalidData {
+        // The file is read both for the header and for the database's labels.
+        out.warn_once(format!(
+            "{}: {}; its event cursor and format version are not used",
+            Escaped(file.display()),
+            one_line(&error)
+        ));
+        return Ok(None);
+    }
+
     let advice = match error.kind() {
-        io::ErrorKind::InvalidData => return Ok(BoundaryFile::Corrupt(error)),
         io::ErrorKind::Unsupported if error.raw_os_error().is_none() => {
             "upgrade blob-snapshot".to_owned()
         }
@@ -302,19 +304,6 @@ pub(super) fn boundary_file(path: &Path) -> Result<BoundaryFile> {
     Err(CliError::new(FailureKind::Database, error)
         .context(format_args!("cannot read {}", file.display()))
         .advise(advice))
-}
-
-/// The record in the `BOUNDARY` file of the checkpoint at `path`. A corrupt file causes a warning.
-fn read_boundary(path: &Path, out: &mut Output) -> Result<Option<BoundaryRecord>> {
-    let file = boundary_file(path)?;
-    if let BoundaryFile::Corrupt(error) = &file {
-        out.warn(format_args!(
-            "{}: {}; its event cursor and format version are not used",
-            Escaped(path.join(BoundaryRecord::FILE).display()),
-            one_line(error)
-        ));
-    }
-    Ok(file.record())
 }
 
 /// The previous snapshot's blob ID, if `header` has one. Zero means that it is unknown.

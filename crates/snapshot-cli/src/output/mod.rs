@@ -222,6 +222,12 @@ impl Output {
         self.warnings.push(message);
     }
 
+    pub(crate) fn warn_once(&mut self, message: String) {
+        if !self.warnings.contains(&message) {
+            self.warn(message);
+        }
+    }
+
     pub(crate) fn warn_all(&mut self, messages: impl IntoIterator<Item = impl Display>) {
         for message in messages {
             self.warn(message);

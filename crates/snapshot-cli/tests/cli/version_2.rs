@@ -68,13 +68,47 @@ fn record_boundary(dir: &Path, version: FormatVersion) {
 }
 
 #[test]
-fn convert_warns_if_it_reads_a_checkpoint_in_an_older_version() {
+fn older_version_for_a_checkpoint_causes_a_warning() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);
-    for (version, drops) in [(1, true), (2, false)] {
-        let line = format!("convert checkpoint_epoch_11 --format-version {version} -f -o out.bin");
+    for line in [
+        "convert checkpoint_epoch_11 -f -o out.bin",
+        "create checkpoint_epoch_11 -f -o out.bin",
+        "digest checkpoint_epoch_11",
+    ] {
+        for (version, warnings) in [(1, 1), (2, 0)] {
+            let line = format!("{line} --format-version {version}");
+            let stderr = command(dir.path(), &line).exits(0).stderr;
+            assert_eq!(stderr.matches("dropping").count(), warnings, "{stderr}");
+        }
+    }
+}
+
+#[test]
+fn corrupt_boundary_file_causes_a_warning() {
+    let dir = fixtures();
+    fs::write(dir.path().join("checkpoint_epoch_11/BOUNDARY"), "{").expect("written");
+    for name in ["check", "create -o out.bin", "digest", "dump"] {
+        let line = format!("{name} checkpoint_epoch_11");
         let stderr = command(dir.path(), &line).exits(0).stderr;
-        assert_eq!(stderr.contains("dropping"), drops, "{stderr}");
+        let warnings = stderr.matches("format version are not used").count();
+        assert_eq!(warnings, 1, "{line}: {stderr}");
+    }
+}
+
+#[cfg(feature = "transport")]
+#[test]
+fn repair_with_another_version_of_the_same_rows_leaves_a_snapshot_to_publish() {
+    let dir = fixtures();
+    let config = format!("storage_path: {}/db\n", dir.path().display());
+    fs::write(dir.path().join("node.yaml"), config).expect("written");
+    fs::create_dir(dir.path().join("store")).expect("created");
+    for line in [
+        "restore counted-v2.bin --db db",
+        "restore counted.bin --db db --replace-tables",
+        "publish --config node.yaml --to store --n-shards 10",
+    ] {
+        command(dir.path(), line).exits(0);
     }
 }
 
