@@ -10,8 +10,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use snapshot_file::RestoreRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
+use snapshot_file::{BoundaryRecord, RestoreRecord};
 use snapshot_format::{Epoch, FormatVersion};
 
 pub(crate) use self::digests::Digests;
@@ -104,8 +104,18 @@ pub(crate) fn restored_snapshot(db: &Path) -> PathBuf {
     db.join(SNAPSHOTS).join(RestoreRecord::SNAPSHOT)
 }
 
-/// A text that changes whenever the file at `path` is modified or replaced.
+/// A text that changes whenever the file at `path` is modified or replaced. For a checkpoint, it
+/// also covers the `BOUNDARY` file, from which the header is built.
 pub(crate) fn stamp_of(path: &Path) -> Result<String> {
+    let stamp = stamp_of_inode(path)?;
+    let boundary = path.join(BoundaryRecord::FILE);
+    if !boundary.exists() {
+        return Ok(stamp);
+    }
+    Ok(format!("{stamp} {}", stamp_of_inode(&boundary)?))
+}
+
+fn stamp_of_inode(path: &Path) -> Result<String> {
     let metadata = fs::metadata(path)
         .map_err(|error| CliError::new(FailureKind::Snapshot, error).context(path.display()))?;
     let times = [

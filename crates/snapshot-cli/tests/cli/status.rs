@@ -383,6 +383,24 @@ fn status_suggests_no_repair_for_another_format_version() {
     assert_eq!(node.is("agrees", "--peer peer")["node"]["version"], 2);
 }
 
+#[cfg(feature = "database")]
+#[test]
+fn status_notices_an_edit_of_the_boundary_file() {
+    let node = Node::new();
+    let dir = node.dir().join("db/blob_info_snapshots");
+    fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
+    let boundary = crate::support::checkpoint(&dir).join("BOUNDARY");
+    node.publish("11.bin", "peer");
+
+    for (event_seq, status) in [(1, "agrees"), (20, "differs")] {
+        let tx_digest = snapshot_format::TransactionDigest::new([5; 32]);
+        let event = json!({ "tx_digest": tx_digest, "event_seq": event_seq });
+        let record = json!({ "epoch": 11, "event_id": event, "event_index": 35938 });
+        fs::write(&boundary, record.to_string()).expect("written");
+        node.is(status, "--peer peer");
+    }
+}
+
 #[test]
 fn status_names_the_header_fields_that_a_peer_lacks() {
     let node = Node::new();
