@@ -149,9 +149,10 @@ impl HeaderArgs {
             ));
         }
 
-        if let (Some(given), Some(record)) = (self.cursor.event_id(), record)
+        if let Some(record) = record
             && record.epoch == epoch
-            && given != record.event_id
+            && self.cursor.is_given()
+            && self.cursor.event_id() != Some(record.event_id)
         {
             out.warn(format_args!(
                 "the event cursor options override the event {} in {}",
