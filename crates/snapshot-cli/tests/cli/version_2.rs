@@ -98,17 +98,26 @@ fn corrupt_boundary_file_causes_a_warning() {
 
 #[cfg(feature = "transport")]
 #[test]
-fn repair_with_another_version_of_the_same_rows_leaves_a_snapshot_to_publish() {
-    let dir = fixtures();
-    let config = format!("storage_path: {}/db\n", dir.path().display());
-    fs::write(dir.path().join("node.yaml"), config).expect("written");
-    fs::create_dir(dir.path().join("store")).expect("created");
-    for line in [
-        "restore counted-v2.bin --db db",
-        "restore counted.bin --db db --replace-tables",
-        "publish --config node.yaml --to store --n-shards 10",
+fn repair_with_the_same_rows_publishes_the_newer_version() {
+    for [first, second] in [
+        ["counted.bin --invalid-blobs list", "counted-v2.bin"],
+        ["counted-v2.bin", "counted.bin"],
     ] {
-        command(dir.path(), line).exits(0);
+        let dir = fixtures();
+        let config = format!("storage_path: {}/db\n", dir.path().display());
+        fs::write(dir.path().join("node.yaml"), config).expect("written");
+        fs::create_dir(dir.path().join("store")).expect("created");
+        for line in [
+            "invalid-blobs checkpoint_epoch_11 --all -o list",
+            &format!("restore {first} --db db"),
+            &format!("restore {second} --db db --replace-tables"),
+            "publish --config node.yaml --to store --n-shards 10",
+        ] {
+            command(dir.path(), line).exits(0);
+        }
+
+        let published = fs::read(dir.path().join("store/11/snapshot_epoch_11.bin"));
+        assert!(published.expect("published") == fixture_bytes("counted-v2.bin"));
     }
 }
 
@@ -116,12 +125,13 @@ fn repair_with_another_version_of_the_same_rows_leaves_a_snapshot_to_publish() {
 fn create_warns_if_options_override_the_recorded_event() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);
-    for (byte, overrides) in [(5, false), (6, true)] {
-        let line = format!(
-            "create checkpoint_epoch_11 --event-tx-digest {} --event-seq 1 \
-             --next-event-index 35939 -f -o out.bin",
-            TransactionDigest::new([byte; 32])
-        );
+    let event = |byte| {
+        let digest = TransactionDigest::new([byte; 32]);
+        format!(" --event-tx-digest {digest} --event-seq 1")
+    };
+    for (event, overrides) in [(event(5), false), (event(6), true), (String::new(), true)] {
+        let line =
+            format!("create checkpoint_epoch_11 --next-event-index 35939{event} -f -o out.bin");
         let stderr = command(dir.path(), &line).exits(0).stderr;
         assert_eq!(stderr.contains("override the event"), overrides, "{stderr}");
     }

@@ -96,29 +96,39 @@ fn is_same_snapshot(
         && target.options.cursor.resume(&found.header) == Ok(resume)
 }
 
-/// Whether the target was restored from the event and rows of `snapshot`, but in a file whose
-/// header contradicts it. The node would publish that file, so its tables must be restored again.
+/// Whether the target, which has the rows of `snapshot`, was restored from a file with another
+/// header. The node would publish that file, so its tables must be restored again.
 pub(super) fn was_restored_with_other_header(
     target: &Target,
     snapshot: &Versioned<SnapshotSummary>,
     progress: &Progress,
 ) -> bool {
-    // `publish` reports a record or a file that cannot be read, and does not use it.
+    // `publish` reports a record that cannot be read.
     let Ok(Some(record)) = last_restore(&target.path) else {
         return false;
     };
-    if Some(record.content) != snapshot.content || record.digest == Some(snapshot.digest) {
+    let is_other_file = record
+        .digest
+        .is_some_and(|digest| digest != snapshot.digest);
+    let may_be_same_boundary =
+        record.epoch == snapshot.header.epoch() || Some(record.content) == snapshot.content;
+    if !is_other_file || !may_be_same_boundary {
         return false;
     }
 
     let path = target.path.join(DIRECTORY).join(RestoreRecord::SNAPSHOT);
     progress.enter(COMPARING_FILE, snapshot.size);
-    let Ok(kept) = decode_file_versioned(&path, Hashing::File, progress, |_| {}) else {
-        return false;
-    };
-    // An earlier boundary can have the same rows, and contradicts nothing.
-    kept.header.event_cursor() == snapshot.header.event_cursor()
-        && !do_headers_agree(&kept, snapshot)
+    match decode_file_versioned(&path, Hashing::File, progress, |_| {}) {
+        Ok(kept) if kept.version == snapshot.version => {
+            // An earlier boundary can have the same rows, and contradicts nothing.
+            kept.header.event_cursor() == snapshot.header.event_cursor()
+                && !do_headers_agree(&kept, snapshot)
+        }
+        // The kept file holds everything that an older version does.
+        Ok(kept) if kept.version > snapshot.version => false,
+        // The headers cannot be compared. That is a reason for a repair, but not for an error.
+        _ => target.options.replace_tables,
+    }
 }
 
 /// Whether the versions are equal, and so is each header field that both snapshots have.

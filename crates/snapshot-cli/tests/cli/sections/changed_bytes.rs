@@ -286,19 +286,25 @@ fn check_restore(dir: &Path, pair: &Pair) {
     );
 }
 
-/// After a repair with the second file, the node must not publish the first one.
+/// After a repair with the second file, the node must publish that one.
 fn check_repair(dir: &Path, pair: &Pair) {
     let content = content_of(dir, "a.bin");
     let content = content.as_str().expect("a digest");
     let options = format!("--db repaired --expect-content {content}");
-    command(dir, &format!("restore a.bin {options}")).exits(0);
-    command(dir, &format!("restore b.bin {options} --replace-tables")).exits(0);
+    let kept = dir.join("repaired/blob_info_snapshots/RESTORED_SNAPSHOT");
+    let assert_repair_keeps = |name: &str, vector: &Vector| {
+        command(dir, &format!("restore {name} {options} --replace-tables")).exits(0);
+        assert!(
+            fs::read(&kept).is_ok_and(|bytes| bytes == vector.bytes),
+            "a repair has not kept {name}"
+        );
+    };
 
-    let kept = fs::read(dir.join("repaired/blob_info_snapshots/RESTORED_SNAPSHOT"));
-    assert!(
-        kept.expect("a kept snapshot") == pair.b.bytes,
-        "a repair has kept a file with another header"
-    );
+    command(dir, &format!("restore a.bin {options}")).exits(0);
+    assert_repair_keeps("b.bin", &pair.b);
+    // Without the kept file, nothing shows that the headers agree.
+    fs::remove_file(&kept).expect("removed");
+    assert_repair_keeps("a.bin", &pair.a);
 }
 
 /// The chunks of the two files must not form a set.
