@@ -67,10 +67,9 @@ impl<T: Into<String>> From<T> for Advice {
 pub(crate) struct CommandOptions(Vec<String>);
 
 impl CommandOptions {
-    /// The options of the subcommand `name` of `cli`.
-    pub(crate) fn of(mut cli: clap::Command, name: Option<&str>) -> Self {
-        // Adds the global options to each command.
-        cli.build();
+    /// The options of the subcommand `name` of `cli`. They include the global options once `cli`
+    /// has parsed a command line.
+    pub(crate) fn of(cli: &clap::Command, name: Option<&str>) -> Self {
         let Some(command) = name.and_then(|name| cli.find_subcommand(name)) else {
             return Self::default();
         };

@@ -69,9 +69,10 @@ fn main() -> ExitCode {
 /// Parses the command line. Hints need the options that its command has.
 fn parse() -> Result<(Cli, CommandOptions), clap::Error> {
     cmd::require_expanded(env::args_os())?;
-    let matches = cmd::command(env::args_os()).try_get_matches()?;
+    let mut definition = cmd::command(env::args_os());
+    let matches = definition.try_get_matches_from_mut(env::args_os())?;
     let cli = Cli::from_arg_matches(&matches)?;
-    let options = CommandOptions::of(Cli::command(), matches.subcommand_name());
+    let options = CommandOptions::of(&definition, matches.subcommand_name());
     Ok((cli, options))
 }
 
