@@ -16,14 +16,30 @@ use super::{assert_gets_row, content_of, json_lines, write};
 use crate::support::temp_dir;
 use crate::support::ten_shards::command;
 
+// A full sweep takes minutes, so it is divided among tests that can run in parallel.
+
 #[test]
-fn sections_show_every_changed_byte_in_every_command() {
-    let pairs = pairs();
-    assert!(pairs.iter().any(|pair| pair.place == Place::Header));
+fn sections_show_every_changed_byte_of_a_counted_header() {
+    check_pairs(|pair| pair.place == Place::Header && pair.a.is_counted());
+}
+
+#[test]
+fn sections_show_every_changed_byte_of_a_sealed_header() {
+    check_pairs(|pair| pair.place == Place::Header && !pair.a.is_counted());
+}
+
+#[test]
+fn sections_show_every_changed_byte_of_a_row() {
+    check_pairs(|pair| pair.place != Place::Header);
+}
+
+fn check_pairs(is_selected: impl Fn(&Pair) -> bool) {
+    let mut pairs = pairs();
+    pairs.retain(is_selected);
     assert!(
         pairs
             .iter()
-            .any(|pair| matches!(pair.place, Place::Value(_)))
+            .any(|pair| !matches!(pair.place, Place::Key(_)))
     );
 
     for pair in pairs {

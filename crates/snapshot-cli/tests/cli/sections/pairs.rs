@@ -33,15 +33,19 @@ pub(super) enum Place {
 /// that field in a full sweep. A change that the product overlooks has no field, and so is in the
 /// sample too.
 pub(super) fn pairs() -> Vec<Pair> {
+    // A full sweep takes minutes, and a build without RocksDB would only repeat it.
+    let is_full = sweep::is_full() && cfg!(feature = "database");
+
     let mut pairs = Vec::new();
-    for &version in FormatVersion::ALL {
-        let vectors = Vector::with_chunks(version);
-        pairs.extend(with_changed_header(&vectors));
+    for version in FormatVersion::ALL {
+        let vectors = Vector::with_chunks(*version);
+        // The newest version has the header fields of all others.
+        if is_full || FormatVersion::ALL.last() == Some(version) {
+            pairs.extend(with_changed_header(&vectors));
+        }
         pairs.extend(with_changed_row(&vectors));
     }
 
-    // A full sweep takes minutes, and a build without RocksDB would only repeat it.
-    let is_full = sweep::is_full() && cfg!(feature = "database");
     let mut seen = BTreeSet::new();
     pairs.retain(|pair| seen.insert((pair.class(), if is_full { pair.position } else { 0 })));
     pairs
