@@ -58,7 +58,7 @@ pub(super) fn keep_if_recorded(
     may_replace: bool,
     reporter: Reporter<'_>,
 ) {
-    match is_wanted(lock, snapshot, may_replace) {
+    match is_wanted(lock, snapshot, may_replace, reporter) {
         Ok(true) => keep(lock, restored, reporter),
         Ok(false) => {}
         Err(error) => warn_of_failure(&*error, reporter),
@@ -69,6 +69,7 @@ fn is_wanted(
     lock: &TargetLock,
     snapshot: &SnapshotSummary,
     may_replace: bool,
+    reporter: Reporter<'_>,
 ) -> Result<bool, Cause> {
     let db = lock.directory()?;
     let Some(record) = last_restore(db)? else {
@@ -80,6 +81,12 @@ fn is_wanted(
     let is_recorded_file = snapshot.content == Some(record.content)
         && record.digest.is_none_or(|digest| digest == snapshot.digest);
     if !is_recorded_file {
+        if record.epoch == snapshot.header.epoch() {
+            reporter.warn(
+                "the database was restored from another file with these rows, whose header or \
+                 format version may differ: `publish --config` does not send this one",
+            );
+        }
         return Ok(false);
     }
     Ok(may_replace || !restored_snapshot(db).try_exists()?)

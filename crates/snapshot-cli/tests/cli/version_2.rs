@@ -122,6 +122,17 @@ fn repair_with_the_same_rows_publishes_the_newer_version() {
 }
 
 #[test]
+fn restore_without_a_change_warns_if_it_keeps_another_file() {
+    let dir = fixtures();
+    command(dir.path(), "restore counted-v2.bin --db db").exits(0);
+    for (file, is_other) in [("counted-v2.bin", false), ("counted.bin", true)] {
+        let restored = command(dir.path(), &format!("restore {file} --db db")).exits(0);
+        let has_warned = restored.stderr.contains("restored from another file");
+        assert_eq!(has_warned, is_other, "{}", restored.stderr);
+    }
+}
+
+#[test]
 fn create_warns_if_options_override_the_recorded_event() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);

@@ -110,25 +110,27 @@ pub(super) fn was_restored_with_other_header(
     let is_other_file = record
         .digest
         .is_some_and(|digest| digest != snapshot.digest);
-    let may_be_same_boundary =
-        record.epoch == snapshot.header.epoch() || Some(record.content) == snapshot.content;
+    let has_same_content = Some(record.content) == snapshot.content;
+    let may_be_same_boundary = has_same_content || record.epoch == snapshot.header.epoch();
     if !is_other_file || !may_be_same_boundary {
         return false;
     }
 
+    // Unless the headers are known to contradict each other, only a repair writes the tables again.
+    let is_repair = target.options.replace_tables;
     let path = target.path.join(DIRECTORY).join(RestoreRecord::SNAPSHOT);
     progress.enter(COMPARING_FILE, snapshot.size);
-    match decode_file_versioned(&path, Hashing::File, progress, |_| {}) {
-        Ok(kept) if kept.version == snapshot.version => {
-            // An earlier boundary can have the same rows, and contradicts nothing.
-            kept.header.event_cursor() == snapshot.header.event_cursor()
-                && !do_headers_agree(&kept, snapshot)
-        }
-        // The kept file holds everything that an older version does.
-        Ok(kept) if kept.version > snapshot.version => false,
-        // The headers cannot be compared. That is a reason for a repair, but not for an error.
-        _ => target.options.replace_tables,
+    let Ok(kept) = decode_file_versioned(&path, Hashing::File, progress, |_| {}) else {
+        return is_repair && has_same_content;
+    };
+    if kept.version != snapshot.version {
+        // A newer version holds everything that an older one does.
+        return is_repair && kept.version < snapshot.version;
     }
+
+    // An earlier boundary can have the same rows, and contradicts nothing.
+    kept.header.event_cursor() == snapshot.header.event_cursor()
+        && !do_headers_agree(&kept, snapshot)
 }
 
 /// Whether the versions are equal, and so is each header field that both snapshots have.
