@@ -13,7 +13,7 @@ use std::mem;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use snapshot_file::{Progress, SnapshotSummary, filesystem};
+use snapshot_file::{BoundaryRecord, Progress, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, Versioned};
 use snapshot_store::restore::{
     self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, RestoreWarning, Source,
@@ -402,7 +402,19 @@ impl<'a> Recovery<'a> {
             is_proven,
             is_possible,
         ));
+        let boundary = self.request.db.join(BoundaryRecord::FILE);
+        if is_possible && boundary.exists() {
+            warnings.push(Warning::from(format!(
+                "{} stays, and commands take the header from it instead of from this snapshot: \
+                 delete it, unless the two agree",
+                Escaped(boundary.display())
+            )));
+        }
         self.warn(warnings);
+
+        if is_possible && self.outcome.action == restore::Action::Nothing {
+            keep::warn_of_other_files(self.request, &report.snapshot, self.reporter);
+        }
         self.outcome.report = Some(report);
     }
 

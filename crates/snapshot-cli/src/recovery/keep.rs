@@ -8,15 +8,17 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
-use snapshot_file::SnapshotSummary;
 use snapshot_file::filesystem::{self, Owner};
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::publish::{AtomicFile, Replace};
+use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, verify_file_versioned};
 use snapshot_store::restore::{TargetLock, last_restore};
 
-use super::Reporter;
+use super::{Reporter, Request};
+use crate::args::SNAPSHOTS;
 use crate::error::{Cause, CliError, FailureKind};
 use crate::input::artifacts::restored_snapshot;
-use crate::output::one_line;
+use crate::output::{Escaped, one_line};
 
 const BUFFER_SIZE: usize = 1 << 20;
 
@@ -58,7 +60,7 @@ pub(super) fn keep_if_recorded(
     may_replace: bool,
     reporter: Reporter<'_>,
 ) {
-    match is_wanted(lock, snapshot, may_replace, reporter) {
+    match is_wanted(lock, snapshot, may_replace) {
         Ok(true) => keep(lock, restored, reporter),
         Ok(false) => {}
         Err(error) => warn_of_failure(&*error, reporter),
@@ -69,7 +71,6 @@ fn is_wanted(
     lock: &TargetLock,
     snapshot: &SnapshotSummary,
     may_replace: bool,
-    reporter: Reporter<'_>,
 ) -> Result<bool, Cause> {
     let db = lock.directory()?;
     let Some(record) = last_restore(db)? else {
@@ -78,18 +79,50 @@ fn is_wanted(
 
     // If the database was restored from the same rows in another file, such as one of another
     // format version, only that file is published.
-    let is_recorded_file = snapshot.content == Some(record.content)
-        && record.digest.is_none_or(|digest| digest == snapshot.digest);
-    if !is_recorded_file {
-        if record.epoch == snapshot.header.epoch() {
-            reporter.warn(
-                "the database was restored from another file with these rows, whose header or \
-                 format version may differ: `publish --config` does not send this one",
-            );
-        }
+    if !is_recorded(snapshot, &record) {
         return Ok(false);
     }
     Ok(may_replace || !restored_snapshot(db).try_exists()?)
+}
+
+fn is_recorded(snapshot: &SnapshotSummary, record: &RestoreRecord) -> bool {
+    snapshot.content == Some(record.content)
+        && record.digest.is_none_or(|digest| digest == snapshot.digest)
+}
+
+/// For a restore that changes no table: warns if the node has another file for the epoch of
+/// `snapshot`. The tables hold no header, so equal tables do not show that the files agree.
+pub(super) fn warn_of_other_files(
+    request: &Request<'_>,
+    snapshot: &SnapshotSummary,
+    reporter: Reporter<'_>,
+) {
+    let epoch = snapshot.header.epoch();
+    // Keeping the snapshot reports a record that cannot be read.
+    if let Ok(Some(record)) = last_restore(request.db)
+        && record.epoch == epoch
+        && !is_recorded(snapshot, &record)
+    {
+        reporter.warn(
+            "the database was restored from another file with these rows, whose header or format \
+             version may differ: `publish --config` does not send this one",
+        );
+    }
+
+    // A repair compares the node's own file, and renames it if it is wrong.
+    let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch);
+    let own = request.db.join(SNAPSHOTS).join(name.to_string());
+    if request.options.replace_tables || !own.is_file() {
+        return;
+    }
+    let found = verify_file_versioned(&own, &Progress::new());
+    if !found.is_ok_and(|found| found.digest == snapshot.digest) {
+        reporter.warn(format_args!(
+            "the node's own {} is another file, and stays: --replace-tables renames it if its \
+             header or rows differ",
+            Escaped(own.display())
+        ));
+    }
 }
 
 fn warn_of_failure(error: &(dyn Error + 'static), reporter: Reporter<'_>) {

@@ -402,13 +402,18 @@ fn status_notices_an_edit_of_the_boundary_file() {
 }
 
 #[test]
-fn status_names_the_header_fields_that_a_peer_lacks() {
+fn status_names_the_header_fields_that_one_side_lacks() {
     let node = Node::new();
     node.write("no-cursor.bin", variant(11, None));
     node.publish("no-cursor.bin", "peer");
 
     let warnings = node.is("agrees", "--peer peer")["warnings"].to_string();
     assert!(warnings.contains("lacks: event_id"), "{warnings}");
+
+    node.has(11, "no-cursor.bin");
+    node.publish("11.bin", "complete");
+    let warnings = node.is("agrees", "--peer complete")["warnings"].to_string();
+    assert!(warnings.contains("has no event cursor"), "{warnings}");
 }
 
 #[test]

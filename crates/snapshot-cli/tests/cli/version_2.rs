@@ -126,10 +126,32 @@ fn restore_without_a_change_warns_if_it_keeps_another_file() {
     let dir = fixtures();
     command(dir.path(), "restore counted-v2.bin --db db").exits(0);
     for (file, is_other) in [("counted-v2.bin", false), ("counted.bin", true)] {
-        let restored = command(dir.path(), &format!("restore {file} --db db")).exits(0);
-        let has_warned = restored.stderr.contains("restored from another file");
+        for option in ["", " --dry-run"] {
+            let line = format!("restore {file} --db db{option}");
+            let stderr = command(dir.path(), &line).exits(0).stderr;
+            let has_warned = stderr.contains("restored from another file");
+            assert_eq!(has_warned, is_other, "{line}: {stderr}");
+        }
+    }
+
+    let own = dir
+        .path()
+        .join("db/blob_info_snapshots/snapshot_epoch_11.bin");
+    for (file, is_other) in [("counted-v2.bin", false), ("counted.bin", true)] {
+        fs::write(&own, fixture_bytes(file)).expect("written");
+        let restored = command(dir.path(), "restore counted-v2.bin --db db").exits(0);
+        let has_warned = restored.stderr.contains("the node's own");
         assert_eq!(has_warned, is_other, "{}", restored.stderr);
     }
+}
+
+#[test]
+fn restore_warns_of_a_boundary_file_that_stays() {
+    let dir = fixtures();
+    record_boundary(dir.path(), FormatVersion::V1);
+    let repair = "restore counted-v2.bin --db checkpoint_epoch_11 --replace-tables";
+    let stderr = command(dir.path(), repair).exits(0).stderr;
+    assert!(stderr.contains("BOUNDARY stays"), "{stderr}");
 }
 
 #[test]

@@ -248,6 +248,13 @@ fn compare(
             equal,
         });
     }
+
+    if status == Status::Agrees && !record.has_cursor {
+        out.warn(format!(
+            "this node's snapshot of epoch {epoch} has no event cursor, so the rest of the header \
+             is not compared"
+        ));
+    }
     comparisons
 }
 
