@@ -1,6 +1,6 @@
 //! Full disks, real ones: file systems of some megabytes, mounted where nobody else sees them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -144,6 +144,23 @@ fn operands_that_are_not_merged_do_not_count_as_rows() {
     assert_eq!(node.names(), written(7));
 }
 
+/// Fills the disk of this directory when the hook begins a snapshot, as the node itself might.
+struct Filling(PathBuf);
+
+impl Probe for Filling {
+    fn step(&self, step: Step, _: &Path) -> std::io::Result<()> {
+        if step == Step::WriteSnapshot {
+            fill(&self.0, 64 + 10);
+        }
+        Ok(())
+    }
+
+    /// Only the writer sees the full disk. The watch would race with it to remove the checkpoint.
+    fn free_space(&self, _: &Path) -> std::io::Result<u64> {
+        Ok(u64::MAX)
+    }
+}
+
 #[test]
 fn a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time() {
     let test = "a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time";
@@ -152,15 +169,7 @@ fn a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time() {
     }
     let node = node_on_small_disk();
     crate::common::write_rows(&node.db, 0, 200_000);
-    let storage = node.storage().to_path_buf();
-    let probe = move |step, _: &Path| {
-        if step == Step::WriteSnapshot {
-            // The node itself does that.
-            fill(&storage, 64 + 10);
-        }
-        Ok(())
-    };
-    let probe = std::sync::Arc::new(crate::common::probe::Ask(probe));
+    let probe = Arc::new(Filling(node.storage().to_path_buf()));
     let hook = node.hook_with_probe(Mode::Snapshot, probe);
     assert_eq!(block_on(hook.boundary(7)), Outcome::Taken);
     assert_eq!(hook.failures_in("serialize"), 1.0);
