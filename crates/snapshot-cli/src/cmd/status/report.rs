@@ -208,6 +208,7 @@ fn compare(
     out: &mut Output,
 ) -> Vec<Comparison> {
     let mut comparisons = Vec::new();
+    let mut has_compared_download = false;
     for claim in facts.deciding(epoch) {
         if claim.is(Rows::Unknown) {
             continue;
@@ -215,6 +216,7 @@ fn compare(
 
         let source = &claim.source;
         let equal = claim.is(Rows::Equal);
+        has_compared_download |= record.diff(claim.id).is_some();
         if !equal && status == Status::Agrees {
             out.warn(format!("the peer {source} is outvoted: tell its operator"));
         }
@@ -249,7 +251,8 @@ fn compare(
         });
     }
 
-    if status == Status::Agrees && !record.has_cursor {
+    // A content digest has no header with which the node's could be compared.
+    if status == Status::Agrees && has_compared_download && !record.has_cursor {
         out.warn(format!(
             "this node's snapshot of epoch {epoch} has no event cursor, so the rest of the header \
              is not compared"
