@@ -1,4 +1,4 @@
-//! What rejects a valid snapshot before the switch (`docs/bootstrap.md`, "Checks before the
+//! Decides whether to reject a valid snapshot (`docs/bootstrap.md`, "Checks before the
 //! switch"). Nothing here does I/O.
 //!
 //! The switch is the step that replaces the node's tables. A snapshot is rejected before it if its

@@ -6,21 +6,23 @@
 
 use std::path::Path;
 
-use node_tables::NodeStatus;
+use node_tables::{ColumnFamily, NodeStatus};
+use snapshot_store::merge::MergeFailure;
 use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
-use snapshot_store::{OpenError, WalRecovery};
+use snapshot_store::{OpenError, Opener, WalRecovery};
 
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
 use crate::command_line::cited;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY};
+use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, describe_unknown_pool};
 use crate::input::{FilesCondition, check_files};
+use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::one_line;
 
 enum Database {
-    /// A running node has it open, so it works.
+    /// A running node has it open.
     InUse,
     Resumable {
         next_event: u64,
@@ -44,8 +46,22 @@ pub(crate) fn is_present(
         return Err(RestoreError::from(finding).into());
     }
 
+    let unusable = |cause: String| {
+        CliError::new(FailureKind::Database, cause).context(format_args!(
+            "{} has a database, but a node cannot resume from it",
+            db.display()
+        ))
+    };
+
     match examine(db, reporter)? {
-        Database::InUse => Ok(true),
+        Database::InUse => {
+            let Some(cause) = check_running(db, reporter)? else {
+                return Ok(true);
+            };
+            let repair = cited(&format!("{again} --replace-tables"));
+            let advice = format!("stop the node, and replace its tables with {repair}");
+            Err(unusable(cause).advise(advice))
+        }
         Database::Resumable { next_event } => {
             if !dry_run {
                 Download::of(db).remove_leftover(db, next_event, reporter);
@@ -53,13 +69,7 @@ pub(crate) fn is_present(
             Ok(true)
         }
         Database::Unusable(cause) => {
-            let context = format!(
-                "{} has a database, but a node cannot resume from it",
-                db.display()
-            );
-            Err(CliError::new(FailureKind::Database, cause)
-                .context(context)
-                .advise(advice_on_unusable(db, again, reporter)))
+            Err(unusable(cause).advise(advice_on_unusable(db, again, reporter)))
         }
     }
 }
@@ -89,22 +99,8 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
             NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }
         ))
     );
-    // A node forgets that status when it has caught up, but an older pool can be extended later.
-    if let Some(row) = database.unknown_pool() {
-        let mut cause = format!(
-            "it panics on the extension of the storage pool {}, which it does not know",
-            row.column_family.key_text(&row.key)
-        );
-        if has_incomplete_history {
-            cause = format!("the node {INCOMPLETE_HISTORY}, and {cause}");
-        }
+    if let Some(cause) = check_history(has_incomplete_history, database.unknown_pool(), reporter) {
         return Ok(Database::Unusable(cause));
-    }
-    if has_incomplete_history {
-        reporter.warn(format_args!(
-            "the node {INCOMPLETE_HISTORY}; it can start, but will panic if an older storage pool \
-             is extended: {ADVICE_IF_INCOMPLETE}"
-        ));
     }
 
     Ok(match database.next_event_index() {
@@ -112,6 +108,65 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         Ok(None) => Database::Unusable("it has no event cursor".to_owned()),
         Err(error) => Database::Unusable(one_line(&error)),
     })
+}
+
+/// As [`check_history`], for a running node. It may be between two panics, because systemd
+/// restarts it.
+fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
+    // Opening creates temporary directories.
+    clean_up_on_signals();
+    let read = reporter.meter.stages(|progress| -> Result<_> {
+        let opener = Opener {
+            path: db,
+            column_families: &[ColumnFamily::StoragePoolInfo],
+            with_node_state: true,
+            spare: None,
+            progress,
+        };
+        let database = opener.open_running(WalRecovery::TolerateTornTail, |_| {})?;
+        Ok((database.position()?, database.unknown_pool()))
+    });
+
+    match read {
+        Ok((position, pool)) => Ok(check_history(
+            position.has_incomplete_history,
+            pool,
+            reporter,
+        )),
+        Err(error) if signal_behind(&error).is_some() => Err(error),
+        // The node has opened this database, so the failure is no evidence against it.
+        Err(error) => {
+            let cause = one_line(&error);
+            reporter.note(format_args!(
+                "the running node's history is not checked: {cause}"
+            ));
+            Ok(None)
+        }
+    }
+}
+
+/// Returns the cause if the node panics because it lacks earlier events, and warns if it may do so
+/// later.
+fn check_history(
+    is_incomplete: bool,
+    unknown_pool: Option<MergeFailure>,
+    reporter: Reporter<'_>,
+) -> Option<String> {
+    if let Some(row) = unknown_pool {
+        let cause = describe_unknown_pool(&row);
+        if is_incomplete {
+            return Some(format!("the node {INCOMPLETE_HISTORY}, and {cause}"));
+        }
+        return Some(cause);
+    }
+
+    if is_incomplete {
+        reporter.warn(format_args!(
+            "the node {INCOMPLETE_HISTORY}; it can start, but will panic if an older storage pool \
+             is extended: {ADVICE_IF_INCOMPLETE}"
+        ));
+    }
+    None
 }
 
 /// Suggests a repair, which keeps the slivers, if the preflight checks allow one.

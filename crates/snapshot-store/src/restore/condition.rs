@@ -131,13 +131,21 @@ impl Inspection {
         NodeState { db, path }.status()
     }
 
-    /// The extension of a storage pool that the database lacks, on which a node panics. Any other
-    /// failure proves nothing about the node: it may have no such table, or newer operands.
+    /// As [`Database::unknown_pool`], without another pass over the WAL.
     #[doc(hidden)]
     pub fn unknown_pool(&self) -> Option<MergeFailure> {
         let logs = Logs::from_extract(&self.path, self.extract.as_ref());
         let database = Database::open_with_logs(&self.path, None, &logs, &[POOLS]).ok()?;
-        let mut rows = RangeScan::new(&database, POOLS, &KeyRange::default()).ok()?;
+        database.unknown_pool()
+    }
+}
+
+impl Database {
+    /// The extension of a storage pool that the database lacks, on which a node panics. Any other
+    /// failure proves nothing about the node: it may have no such table, or newer operands.
+    #[doc(hidden)]
+    pub fn unknown_pool(&self) -> Option<MergeFailure> {
+        let mut rows = RangeScan::new(self, POOLS, &KeyRange::default()).ok()?;
         loop {
             match rows.next() {
                 Ok(Some(_)) => {}

@@ -52,8 +52,8 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return Ok(DatabaseState::Unsuspected);
     }
 
-    let position = match node.database.open(&node.db, out) {
-        Ok(database) => database.position,
+    let database = match node.database.open(&node.db, out) {
+        Ok(database) => database,
         Err(error) if signal_behind(&error).is_some() => return Err(error),
         Err(error) => {
             let problem = format!(
@@ -65,10 +65,11 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         }
     };
     // A node with incomplete history skips events, so its cursor can be past any snapshot.
-    if position.has_incomplete_history {
-        return Ok(incomplete_history(out));
+    if let Some(state) = check_history(database, out) {
+        return Ok(state);
     }
 
+    let position = database.position;
     let mut is_behind = position.is_behind(boundary);
     // Without a `BOUNDARY` file, only a checkpoint's own database shows its events.
     if let Some(artifact) = node.present.get(&boundary.epoch)
@@ -100,18 +101,27 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return Ok(DatabaseState::Unsuspected);
     }
     match node.database.open(&node.db, out) {
-        Ok(database) if database.position.has_incomplete_history => Ok(incomplete_history(out)),
+        Ok(database) => Ok(check_history(database, out).unwrap_or(DatabaseState::Unsuspected)),
         Err(error) if signal_behind(&error).is_some() => Err(error),
-        _ => Ok(DatabaseState::Unsuspected),
+        Err(_) => Ok(DatabaseState::Unsuspected),
     }
 }
 
-fn incomplete_history(out: &mut Output) -> DatabaseState {
+/// Warns if the node lacks earlier events; `None` if nothing in `database` shows that.
+fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseState> {
+    if database.position.has_incomplete_history {
+        out.warn(format_args!(
+            "the node lacks all older storage pools, and panics if one of them is extended: \
+             {ADVICE_IF_INCOMPLETE}"
+        ));
+        return Some(DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}")));
+    }
+
+    let cause = database.unknown_pool()?;
     out.warn(format_args!(
-        "the node lacks all older storage pools, and panics if one of them is extended: \
-         {ADVICE_IF_INCOMPLETE}"
+        "the node lacks the event that created a storage pool: {ADVICE_IF_INCOMPLETE}"
     ));
-    DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}"))
+    Some(DatabaseState::Behind(cause))
 }
 
 /// Tells a lost database from a directory that has only ever had copies of snapshots, which are

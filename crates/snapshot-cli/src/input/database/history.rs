@@ -14,6 +14,16 @@ pub(crate) const INCOMPLETE_HISTORY: &str =
 pub(crate) const ADVICE_IF_INCOMPLETE: &str = "replace its tables with \
     `bootstrap --replace-tables`, by the steps in docs/recovery.md, \"Incomplete history\"";
 
+/// Says why a node cannot run with this `row`. The row is evidence even after the node has caught
+/// up, when it no longer records its incomplete history.
+#[cfg(feature = "database")]
+pub(crate) fn describe_unknown_pool(row: &snapshot_store::merge::MergeFailure) -> String {
+    format!(
+        "it panics on the extension of the storage pool {}, which it does not know",
+        row.column_family.key_text(&row.key)
+    )
+}
+
 /// Explains the `error` of an event that has found no row to change, if the database in `path`
 /// records incomplete history.
 #[cfg(feature = "database")]

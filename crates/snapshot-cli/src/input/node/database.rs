@@ -11,8 +11,8 @@ use crate::output::Output;
 pub(crate) const ADVICE_IF_BEHIND: &str = "if the database was lost, recover the node \
     (docs/recovery.md, \"A lost database\"); if it is from a backup, let the node catch up";
 
-/// The node's position and its marks of invalid blobs, from one pass over the WAL. It keeps files
-/// on the disk that the node deletes, so it should be dropped early.
+/// The node's position, its marks of invalid blobs and its storage pools, from one pass over the
+/// WAL. It keeps files on the disk that the node deletes, so it should be dropped early.
 pub(crate) struct NodeDatabase {
     pub(crate) position: Position,
     #[cfg(feature = "database")]
@@ -25,13 +25,20 @@ impl NodeDatabase {
 
     #[cfg(feature = "database")]
     pub(crate) fn open(db: &Path, out: &mut Output) -> Result<Self> {
+        use node_tables::ColumnFamily::{AggregateBlobInfo, StoragePoolInfo};
         use snapshot_store::OpenError;
         use snapshot_store::wal::WalError;
 
         use crate::args::{OpenArgs, WalMode};
         use crate::input::{Access, Labels, open_families};
 
-        let families = [node_tables::ColumnFamily::AggregateBlobInfo];
+        // Older nodes have no storage pools. Opening reports a manifest that cannot be read.
+        let mut families = vec![AggregateBlobInfo];
+        let manifest = rocksdb_logs::read_manifest(db);
+        if manifest.is_ok_and(|manifest| manifest.family(StoragePoolInfo.name()).is_some()) {
+            families.push(StoragePoolInfo);
+        }
+
         let mut open = |wal_recovery| {
             let args = OpenArgs {
                 wal_recovery,
@@ -63,5 +70,17 @@ impl NodeDatabase {
         use crate::error::{CliError, FailureKind};
 
         Err(CliError::not_built(FailureKind::Database, "read databases"))
+    }
+
+    /// Describes the extension of an unknown storage pool, if the database has one.
+    #[cfg(feature = "database")]
+    pub(crate) fn unknown_pool(&self) -> Option<String> {
+        let row = self.opened.unknown_pool()?;
+        Some(crate::input::history::describe_unknown_pool(&row))
+    }
+
+    #[cfg(not(feature = "database"))]
+    pub(crate) const fn unknown_pool(&self) -> Option<String> {
+        None
     }
 }

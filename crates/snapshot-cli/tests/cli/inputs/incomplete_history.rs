@@ -3,7 +3,7 @@
 //! `walrus-node` v1.56 left both fixtures on a private network, where it panicked at every start.
 //! One has its rows in the WAL, and the other in SST files.
 
-use node_tables::{NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
+use node_tables::{ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
 use snapshot_format::Epoch;
 
 use crate::support::contents;
@@ -12,6 +12,10 @@ use crate::support::real_node::{Host, SNAPSHOT};
 const CAUSE: &str = "has incomplete history: it started on an empty database";
 const BOOTSTRAP: &str = "bootstrap --config node.yaml --peer peer";
 const STATUS: &str = "status --config node.yaml --reference reference --state state";
+const CATCHING_UP: NodeStatus = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
+    first_complete_epoch: Epoch(3),
+    epoch_at_start: Epoch(6),
+};
 
 #[test]
 fn incomplete_history_is_named_by_every_command_and_repaired() {
@@ -51,11 +55,12 @@ fn incomplete_history_is_named_by_every_command_and_repaired() {
 fn incomplete_history_without_an_unknown_pool_lets_the_node_start() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
-    let status = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
-        first_complete_epoch: Epoch(3),
-        epoch_at_start: Epoch(6),
-    };
-    host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &status.encode());
+    host.put(
+        "db",
+        NODE_STATUS_FAMILY,
+        NODE_STATUS_KEY,
+        &CATCHING_UP.encode(),
+    );
 
     let stderr = host
         .run(&format!("{BOOTSTRAP} --if-absent"))
@@ -79,7 +84,7 @@ fn incomplete_history_without_an_unknown_pool_lets_the_node_start() {
 
 #[test]
 fn incomplete_history_shows_in_an_unknown_pool_after_the_node_has_caught_up() {
-    let host = Host::without_peer(2);
+    let host = Host::new(2);
     host.unpack("incomplete-history-restarted", "db");
     host.put(
         "db",
@@ -92,4 +97,43 @@ fn incomplete_history_shows_in_an_unknown_pool_after_the_node_has_caught_up() {
         .refused(3, &["it panics", "--replace-tables"]);
     host.run("check db")
         .refused(3, &["the first events had expired"]);
+
+    let without_snapshot = host.run(STATUS).exits(1);
+    host.copy_snapshot_to(SNAPSHOT);
+    let with_agreeing_snapshot = host.run(STATUS).exits(1);
+    for status in [without_snapshot, with_agreeing_snapshot] {
+        assert!(status.text().contains("it panics"), "{status:?}");
+        assert!(status.stderr.contains("--replace-tables"), "{status:?}");
+    }
+}
+
+#[test]
+fn incomplete_history_is_found_while_the_node_runs() {
+    let host = Host::without_peer(2);
+    let if_absent = |db| host.run(&format!("bootstrap --db {db} --peer store --if-absent"));
+
+    host.unpack("incomplete-history-restarted", "panicking");
+    let _node = host.open("panicking");
+    if_absent("panicking").refused(3, &[CAUSE, "stop the node", "--replace-tables"]);
+
+    host.unpack("healthy", "db");
+    let node = host.open("db");
+    assert_eq!(if_absent("db").exits(0).stderr, "");
+
+    let family = node.cf_handle(NODE_STATUS_FAMILY).expect("a column family");
+    node.put_cf(family, NODE_STATUS_KEY, CATCHING_UP.encode())
+        .expect("written");
+    let stderr = if_absent("db").exits(0).stderr;
+    assert!(stderr.contains(CAUSE), "{stderr}");
+}
+
+#[test]
+fn incomplete_history_is_not_suspected_without_a_table_of_pools() {
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    let pools = ColumnFamily::StoragePoolInfo.name();
+    host.open("db").drop_cf(pools).expect("dropped");
+
+    assert_eq!(host.run(STATUS).exits(0).stderr, "");
 }
