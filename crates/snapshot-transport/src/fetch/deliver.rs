@@ -57,8 +57,9 @@ impl Session<'_> {
         let arrived = match self.arrive(candidate, metadata.as_ref(), &part) {
             Ok(arrived) => arrived,
             Err(error) => {
-                // The next run continues with the bytes that have arrived.
-                if self.progress.done() > 0 {
+                // The next run continues with the bytes that have arrived. Those may be from an
+                // attempt at a newer snapshot.
+                if self.progress.done() > 0 || part.leftover > 0 {
                     part.abandon();
                 }
                 return Err(error);

@@ -56,6 +56,9 @@ pub(super) struct Mirror {
     /// The effect of this source's last failure on further requests.
     prospect: Cell<Prospect>,
     pub(super) catalog: Cell<CatalogState>,
+    /// Whether it has a catalog without the blob that was located last. Its failure to send that
+    /// blob is then no reason to wait for it.
+    pub(super) omits_blob: Cell<bool>,
     /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still
     /// be filling.
     pub(super) is_cold: Cell<bool>,
@@ -86,11 +89,14 @@ enum Prospect {
 
 impl Mirror {
     fn prospect_after(&self, reason: &SourceError) -> Prospect {
-        // A directory has no outages, and is always read in the same way.
+        // A directory has no outages. Without a catalog, it may have the blob under another name.
         if matches!(self.remote, Some(Remote::Directory(_))) {
+            if self.catalog.get() == CatalogState::Absent {
+                return Prospect::SameIfAlone;
+            }
             return Prospect::OlderSnapshot;
         }
-        if reason.may_pass() {
+        if reason.may_pass() && !self.omits_blob.get() {
             return Prospect::SameLater;
         }
 

@@ -1,6 +1,6 @@
 //! Asks sources again for a snapshot, if their failure may not have been their own.
 
-use super::interface::FetchError;
+use super::interface::{FetchError, are_permanent};
 use super::session::Session;
 
 impl Session<'_> {
@@ -36,8 +36,15 @@ impl Session<'_> {
         };
 
         for index in self.mirrors.worth_asking_alone() {
+            let is_hopeless =
+                matches!(&error, FetchError::Sources { sources, .. } if are_permanent(sources));
             let own_failures = match self.mirrors.retry_alone(index, &deliver) {
                 Err(FetchError::Sources { sources, .. }) => sources,
+                // This source has the snapshot, so the error must not say that none has it.
+                Err(unfit @ FetchError::Unfit(_)) if is_hopeless => {
+                    error = unfit;
+                    continue;
+                }
                 Err(FetchError::Nothing { .. } | FetchError::Unfit(_)) => continue,
                 result => return result,
             };

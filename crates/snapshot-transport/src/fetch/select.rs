@@ -95,6 +95,13 @@ impl Mirrors<'_> {
             })
             .collect();
         let size = entries.iter().flatten().map(|entry| entry.size).min();
+        for (index, mirror) in self.mirrors.iter().enumerate() {
+            let is_store = self.get(index).is_some_and(|it| !it.has_only_blobs());
+            let has_catalog = is_store && matches!(catalogs.get(&index), Some(Ok(_)));
+            mirror
+                .omits_blob
+                .set(has_catalog && entries[index].is_none());
+        }
 
         let mut places = self.places_by_catalogs(&entries);
         if places.iter().all(Option::is_none) {
@@ -190,7 +197,11 @@ impl Mirrors<'_> {
             match answer {
                 Ok(true) => places[index] = Some(files.clone()),
                 // This says more about an aggregator than its missing catalog does.
-                Err(error) if is_no_store && error.status().is_some() => self.lose(index, error),
+                Err(
+                    error @ (SourceError::Status { .. }
+                    | SourceError::Declined { .. }
+                    | SourceError::Answer { .. }),
+                ) if is_no_store => self.lose(index, error),
                 _ => {}
             }
         }

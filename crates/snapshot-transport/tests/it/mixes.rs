@@ -9,12 +9,12 @@ use proptest::sample::select;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use snapshot_format::Epoch;
-use snapshot_transport::{CATALOG, Catalog};
+use snapshot_transport::{CATALOG, Catalog, FetchError, FetchOptions, Refusal};
 use test_support::sweep;
 use tokio::net::TcpSocket;
 
 use crate::server::{Fault, Files, Request, Server};
-use crate::snapshots::{Made, make};
+use crate::snapshots::{Made, NEXT_EVENT, make};
 use crate::{each_of, fetch_to, options};
 
 const OLDER: u32 = 7;
@@ -33,6 +33,8 @@ enum Kind {
 enum State {
     Healthy,
     LacksNewest,
+    /// As a gateway may, it answers 502 for the snapshot that its catalog does not list.
+    LacksNewestBehindGateway,
     BusyWithNewest,
     RefusesConnections,
     FailsAlways(Fault),
@@ -114,7 +116,7 @@ impl Source {
     const fn delivers(&self) -> Option<u32> {
         match self.state {
             State::Healthy => Some(NEWEST),
-            State::LacksNewest => Some(OLDER),
+            State::LacksNewest | State::LacksNewestBehindGateway => Some(OLDER),
             _ => None,
         }
     }
@@ -139,7 +141,7 @@ impl Source {
 
     fn start(self, older: &Made, newest: &Made) -> Server {
         let files = match self.state {
-            State::LacksNewest => self.files(&[older]),
+            State::LacksNewest | State::LacksNewestBehindGateway => self.files(&[older]),
             _ => self.files(&[older, newest]),
         };
         let names_of_newest = [newest.blob_id.to_string(), format!("{NEWEST}.bin")];
@@ -151,6 +153,7 @@ impl Source {
             let is_bulk = is_snapshot && range.is_none_or(|(_, end)| end > half);
             match self.state {
                 State::BusyWithNewest if is_newest => Fault::Busy(503),
+                State::LacksNewestBehindGateway if is_newest => Fault::Busy(502),
                 State::FailsAlways(fault) => fault,
                 State::FailsForSnapshots(fault) if is_snapshot => fault,
                 State::FailsAfterHeader(fault) if is_bulk => fault,
@@ -171,6 +174,16 @@ impl Source {
             _ => format!("{prefix}{}", server.url()),
         }
     }
+}
+
+fn certified_options(urls: &[String], older: &Made, newest: &Made) -> FetchOptions {
+    let mut options = options(urls, newest.pinned());
+    options.certified = vec![
+        (Epoch(OLDER), older.blob_id),
+        (Epoch(NEWEST), newest.blob_id),
+    ];
+    options.retries = 0;
+    options
 }
 
 #[test]
@@ -198,12 +211,7 @@ fn fetch_takes_the_same_epoch_whatever_failing_sources_are_added() {
             urls.push(source.url(&server, refusing));
             servers.push(server);
         }
-        let mut options = options(&urls, newest.pinned());
-        options.certified = vec![
-            (Epoch(OLDER), older.blob_id),
-            (Epoch(NEWEST), newest.blob_id),
-        ];
-        options.retries = 0;
+        let options = certified_options(&urls, &older, &newest);
 
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("s.bin");
@@ -222,4 +230,94 @@ fn fetch_takes_the_same_epoch_whatever_failing_sources_are_added() {
             "expected the epoch {expected:?} from {mix:?}: {fetched:?}"
         );
     });
+}
+
+/// Starts sources with ranges. Returns the options for a fetch from them, and their servers.
+fn start_all(sources: &[(Kind, State)]) -> (FetchOptions, Vec<Server>) {
+    let older = make(OLDER, 400);
+    let newest = make(NEWEST, 400);
+    let unused = (Ipv4Addr::LOCALHOST, 0).into();
+
+    let mut servers = Vec::new();
+    let mut urls = Vec::new();
+    for &(kind, state) in sources {
+        let source = Source {
+            kind,
+            has_ranges: true,
+            state,
+        };
+        let server = source.start(&older, &newest);
+        urls.push(source.url(&server, unused));
+        servers.push(server);
+    }
+    (certified_options(&urls, &older, &newest), servers)
+}
+
+#[test]
+fn fetch_keeps_its_partial_download_if_the_fallback_fails_too() {
+    let (options, _servers) = start_all(&[
+        (Kind::Store, State::FailsAfterHeader(Fault::Busy(503))),
+        (Kind::Store, State::FailsForSnapshots(Fault::Missing)),
+    ]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let (fetched, _) = fetch_to(&options, &dir.path().join("s.bin"));
+    assert!(fetched.is_err());
+
+    let partial = fs::read(dir.path().join("s.bin.part")).expect("kept");
+    assert!(!partial.is_empty() && make(NEWEST, 400).bytes.starts_with(&partial));
+}
+
+#[test]
+fn fetch_does_not_wait_for_a_snapshot_that_a_store_does_not_list() {
+    let (options, _servers) = start_all(&[
+        (Kind::Store, State::LacksNewestBehindGateway),
+        (Kind::Store, State::FailsForSnapshots(Fault::Missing)),
+    ]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let (fetched, _) = fetch_to(&options, &dir.path().join("s.bin"));
+    assert_eq!(fetched.expect("fetched").found.header.epoch(), Epoch(OLDER));
+}
+
+#[test]
+fn fetch_finds_a_blob_in_a_directory_beside_a_failing_aggregator() {
+    let (mut options, _servers) =
+        start_all(&[(Kind::Aggregator, State::FailsAlways(Fault::Missing))]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let newest = make(NEWEST, 400);
+    let blobs = dir.path().join("v1/blobs");
+    fs::create_dir_all(&blobs).expect("created");
+    fs::write(blobs.join(newest.blob_id.to_string()), &newest.bytes).expect("written");
+    let location = dir.path().to_string_lossy().parse().expect("a location");
+    options.sources.push(location);
+
+    let (fetched, _) = fetch_to(&options, &dir.path().join("s.bin"));
+    assert_eq!(fetched.expect("fetched").found.blob_id, newest.blob_id);
+}
+
+#[test]
+fn fetch_calls_a_snapshot_too_old_beside_a_source_that_lacks_it() {
+    let (mut options, _servers) = start_all(&[
+        (Kind::UnmarkedAggregator, State::Healthy),
+        (Kind::Aggregator, State::FailsAlways(Fault::Missing)),
+    ]);
+    options.certified.clear();
+    options.first_available_event = Some(NEXT_EVENT);
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let (fetched, _) = fetch_to(&options, &dir.path().join("s.bin"));
+    assert!(
+        matches!(fetched, Err(FetchError::Unfit(Refusal::EventsGone { .. }))),
+        "{fetched:?}"
+    );
+}
+
+#[test]
+fn fetch_names_the_size_limit_of_an_unmarked_aggregator() {
+    let too_large = State::FailsForSnapshots(Fault::Says("403 Forbidden", "BLOB_TOO_LARGE"));
+    let (options, _servers) = start_all(&[(Kind::UnmarkedAggregator, too_large)]);
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let (fetched, _) = fetch_to(&options, &dir.path().join("s.bin"));
+    let message = fetched.expect_err("refused").to_string();
+    assert!(message.contains("max-blob-size"), "{message}");
 }
