@@ -504,6 +504,10 @@ impl Pipeline {
         match panics::caught(|| self.artifacts.list_invalid_blobs(epoch, rows, token)) {
             // The checkpoint stays, so that the next start can write the list.
             Err(HookError::Stopped) if matches!(rows, Rows::Checkpoint) => Err(HookError::Stopped),
+            Err(crashed @ HookError::ListsCrashed { .. }) => {
+                report::list_omitted(epoch, &crashed);
+                Ok(())
+            }
             Err(error) => {
                 let path = self.artifacts.path_of(snapshot_name(epoch));
                 let error = HookError::NoInvalidBlobs(path, Box::new(error));

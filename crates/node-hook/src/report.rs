@@ -254,6 +254,11 @@ pub(crate) fn left_unread(name: ArtifactName, crashed: &HookError) {
     warn!(%name, cause = %crashed, "not read again, so its digests are missing");
 }
 
+/// The crashes may have been kills, so they must not raise an alert in each of the next epochs.
+pub(crate) fn list_omitted(epoch: Epoch, crashed: &HookError) {
+    warn!(%epoch, cause = %crashed, "the snapshot gets no list of invalid blobs");
+}
+
 pub(crate) fn unmarked(error: &HookError) {
     warn!(
         error = with_causes(error),
@@ -300,8 +305,8 @@ pub(crate) fn leftovers(directory: &Path, names: Result<Vec<String>>) {
         Ok(names) => warn!(
             directory = %directory.display(),
             names = names.join(" "),
-            "blob info snapshots are off, but these are left and take up disk space, a checkpoint \
-             more with each day; remove them, or set blob_info_snapshot.enabled"
+            "blob info snapshots are off, but these are left and take up disk space, and a \
+             checkpoint grows every day; remove them, or set blob_info_snapshot.enabled"
         ),
         Err(error) => debug!(error, "cannot tell what is left of blob info snapshots"),
     }

@@ -267,21 +267,24 @@ async fn list_after_one_crash_is_written_while_the_handler_waits() {
     assert_eq!(in_front::errors(&hook), 0.0);
 }
 
-#[tokio::test]
-async fn list_after_crashes_in_two_epochs_returns_ten_epochs_later() {
+#[test]
+fn list_after_crashes_in_two_epochs_returns_ten_epochs_later() {
     let node = Node::new();
     crash_in_list(&node, 5);
     crash_in_list(&node, 6);
     let hook = node.hook(Mode::Live);
     for epoch in [7, 15] {
-        hook.boundary(epoch).await;
+        let log = logged(async { _ = hook.boundary(epoch).await });
+        let is_warning = |line: &String| line.starts_with("WARN") && line.contains("in epoch 16");
+        assert!(log.iter().any(is_warning), "{log:?}");
         let exist = written(epoch).map(|name| node.path(&name).exists());
         assert_eq!(exist, [true, false]);
     }
 
-    hook.boundary(16).await;
+    logged(async { _ = hook.boundary(16).await });
     assert_eq!(node.names(), written(16));
-    assert_eq!(hook.failures(), 2.0);
+    // Kills leave the same markers, and must not raise an alert in every epoch.
+    assert_eq!(hook.failures(), 0.0);
 }
 
 /// A directory in which no file can be created.
