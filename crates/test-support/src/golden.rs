@@ -8,8 +8,8 @@ use std::{fs, panic};
 /// The message of every failure that involves a golden vector.
 pub const RELEASED: &str = "\
 The bytes in golden-vectors/ are released. If your change alters how they are written or what they
-mean, nodes would disagree: undo it, and do not change the vectors or the expected results. The
-recipe for a new version or variant is in docs/format-changes.md.";
+mean, nodes would disagree: undo it, and do not change the vectors or the expected results. For a
+new version or variant, follow docs/format-changes.md instead.";
 
 thread_local! {
     /// Whether the test on this thread uses a vector, and has not printed [`RELEASED`] yet.

@@ -7,7 +7,8 @@ use node_tables::merge::{BlobInfoOperand, ChangeInfo, MergeError, StoragePoolOpe
 use node_tables::{BlobInfo, ColumnFamily, VariantError, check_variants};
 use serde::{Deserialize, Serialize};
 use snapshot_format::{
-    Event, FormatVersion, Item, StoragePoolInfo, Table, ValueError, VersionedDecoder, validate,
+    Event, FieldData, FormatVersion, Item, SectionId, StoragePoolInfo, Table, ValueError,
+    VersionedDecoder, validate,
 };
 
 use crate::common::EVENT_5;
@@ -172,8 +173,17 @@ fn later_operands(table: Table, value: &[u8]) -> Vec<Vec<u8>> {
         Table::PerObjectPooledBlobInfo => {
             vec![[&[0, 1], blob_id, &EPOCH, &[7; 32], event].concat()]
         }
-        Table::StoragePoolInfo => vec![[&[1][..], &EPOCH].concat()],
+        Table::StoragePoolInfo => vec![[&[1][..], &u32::MAX.to_le_bytes()].concat()],
     }
+}
+
+/// The fields that [`later_operands`] must not change.
+fn kept_fields(table: Table, value: &[u8]) -> Vec<(&'static str, FieldData)> {
+    let mut fields = Vec::new();
+    let read = SectionId::Table(table).read_fields(value, |name, data| fields.push((name, data)));
+    read.expect("a valid row");
+    fields.retain(|(name, _)| !["certified_epoch", "end_epoch", "event"].contains(name));
+    fields
 }
 
 #[test]
@@ -189,14 +199,17 @@ fn variants_of_snapshot_values_survive_a_merge() {
         for operand in later_operands(table, &value) {
             if let Ok(merged) = merge(table.into(), Some(&value), [&operand[..]]) {
                 assert_eq!(merged[0], value[0], "the variant of a row of {table}");
-                changed.insert((table, value[0]));
+                assert_eq!(kept_fields(table, &merged), kept_fields(table, &value));
+                if merged != value {
+                    changed.insert((table, value[0]));
+                }
             }
         }
     }
     assert!(unchanged.len() >= Table::ALL.len());
     assert_eq!(
         changed, unchanged,
-        "each variant needs a golden row that is not certified"
+        "each variant needs a golden row that an operand certifies or extends"
     );
 }
 

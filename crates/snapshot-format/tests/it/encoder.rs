@@ -188,7 +188,7 @@ fn keys_of_another_length_are_refused() {
 fn values_that_are_not_canonical_are_refused() {
     let mut long = pool();
     long.push(0);
-    let unknown = [&[1], &pool()[1..]].concat();
+    let unknown = [&[0x7f], &pool()[1..]].concat();
     let cases = [
         (
             long,
@@ -197,7 +197,7 @@ fn values_that_are_not_canonical_are_refused() {
                 count: 1,
             },
         ),
-        (unknown, ValueError::UnknownVariant { got: 1 }),
+        (unknown, ValueError::UnknownVariant { got: 0x7f }),
     ];
     for (value, source) in cases {
         let mut encoder = sealed();

@@ -10,8 +10,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use snapshot_format::{
     CountedHeader, CountingSink, Encoder, EntryBlock, Epoch, EventId, Framing, Header, ObjectId,
-    PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record, SealedHeader, StoragePoolInfo,
-    Table, ValueError, VersionedDecoder, limits, marks_size, max_size, size, validate,
+    PerObjectBlobInfo, PerObjectPooledBlobInfo, PerTable, Record, SealedHeader, SectionId,
+    StoragePoolInfo, Table, ValueError, VersionedDecoder, limits, marks_size, max_size, size,
+    validate,
 };
 use test_support::rows::counts_v1;
 
@@ -127,7 +128,11 @@ proptest! {
     #[test]
     fn values_are_read_as_bcs_reads_them((table, value) in value_bytes()) {
         let read = Record::decode(table, &value);
-        prop_assert_eq!(validate(table, &value), read.clone().map(drop));
+        // `Record` knows only the first variant.
+        let later_variants = 1..SectionId::Table(table).variants().count();
+        if !value.first().is_some_and(|&index| later_variants.contains(&index.into())) {
+            prop_assert_eq!(validate(table, &value), read.clone().map(drop));
+        }
         prop_assert_eq!(read.clone().ok(), by_bcs(table, &value));
         if let Ok(record) = read {
             prop_assert_eq!(record.encode(), value);
@@ -142,8 +147,9 @@ proptest! {
     ) {
         let value = [index.as_slice(), &[0; 200]].concat();
         let read = validate(table, &value);
+        let known = SectionId::Table(table).variants().count();
         match minimal_uleb128(&value) {
-            Some(0) => prop_assert!(
+            Some(got) if (got as usize) < known => prop_assert!(
                 !matches!(
                     read,
                     Err(ValueError::UnknownVariant { .. } | ValueError::InvalidVariantIndex)
