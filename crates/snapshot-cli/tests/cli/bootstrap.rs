@@ -140,6 +140,7 @@ fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
 fn what_will_not_do_leaves_nothing() {
     let dir = mirror();
     run(&mut bootstrap(dir.path(), NEXT + 1)).refused(1, &["35939"]);
+    assert_eq!(names(dir.path()), ["mirror"]);
     fs::remove_dir_all(dir.path().join("mirror/11")).expect("removed");
     run(&mut bootstrap(dir.path(), NEXT)).refused(3, &["mirror"]);
     assert_eq!(names(dir.path()), ["mirror"]);

@@ -59,7 +59,9 @@ impl Session<'_> {
             Err(error) => {
                 // The next run continues with the bytes that have arrived. Those may be from an
                 // attempt at a newer snapshot.
-                if self.progress.done() > 0 || part.leftover > 0 {
+                let is_refused = matches!(error, FetchError::Unfit(_));
+                let has_useful_bytes = self.progress.done() > 0 && !is_refused;
+                if has_useful_bytes || part.leftover > 0 {
                     part.abandon();
                 }
                 return Err(error);
