@@ -32,7 +32,7 @@ const PUBLISH_NEXT: &str = "publish 12.bin --to store";
 const PRUNE: &str = "prune store --keep 1";
 const FETCH: &str = "fetch --peer store --epoch 11 -o fetched.bin --force";
 const FETCH_SIGNED: &str = "fetch --from store --committee committee.json -o fetched.bin --force";
-const STATUS: &str = "status --config node.yaml --state state --peer peer";
+const STATUS: &str = "status --config node.yaml --state state --peer peer --n-shards 10";
 
 /// A kind of file, and what newer software may change in it.
 struct Kind {

@@ -439,7 +439,7 @@ fn sections_of_a_sealed_file_are_compared_by_status() {
         let content = sealed["content"].as_str().expect("a digest");
         write(dir, "reference", format!("{epoch} {content}").as_bytes());
 
-        let line = "status --snapshot-dir . --reference reference --state state";
+        let line = "status --snapshot-dir . --reference reference --state state --n-shards 10";
         assert_eq!(json_of(dir, line)["status"], "agrees", "{}", vector.name);
     }
 }

@@ -26,14 +26,21 @@ const WRONG: &str = "abababababababababababababababababababababababababababababa
 
 /// A node's storage path `db` and its configuration, and counted files: `10.bin` to `13.bin`, and
 /// `wrong.bin` of epoch 11.
-struct Node(TempDir);
+struct Node {
+    dir: TempDir,
+    /// Whether `status` is left to assume 1,000 shards without a chain, which is slow.
+    assumes_shards: bool,
+}
 
 /// Without this option, `status` warns that a [`Node`] has no database.
 const ONLY_SNAPSHOTS: &str = "--snapshot-dir db/blob_info_snapshots";
 
 impl Node {
     fn new() -> Self {
-        let node = Self(temp_dir());
+        let node = Self {
+            dir: temp_dir(),
+            assumes_shards: false,
+        };
         for epoch in 10_u32..14 {
             let mut bytes = fixture_bytes("counted.bin");
             bytes[9..13].copy_from_slice(&epoch.to_le_bytes());
@@ -49,8 +56,15 @@ impl Node {
         node
     }
 
+    fn assuming_shards() -> Self {
+        Self {
+            assumes_shards: true,
+            ..Self::new()
+        }
+    }
+
     fn dir(&self) -> &Path {
-        self.0.path()
+        self.dir.path()
     }
 
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
@@ -85,8 +99,14 @@ impl Node {
     }
 
     fn status(&self, options: &str) -> Outcome {
+        let knows_shards = options.contains("--n-shards") || options.contains("--sui-rpc");
+        let shards = if knows_shards || self.assumes_shards {
+            ""
+        } else {
+            " --n-shards 10"
+        };
         self.run(&format!(
-            "status --config node.yaml --state state {options}"
+            "status --config node.yaml --state state{shards} {options}"
         ))
     }
 
@@ -178,7 +198,7 @@ fn status_agrees_with_certified_snapshot_and_only_reads_the_node() {
 
 #[test]
 fn status_takes_the_number_of_shards_unless_the_chain_has_it() {
-    let node = Node::new();
+    let node = Node::assuming_shards();
     node.write("reference", format!("11 {}", node.blob_id("11.bin", 10)));
     let text = node.status("--reference reference").exits(1).text();
     assert!(text.contains("assuming 1000 shards"), "{text}");
@@ -457,7 +477,7 @@ fn status_compares_checkpoint_with_certified_snapshot() {
 
 #[test]
 fn status_compares_late_answer_until_epochs_start_again() {
-    let node = Node::new();
+    let node = Node::assuming_shards();
     node.write("reference", "");
     node.is("unchecked", "--reference reference");
     node.has(12, "12.bin");
@@ -501,7 +521,7 @@ fn status_state_is_used_until_the_file_changes() {
 
 #[test]
 fn status_reads_every_column_of_a_reference() {
-    let node = Node::new();
+    let node = Node::assuming_shards();
     let (content, id) = (node.content("11.bin"), node.blob_id("11.bin", 1000));
     for text in [
         format!("epoch,node 1,node 2,node 3\n11,{content},{id},@"),

@@ -11,7 +11,7 @@ use crate::support::real_node::{Host, SNAPSHOT};
 
 const CAUSE: &str = "has incomplete history: it started on an empty database";
 const BOOTSTRAP: &str = "bootstrap --config node.yaml --peer peer";
-const STATUS: &str = "status --config node.yaml --reference reference --state state";
+const STATUS: &str = "status --config node.yaml --reference reference --state state --n-shards 10";
 const CATCHING_UP: NodeStatus = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
     first_complete_epoch: Epoch(3),
     epoch_at_start: Epoch(6),

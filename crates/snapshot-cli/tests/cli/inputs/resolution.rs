@@ -9,7 +9,7 @@ use snapshot_store::{Checkpoint, CheckpointError, CreateOptions};
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT, real_fixture};
 use crate::support::{blob_snapshot, contents, run, run_with_input};
 
-const STATUS: &str = "status --config node.yaml --reference reference --state state";
+const STATUS: &str = "status --config node.yaml --reference reference --state state --n-shards 10";
 
 /// A host with the node's `db`, and its checkpoints `v1` and `v2`.
 fn with_checkpoints() -> Host {

@@ -15,7 +15,7 @@ fn text(value: &Value) -> String {
 
 #[test]
 fn status_follows_the_majority_of_peers() {
-    let node = Node::new();
+    let node = Node::assuming_shards();
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
         node.publish(file, peer);
     }
@@ -407,7 +407,7 @@ fn status_does_not_count_the_store_of_its_own_node() {
 
 #[test]
 fn status_ignores_a_peer_with_more_shards_than_the_network() {
-    let node = Node::new();
+    let node = Node::assuming_shards();
     node.publish("11.bin", "b");
     node.publish("wrong.bin", "huge");
     let catalog = node.read("huge/catalog.json");
