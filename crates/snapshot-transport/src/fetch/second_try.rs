@@ -36,12 +36,10 @@ impl Session<'_> {
         };
 
         for index in self.mirrors.worth_asking_alone() {
-            let is_hopeless =
-                matches!(&error, FetchError::Sources { sources, .. } if are_permanent(sources));
             let own_failures = match self.mirrors.retry_alone(index, &deliver) {
                 Err(FetchError::Sources { sources, .. }) => sources,
                 // This source has the snapshot, so the error must not say that none has it.
-                Err(unfit @ FetchError::Unfit(_)) if is_hopeless => {
+                Err(unfit @ FetchError::Unfit(_)) if is_hopeless(&error) => {
                     error = unfit;
                     continue;
                 }
@@ -55,4 +53,9 @@ impl Session<'_> {
         }
         Err(error)
     }
+}
+
+/// Whether `error` says that no source will deliver the snapshot, even in a later run.
+fn is_hopeless(error: &FetchError) -> bool {
+    matches!(error, FetchError::Sources { sources, .. } if are_permanent(sources))
 }
