@@ -425,7 +425,7 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 4] = ["2cb26754", "e64c3d70", "2d86f818", "2a4ffb36"];
+    const RELEASES: [&str; 5] = ["2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4"];
 
     fn read_json(path: &Path) -> Value {
         serde_json::from_slice(&fs::read(path).expect("read")).expect("JSON")
