@@ -122,12 +122,8 @@ pub(super) fn advice_on_store(store: &Path, epoch: Option<Epoch>) -> String {
 
 #[cfg(feature = "transport")]
 fn can_be_peer(store: &Path) -> bool {
-    use snapshot_transport::Location;
-
-    match store.to_string_lossy().parse() {
-        Ok(Location::Walrus(_)) | Err(_) => false,
-        Ok(location) => location.is_authenticated(),
-    }
+    let location = store.to_string_lossy().parse();
+    location.is_ok_and(|location| crate::recovery::plan::can_be_peer(&location))
 }
 
 #[cfg(not(feature = "transport"))]
