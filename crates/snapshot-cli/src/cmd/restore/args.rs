@@ -21,8 +21,13 @@ pub(crate) struct RecoveryArgs {
     /// stay
     #[arg(long, short_help = "Replace the blob info tables of a stopped node")]
     pub(crate) replace_tables: bool,
-    /// Keep the previous database as <DIR>.old
-    #[arg(long, requires = "replace_tables", in_short_help())]
+    /// Keep the previous database as <DIR>.old, or inside <DIR> if it cannot be moved out, as on a
+    /// mount point; --dry-run prints the path
+    #[arg(
+        long,
+        requires = "replace_tables",
+        short_help = "Keep the previous database"
+    )]
     pub(crate) keep_old: bool,
     /// Run the preflight checks, and change nothing
     #[arg(long, short_help = "Run the preflight checks")]
