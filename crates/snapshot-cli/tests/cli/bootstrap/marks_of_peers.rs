@@ -477,6 +477,29 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
     assert_eq!(fleet.marks_of_node(), [0]);
 }
 
+/// A blob can be declared invalid twice, and nodes that joined late saw only the second event.
+#[test]
+fn status_repairs_the_event_of_a_mark_only_if_another_event_wins() {
+    let mut fleet = Fleet::new();
+    fleet.node(&[0, 1]);
+    fleet.peer("early", &[0, 1]);
+    fleet.marks[0].event_id.event_seq += 1;
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1]);
+
+    // Two against two is only a dispute.
+    let report = fleet.status("agrees", "early b c");
+    let warnings = report["warnings"].to_string();
+    assert!(warnings.contains(&fleet.dispute(0, "b, c")), "{warnings}");
+
+    let report = fleet.status("differs", "b c");
+    assert_eq!(report["missing_marks"], json!([fleet.marks[0].blob_id]));
+    assert_eq!(fleet.marks_of_node(), [1]);
+
+    fleet.repair(&report).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+}
+
 #[test]
 fn bootstrap_offers_no_list_with_another_event_for_a_marked_blob() {
     let mut fleet = Fleet::new();
