@@ -182,10 +182,11 @@ fn print_plan(
         if let Some(wal_cost) = describe_wal(outcome.wal, request.options.keep_old) {
             out.line(wal_cost)?;
         }
+        // Only the download shows whether the database already has these tables.
         if let Some(kept) = &outcome.kept {
             let kept = Escaped(kept.display());
             out.line(format_args!(
-                "the previous database would be kept as {kept}"
+                "if any table changes, the previous database would be kept as {kept}"
             ))?;
         }
 

@@ -511,6 +511,12 @@ fn the_old_database_can_be_kept() {
     let line = format!("the previous database is kept as {}", kept.display());
     assert!(outcome.text().contains(&line), "{}", outcome.text());
     assert_eq!(snapshot_of(kept), before);
+
+    // A repeated repair changes nothing, so it keeps nothing new.
+    let plan = run(command.arg("--dry-run")).exits(0).text();
+    let line = format!("{} is from an earlier run", kept.display());
+    assert!(plan.contains(&line), "{plan}");
+    assert!(!plan.contains("would be kept"), "{plan}");
 }
 
 #[test]

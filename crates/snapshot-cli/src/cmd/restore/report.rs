@@ -271,10 +271,12 @@ impl RestoreResult {
             Change::NotNeeded => self.write_would_not("it already has these tables", f)?,
         }
         self.write_emptied("would empty", f)?;
-        if let Some(kept) = &self.previous_db {
+        if self.action != Change::Replace {
+            self.write_earlier_database(f)?;
+        } else if let Some(kept) = &self.previous_db {
             let kept = Escaped(kept);
             writeln!(f, "the previous database would be kept as {kept}")?;
-        } else if self.action == Change::Replace && self.findings.is_empty() {
+        } else if self.findings.is_empty() {
             writeln!(
                 f,
                 "its previous tables would be removed when the node starts; --keep-old keeps the \
@@ -365,13 +367,7 @@ impl RestoreResult {
     /// Writes that the database already has the snapshot's tables.
     fn write_unchanged(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.write_snapshot(f)?;
-        if let Some(kept) = &self.previous_db {
-            let kept = Escaped(kept);
-            writeln!(
-                f,
-                "{kept} is from an earlier run: check what it contains before you go back to it"
-            )?;
-        }
+        self.write_earlier_database(f)?;
         writeln!(
             f,
             "{} already has exactly these tables; no table was changed",
@@ -380,6 +376,18 @@ impl RestoreResult {
 
         // An earlier run may have installed the tables, and died before it printed these steps.
         self.write_next(f)
+    }
+
+    /// Names the kept database that a run finds if it replaces no table.
+    fn write_earlier_database(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Some(kept) = &self.previous_db else {
+            return Ok(());
+        };
+        writeln!(
+            f,
+            "{} is from an earlier run: check what it contains before you go back to it",
+            Escaped(kept)
+        )
     }
 
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {

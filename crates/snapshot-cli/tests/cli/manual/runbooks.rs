@@ -135,7 +135,8 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     page.exits(2, host, "Going back", 0);
     let dry_run = page.run(host, "Wrong tables", 0);
     assert!(dry_run.contains("preflight passed"), "{dry_run}");
-    assert!(dry_run.contains("would be kept as /"), "{dry_run}");
+    let promise = "if any table changes, the previous database would be kept as /";
+    assert!(dry_run.contains(promise), "{dry_run}");
     assert_eq!(host.succeeds("files_in db"), before);
 
     page.run(host, "Wrong tables", 1);
