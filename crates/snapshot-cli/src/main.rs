@@ -33,6 +33,8 @@ mod mount;
 mod offered;
 mod output;
 #[cfg(feature = "transport")]
+mod peer_location;
+#[cfg(feature = "transport")]
 mod peers;
 mod recovery;
 mod short_help;

@@ -21,9 +21,10 @@ use crate::input::{
     parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
 };
 use crate::output::{Escaped, Meter, Output, Reporter, one_line};
+use crate::peer_location::can_be_peer;
 use crate::peers::{NodeId, ask};
 use crate::recovery::advice::Purpose;
-use crate::recovery::plan::{Authority, PlanOptions, can_be_peer};
+use crate::recovery::plan::{Authority, PlanOptions};
 use crate::recovery::{ChainSource, Mirrors};
 use crate::short_help::ShortHelp as _;
 

@@ -140,11 +140,6 @@ pub(crate) enum NoPlan {
     NoMirror,
 }
 
-/// Whether `bootstrap` and `fetch` accept `location` as a peer. An aggregator has no catalog.
-pub(crate) fn can_be_peer(location: &Location) -> bool {
-    location.is_authenticated() && !matches!(location, Location::Walrus(_))
-}
-
 /// Plans a recovery. `version_of` gives the format version in a snapshot's header, if the mirrors
 /// send it. It is asked only about a certified snapshot that the peers do not have yet.
 pub(crate) fn plan(

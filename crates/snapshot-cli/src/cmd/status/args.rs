@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::hint::quoted_path;
 use crate::input::{ChainArgs, PeersFile, location, location_options, shards};
 use crate::output::{Output, quoted};
-use crate::recovery::plan::can_be_peer;
+use crate::peer_location::can_be_peer;
 use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = "\

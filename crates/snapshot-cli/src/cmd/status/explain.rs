@@ -15,8 +15,8 @@ use super::{database, wording};
 use crate::command_line::{blanks_in, cited};
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{Escaped, Output, counted};
+use crate::peer_location::can_be_peer;
 use crate::recovery::plan::ChainView;
-use crate::recovery::plan::can_be_peer;
 
 /// How long the download of the other snapshot may take.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);

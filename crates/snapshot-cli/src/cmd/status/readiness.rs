@@ -9,9 +9,10 @@ use snapshot_transport::Location;
 use super::facts::Facts;
 use super::lookups::{Delivery, Lookups};
 use crate::output::Escaped;
+use crate::peer_location::can_be_peer;
 use crate::peers::PeerLists;
 use crate::recovery::advice;
-use crate::recovery::plan::{PlanOptions, PlannedSnapshot, can_be_peer, plan};
+use crate::recovery::plan::{PlanOptions, PlannedSnapshot, plan};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Readiness {

@@ -17,8 +17,9 @@ use super::facts::{Facts, Rows};
 use super::lookups::{Delivery, Lookups};
 use super::record::DigestRecord;
 use crate::input::{HEADER_VARIABLE, location_options};
+use crate::peer_location::can_be_peer;
 use crate::peers::Peers;
-use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, can_be_peer, plan};
+use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, plan};
 
 /// The textfile of `blob-snapshot-status.service`.
 const SERVICE_TEXTFILE: &str = "/var/lib/blob-snapshot/blob-snapshot.prom";
