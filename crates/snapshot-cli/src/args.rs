@@ -32,7 +32,6 @@ pub(crate) fn threads() -> impl TypedValueParser<Value = NonZeroUsize> {
 }
 
 /// Parses a nonzero number. The standard library's message for 0 would name a Rust type.
-#[cfg(feature = "transport")]
 pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
     text.parse()
         .or(Err("expected a whole number of at least 1"))

@@ -13,7 +13,6 @@ pub(crate) struct EventWindow {
 }
 
 impl EventWindow {
-    #[cfg(feature = "transport")]
     pub(crate) const fn of(chain: &snapshot_transport::ChainState) -> Self {
         Self {
             current: chain.epoch,

@@ -9,12 +9,12 @@
     reason = "doc comments of arguments are the text of --help, which no HTML is made of"
 )]
 #![cfg_attr(
-    not(all(feature = "database", feature = "transport")),
+    not(feature = "database"),
     allow(
         dead_code,
         unused_imports,
         unused_variables,
-        reason = "some of what commands share is for those on databases or other machines alone"
+        reason = "some of what commands share is for those on databases alone"
     )
 )]
 
@@ -29,12 +29,10 @@ mod hint;
 mod input;
 mod interrupt;
 mod mount;
-#[cfg(all(test, feature = "database", feature = "parquet", feature = "transport"))]
+#[cfg(all(test, feature = "database", feature = "parquet"))]
 mod offered;
 mod output;
-#[cfg(feature = "transport")]
 mod peer_location;
-#[cfg(feature = "transport")]
 mod peers;
 mod recovery;
 mod short_help;
@@ -57,7 +55,6 @@ fn main() -> ExitCode {
         Ok((cli, options)) => run(cli, options),
         Err(mut error) => {
             // clap also returns `--help` and `--version` as errors, but for standard output.
-            #[cfg(feature = "transport")]
             if error.use_stderr() {
                 cmd::status::withdraw_verdict(&mut Output::unparsed());
             }

@@ -2,7 +2,6 @@
 //! snapshots in a `store` or in a node's `directory`.
 
 mod directory;
-#[cfg(feature = "transport")]
 mod store;
 
 use std::fmt::{self, Display, Formatter};
@@ -79,7 +78,6 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
     // These options ask about one snapshot, so a listing would be no answer.
     let may_list = !args.blob_id && !read.header.is_given();
-    #[cfg(feature = "transport")]
     if may_list && let Some(location) = store::location_of(source.path())? {
         return store::list(&location, out);
     }

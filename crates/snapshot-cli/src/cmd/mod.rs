@@ -5,7 +5,7 @@ mod attest;
 #[cfg(feature = "database")]
 mod bench;
 mod blob_id;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod bootstrap;
 mod certify;
 #[cfg(feature = "database")]
@@ -17,9 +17,7 @@ mod create;
 mod diff;
 mod digest;
 mod dump;
-#[cfg(feature = "transport")]
 mod fetch;
-#[cfg(feature = "transport")]
 mod fetching;
 mod fingerprint;
 mod get;
@@ -28,16 +26,13 @@ mod inspect;
 #[cfg(feature = "database")]
 mod invalid_blobs;
 mod join;
-#[cfg(feature = "transport")]
 mod prune;
-#[cfg(feature = "transport")]
 mod publish;
 mod report;
 #[cfg(feature = "database")]
 mod restore;
 mod shell;
 mod split;
-#[cfg(feature = "transport")]
 pub(crate) mod status;
 mod usage;
 mod verify;
@@ -113,23 +108,19 @@ pub(crate) enum Command {
     #[command(after_help = bench::HELP, alias = "bench-blob-info-snapshot")]
     Bench(bench::BenchArgs),
     /// Share this node's snapshot, so that other operators can compare and recover
-    #[cfg(feature = "transport")]
     #[command(after_help = publish::HELP)]
     Publish(publish::PublishArgs),
     /// Remove old snapshots from a store
-    #[cfg(feature = "transport")]
     #[command(after_help = prune::HELP)]
     Prune(prune::PruneArgs),
     /// Download a snapshot from mirrors and verify it
-    #[cfg(feature = "transport")]
     #[command(after_help = fetch::HELP)]
     Fetch(fetch::FetchArgs),
     /// Repair or rebuild this node's database from the network's snapshot
-    #[cfg(all(feature = "database", feature = "transport"))]
+    #[cfg(feature = "database")]
     #[command(after_help = bootstrap::HELP)]
     Bootstrap(bootstrap::BootstrapArgs),
     /// Check whether this node has the network's snapshot, and show what differs
-    #[cfg(feature = "transport")]
     #[command(after_help = status::HELP)]
     Status(status::StatusArgs),
     /// Check that snapshot files are valid and match an expected digest
@@ -198,15 +189,11 @@ impl Command {
             Self::InvalidBlobs(args) => invalid_blobs::run(&args, out),
             #[cfg(feature = "database")]
             Self::Bench(args) => bench::run(&args, out),
-            #[cfg(feature = "transport")]
             Self::Publish(args) => publish::run(&args, out),
-            #[cfg(feature = "transport")]
             Self::Prune(args) => prune::run(&args, out),
-            #[cfg(feature = "transport")]
             Self::Fetch(args) => fetch::run(args, out),
-            #[cfg(all(feature = "database", feature = "transport"))]
+            #[cfg(feature = "database")]
             Self::Bootstrap(args) => bootstrap::run(args, out),
-            #[cfg(feature = "transport")]
             Self::Status(args) => status::run(args, out),
             Self::Verify(args) => verify::run(&args, out),
             Self::Inspect(args) => inspect::run(&args, out),

@@ -8,9 +8,6 @@ use clap::{Arg, Command};
 use super::help;
 use crate::error::{CliError, FailureKind};
 
-/// The commands that need the feature `transport`.
-const REMOTE_COMMANDS: [&str; 5] = ["publish", "prune", "fetch", "bootstrap", "status"];
-
 /// Rejects a path that begins with `~/`. A shell does not expand it in `--output=~/x`.
 pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(), clap::Error> {
     for arg in args.skip(1) {
@@ -103,11 +100,8 @@ pub(crate) fn not_built(error: &clap::Error) -> Option<CliError> {
         return None;
     }
 
-    let is_remote = REMOTE_COMMANDS.contains(&name.as_str());
-    let feature = if is_remote && !cfg!(feature = "transport") {
-        FailureKind::Transport
-    } else {
-        FailureKind::Database
-    };
-    Some(CliError::not_built(feature, format_args!("have `{name}`")))
+    Some(CliError::not_built(
+        FailureKind::Database,
+        format_args!("have `{name}`"),
+    ))
 }

@@ -5,7 +5,6 @@
 
 #[cfg(feature = "database")]
 mod database;
-#[cfg(feature = "transport")]
 mod transport;
 
 use std::error::Error;
@@ -21,7 +20,6 @@ use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
 #[cfg(feature = "database")]
 pub(crate) use self::database::advice_on_corruption;
-#[cfg(feature = "transport")]
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};

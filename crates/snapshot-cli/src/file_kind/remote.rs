@@ -120,13 +120,7 @@ pub(super) fn advice_on_store(store: &Path, epoch: Option<Epoch>) -> String {
     format!("{fetch}, and {inspect} lists all epochs")
 }
 
-#[cfg(feature = "transport")]
 fn can_be_peer(store: &Path) -> bool {
     let location = store.to_string_lossy().parse();
     location.is_ok_and(|location| crate::peer_location::can_be_peer(&location))
-}
-
-#[cfg(not(feature = "transport"))]
-const fn can_be_peer(_store: &Path) -> bool {
-    false
 }

@@ -5,7 +5,6 @@
 
 mod comparison;
 mod database;
-#[cfg(feature = "transport")]
 mod network;
 mod node;
 mod pasted_id;
@@ -26,17 +25,12 @@ pub(crate) use self::database::moment::{Moment, describe_different_events};
 #[cfg(feature = "database")]
 pub(crate) use self::database::opened::{Access, Database, open_families};
 pub(crate) use self::database::resolve::{Basis, Purpose, Request, Resolved, resolve};
-#[cfg(feature = "transport")]
 pub(crate) use self::network::chain::{ChainArgs, Endpoint, HEADER_VARIABLE};
-#[cfg(feature = "transport")]
 pub(crate) use self::network::peers_file::{PeersFile, WHERE_PEERS_ARE_ADDED};
-#[cfg(feature = "transport")]
 pub(crate) use self::network::transport::{location, location_options, note_delay, with_store};
 pub(crate) use self::node::artifacts;
-#[cfg(feature = "transport")]
 pub(crate) use self::node::config::NodeNames;
 pub(crate) use self::node::database::{ADVICE_IF_BEHIND, NodeDatabase};
-#[cfg(feature = "transport")]
 pub(crate) use self::node::host_id::host_id;
 #[cfg(feature = "database")]
 pub(crate) use self::node::marks as node_marks;

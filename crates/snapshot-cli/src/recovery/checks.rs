@@ -47,7 +47,6 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
     let action = "restore a current snapshot";
     match request.origin {
         RestoreInput::Files(..) => Ok(Some(Warning::needing(problem, action.to_owned()))),
-        #[cfg(feature = "transport")]
         RestoreInput::Mirrors(_) => Err(CliError::unexpected(problem).advise(action)),
     }
 }

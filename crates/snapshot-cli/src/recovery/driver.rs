@@ -54,7 +54,6 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
             let claim = claim.as_ref().map(|(_, claim)| &**claim);
             recovery.restore_files(destination, files, claim)?;
         }
-        #[cfg(feature = "transport")]
         RestoreInput::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
     }
     Ok(recovery.outcome)
@@ -85,9 +84,7 @@ impl<'a> Recovery<'a> {
             report: None,
             blobs: BlobCounts::default(),
             check: None,
-            #[cfg(feature = "transport")]
             found: None,
-            #[cfg(feature = "transport")]
             disputed_marks: Vec::new(),
             proof: match &request.origin {
                 RestoreInput::Files(_, Some((proof, _))) => Some(*proof),
@@ -203,7 +200,6 @@ impl<'a> Recovery<'a> {
         Ok((blob, summary))
     }
 
-    #[cfg(feature = "transport")]
     fn restore_download(
         &mut self,
         mut destination: Destination,
@@ -241,7 +237,6 @@ impl<'a> Recovery<'a> {
     }
 
     /// The dry run of a download, which reads only the snapshot's header.
-    #[cfg(feature = "transport")]
     fn preview_download(
         &mut self,
         destination: Destination,
@@ -259,7 +254,6 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    #[cfg(feature = "transport")]
     fn plan_download(
         &mut self,
         destination: Destination,

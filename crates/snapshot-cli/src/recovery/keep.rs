@@ -25,7 +25,6 @@ const BUFFER_SIZE: usize = 1 << 20;
 /// Where the snapshot of a finished restore is.
 pub(super) enum Restored<'a> {
     /// A download, which is moved.
-    #[cfg(feature = "transport")]
     Download(&'a Path),
     /// A file of the operator, which is copied.
     File(&'a Path),
@@ -142,7 +141,6 @@ fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
             filesystem::create_dir_like_parent(dir)?;
             copy(file, path)?;
         }
-        #[cfg(feature = "transport")]
         Restored::Download(download) => {
             filesystem::create_dir_like_parent(dir)?;
             // A download is not synced, and its new name must not become durable before its bytes.

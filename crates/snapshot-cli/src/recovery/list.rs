@@ -25,7 +25,6 @@ pub(super) struct Marks {
     pub(super) silent_peers: Vec<String>,
     /// The node's marks that `--replace-marks` removes.
     pub(super) removed: Vec<InvalidBlob>,
-    #[cfg(feature = "transport")]
     pub(super) disputed: Vec<crate::peers::Dispute>,
 }
 
@@ -73,7 +72,6 @@ pub(super) fn add(
 
     let choice = match &request.origin {
         RestoreInput::Files(files, claim) => for_files(asked, files, claim.is_some(), reporter)?,
-        #[cfg(feature = "transport")]
         RestoreInput::Mirrors(mirrors) => {
             for_download(asked, mirrors, &plan, epoch, &mut marks, reporter)?
         }
@@ -157,7 +155,6 @@ fn for_files(
 }
 
 /// Chooses the list for `bootstrap`, and notes in `marks` how to add the disputed marks.
-#[cfg(feature = "transport")]
 fn for_download(
     asked: &ListRequest<'_>,
     mirrors: &super::Mirrors,
@@ -208,7 +205,6 @@ fn for_download(
 }
 
 /// The command that restores `epoch` again, and adds the marks of the list with `digest`.
-#[cfg(feature = "transport")]
 fn adding_command(epoch: Epoch, digest: InvalidBlobsDigest) -> String {
     let replaced_options = [&LIST_OPTIONS[..], &["--epoch", "--min-epoch"]].concat();
     let flags = [&DATABASE_FLAGS[..], &["--json"]].concat();

@@ -117,7 +117,6 @@ fn effect_of_gap(gap: &Gap, marks: &Marks, warnings: &[RestoreWarning]) -> Optio
 fn how_to_add_list(request: &Request<'_>) -> String {
     let command = |options: &str| cited(&format!("{} --replace-tables{options}", request.again));
     match request.origin {
-        #[cfg(feature = "transport")]
         RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => {
             // Otherwise that one peer would become the proof of the rows too.
             let is_implied = mirrors.is_chain_the_proof() && !has_any(&["--certified"]);
@@ -127,7 +126,6 @@ fn how_to_add_list(request: &Request<'_>) -> String {
                 command(&format!("{proof} --peer STORE"))
             )
         }
-        #[cfg(feature = "transport")]
         RestoreInput::Mirrors(_) => format!(
             "add the list of invalid blobs with {} once more than half of the peers have published \
              it, or pass another operator's list with --invalid-blobs and --expect-invalid-blobs",

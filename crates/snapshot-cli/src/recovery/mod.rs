@@ -12,37 +12,31 @@
 //! | `checks`, `wording`, `warning` | what rejects a snapshot, and what deserves a warning |
 //! | `keep` | the copy of the snapshot that the node publishes afterwards |
 
-#[cfg(feature = "transport")]
 pub(crate) mod advice;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod builder;
 #[cfg(feature = "database")]
 mod checks;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod download;
 #[cfg(feature = "database")]
 mod driver;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod if_absent;
 #[cfg(feature = "database")]
 mod keep;
 #[cfg(feature = "database")]
 mod list;
-#[cfg(feature = "transport")]
 mod mirrors;
 #[cfg(feature = "database")]
 mod missing_marks;
-#[cfg(feature = "transport")]
 mod partial;
-#[cfg(feature = "transport")]
 pub(crate) mod peer_lists;
-#[cfg(feature = "transport")]
 pub(crate) mod plan;
 #[cfg(feature = "database")]
 mod request;
 #[cfg(feature = "database")]
 mod target;
-#[cfg(feature = "transport")]
 mod transfer;
 #[cfg(feature = "database")]
 mod warning;
@@ -51,16 +45,13 @@ mod wording;
 
 #[cfg(feature = "database")]
 pub(crate) use self::driver::run;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 pub(crate) use self::if_absent::is_present;
-#[cfg(feature = "transport")]
 pub(crate) use self::mirrors::list::ListSearch;
-#[cfg(feature = "transport")]
 pub(crate) use self::mirrors::{ChainSource, Mirrors, read_version};
-#[cfg(feature = "transport")]
 pub(crate) use self::partial::require_resumable;
 #[cfg(feature = "database")]
 pub(crate) use self::request::{ListRequest, Outcome, Request, RestoreInput, Times, Wal};
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 pub(crate) use self::target::reserve;
 use crate::output::{Notice, Reporter};

@@ -34,7 +34,6 @@ pub(crate) struct Request<'a> {
 pub(crate) enum RestoreInput<'a> {
     /// One file, `-` for standard input, or all chunks of one snapshot.
     Files(&'a [PathBuf], Option<(Proof, Box<RequiredBlob>)>),
-    #[cfg(feature = "transport")]
     Mirrors(&'a super::Mirrors),
 }
 
@@ -56,9 +55,7 @@ pub(crate) struct Outcome {
     pub(crate) blobs: BlobCounts,
     /// The result of checking the tables of a download.
     pub(crate) check: Option<CheckReport>,
-    #[cfg(feature = "transport")]
     pub(crate) found: Option<snapshot_transport::Found>,
-    #[cfg(feature = "transport")]
     pub(crate) disputed_marks: Vec<crate::peers::Dispute>,
     pub(crate) proof: Option<Proof>,
     /// The estimated disk space in bytes.
@@ -105,7 +102,6 @@ impl RestoreInput<'_> {
                 let (window, snapshots) = claim.chain()?;
                 Some((window, Some(snapshots)))
             }
-            #[cfg(feature = "transport")]
             Self::Mirrors(mirrors) => {
                 let chain = mirrors.chain()?;
                 Some((EventWindow::of(chain), chain.snapshots.as_ref()))
@@ -116,7 +112,6 @@ impl RestoreInput<'_> {
     pub(super) const fn files(&self) -> &[PathBuf] {
         match self {
             Self::Files(files, _) => files,
-            #[cfg(feature = "transport")]
             Self::Mirrors(_) => &[],
         }
     }

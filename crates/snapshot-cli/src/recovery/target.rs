@@ -18,7 +18,6 @@ use crate::output::Escaped;
 const ROOT: u32 = 0;
 
 /// Keeps the node from starting on `db` while the caller looks for a snapshot.
-#[cfg(feature = "transport")]
 pub(crate) fn reserve(
     db: &Path,
     options: &RestoreOptions,
@@ -78,14 +77,12 @@ pub(super) fn require_mounted(db: &Path) -> Result<()> {
 }
 
 /// Fails unless `needed` bytes are free for `db`.
-#[cfg(feature = "transport")]
 pub(super) fn require_space(db: &Path, needed: u64) -> Result<(), RestoreError> {
     space::require(db, needed).map_err(|error| Finding::Space(error).into())
 }
 
 /// Warns if this user cannot rename the node's snapshots. Which of them are stale is known only
 /// after the download.
-#[cfg(feature = "transport")]
 pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
     let own = preflight.target.join(SNAPSHOTS);
     if !own.is_dir() || filesystem::require_writable_dir(&own).is_ok() {
@@ -102,7 +99,6 @@ pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
 
 /// Warns if the path for the old database is taken. That is no obstacle if the database already has
 /// the snapshot's tables, which is known only after the download.
-#[cfg(feature = "transport")]
 pub(super) fn earlier_database(preflight: &Preflight) -> Option<Warning> {
     let kept = preflight.kept().filter(|kept| kept.exists())?;
     Some(Warning::from(format!(

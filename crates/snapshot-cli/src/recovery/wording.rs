@@ -75,7 +75,6 @@ fn unknown_families(names: &[String]) -> Warning {
 }
 
 /// The warnings that a dry run can give without the rows of the snapshot.
-#[cfg(feature = "transport")]
 pub(super) fn before_download(
     request: &Request<'_>,
     preflight: &Preflight,

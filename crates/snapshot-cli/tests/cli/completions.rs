@@ -141,7 +141,6 @@ fn there_is_a_manual_page_for_each_command() {
         .refused(3, &["missing", "create it"]);
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn count_options_reject_zero_in_plain_words() {
     for line in [

@@ -1,20 +1,20 @@
 //! What all commands do with unusual, corrupt or wrong inputs.
 
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod busy_node;
 pub(crate) mod compressed;
 #[cfg(feature = "database")]
 mod corrupt_databases;
 mod corrupt_files;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod incomplete_history;
 #[cfg(feature = "database")]
 mod locked_databases;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod pasted;
 #[cfg(feature = "database")]
 mod real_causes;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod resolution;
 mod same_node;
 #[cfg(feature = "database")]

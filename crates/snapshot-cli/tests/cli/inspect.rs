@@ -1,6 +1,5 @@
 //! `inspect`: what is shown of a snapshot.
 
-#[cfg(feature = "transport")]
 mod listings;
 
 #[cfg(feature = "database")]

@@ -159,7 +159,6 @@ fn a_quorum_certifies_a_list_and_neither_kind_passes_for_the_other() {
 }
 
 #[test]
-#[cfg(feature = "transport")]
 fn a_list_is_published_and_fetched_with_its_snapshot() {
     let dir = prepared();
     let dir = dir.path();

@@ -5,21 +5,20 @@
 //! binary. They are one test program, because each program would link RocksDB again.
 
 #![cfg_attr(
-    not(all(feature = "database", feature = "parquet", feature = "transport")),
+    not(all(feature = "database", feature = "parquet")),
     allow(unused, reason = "the tests of the missing features use it")
 )]
 
 #[cfg(feature = "database")]
 mod bench;
 mod blob_id;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod bootstrap;
 mod certify;
-#[cfg(feature = "transport")]
 mod chain;
 #[cfg(feature = "database")]
 mod check;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod check_network;
 mod compare;
 mod completions;
@@ -29,29 +28,26 @@ mod create;
 mod diff;
 mod digest;
 mod dump;
-#[cfg(feature = "transport")]
 mod fetch;
 #[cfg(not(any(feature = "database", feature = "parquet")))]
 mod files_only;
 mod fingerprint;
 #[cfg(feature = "database")]
 mod get;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod healthy;
-#[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
+#[cfg(all(feature = "database", feature = "parquet"))]
 mod help;
 mod inputs;
 mod inspect;
 mod invalid_blobs;
-#[cfg(all(feature = "database", feature = "parquet", feature = "transport"))]
+#[cfg(all(feature = "database", feature = "parquet"))]
 mod manual;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod newer;
 mod outputs;
 mod process;
-#[cfg(feature = "transport")]
 mod prune;
-#[cfg(feature = "transport")]
 mod publish;
 mod released;
 mod report;
@@ -59,12 +55,10 @@ mod report;
 mod restore;
 mod sections;
 mod split;
-#[cfg(feature = "transport")]
 mod status;
 mod support;
 mod verify;
 #[cfg(feature = "database")]
 mod version_2;
 
-#[cfg(feature = "transport")]
 use test_support::{scripted, server};

@@ -6,7 +6,7 @@ mod printing;
 mod protected_files;
 mod replacing;
 mod special_files;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 mod terminals;
 #[cfg(feature = "database")]
 pub(crate) mod unwritable;

@@ -1,11 +1,9 @@
 //! `restore`: snapshots to databases, what is said of it, and what is refused.
 
-#[cfg(feature = "transport")]
 mod checks;
 mod cleanup;
 mod newer_node;
 mod proofs;
-#[cfg(feature = "transport")]
 mod service;
 
 use std::ffi::OsStr;

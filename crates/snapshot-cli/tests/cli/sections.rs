@@ -425,7 +425,6 @@ fn sections_survive_restore_and_create() {
 }
 
 /// `status` encodes a sealed file again: without its cursor, and in the counted framing.
-#[cfg(feature = "transport")]
 #[test]
 fn sections_of_a_sealed_file_are_compared_by_status() {
     for &version in FormatVersion::ALL {
@@ -444,7 +443,6 @@ fn sections_of_a_sealed_file_are_compared_by_status() {
     }
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn sections_survive_publish_and_fetch() {
     for_each_vector(|dir, vector| {

@@ -2,11 +2,9 @@
 
 #[cfg(feature = "database")]
 pub(crate) mod databases;
-#[cfg(all(feature = "database", feature = "transport"))]
+#[cfg(feature = "database")]
 pub(crate) mod real_node;
-#[cfg(feature = "transport")]
 pub(crate) mod stand_in;
-#[cfg(feature = "transport")]
 pub(crate) mod stores;
 pub(crate) mod ten_shards;
 

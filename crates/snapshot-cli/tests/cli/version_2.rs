@@ -96,7 +96,6 @@ fn corrupt_boundary_file_causes_a_warning() {
     }
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn repair_with_the_same_rows_publishes_the_newer_version() {
     for [first, second] in [
@@ -353,7 +352,6 @@ fn bench_measures_version_2() {
     assert!(json["bulk_load"].is_object(), "{json}");
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn publish_and_fetch_of_version_2_need_no_list() {
     let dir = fixtures();

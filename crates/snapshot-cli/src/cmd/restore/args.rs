@@ -90,7 +90,6 @@ struct ListArgs {
 impl RecoveryArgs {
     /// The event that the cursor in a download's header must reach. A cursor from the command line
     /// is not in the header, so only the restore can check it.
-    #[cfg(feature = "transport")]
     pub(crate) const fn first_event_for_header(&self) -> Option<u64> {
         match self.resume.cursor.next_event_index {
             Some(_) => None,

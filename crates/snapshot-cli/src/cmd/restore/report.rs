@@ -245,7 +245,6 @@ impl RestoreResult {
     }
 
     /// Appends the `peers` that list the snapshot to the sentence about its proof.
-    #[cfg(feature = "transport")]
     pub(crate) fn name_peers(&mut self, peers: &str) {
         self.proof = format!("{} {peers}", self.proof);
     }

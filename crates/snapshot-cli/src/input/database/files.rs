@@ -33,10 +33,6 @@ pub(crate) struct FilesCheck {
     pub(crate) repair: Option<&'static str>,
     pub(crate) warnings: Vec<OpenWarning>,
     /// `Some` if the database is complete.
-    #[cfg_attr(
-        not(feature = "transport"),
-        expect(dead_code, reason = "for `bootstrap`")
-    )]
     pub(crate) complete: Option<Inspection>,
 }
 

@@ -1,10 +1,8 @@
 //! The installation of a node that may be running: its configuration, snapshots and database.
 
 pub(crate) mod artifacts;
-#[cfg(feature = "transport")]
 pub(super) mod config;
 pub(super) mod database;
-#[cfg(feature = "transport")]
 pub(super) mod host_id;
 #[cfg(feature = "database")]
 pub(crate) mod marks;

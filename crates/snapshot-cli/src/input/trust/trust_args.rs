@@ -20,7 +20,6 @@ use crate::short_help::ShortHelp as _;
 #[command(next_help_heading = "Proof of origin")]
 pub(crate) struct TrustArgs {
     /// Require the blob ID that the chain has certified, for the snapshot's epoch
-    #[cfg(feature = "transport")]
     #[arg(
         long,
         conflicts_with_all = ["expect_blob_id", "expect_blob_id_decimal", "n_shards", "certificate"]
@@ -64,7 +63,6 @@ pub(crate) struct TrustArgs {
     /// Number of shards that must have signed [default: more than two thirds]
     #[arg(long, value_name = "K", requires = "committee")]
     threshold: Option<u16>,
-    #[cfg(feature = "transport")]
     #[command(flatten)]
     chain: crate::input::ChainArgs,
 }
@@ -91,7 +89,6 @@ impl TrustArgs {
 
     /// The proof that a file has if it matches [`Self::claim`].
     pub(crate) const fn proof(&self) -> Option<Proof> {
-        #[cfg(feature = "transport")]
         if self.certified {
             return Some(Proof::Chain);
         }
@@ -110,7 +107,6 @@ impl TrustArgs {
         let mut claim = RequiredBlob::empty(self.n_shards);
         claim.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
 
-        #[cfg(feature = "transport")]
         if self.certified {
             let (state, snapshots) = self.chain.certified(None, out)?;
             claim.shards = state.shards;
@@ -121,7 +117,6 @@ impl TrustArgs {
             });
             return Ok(Some(claim));
         }
-        #[cfg(feature = "transport")]
         if self.chain.is_given() {
             return Err(CliError::usage(
                 "the chain options have no effect without --certified: add it",

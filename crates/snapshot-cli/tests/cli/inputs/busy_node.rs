@@ -218,20 +218,18 @@ fn busy_node_is_read_in_one_pass() {
     let _node = Node::with_wal(dir, 23);
     assert_passes(dir, LIST, 0, 1);
 
-    if cfg!(feature = "transport") {
-        let own = dir.join("db/blob_info_snapshots");
-        fs::create_dir(&own).expect("created");
-        fs::copy(fixture("counted.bin"), own.join("snapshot_epoch_11.bin")).expect("copied");
-        let config = format!("storage_path: {}\n", dir.join("db").display());
-        fs::write(dir.join("node.yaml"), config).expect("written");
-        fs::create_dir(dir.join("store")).expect("created");
-        assert_passes(
-            dir,
-            "publish --config node.yaml --to store --n-shards 10",
-            0,
-            1,
-        );
-    }
+    let own = dir.join("db/blob_info_snapshots");
+    fs::create_dir(&own).expect("created");
+    fs::copy(fixture("counted.bin"), own.join("snapshot_epoch_11.bin")).expect("copied");
+    let config = format!("storage_path: {}\n", dir.join("db").display());
+    fs::write(dir.join("node.yaml"), config).expect("written");
+    fs::create_dir(dir.join("store")).expect("created");
+    assert_passes(
+        dir,
+        "publish --config node.yaml --to store --n-shards 10",
+        0,
+        1,
+    );
 }
 
 #[test]

@@ -239,7 +239,6 @@ fn backup_repository_is_named_in_place_of_any_input() {
 }
 
 #[test]
-#[cfg(feature = "transport")]
 fn backup_repository_is_named_in_place_of_a_storage_path() {
     let dir = node_at("backups/private/2");
     for name in ["backups/meta", "store"] {

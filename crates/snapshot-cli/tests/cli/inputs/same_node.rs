@@ -55,7 +55,6 @@ fn file_with_several_names_counts_as_one_node() {
     }
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn status_counts_peer_with_two_names_once() {
     let dir = nodes();

@@ -152,7 +152,6 @@ fn wrong_kind_of_document_is_named() {
         .refused(3, &["is a committee, not a fingerprint"]);
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn wrong_kind_of_file_for_status_and_publish_is_named() {
     assert_named(SNAPSHOT, &[], &["publish X --to store"]);
@@ -179,7 +178,6 @@ fn wrong_kind_of_file_for_status_and_publish_is_named() {
     );
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
     let dir = temp_dir();
@@ -301,7 +299,7 @@ fn wrong_kind_hints_work_as_printed() {
 #[test]
 fn endless_input_is_rejected_with_its_limit() {
     let dir = files();
-    let mut cases = vec![
+    let cases = [
         (
             "restore s.bin --db new --invalid-blobs /dev/zero",
             "256 MiB",
@@ -313,17 +311,13 @@ fn endless_input_is_rejected_with_its_limit() {
             "attest /dev/zero --key protocol.key --network testnet",
             "not a blob info snapshot",
         ),
+        ("status --config /dev/zero", "1 MiB"),
+        ("status --config deep.yaml", "line 1 is not valid YAML"),
+        (
+            "status --state state --snapshot-dir store --reference /dev/zero",
+            "16 MiB",
+        ),
     ];
-    if cfg!(feature = "transport") {
-        cases.extend([
-            ("status --config /dev/zero", "1 MiB"),
-            ("status --config deep.yaml", "line 1 is not valid YAML"),
-            (
-                "status --state state --snapshot-dir store --reference /dev/zero",
-                "16 MiB",
-            ),
-        ]);
-    }
     fs::write(dir.path().join("long.json"), "{".repeat(65_537)).expect("written");
     fs::write(dir.path().join("deep.yaml"), "[".repeat(1_000_000)).expect("written");
     for (line, limit) in cases {

@@ -133,7 +133,6 @@ fn restore_to_volume_with_group_access_asks_for_no_chown() {
     assert!(as_user(51000, "").contains("chown"));
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn fetch_of_unverified_bytes_never_fills_the_disk() {
     use test_support::scripted::{Answer, Scripted};
@@ -174,7 +173,6 @@ fn outputs_of_root_get_owner_of_their_directory() {
     );
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn status_state_of_root_does_not_block_service_user() {
     let Some(dir) = home() else { return };
@@ -191,7 +189,6 @@ fn status_state_of_root_does_not_block_service_user() {
     assert_eq!(as_service(dir, line).exits(0).stderr, "");
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn status_keeps_state_for_user_without_home() {
     let Some(dir) = home() else { return };

@@ -152,7 +152,6 @@ fn the_same_restore_finishes_each_that_was_interrupted() {
     }
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn a_fetch_that_was_interrupted_goes_on() {
     let mut resumed = 0;
@@ -233,7 +232,6 @@ fn stored_list_is_read_and_restored() {
     assert_eq!(json["inputs"][0]["counts"]["invalid_blobs"], 2);
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn stored_store_serves_its_snapshot_and_list() {
     let dir = stored_documents();
@@ -246,7 +244,6 @@ fn stored_store_serves_its_snapshot_and_list() {
     assert!(again.text().contains("already up to date"), "{again:?}");
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn stored_bootstrap_is_finished_from_a_stored_store() {
     let dir = stored_by("18a0aa6a");
@@ -266,7 +263,6 @@ fn stored_bootstrap_is_finished_from_a_stored_store() {
     command(dir.path(), "compare fingerprint.json counted.bin").exits(0);
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn stored_status_state_remembers_a_snapshot_that_differs() {
     let dir = stored_by("18a0aa6a");
@@ -294,7 +290,6 @@ fn stored_status_state_remembers_a_snapshot_that_differs() {
 
 /// What release 0.3.0 stored on one host. Its ID for a node hashes the machine ID, the host name
 /// and the path of the database, so these tests recreate all three in namespaces.
-#[cfg(feature = "transport")]
 mod release_0_3 {
     use std::process::Command;
 
@@ -417,7 +412,6 @@ mod release_0_3 {
     }
 }
 
-#[cfg(feature = "transport")]
 mod since_release_0_4 {
     use std::os::unix::fs::MetadataExt as _;
 

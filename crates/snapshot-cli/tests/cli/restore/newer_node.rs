@@ -111,7 +111,6 @@ fn restore_v1_warns_about_version_2_unless_the_list_is_complete() {
     assert_gives_v2(&dir, "c");
 }
 
-#[cfg(feature = "transport")]
 #[test]
 fn bootstrap_v2_needs_no_list() {
     let dir = snapshots();
