@@ -42,6 +42,16 @@ impl Location {
             Self::Http(url) | Self::Walrus(url) => is_authenticated(url),
         }
     }
+
+    /// How to write a missing directory as a URL, if it looks like one without its scheme.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn advice_on_scheme(&self) -> Option<String> {
+        match self {
+            Self::Directory(path) => advice_on_scheme(path.to_str()?),
+            _ => None,
+        }
+    }
 }
 
 /// Whether `url` uses TLS or stays on this machine.
@@ -209,7 +219,8 @@ fn advice_on_scheme(text: &str) -> Option<String> {
         return Some(format!("a slash is missing: write {scheme}://{rest}"));
     }
 
-    let host = text.split('/').next().unwrap_or_default();
+    let authority = text.split(['/', '?']).next().unwrap_or_default();
+    let host = authority.rsplit('@').next().unwrap_or_default();
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
     let has_port = port.parse::<u16>().is_ok();
     let is_valid_name = name.split('.').all(|label| {
