@@ -61,19 +61,19 @@ pub(crate) struct BootstrapArgs {
     fetching: FetchingArgs,
 }
 
-pub(crate) fn run(mut args: BootstrapArgs, out: &mut Output) -> Result<()> {
+pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     let db = &match (&args.db, args.fetching.chain.config()?) {
         (Some(db), _) => db.clone(),
-        (None, Some(config)) => config.storage_path()?.to_owned(),
+        (None, Some(config)) => config.storage_path(out)?.to_owned(),
         (None, None) => unreachable!("clap requires --db or --config"),
     };
     if args.if_absent && is_present(db, args.recovery.dry_run, out)? {
         return print_present(db, out);
     }
 
-    // This comes after `--if-absent`: a mistake in the file must not keep a node from starting.
-    args.fetching.read_peers_file(out)?;
+    // This comes after `--if-absent`: a mistyped peer must not keep a node from starting.
     let fetching = &args.fetching;
+    let node = fetching.installation(Some(db), out)?;
 
     // A peer may take long to answer, and systemd may start the node meanwhile.
     let reservation = if args.recovery.dry_run {
@@ -87,7 +87,7 @@ pub(crate) fn run(mut args: BootstrapArgs, out: &mut Output) -> Result<()> {
         "interrupted: no database was created or changed, and the same command resumes the \
          download",
     );
-    let mirrors = fetching.mirrors(args.recovery.first_event_for_header(), Some(db), out)?;
+    let mirrors = fetching.mirrors(&node, args.recovery.first_event_for_header(), true, out)?;
     let mut request = args.recovery.request(
         db,
         RestoreInput::Mirrors(&mirrors),
@@ -96,10 +96,10 @@ pub(crate) fn run(mut args: BootstrapArgs, out: &mut Output) -> Result<()> {
     );
     request.reservation = reservation;
     // The options name a chain, but it could not be read.
-    request.is_chain_unread = mirrors.chain().is_none() && fetching.chain.chain()?.is_some();
+    request.is_chain_unread = mirrors.chain().is_none() && node.chain.chain()?.is_some();
 
     let outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
-    print_outcome(&request, &outcome, &mirrors, &fetching.peers_file, out)
+    print_outcome(&request, &outcome, &mirrors, &node.peers_file, out)
 }
 
 /// Whether `db` is a database on which a node can start.

@@ -17,7 +17,7 @@ use snapshot_transport::{Found, fetch};
 
 use super::fetching::FetchingArgs;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{ListReport, Proof, read_list, writing_command_of};
+use crate::input::{Installation, ListReport, Proof, read_list, writing_command_of};
 use crate::interrupt;
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, warn_of};
 use crate::peers::Dispute;
@@ -152,16 +152,16 @@ fn origin(mirrors: &Mirrors, found: &Found) -> String {
     }
 }
 
-pub(crate) fn run(mut args: FetchArgs, out: &mut Output) -> Result<()> {
-    prepare_output(&args, out)?;
-    args.fetching.read_peers_file(out)?;
+pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
+    prepare_output(args, out)?;
+    let node = args.fetching.installation(None, out)?;
     let mirrors = args
         .fetching
-        .mirrors(args.first_available_event, None, out)?;
+        .mirrors(&node, args.first_available_event, false, out)?;
     if args.dry_run {
-        print_plan(&args, &mirrors, out)
+        print_plan(&node, &mirrors, out)
     } else {
-        download(&args, &mirrors, out)
+        download(args, &node, &mirrors, out)
     }
 }
 
@@ -189,7 +189,7 @@ fn prepare_output(args: &FetchArgs, out: &mut Output) -> Result<()> {
 }
 
 /// Finds the snapshot and prints it, without downloading it.
-fn print_plan(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<()> {
+fn print_plan(node: &Installation, mirrors: &Mirrors, out: &mut Output) -> Result<()> {
     let found = out.reporting(|reporter| {
         let found = mirrors.find(reporter)?;
         mirrors.warn_of_peers(&found, reporter);
@@ -208,12 +208,17 @@ fn print_plan(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<(
         "size": size,
         "blob_id": blob_id,
         "signed": found.signed,
-        "peers_file": args.fetching.peers_file.used(),
+        "peers_file": node.peers_file.used(),
     }))
 }
 
 /// Downloads the snapshot and its list of invalid blobs, and prints the result.
-fn download(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<()> {
+fn download(
+    args: &FetchArgs,
+    node: &Installation,
+    mirrors: &Mirrors,
+    out: &mut Output,
+) -> Result<()> {
     let output = &args.output.path;
     let name = output.display().to_string();
     out.if_interrupted(format_args!(
@@ -264,7 +269,7 @@ fn download(args: &FetchArgs, mirrors: &Mirrors, out: &mut Output) -> Result<()>
         blob_id: found.blob_id,
         proof: mirrors.proof_of(&found),
         peers: mirrors.trusted_peers(&found),
-        peers_file: args.fetching.peers_file.used(),
+        peers_file: node.peers_file.used(),
         origin: origin(mirrors, &found),
         signed: found.signed,
         chain_epoch: mirrors.chain().map(|chain| chain.epoch),

@@ -8,21 +8,21 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use clap::{ArgGroup, Args, ValueHint};
+use clap::parser::ValueSource;
+use clap::{ArgGroup, ArgMatches, Args, Command, FromArgMatches, ValueHint};
 use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{ChainState, FetchOptions, Location, Proof};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use crate::args::{ByteSize, threads};
-use crate::command_line;
 use crate::error::{CliError, Result};
 use crate::input::{
-    ChainArgs, Endpoint, PeersFile, Signers, host_id, location, parse_decimal_blob_id,
+    ChainArgs, Endpoint, Installation, Signers, location, parse_decimal_blob_id,
     parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
 };
 use crate::output::{Escaped, Meter, Output, Reporter, one_line};
 use crate::peer_location::can_be_peer;
-use crate::peers::{NodeId, ask};
+use crate::peers::ask;
 use crate::recovery::advice::Purpose;
 use crate::recovery::plan::{Authority, PlanOptions};
 use crate::recovery::{ChainSource, Mirrors};
@@ -70,8 +70,6 @@ pub(crate) struct FetchingArgs {
     )]
     #[arg(short_help = "Store of another operator")]
     peer: Vec<Location>,
-    #[arg(skip)]
-    pub(crate) peers_file: PeersFile,
     /// Use the newest snapshot that the chain has certified; implied by --config without another
     /// proof
     #[arg(long, conflicts_with = "n_shards", help_heading = PROOF)]
@@ -90,6 +88,9 @@ pub(crate) struct FetchingArgs {
     /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(long, value_name = "NUMBER", value_parser = parse_decimal_blob_id, help_heading = PROOF)]
     expect_blob_id_decimal: Option<BlobId>,
+    // This must come before `n_shards`: clap removes each value that it has read.
+    #[command(flatten)]
+    n_shards_source: ShardsSource,
     /// Number of shards of the expected blob ID, if no chain gives it
     #[arg(
         long,
@@ -129,58 +130,82 @@ pub(crate) struct FetchingArgs {
     progress: Meter,
 }
 
+/// Tells `--n-shards 1000` from the default, which the chain may correct. It adds no option.
+#[derive(Debug)]
+struct ShardsSource {
+    is_default: bool,
+}
+
+impl Args for ShardsSource {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
+
+impl FromArgMatches for ShardsSource {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_default = matches.value_source("n_shards") == Some(ValueSource::DefaultValue);
+        Ok(Self { is_default })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
 const SOURCE: &str = "Source options";
 const PROOF: &str = "Proof of origin (one is required)";
 const TRANSFER: &str = "Transfer options";
 
 impl FetchingArgs {
-    /// Takes the peers from the node's file, unless the command line names some.
-    pub(crate) fn read_peers_file(&mut self, out: &Output) -> Result<()> {
-        // Only `--certified` makes these commands read the default configuration.
-        let chain = if self.certified {
-            &self.chain.or_default_config()
-        } else {
-            &self.chain
-        };
-        self.peers_file = chain.read_peers_file(&mut self.peer, out)?;
-        self.require_authenticated_peers()
-            .map_err(|error| match self.peers_file.used() {
-                Some(path) => error.context(Escaped(path)),
-                None => error,
-            })
+    /// The node that these options name, with its peers. `db` replaces its configured database.
+    pub(crate) fn installation(&self, db: Option<&Path>, out: &Output) -> Result<Installation> {
+        let mut node = Installation::of_download(&self.chain, db, self.certified)?;
+        node.read_peers(&self.peer, out)?;
+        require_authenticated(&node.peers).map_err(|error| match node.peers_file.used() {
+            Some(path) => error.context(Escaped(path)),
+            None => error,
+        })?;
+        Ok(node)
     }
 
-    /// Asks the chain and the peers which snapshots may be taken, for the database `db` of a node
-    /// that can get events from `first_available_event` on.
+    /// Asks the chain and the peers which snapshots may be taken, for a `node` that can get events
+    /// from `first_available_event` on.
     pub(crate) fn mirrors(
         &self,
+        node: &Installation,
         first_available_event: Option<u64>,
-        db: Option<&Path>,
+        is_restore: bool,
         out: &mut Output,
     ) -> Result<Mirrors> {
         let start = Instant::now();
         let timeout = self.timeout.map(Duration::from_secs);
         let query_limit = ask::time_limit(timeout);
 
-        let mut authority = self.authority(out)?;
+        let mut authority = self.authority(node, out)?;
         let are_shards_assumed = matches!(authority, Authority::Given(Proof::BlobId { .. }))
-            && !command_line::has_any(&["--n-shards"]);
-        let chain = if matches!(authority, Authority::Chain) {
+            && self.n_shards_source.is_default;
+        let aggregator = node.chain.chain()?.and_then(|chain| chain.aggregator());
+        // Only the public networks, which have an aggregator, have a known number of shards.
+        let needs_shards = are_shards_assumed && aggregator.is_none();
+        let state = if matches!(authority, Authority::Chain) {
             let deadline = timeout.and_then(|timeout| start.checked_add(timeout));
-            self.read_chain_as_proof(deadline, out)?
-        } else {
-            let aggregator = self.chain.chain()?.and_then(|chain| chain.aggregator());
+            let (mut state, snapshots) = node.chain.certified(deadline, out)?;
+            state.snapshots = Some(snapshots);
+            Some(state)
+        } else if is_restore || needs_shards || !node.peers.is_empty() {
             // Another authority decides, but a restore and the peers' answers are compared with the
             // chain if it can be read.
-            let is_restore = db.is_some();
-            // Only the public networks, which have an aggregator, have a known number of shards.
-            let needs_shards = are_shards_assumed && aggregator.is_none();
-            let mut state = None;
-            if is_restore || needs_shards || !self.peer.is_empty() {
-                state = self.read_chain_if_possible(start + query_limit, out);
-            }
-            ChainSource { state, aggregator }
+            read_chain_if_possible(&node.chain, start + query_limit, out)
+        } else {
+            None
         };
+        let chain = ChainSource { state, aggregator };
         if are_shards_assumed
             && let Authority::Given(Proof::BlobId { shards, .. }) = &mut authority
             && let Some(state) = &chain.state
@@ -188,17 +213,14 @@ impl FetchingArgs {
             *shards = state.shards;
         }
 
-        // The node's own stores are not peers.
-        let db = self.database(db)?;
-        let names = self.chain.node_names()?;
-        let own = db.map(|db| NodeId::new(&names, host_id(db)));
         let chain_epoch = chain.state.as_ref().map(|state| state.epoch);
-        let (peers, warnings) = ask::catalogs(&self.peer, chain_epoch, own.as_ref(), query_limit);
+        let (peers, warnings) = ask::catalogs(node, chain_epoch, query_limit);
         out.warn_all(warnings.into_iter().map(Escaped));
 
-        let purpose = match db {
-            Some(db) if db.join("CURRENT").exists() => Purpose::Repair,
-            _ => Purpose::LostDisk,
+        let purpose = if node.has_database() {
+            Purpose::Repair
+        } else {
+            Purpose::LostDisk
         };
         let asked = PlanOptions {
             authority,
@@ -232,46 +254,8 @@ impl FetchingArgs {
         options
     }
 
-    /// The database that is `given`, or else the configured one.
-    fn database<'a>(&'a self, given: Option<&'a Path>) -> Result<Option<&'a Path>> {
-        let config = self.chain.config()?;
-        Ok(given.or(config.and_then(|config| config.storage_path().ok())))
-    }
-
-    fn require_authenticated_peers(&self) -> Result<()> {
-        for peer in &self.peer {
-            if matches!(peer, Location::Walrus(_)) {
-                return Err(CliError::usage(format!(
-                    "{peer} is an aggregator, not an operator's store: pass it with --from"
-                )));
-            }
-            if !can_be_peer(peer) {
-                return Err(CliError::usage(format!(
-                    "the peer {peer} cannot be a proof, because its answers can be forged on the \
-                     way: use https://, a bucket, a directory, or a tunnel on localhost"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    fn read_chain_as_proof(
-        &self,
-        deadline: Option<Instant>,
-        out: &mut Output,
-    ) -> Result<ChainSource> {
-        let args = self.chain.or_default_config();
-        let aggregator = args.chain()?.and_then(|chain| chain.aggregator());
-        let (mut state, snapshots) = args.certified(deadline, out)?;
-        state.snapshots = Some(snapshots);
-        Ok(ChainSource {
-            state: Some(state),
-            aggregator,
-        })
-    }
-
     /// The authority that the options select.
-    fn authority(&self, out: &mut Output) -> Result<Authority> {
+    fn authority(&self, node: &Installation, out: &mut Output) -> Result<Authority> {
         if let Some(blob_id) = self.expect_blob_id.or(self.expect_blob_id_decimal) {
             let shards = self.n_shards;
             return Ok(Authority::Given(Proof::BlobId { blob_id, shards }));
@@ -292,34 +276,17 @@ impl FetchingArgs {
 
         if self.certified {
             Ok(Authority::Chain)
-        } else if !self.peer.is_empty() {
+        } else if !node.peers.is_empty() {
             Ok(Authority::Peers)
-        } else if self.chain.config_path().is_some() {
+        } else if node.chain.config_path().is_some() {
             Ok(Authority::Chain)
         } else {
             Err(CliError::usage(
                 "a proof is required: pass --peer, --certified, --config, --expect-blob-id or \
                  --committee",
             )
-            .advise(self.peers_file.how_to_name_peers()))
+            .advise(node.peers_file.how_to_name_peers()))
         }
-    }
-
-    /// Reads the chain, if the options name one, for a run that has another proof and so can do
-    /// without it.
-    fn read_chain_if_possible(&self, deadline: Instant, out: &mut Output) -> Option<ChainState> {
-        if matches!(self.chain.chain(), Ok(None)) {
-            return None;
-        }
-        let answer = self.chain.read(Endpoint::Trusted, Some(deadline), out);
-        let state = answer.map(|answer| answer.state);
-        if let Err(error) = &state {
-            let cause = one_line(error);
-            out.warn(format_args!(
-                "the snapshot is not compared with the chain, which cannot be read: {cause}"
-            ));
-        }
-        state.ok()
     }
 
     pub(crate) fn signers(&self) -> Signers<'_> {
@@ -328,4 +295,42 @@ impl FetchingArgs {
             threshold: self.threshold,
         }
     }
+}
+
+fn require_authenticated(peers: &[Location]) -> Result<()> {
+    for peer in peers {
+        if matches!(peer, Location::Walrus(_)) {
+            return Err(CliError::usage(format!(
+                "{peer} is an aggregator, not an operator's store: pass it with --from"
+            )));
+        }
+        if !can_be_peer(peer) {
+            return Err(CliError::usage(format!(
+                "the peer {peer} cannot be a proof, because its answers can be forged on the \
+                 way: use https://, a bucket, a directory, or a tunnel on localhost"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Reads the chain, if the options name one, for a run that has another proof and so can do
+/// without it.
+fn read_chain_if_possible(
+    chain: &ChainArgs,
+    deadline: Instant,
+    out: &mut Output,
+) -> Option<ChainState> {
+    if matches!(chain.chain(), Ok(None)) {
+        return None;
+    }
+    let answer = chain.read(Endpoint::Trusted, Some(deadline), out);
+    let state = answer.map(|answer| answer.state);
+    if let Err(error) = &state {
+        let cause = one_line(error);
+        out.warn(format_args!(
+            "the snapshot is not compared with the chain, which cannot be read: {cause}"
+        ));
+    }
+    state.ok()
 }

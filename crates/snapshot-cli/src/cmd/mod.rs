@@ -191,9 +191,9 @@ impl Command {
             Self::Bench(args) => bench::run(&args, out),
             Self::Publish(args) => publish::run(&args, out),
             Self::Prune(args) => prune::run(&args, out),
-            Self::Fetch(args) => fetch::run(args, out),
+            Self::Fetch(args) => fetch::run(&args, out),
             #[cfg(feature = "database")]
-            Self::Bootstrap(args) => bootstrap::run(args, out),
+            Self::Bootstrap(args) => bootstrap::run(&args, out),
             Self::Status(args) => status::run(args, out),
             Self::Verify(args) => verify::run(&args, out),
             Self::Inspect(args) => inspect::run(&args, out),

@@ -5,6 +5,7 @@
 
 mod comparison;
 mod database;
+mod installation;
 mod network;
 mod node;
 mod pasted_id;
@@ -25,11 +26,12 @@ pub(crate) use self::database::moment::{Moment, describe_different_events};
 #[cfg(feature = "database")]
 pub(crate) use self::database::opened::{Access, Database, open_families};
 pub(crate) use self::database::resolve::{Basis, Purpose, Request, Resolved, resolve};
+pub(crate) use self::installation::Installation;
 pub(crate) use self::network::chain::{ChainArgs, Endpoint, HEADER_VARIABLE};
 pub(crate) use self::network::peers_file::{PeersFile, WHERE_PEERS_ARE_ADDED};
 pub(crate) use self::network::transport::{location, location_options, note_delay, with_store};
 pub(crate) use self::node::artifacts;
-pub(crate) use self::node::config::NodeNames;
+pub(crate) use self::node::config::{ADVICE_IF_CONTAINER, NodeNames};
 pub(crate) use self::node::database::{ADVICE_IF_BEHIND, NodeDatabase};
 pub(crate) use self::node::host_id::host_id;
 #[cfg(feature = "database")]

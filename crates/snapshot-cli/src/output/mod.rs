@@ -50,7 +50,7 @@ pub(crate) use self::report::{
     grouped_rows, or_dash, rate, seconds, written_size,
 };
 pub(crate) use self::reporter::{Notice, Reporter};
-use self::secrets::without_secrets;
+pub(crate) use self::secrets::{hide_secrets_of, without_secrets};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::hint::CommandOptions;

@@ -1,15 +1,17 @@
-//! Keeps the secrets of URLs on the command line out of all output, also where a URL was taken for
-//! a path or did not parse.
+//! Keeps the secrets of URLs on the command line and in the peers file out of all output, also
+//! where a URL was taken for a path or did not parse.
 
+use std::cmp::Reverse;
 use std::env;
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, PoisonError, RwLock};
 
 use serde_json::Value;
 
 use super::escape::Escaped;
 
-static SECRETS: LazyLock<Vec<Secret>> = LazyLock::new(secrets_of_command_line);
+static SECRETS: LazyLock<RwLock<Vec<Secret>>> =
+    LazyLock::new(|| RwLock::new(secrets_of_command_line()));
 
 struct Secret {
     /// The secret with its delimiter, such as `user:password@` or `?token=1`.
@@ -18,9 +20,23 @@ struct Secret {
     mask: &'static str,
 }
 
-/// Masks the secrets of the command line in `text`.
-pub(super) fn without_secrets(mut text: String) -> String {
-    for secret in SECRETS.iter() {
+/// Treats `value`, which is from a file in `directory`, like a value on the command line.
+pub(crate) fn hide_secrets_of(value: &str, directory: &Path) {
+    let added = secrets_of_value(value, directory);
+    let mut secrets = SECRETS.write().unwrap_or_else(PoisonError::into_inner);
+    secrets.extend(added);
+}
+
+/// Masks all known secrets in `text`.
+pub(crate) fn without_secrets(mut text: String) -> String {
+    let secrets = SECRETS.read().unwrap_or_else(PoisonError::into_inner);
+    let mut found: Vec<&Secret> = secrets
+        .iter()
+        .filter(|secret| text.contains(&secret.text))
+        .collect();
+    // One secret may be a part of another, whose rest would stay visible.
+    found.sort_by_key(|secret| Reverse(secret.text.len()));
+    for secret in found {
         text = text.replace(&secret.text, secret.mask);
     }
     text
@@ -30,13 +46,19 @@ fn secrets_of_command_line() -> Vec<Secret> {
     let mut secrets = Vec::new();
     for argument in env::args_os().skip(1) {
         let argument = argument.to_string_lossy();
-        let value = value_of(&argument);
-        // The name of an existing file is not a secret, even if it looks like a URL.
-        if !Path::new(value).exists() {
-            secrets.extend(secrets_in(value));
-        }
+        secrets.extend(secrets_of_value(value_of(&argument), Path::new(".")));
+    }
+    secrets
+}
+
+/// The secrets of `value` in every form in which they may be printed.
+fn secrets_of_value(value: &str, directory: &Path) -> Vec<Secret> {
+    // The name of an existing file is not a secret, even if it looks like a URL.
+    if directory.join(value).exists() {
+        return Vec::new();
     }
 
+    let mut secrets = secrets_in(value);
     // The text that is masked may have been escaped for a terminal, for JSON, or for both.
     add_escaped(&mut secrets, |text| Escaped(text).to_string());
     add_escaped(&mut secrets, escaped_for_json);

@@ -20,6 +20,7 @@ use super::ballot::Address;
 use super::identity::NodeId;
 use super::marks::{ListFailure, Lists};
 use super::voters::{Answer, Peers};
+use crate::input::{Installation, host_id};
 use crate::interrupt;
 use crate::mount::resolved;
 use crate::output::one_line;
@@ -36,18 +37,17 @@ pub(crate) fn time_limit(timeout: Option<Duration>) -> Duration {
     timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 3))
 }
 
-/// Asks the `named` stores for their catalogs, and gives each one the time `limit`. The stores of
-/// the node `own` are left out. Also returns warnings about stores that do not count separately.
+/// Asks the peers of `node` for their catalogs, and gives each one the time `limit`. The node's own
+/// stores are left out. Also returns warnings about stores that do not count separately.
 pub(crate) fn catalogs(
-    named: &[Location],
+    node: &Installation,
     chain_epoch: Option<Epoch>,
-    own: Option<&NodeId>,
     limit: Duration,
 ) -> (Peers, Vec<String>) {
     let mut addresses = Vec::new();
     let mut distinct = Vec::new();
     let mut warnings = Vec::new();
-    for location in named {
+    for location in &node.peers {
         let address = address_of(location);
         if addresses.contains(&address) {
             warnings.push(format!(
@@ -59,8 +59,15 @@ pub(crate) fn catalogs(
         }
     }
 
-    let answers = in_parallel(&distinct, |location| answer_of(location, limit));
-    let (peers, about_nodes) = Peers::new(answers, chain_epoch, own);
+    let answers = in_parallel(&distinct, |location| {
+        let mut answer = answer_of(location, limit);
+        if let Some(advice) = node.peers_file.advice_on_scheme(location) {
+            answer.catalog = Err(advice);
+        }
+        answer
+    });
+    let own = NodeId::new(&node.names, host_id(&node.db));
+    let (peers, about_nodes) = Peers::new(answers, chain_epoch, Some(&own));
     warnings.extend(about_nodes);
     (peers, warnings)
 }

@@ -19,6 +19,7 @@ use snapshot_transport::{Catalog, Location};
 use super::ballot::{Address, Ballot, Snapshot};
 use super::count::{Count, Vote};
 use super::identity::NodeId;
+use crate::output::without_secrets;
 
 /// What one named store has answered.
 #[derive(Clone, Debug)]
@@ -84,7 +85,8 @@ impl Peers {
 
             if own.is_some_and(|own| ballot.belongs_to(own)) {
                 warnings.push(format!(
-                    "{name} is this node's own store, so it is not a peer"
+                    "{name} is this node's own store, so it is not a peer: remove it from your \
+                     peers, because a store that is lost with the node counts against a recovery"
                 ));
                 continue;
             }
@@ -107,17 +109,34 @@ impl Peers {
         (Self { stores }, warnings)
     }
 
+    /// The peers of a run that cannot read the peers file: every store of the `last` run fails.
+    pub(crate) fn of_refused_file(last: &LastBallots) -> Self {
+        let mut names: Vec<&str> = last.keys().map(String::as_str).collect();
+        // The file names somebody, so the node must not have a majority on its own.
+        if names.is_empty() {
+            names.push("the peers file");
+        }
+
+        let failed = names.into_iter().map(|name| Answer {
+            location: Location::Directory(name.into()),
+            address: Address::MissingDirectory(name.into()),
+            catalog: Err("the peers file cannot be used".to_owned()),
+        });
+        let (peers, _no_warnings) = Self::new(failed.collect(), None, None);
+        peers
+    }
+
     /// The same stores, with the `last` ballot of each one that has failed.
     pub(crate) fn recalling(&self, last: &LastBallots) -> Self {
         let mut peers = self.clone();
         for store in peers.stores.iter_mut().filter(|store| store.has_failed()) {
-            store.ballot = last.get(&store.name).cloned().unwrap_or_default();
+            store.ballot = last.get(&store.saved_name()).cloned().unwrap_or_default();
         }
         peers
     }
 
     pub(crate) fn ballots(&self) -> LastBallots {
-        let entry = |store: &PeerStore| (store.name.clone(), store.ballot.clone());
+        let entry = |store: &PeerStore| (store.saved_name(), store.ballot.clone());
         self.stores.iter().map(entry).collect()
     }
 
@@ -313,6 +332,11 @@ fn voter_repeated_by<'v, 'a, T>(
 }
 
 impl PeerStore {
+    /// The name among the [`LastBallots`]. A URL that was taken for a path still has its secrets.
+    fn saved_name(&self) -> String {
+        without_secrets(self.name.clone())
+    }
+
     const fn has_failed(&self) -> bool {
         self.answer.catalog.is_err()
     }

@@ -1,8 +1,11 @@
 //! `status`, and the watch script around it.
 
+mod boundary;
 #[cfg(feature = "database")]
 mod container;
 mod evidence;
+#[cfg(feature = "database")]
+mod installation;
 mod pasted;
 #[cfg(feature = "database")]
 mod peers_file;

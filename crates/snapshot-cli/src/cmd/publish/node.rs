@@ -21,7 +21,9 @@ use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::{Activity, report};
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{ChainArgs, Endpoint, InputPath, NodeDatabase, mismatch, with_store};
+use crate::input::{
+    ChainArgs, Endpoint, InputPath, Installation, NodeDatabase, NodeNames, mismatch, with_store,
+};
 use crate::interrupt::{clean_up_on_signals, signal_behind};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
 
@@ -33,8 +35,8 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
              the snapshot file in place of --config",
         ));
     }
-    let chain = ChainArgs::of_config(config);
-    let db = chain.config()?.expect("it is given").storage_path()?;
+    let installation = Installation::of_config(&ChainArgs::of_config(config), out)?;
+    let db = &installation.db;
     for location in &args.to {
         if let Location::Directory(store) = location {
             // The store is both the path that the error names, and the directory that is checked.
@@ -46,7 +48,8 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     let node = Node {
         db,
         args,
-        chain: &chain,
+        chain: &installation.chain,
+        names: &installation.names,
     };
     let mut holdings = node.holdings()?;
     let mut locations = Vec::new();
@@ -80,11 +83,12 @@ struct Node<'a> {
     db: &'a Path,
     args: &'a PublishArgs,
     chain: &'a ChainArgs,
+    names: &'a NodeNames,
 }
 
 impl<'a> Node<'a> {
     fn holdings(&self) -> Result<Holdings> {
-        node_files::holdings(self.db, &self.chain.node_names()?)
+        node_files::holdings(self.db, self.names)
     }
 
     fn publish(

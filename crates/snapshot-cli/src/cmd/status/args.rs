@@ -1,15 +1,14 @@
 //! The options and help of `status`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 use snapshot_transport::Location;
 use snapshot_trust::ShardCount;
 
-use crate::args::SNAPSHOTS;
-use crate::error::Result;
+use crate::error::{CliError, Result};
 use crate::hint::quoted_path;
-use crate::input::{ChainArgs, PeersFile, location, location_options, shards};
+use crate::input::{ChainArgs, Installation, location, location_options, shards};
 use crate::output::{Output, quoted};
 use crate::peer_location::can_be_peer;
 use crate::short_help::ShortHelp as _;
@@ -46,9 +45,7 @@ pub(crate) struct StatusArgs {
     /// blob-snapshot-peers, next to the node's configuration]
     #[arg(long, value_name = "LOCATION", value_parser = location(), value_hint = ValueHint::Url)]
     #[arg(short_help = "Store that another operator publishes to")]
-    pub(super) peer: Vec<Location>,
-    #[arg(skip)]
-    pub(super) peers_file: PeersFile,
+    peer: Vec<Location>,
     /// File with an epoch and other nodes' digests or blob IDs on each line, at most 16 MiB
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(short_help = "File with an epoch and other nodes' digests or blob IDs on each line")]
@@ -82,79 +79,50 @@ pub(crate) struct StatusArgs {
     #[arg(long, hide = true, conflicts_with = "textfile")]
     pub(super) as_watch: bool,
     #[command(flatten)]
-    pub(super) chain: ChainArgs,
+    chain: ChainArgs,
+    /// The node that the options name, after [`Self::resolve`].
+    #[arg(skip)]
+    pub(super) installation: Installation,
 }
 
 impl StatusArgs {
-    /// Takes the peers from the node's file, unless the command line names some.
-    pub(super) fn read_peers_file(&mut self, out: &Output) -> Result<()> {
-        // With only `--network`, the node is still the one of the official installation.
-        let names_node = self.chain.config_path().is_some() || self.snapshot_dir.is_some();
-        let node = if names_node {
-            &self.chain
-        } else {
-            &ChainArgs::default().or_default_config()
+    /// Finds the node and its peers. A refused peers file is only a source that fails, so its error
+    /// is returned as a value.
+    pub(super) fn resolve(&mut self, out: &mut Output) -> Result<Option<CliError>> {
+        self.installation = match &self.snapshot_dir {
+            Some(dir) => Installation::of_snapshots(&self.chain, dir)?,
+            None => Installation::of_config(&self.chain, out)?,
         };
-        self.peers_file = node.read_peers_file(&mut self.peer, out)?;
-        Ok(())
+        Ok(self.installation.read_peers(&self.peer, out).err())
     }
 
     /// The options that give `bootstrap` these `peers`. There are none if it reads the same file as
     /// this run, and accepts every line.
     pub(super) fn bootstrap_peer_options(&self, peers: &[Location]) -> String {
-        let reads_file = self.peers_file.used().is_some() && self.chain.config_path().is_some();
-        if reads_file && self.peer.iter().all(can_be_peer) {
+        let node = &self.installation;
+        let reads_file = node.peers_file.used().is_some() && node.chain.config_option().is_some();
+        if node.peers.is_empty() || (reads_file && node.peers.iter().all(can_be_peer)) {
             return String::new();
         }
         location_options("--peer", peers)
     }
 
-    pub(super) fn snapshot_dir(&self) -> Result<PathBuf> {
-        if let Some(dir) = &self.snapshot_dir {
-            return Ok(dir.clone());
-        }
-
-        let official = ChainArgs::default().or_default_config();
-        let config = match self.chain.config()? {
-            Some(config) => config,
-            None => official.config()?.expect("it has a path"),
-        };
-        Ok(config.storage_path()?.join(SNAPSHOTS))
-    }
-
-    /// The database above the snapshots, or else the storage path. It may not exist.
-    pub(super) fn db(&self) -> Result<PathBuf> {
-        let dir = self.snapshot_dir()?;
-        // These differ if the path is a symlink to another disk, or `.`.
-        let mut candidates = vec![dir.with_file_name("."), dir.join("..")];
-        if let Some(config) = self.chain.config()?
-            && let Ok(storage_path) = config.storage_path()
-        {
-            candidates.push(storage_path.to_owned());
-        }
-
-        let found = candidates.into_iter().find(|db| is_database(db));
-        let db = found.unwrap_or_else(|| dir.join(".."));
-        Ok(db.components().collect())
-    }
-
     /// The option that names the database in another command, unless the configuration does.
     pub(super) fn db_option(&self) -> String {
-        if self.chain.config_path().is_some() && self.snapshot_dir.is_none() {
-            return String::new();
-        }
-        match self.db() {
-            Ok(db) if is_database(&db) => format!(" --db {}", quoted_path(&db)),
-            _ => " --db DIR".to_owned(),
+        let node = &self.installation;
+        let is_storage_path = self.snapshot_dir.is_none();
+        if is_storage_path && node.chain.config_option().is_some() {
+            String::new()
+        } else if is_storage_path || node.has_database() {
+            format!(" --db {}", quoted_path(&node.db))
+        } else {
+            " --db DIR".to_owned()
         }
     }
 
     /// The options, other than the chain's, that repeat this run's verdict.
     pub(super) fn as_options(&self) -> String {
-        let mut options = String::new();
-        if self.peers_file.used().is_none() {
-            options += &location_options("--peer", &self.peer);
-        }
+        let mut options = location_options("--peer", &self.peer);
         for (name, path) in [
             ("--snapshot-dir", &self.snapshot_dir),
             ("--reference", &self.reference),
@@ -173,8 +141,4 @@ impl StatusArgs {
         }
         options
     }
-}
-
-fn is_database(dir: &Path) -> bool {
-    dir.join("CURRENT").exists()
 }

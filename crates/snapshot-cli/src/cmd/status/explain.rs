@@ -165,9 +165,9 @@ impl Explanation {
             out.warn(format_args!("before you run the repair, {blanks}"));
         }
         // Only `--peer` keeps `bootstrap` from reading the file, and no peer is left to name.
-        if let Some(path) = check.args.peers_file.used()
+        if let Some(path) = check.args.installation.peers_file.used()
             && !repair.has_peers()
-            && !check.args.peer.iter().all(can_be_peer)
+            && !check.args.installation.peers.iter().all(can_be_peer)
         {
             out.warn(format_args!(
                 "before you run the repair, remove the peers that cannot be a proof from {}",

@@ -26,7 +26,7 @@ use crate::error::{CliError, FailureKind, Result, is_newer_snapshot};
 use crate::interrupt::cancellable_progress;
 use crate::output::{Output, one_line};
 use crate::peers::ask::in_parallel;
-use crate::peers::{LastBallots, Lists};
+use crate::peers::{LastBallots, Lists, Peers};
 use crate::recovery::plan::PlannedSnapshot;
 use crate::recovery::read_version;
 
@@ -34,6 +34,9 @@ use crate::recovery::read_version;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it waits for a snapshot whose blob ID does not show whether the rows differ.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// How often a run starts at most, if the node keeps removing the files that it has listed.
+const MAX_ATTEMPTS: usize = 3;
 
 /// One run of `status`.
 pub(super) struct Check<'a> {
@@ -52,15 +55,14 @@ pub(super) struct Check<'a> {
 impl<'a> Check<'a> {
     /// Asks the sources and lists the node's snapshots, without comparing them.
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
-        let db = args.db()?;
         let mut facts = Facts {
             given_shards: args.n_shards,
             ..Facts::default()
         };
-        let sources = Sources::read(args, &db, &mut facts, out)?;
+        let sources = Sources::read(args, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
-        let node = Node::open(args, db, &mut facts)?;
+        let node = Node::open(args, &mut facts)?;
 
         // The watch script remembers no source.
         let last = if args.as_watch {
@@ -68,6 +70,9 @@ impl<'a> Check<'a> {
         } else {
             last_ballots::load(&node, &facts)
         };
+        if facts.peers_file.is_refused() {
+            facts.peers = Peers::of_refused_file(&last);
+        }
         facts.add_claims_of_peers(&last);
         Ok(Self {
             failed_downloads: Vec::new(),
@@ -79,6 +84,27 @@ impl<'a> Check<'a> {
             sources,
             facts,
         })
+    }
+
+    /// Runs `judge`. If the node has passed a boundary meanwhile and removed a listed artifact, the
+    /// result may describe no moment at all, so the run starts again.
+    pub(super) fn at_one_moment<T>(
+        &mut self,
+        judge: impl Fn(&mut Self, &mut Output) -> Result<T>,
+        out: &mut Output,
+    ) -> Result<T> {
+        for _ in 1..MAX_ATTEMPTS {
+            let result = judge(self, out)?;
+            if !self.node.has_removed_artifact() {
+                return Ok(result);
+            }
+            match Self::open(self.args, out) {
+                Ok(later) => *self = later,
+                // No boundary removes the directory itself.
+                Err(_) => return Ok(result),
+            }
+        }
+        judge(self, out)
     }
 
     /// Compares the node's epochs with the claims, from the newest one back, until one is decided.

@@ -53,18 +53,17 @@ use self::readiness::{Readiness, readiness};
 use self::report::Report;
 use self::textfile::{Gauges, Textfile};
 use self::verdict::{Status, Verdict, verdict};
-use crate::error::{CliError, Exit, Result};
+use crate::error::{CliError, Exit, FailureKind, Result};
+use crate::hint::Advice;
+use crate::input::ADVICE_IF_CONTAINER;
 use crate::interrupt::{cancellable_progress, signal_behind};
 use crate::output::{Output, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
-    if args.snapshot_dir.is_none() {
-        args.chain = args.chain.or_default_config();
-    }
     if args.as_watch {
         require_state_outside(&args)?;
-        args.read_peers_file(out)?;
-        return watch::run(Check::open(&args, out)?, out);
+        let refusal = args.resolve(out)?;
+        return watch::run(Check::open(&args, out)?, refusal, out);
     }
 
     let textfile = match &args.textfile {
@@ -72,25 +71,26 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         None => None,
     };
     require_state_outside(&args)?;
-    if let Err(error) = args.read_peers_file(out) {
-        return report_failure(error, textfile.as_ref(), out);
-    }
+    let refusal = match args.resolve(out) {
+        Ok(refusal) => refusal,
+        Err(error) if error.exit == Exit::Usage => return Err(error),
+        Err(error) => {
+            return report_without_node(&Verdict::default(), vec![error], textfile.as_ref(), out);
+        }
+    };
     let mut check = match Check::open(&args, out) {
         Ok(check) => check,
         Err(error) if error.exit == Exit::Usage => return Err(error),
-        Err(error) if position::is_disk_emptied(&args, &error) => {
-            let verdict = Verdict {
-                status: Status::Behind,
-                reason: "is behind: it has neither a database nor a snapshot".to_owned(),
-                ..Verdict::default()
-            };
-            return report_without_node(&verdict, error, textfile.as_ref(), out);
+        Err(error) => {
+            let (verdict, error) = judge_unlisted(&args, error);
+            let errors = refusal.into_iter().chain([error]).collect();
+            return report_without_node(&verdict, errors, textfile.as_ref(), out);
         }
-        Err(error) => return report_failure(error, textfile.as_ref(), out),
     };
 
-    let (verdict, errors) = judge(&mut check, out)?;
-    let readiness = readiness(&check.facts, &args.peer, &check);
+    let (verdict, mut errors) = check.at_one_moment(judge, out)?;
+    errors.extend(refusal);
+    let readiness = readiness(&check.facts, &args.installation.peers, &check);
     cancellable_progress().check()?;
     let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
     // The verdict is printed even if the textfile cannot be written.
@@ -109,7 +109,7 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     report.explanation = Explanation::new(&mut check, &verdict, out);
     if readiness == Readiness::Recoverable && !check.failed_downloads.is_empty() {
         // The download has shown more than the header did.
-        let readiness = self::readiness(&check.facts, &args.peer, &check);
+        let readiness = self::readiness(&check.facts, &args.installation.peers, &check);
         if let Readiness::NotRecoverable(warning) = &readiness {
             out.warn(warning);
             let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
@@ -149,19 +149,35 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliErr
     Ok((verdict, errors))
 }
 
-/// Reports `unchecked` for a node whose snapshots cannot even be listed.
-fn report_failure(error: CliError, textfile: Option<&Textfile>, out: &mut Output) -> Result<()> {
-    report_without_node(&Verdict::default(), error, textfile, out)
+/// The verdict on a node whose snapshots cannot even be listed, and the `error` with all advice.
+fn judge_unlisted(args: &StatusArgs, mut error: CliError) -> (Verdict, CliError) {
+    if position::is_disk_emptied(args, &error) {
+        let verdict = Verdict {
+            status: Status::Behind,
+            reason: "is behind: it has neither a database nor a snapshot".to_owned(),
+            ..Verdict::default()
+        };
+        return (verdict, error);
+    }
+
+    // No run has seen a database there, so the node may have another path on this host.
+    let is_about_storage_path = args.snapshot_dir.is_none() && error.kind == FailureKind::Snapshot;
+    let node = &args.installation;
+    let is_missing = matches!(node.db.try_exists(), Ok(false));
+    if is_about_storage_path && is_missing && !node.has_container_warning {
+        error.advice = Advice::from(ADVICE_IF_CONTAINER).and(error.advice);
+    }
+    (Verdict::default(), error)
 }
 
 fn report_without_node(
     verdict: &Verdict,
-    error: CliError,
+    errors: Vec<CliError>,
     textfile: Option<&Textfile>,
     out: &mut Output,
 ) -> Result<()> {
     let written = write_metrics(textfile, verdict.status, &Gauges::default(), out);
-    let report = Report::new(&Facts::default(), verdict, None, vec![error], out);
+    let report = Report::new(&Facts::default(), verdict, None, errors, out);
     out.result(&report)?;
     written
 }

@@ -101,6 +101,8 @@ pub(super) struct Node {
     /// The finished artifacts of the present tables. A snapshot replaces the checkpoint of its
     /// epoch.
     pub(super) present: BTreeMap<Epoch, PathBuf>,
+    /// The artifacts that the directory had when it was read.
+    listed: Vec<PathBuf>,
     pub(super) kept: BTreeMap<Epoch, Kept>,
     /// The canonical path of the directory. Several nodes can share one state file.
     pub(super) key: String,
@@ -114,11 +116,13 @@ pub(super) struct Node {
 impl Node {
     /// Lists what the node wrote from its present tables, and adds the newest epoch, the restore
     /// and their age to `facts`.
-    pub(super) fn open(args: &StatusArgs, db: PathBuf, facts: &mut Facts) -> Result<Self> {
-        let dir = args.snapshot_dir()?;
+    pub(super) fn open(args: &StatusArgs, facts: &mut Facts) -> Result<Self> {
+        let dir = args.installation.snapshots.clone();
+        let db = args.installation.db.clone();
         let state_dir = StateDir::find(args.state.clone())?;
 
         let mut present = list(&dir).map_err(|error| unreadable(&dir, args, facts, error))?;
+        let listed = present.values().cloned().collect();
         let database = LazyDatabase::new(&db, args.snapshot_dir.is_some());
 
         // The watch script of release 0.1 knew nothing of restores, and compared every file.
@@ -146,11 +150,16 @@ impl Node {
         let mut node = Self {
             kept: BTreeMap::new(),
             has_gone_back: saved.keys().next_back() > present.keys().next_back(),
-            network: args.chain.chain()?.map(|chain| chain.network.to_string()),
+            network: args
+                .installation
+                .chain
+                .chain()?
+                .map(|chain| chain.network.to_string()),
             database,
             state_dir,
             db,
             present,
+            listed,
             key,
             restored,
         };
@@ -171,6 +180,13 @@ impl Node {
         facts.restored =
             restored.map(|record| record.epoch.max(record.chain_epoch.unwrap_or(record.epoch)));
         Ok(node)
+    }
+
+    pub(super) fn has_removed_artifact(&self) -> bool {
+        self.listed.iter().any(|path| {
+            path.symlink_metadata()
+                .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        })
     }
 
     fn newest_epoch(&self) -> Option<Epoch> {
@@ -312,14 +328,14 @@ fn unreadable(dir: &Path, args: &StatusArgs, facts: &Facts, error: io::Error) ->
 
 /// How to create the database on a new disk, with a proof that is available to this operator.
 fn recovery_advice(args: &StatusArgs, facts: &Facts) -> String {
-    let options = args.chain.as_options();
+    let options = args.installation.chain.as_options() + &args.db_option();
     let bootstrap = |proof: &str| {
         cited(&format!(
             "sudo -u walrus blob-snapshot bootstrap{options}{proof}"
         ))
     };
-    if !args.peer.is_empty() {
-        let peers = args.bootstrap_peer_options(&args.peer);
+    if !args.installation.peers.is_empty() || args.installation.peers_file.is_refused() {
+        let peers = args.bootstrap_peer_options(&args.installation.peers);
         return format!("run {}, or see docs/recovery.md", bootstrap(&peers));
     }
 
@@ -330,7 +346,7 @@ fn recovery_advice(args: &StatusArgs, facts: &Facts) -> String {
     format!(
         "run {}, or see \"Without peers\" in docs/recovery.md; nothing names a peer: {}",
         bootstrap(&" --peer STORE".repeat(3)),
-        args.peers_file.how_to_name_peers()
+        args.installation.peers_file.how_to_name_peers()
     )
 }
 

@@ -4,7 +4,7 @@
 //! and say nothing about the rows that the node has.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{is_same_file, parent};
@@ -28,7 +28,7 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return without_snapshot(args, node, out);
     };
     let Some(run) = node.database.run.clone() else {
-        return without_database(args, node, out);
+        return Ok(without_database(args, node, out));
     };
     if !NodeDatabase::IS_SUPPORTED {
         return Ok(DatabaseState::Unsuspected);
@@ -126,28 +126,28 @@ fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseSt
 
 /// Tells a lost database from a directory that has only ever had copies of snapshots, which are
 /// judged on their own.
-fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> Result<DatabaseState> {
+fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> DatabaseState {
     // A directory that `--snapshot-dir` names need not be inside a database.
     let is_storage_path = args.snapshot_dir.is_none();
-    let above = above_snapshots(args)?;
-    let has_usual_name = args.snapshot_dir()?.ends_with(SNAPSHOTS);
+    let above = parent(&args.installation.snapshots);
+    let has_usual_name = args.installation.snapshots.ends_with(SNAPSHOTS);
     let was_read_here = node.kept.values().any(|kept| match &kept.database {
-        Some(db) => is_same_file(db, &above) || is_same_file(db, &node.db),
+        Some(db) => is_same_file(db, above) || is_same_file(db, &node.db),
         None => has_usual_name && kept.reached_in.is_some(),
     });
 
-    if was_read_here || (is_storage_path && has_remains_of_node(&above)) {
+    if was_read_here || (is_storage_path && has_remains_of_node(above)) {
         out.warn(
             "storage_path has no database, so the snapshots that are left there may not describe \
              the node: check storage_path, or recover the node (docs/recovery.md, \"A lost \
              database\")",
         );
-        return Ok(DatabaseState::Behind("its database is missing".to_owned()));
+        return DatabaseState::Behind("its database is missing".to_owned());
     }
     if is_storage_path {
         out.warn("storage_path has no database, so only the snapshots there are judged");
     }
-    Ok(DatabaseState::Unsuspected)
+    DatabaseState::Unsuspected
 }
 
 /// Whether `error` means that the node's disk has neither snapshots nor a database. A storage path
@@ -160,20 +160,14 @@ pub(super) fn is_disk_emptied(args: &StatusArgs, error: &CliError) -> bool {
         return false;
     }
 
-    let Ok(dir) = above_snapshots(args) else {
-        return false;
-    };
-    let is_empty = dir.read_dir().is_ok() && names_in(&dir).all(|name| name == "lost+found");
+    let dir = &args.installation.db;
+    let is_empty = dir.read_dir().is_ok() && names_in(dir).all(|name| name == "lost+found");
     let was_read = StateDir::find(args.state.clone()).is_ok_and(|state| {
         let key = resolved(&dir.join(SNAPSHOTS)).display().to_string();
         let records = state.load_records::<Kept>(&key);
         records.values().any(|kept| kept.reached_in.is_some())
     });
-    is_empty || was_read || has_remains_of_node(&dir)
-}
-
-fn above_snapshots(args: &StatusArgs) -> Result<PathBuf> {
-    Ok(parent(&args.snapshot_dir()?).to_path_buf())
+    is_empty || was_read || has_remains_of_node(dir)
 }
 
 /// Whether `dir` has files that only a node, its own tool or a recovery leaves in a storage path.

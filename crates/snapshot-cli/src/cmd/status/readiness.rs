@@ -37,6 +37,9 @@ pub(super) fn readiness(facts: &Facts, named: &[Location], lookups: &impl Lookup
 
 /// Why `bootstrap` would not create a complete database of this epoch or the one before.
 fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option<String> {
+    if facts.peers_file.is_refused() {
+        return Some("`bootstrap` refuses the peers file: correct it before any repair".to_owned());
+    }
     let peers = &facts.peers;
     if let Some(rejected) = named.iter().find(|peer| !can_be_peer(peer)) {
         return Some(format!(

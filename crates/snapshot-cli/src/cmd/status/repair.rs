@@ -197,7 +197,7 @@ impl Repair {
         let mut command = format!(
             "{} bootstrap{} --replace-tables --keep-old",
             as_node_user(),
-            args.chain.as_options()
+            args.installation.chain.as_options()
         );
         match &options.authority {
             Authority::Given(Proof::BlobId { blob_id, shards }) => {
@@ -243,6 +243,6 @@ fn refresh_command(args: &StatusArgs) -> String {
         return "sudo systemctl restart blob-snapshot-status".to_owned();
     }
 
-    let chain = args.chain.as_options();
+    let chain = args.installation.chain.as_options();
     format!("{} status{chain}{}", as_node_user(), args.as_options())
 }

@@ -129,6 +129,10 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
     if verdict.status != Status::Unchecked || verdict.reason.is_empty() {
         return None;
     }
+    // That file's own error has the cause and the fix.
+    if facts.peers_file.is_refused() {
+        return None;
+    }
 
     let has_support = facts.epoch.is_some_and(|ours| {
         let mut claims = facts.claims_about(ours);

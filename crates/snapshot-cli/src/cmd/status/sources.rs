@@ -8,9 +8,9 @@ use super::args::StatusArgs;
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::reference::{self, Value};
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{Endpoint, host_id};
+use crate::input::{Endpoint, Installation};
 use crate::output::{Escaped, Output};
-use crate::peers::{NodeId, ask};
+use crate::peers::ask;
 use crate::recovery::plan::ChainView;
 
 #[derive(Default)]
@@ -21,16 +21,11 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Adds the chain, the peers and the reference to `facts`. `db` is the node's database.
-    pub(super) fn read(
-        args: &StatusArgs,
-        db: &Path,
-        facts: &mut Facts,
-        out: &mut Output,
-    ) -> Result<Self> {
+    /// Adds the chain, the peers and the reference to `facts`.
+    pub(super) fn read(args: &StatusArgs, facts: &mut Facts, out: &mut Output) -> Result<Self> {
         let mut sources = Self::default();
-        if let Some(chain) = args.chain.chain()? {
-            let answer = args.chain.read(Endpoint::Any, None, out);
+        if let Some(chain) = args.installation.chain.chain()? {
+            let answer = args.installation.chain.read(Endpoint::Any, None, out);
             let trusted = match &answer {
                 Ok(answer) if answer.is_trusted => Some(&answer.state),
                 _ => None,
@@ -55,17 +50,16 @@ impl Sources {
             ));
         }
 
-        let own = NodeId::new(&args.chain.node_names()?, host_id(db));
-        sources.read_peers(args, &own, facts, out);
+        sources.read_peers(&args.installation, facts, out);
         if let Some(path) = &args.reference {
             sources.read_reference(path, args.as_watch, facts, out);
         }
         Ok(sources)
     }
 
-    fn read_peers(&mut self, args: &StatusArgs, own: &NodeId, facts: &mut Facts, out: &mut Output) {
+    fn read_peers(&mut self, node: &Installation, facts: &mut Facts, out: &mut Output) {
         let chain_epoch = facts.chain.as_ref().map(|chain| chain.epoch);
-        let (peers, warnings) = ask::catalogs(&args.peer, chain_epoch, Some(own), ask::TIME_LIMIT);
+        let (peers, warnings) = ask::catalogs(node, chain_epoch, ask::TIME_LIMIT);
         out.warn_all(warnings.into_iter().map(Escaped));
 
         for answer in peers.answers() {
@@ -89,7 +83,7 @@ impl Sources {
                 .push(error.context(format!("cannot use the peer {peer}")));
         }
         facts.peers = peers;
-        facts.peers_file.clone_from(&args.peers_file);
+        facts.peers_file.clone_from(&node.peers_file);
     }
 
     fn read_reference(&mut self, path: &Path, as_watch: bool, facts: &mut Facts, out: &mut Output) {

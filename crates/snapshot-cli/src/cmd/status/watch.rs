@@ -23,10 +23,23 @@ use super::verdict::{Status, overdue, verdict};
 use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output};
 
-pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
-    let mut errors = examine_all(&mut check, out);
+/// `refusal` is the error of the peers file.
+pub(super) fn run(mut check: Check<'_>, refusal: Option<CliError>, out: &mut Output) -> Result<()> {
+    let mut errors = check.at_one_moment(find_errors, out)?;
+    errors.extend(refusal);
+    for error in &errors {
+        out.error(error);
+    }
+    if let Some(first) = errors.first() {
+        out.exit = first.exit;
+    }
+    Ok(())
+}
+
+fn find_errors(check: &mut Check<'_>, out: &mut Output) -> Result<Vec<CliError>> {
+    let mut errors = examine_all(check, out);
     if check.node.present.is_empty() {
-        let dir = check.args.snapshot_dir()?;
+        let dir = &check.args.installation.snapshots;
         out.line(format_args!("nothing in {} yet", Escaped(dir.display())))?;
     }
 
@@ -39,7 +52,7 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
     let has_source = !check.facts.claims.is_empty() || check.facts.chain.is_some();
     let can_judge = errors.is_empty() && has_source;
     if can_judge {
-        errors.extend(judge(&mut check, out));
+        errors.extend(judge(check, out));
     } else if let Some(reason) = overdue(&check.facts) {
         // A missed boundary or a lost database is reported even without a verdict.
         let message = format!("this node is behind: {reason}");
@@ -48,14 +61,7 @@ pub(super) fn run(mut check: Check<'_>, out: &mut Output) -> Result<()> {
 
     errors.append(&mut check.sources.errors);
     errors.extend(check.node.save(out).err());
-
-    for error in &errors {
-        out.error(error);
-    }
-    if let Some(first) = errors.first() {
-        out.exit = first.exit;
-    }
-    Ok(())
+    Ok(errors)
 }
 
 fn examine_all(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
@@ -121,7 +127,7 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
         errors.push(CliError::unexpected(message));
     }
     // A reference or a peer may omit an epoch. A chain that has no answer is an error.
-    let has_only_chain = check.args.peer.is_empty() && check.args.reference.is_none();
+    let has_only_chain = check.args.installation.peers.is_empty() && check.args.reference.is_none();
     if has_only_chain {
         errors.extend(why_unchecked(&check.facts, &verdict));
     }

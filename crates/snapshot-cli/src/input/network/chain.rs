@@ -19,7 +19,7 @@ use snapshot_trust::chain::SnapshotState;
 use super::peers_file::PeersFile;
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{Advice, quoted_path};
-use crate::input::node::config::{NodeConfig, NodeNames};
+use crate::input::node::config::NodeConfig;
 use crate::output::{Output, quoted};
 use crate::short_help::ShortHelp as _;
 
@@ -55,6 +55,10 @@ pub(crate) struct ChainArgs {
     /// The contents of `config`, which may be a pipe or change during a run. Clones share them.
     #[arg(skip)]
     parsed: Arc<OnceLock<NodeConfig>>,
+    /// The public full node that a lone `--network` stands for. It is asked after the full nodes of
+    /// the default configuration.
+    #[arg(skip)]
+    public_fallback: Option<String>,
 }
 
 impl ChainArgs {
@@ -73,13 +77,38 @@ impl ChainArgs {
             || !self.sui_rpc.is_empty()
     }
 
-    /// These options, with the configuration of the official installation if they name no network.
-    pub(crate) fn or_default_config(&self) -> Self {
+    /// These options, with the configuration of the official installation if they name none.
+    pub(in crate::input) fn or_official_node(&self) -> Self {
         let mut args = self.clone();
-        if self.network.is_none() && self.system_object.is_none() {
-            args.config.get_or_insert_with(|| DEFAULT_CONFIG.into());
+        if self.config.is_some() {
+            return args;
+        }
+
+        args.config = Some(DEFAULT_CONFIG.into());
+        if self.sui_rpc.is_empty()
+            && let Some(network) = self.named_network()
+            && let Ok(public) = Chain::new(network, &[])
+        {
+            args.public_fallback = public.hosts().next();
         }
         args
+    }
+
+    /// As [`Self::or_official_node`], for a command that needs only a network.
+    pub(in crate::input) fn or_official_network(&self) -> Self {
+        match self.named_network() {
+            Some(_) => self.clone(),
+            None => self.or_official_node(),
+        }
+    }
+
+    /// The `--config` among [`Self::as_options`]. It is left out if it would keep another command
+    /// from asking the public full node.
+    pub(crate) fn config_option(&self) -> Option<&Path> {
+        if self.public_fallback.is_some() {
+            return None;
+        }
+        self.config_path()
     }
 
     pub(crate) fn config_path(&self) -> Option<&Path> {
@@ -110,24 +139,6 @@ impl ChainArgs {
             )));
         }
         Ok(Some(config))
-    }
-
-    /// The node's names; none without a configuration.
-    pub(crate) fn node_names(&self) -> Result<NodeNames> {
-        let names = self.config()?.map(NodeConfig::names);
-        Ok(names.cloned().unwrap_or_default())
-    }
-
-    /// Fills `peers`, the values of `--peer`, from the file next to the configuration.
-    pub(crate) fn read_peers_file(
-        &self,
-        peers: &mut Vec<Location>,
-        out: &Output,
-    ) -> Result<PeersFile> {
-        match self.config_path() {
-            Some(config) => PeersFile::read(config, peers, out),
-            None => Ok(PeersFile::default()),
-        }
     }
 
     /// The advice to use peers, for a chain that cannot be the proof.
@@ -258,10 +269,12 @@ impl ChainArgs {
             Some(config) if self.sui_rpc.is_empty() => Endpoints {
                 urls: &config.endpoints,
                 config_path: self.config_path(),
+                fallback: self.public_fallback.as_ref(),
             },
             _ => Endpoints {
                 urls: &self.sui_rpc,
                 config_path: None,
+                fallback: None,
             },
         }
     }
@@ -270,7 +283,7 @@ impl ChainArgs {
     /// left to fill in.
     pub(crate) fn as_options(&self) -> String {
         let mut options = String::new();
-        if let Some(path) = self.config_path() {
+        if let Some(path) = self.config_option() {
             options += &format!(" --config {}", quoted_path(path));
         }
         if let Some(network) = self.named_network() {
@@ -289,11 +302,10 @@ impl ChainArgs {
         deadline: Option<Instant>,
         out: &mut Output,
     ) -> Result<(ChainState, SnapshotState)> {
-        let args = self.or_default_config();
-        let Some(chain) = args.chain()? else {
-            return Err(no_network().advise(args.advice_on_peers()));
+        let Some(chain) = self.chain()? else {
+            return Err(no_network().advise(self.advice_on_peers()));
         };
-        let mut state = args.read(Endpoint::Trusted, deadline, out)?.state;
+        let mut state = self.read(Endpoint::Trusted, deadline, out)?.state;
 
         let cause = match state.snapshots.take() {
             Some(snapshots) if !snapshots.certified.is_empty() => return Ok((state, snapshots)),
@@ -303,7 +315,7 @@ impl ChainArgs {
         Err(nothing_certified(
             chain.network,
             cause,
-            args.advice_on_peers(),
+            self.advice_on_peers(),
         ))
     }
 }
@@ -340,6 +352,7 @@ struct Endpoints<'a> {
     urls: &'a [String],
     /// The configuration that lists them. `None` if they are from `--sui-rpc`.
     config_path: Option<&'a Path>,
+    fallback: Option<&'a String>,
 }
 
 impl Endpoints<'_> {
@@ -360,7 +373,8 @@ impl Endpoints<'_> {
         let is_kept = |url: &&String| {
             self.config_path.is_none() || Chain::new(network, slice::from_ref(url)).is_ok()
         };
-        let usable: Vec<String> = self.urls.iter().filter(is_kept).cloned().collect();
+        let mut usable: Vec<String> = self.urls.iter().filter(is_kept).cloned().collect();
+        usable.extend(self.fallback.cloned());
 
         // An empty list would select the public full node, and hide that every URL is invalid.
         if usable.is_empty() {
@@ -440,5 +454,35 @@ fn advice_on_fault(fault: ChainFault) -> Advice {
         ChainFault::Clock => "check the clock of this machine with `timedatectl`".into(),
         ChainFault::Unavailable => or_other("retry later"),
         _ => or_other("correct the cause"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A test of the binary would contact the public full node.
+    #[test]
+    fn network_option_keeps_public_full_node_unless_config_is_given() {
+        let file = tempfile::NamedTempFile::new().expect("created");
+        std::fs::write(&file, "sui:\n  rpc: http://127.0.0.1:1\n").expect("written");
+        let config = NodeConfig::read(file.path()).expect("valid");
+        let mut args = ChainArgs {
+            network: "testnet".parse().ok(),
+            parsed: Arc::new(config.into()),
+            ..ChainArgs::default()
+        };
+        let hosts = |args: &ChainArgs| -> Vec<String> {
+            let chain = args.or_official_node().chain().expect("valid");
+            chain.expect("a network").hosts().collect()
+        };
+
+        assert_eq!(
+            hosts(&args),
+            ["http://127.0.0.1:1", "https://fullnode.testnet.sui.io"]
+        );
+        assert_eq!(args.or_official_node().as_options(), " --network testnet");
+        args.config = Some(DEFAULT_CONFIG.into());
+        assert_eq!(hosts(&args), ["http://127.0.0.1:1"]);
     }
 }

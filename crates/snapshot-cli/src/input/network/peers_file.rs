@@ -15,7 +15,7 @@ use super::transport::is_list_of_locations;
 use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::file_kind::read_limited;
 use crate::hint::quoted_path;
-use crate::output::{Escaped, Output, counted};
+use crate::output::{Escaped, Output, counted, hide_secrets_of};
 
 const NAME: &str = "blob-snapshot-peers";
 
@@ -44,47 +44,91 @@ pub(crate) const WHERE_PEERS_ARE_ADDED: &str = "to blob-snapshot-peers or to you
 pub(crate) struct PeersFile {
     /// `None` if there is no configuration, or it is a pipe.
     path: Option<PathBuf>,
-    is_used: bool,
+    state: FileState,
+}
+
+#[derive(Clone, Debug, Default)]
+enum FileState {
+    /// The file is absent, or `--peer` replaces it.
+    #[default]
+    Unused,
+    Used(Vec<PeerLine>),
+    Refused,
+}
+
+#[derive(Clone, Debug)]
+struct PeerLine {
+    /// The location as `--peer` would read the line.
+    written: Location,
+    /// The same, with a relative path joined to the file's directory.
+    resolved: Location,
 }
 
 impl PeersFile {
-    pub(super) fn next_to(config: Option<&Path>) -> Self {
+    pub(in crate::input) fn next_to(config: Option<&Path>) -> Self {
         // `status` remembers peers by name, so no name may depend on the working directory.
         let path = config
             .filter(|config| config.is_file())
             .and_then(|config| path::absolute(config.with_file_name(NAME)).ok());
         Self {
             path,
-            is_used: false,
+            state: FileState::Unused,
         }
     }
 
-    /// Reads the file next to `config` into `peers`, unless the command line has named some.
-    pub(super) fn read(config: &Path, peers: &mut Vec<Location>, out: &Output) -> Result<Self> {
-        let mut file = Self::next_to(Some(config));
-        let Some(path) = file.path.as_deref().filter(|path| !is_absent(path)) else {
-            return Ok(file);
+    /// The peers that are `given` on the command line, or else the peers in this file, which is
+    /// next to `config`.
+    pub(in crate::input) fn read(
+        &mut self,
+        config: &Path,
+        given: &[Location],
+        out: &Output,
+    ) -> Result<Vec<Location>> {
+        let Some(path) = self.path.as_deref().filter(|path| !is_absent(path)) else {
+            return Ok(given.to_vec());
         };
         let name = Escaped(path.display());
-        if !peers.is_empty() {
+        if !given.is_empty() {
             out.note(format_args!("--peer replaces the peers in {name}"));
-            return Ok(file);
+            return Ok(given.to_vec());
         }
 
-        *peers = read_locations(path, config)
-            .map_err(|error| error.context(format_args!("cannot use the peers in {name}")))?;
-        let count = counted(peers.len() as u64, "peer");
+        let lines = match read_lines(path, config) {
+            Ok(lines) => lines,
+            Err(error) => {
+                self.state = FileState::Refused;
+                return Err(error.context(format_args!("cannot use the peers in {name}")));
+            }
+        };
+        let count = counted(lines.len() as u64, "peer");
         out.note(format_args!("using {count} from {name}"));
-        file.is_used = true;
-        Ok(file)
+        let peers = lines.iter().map(|line| line.resolved.clone()).collect();
+        self.state = FileState::Used(lines);
+        Ok(peers)
     }
 
     /// The file's path, if this run's peers come from it.
     pub(crate) fn used(&self) -> Option<String> {
-        if !self.is_used {
+        if !matches!(self.state, FileState::Used(_)) {
             return None;
         }
         self.path.as_ref().map(|path| path.display().to_string())
+    }
+
+    pub(crate) const fn is_refused(&self) -> bool {
+        matches!(self.state, FileState::Refused)
+    }
+
+    /// How to write `peer` as a URL, if it is a missing directory whose line looks like a host.
+    pub(crate) fn advice_on_scheme(&self, peer: &Location) -> Option<String> {
+        let FileState::Used(lines) = &self.state else {
+            return None;
+        };
+        if !matches!(peer, Location::Directory(path) if is_absent(path)) {
+            return None;
+        }
+        let line = lines.iter().find(|line| line.resolved == *peer)?;
+        line.written.advice_on_scheme()
     }
 
     /// The advice for a run in which nothing names a peer.
@@ -105,7 +149,7 @@ fn is_absent(path: &Path) -> bool {
     fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
-fn read_locations(path: &Path, config: &Path) -> Result<Vec<Location>> {
+fn read_lines(path: &Path, config: &Path) -> Result<Vec<PeerLine>> {
     let directory = path.parent().expect("the path ends with a file name");
     let metadata = fs::metadata(path).map_err(unreadable)?;
     // Opening a FIFO would block. Docker creates a directory if the file to mount is missing.
@@ -119,15 +163,15 @@ fn read_locations(path: &Path, config: &Path) -> Result<Vec<Location>> {
     // A comment may be in any encoding.
     let text = String::from_utf8_lossy(&plain_text(&bytes)).replace("\r\n", "\n");
 
-    let mut locations = Vec::new();
+    let mut peers = Vec::new();
     for (line, number) in text.split(['\n', '\r']).zip(1..) {
-        let location = parse_line(line, directory).map_err(|cause| {
+        let peer = parse_line(line, directory).map_err(|cause| {
             refused(format!("line {number}: {}", Escaped(cause)))
                 .advise("write one URL or directory on each line, and start a comment with #")
         })?;
-        locations.extend(location);
+        peers.extend(peer);
     }
-    Ok(locations)
+    Ok(peers)
 }
 
 /// Fails if any user of this host could have chosen the peers.
@@ -169,7 +213,7 @@ fn unreadable(error: io::Error) -> CliError {
 }
 
 /// The location on a `line` of a file in `directory`; `None` for an empty line or a comment.
-fn parse_line(line: &str, directory: &Path) -> Result<Option<Location>, Cause> {
+fn parse_line(line: &str, directory: &Path) -> Result<Option<PeerLine>, Cause> {
     let line = line.trim_matches(is_blank);
     if line.is_empty() || line.starts_with('#') {
         return Ok(None);
@@ -189,10 +233,13 @@ fn parse_line(line: &str, directory: &Path) -> Result<Option<Location>, Cause> {
         return Err("~ and variables are not expanded: write the location in full".into());
     }
 
-    Ok(Some(match text.parse()? {
+    hide_secrets_of(text, directory);
+    let written: Location = text.parse()?;
+    let resolved = match &written {
         Location::Directory(path) => Location::Directory(directory.join(path)),
-        remote => remote,
-    }))
+        remote => remote.clone(),
+    };
+    Ok(Some(PeerLine { written, resolved }))
 }
 
 /// The value of a `line` that starts with a quote.
@@ -254,7 +301,8 @@ mod tests {
             ("../store#1", "/config/../store#1"),
             ("/not mounted/b", "/not mounted/b"),
         ] {
-            let location = parse_line(line, Path::new("/config")).expect(line);
+            let peer = parse_line(line, Path::new("/config")).expect(line);
+            let location = peer.map(|peer| peer.resolved);
             assert_eq!(location, Some(option.parse().expect(option)));
         }
     }

@@ -8,7 +8,7 @@ use snapshot_transport::{
 };
 
 use crate::error::{Cause, CliError, FailureKind, Result};
-use crate::output::{Escaped, Output, quoted};
+use crate::output::{Escaped, Output, quoted, without_secrets};
 
 /// Parses a location. A value that is not UTF-8 can only be a directory.
 pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
@@ -57,7 +57,9 @@ pub(crate) fn location_options(name: &str, locations: &[Location]) -> String {
             Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
             _ => "",
         };
-        format!(" {name} {}", quoted(&format!("{location}{query}")))
+        // Quoting may change a secret, so that the output would not recognize it.
+        let shown = without_secrets(format!("{location}{query}"));
+        format!(" {name} {}", quoted(&shown))
     };
     locations.iter().map(option).collect()
 }

@@ -18,7 +18,7 @@ use self::yaml::{Document, YamlError};
 use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::{FileKind, read_limited};
 use crate::hint::{Advice, account};
-use crate::output::Escaped;
+use crate::output::{Escaped, Output};
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.
 const MAX_LEN: usize = 1 << 20;
@@ -28,6 +28,10 @@ const DEFAULT_STORAGE_PATH: &str = "/opt/walrus/db";
 
 /// The node's default for `public_port`.
 const DEFAULT_PUBLIC_PORT: u16 = 9185;
+
+/// The advice for a storage path that may not be the node's directory on this host.
+pub(crate) const ADVICE_IF_CONTAINER: &str = "if the node runs in a container, write a \
+    configuration for this host (docs/recovery.md, \"Docker Compose\")";
 
 /// The settings that tell one node from another. Each may be a placeholder.
 #[derive(Clone, Debug, Default)]
@@ -56,12 +60,12 @@ impl NodeNames {
 pub(crate) struct NodeConfig {
     path: PathBuf,
     storage_path: PathBuf,
-    /// The evidence that `storage_path` belongs to another file system.
+    /// A sign that `storage_path` belongs to another file system.
     moved_file: Option<MovedFile>,
     /// `None` if the file has no `sui.system_object`.
     pub(crate) network: Option<Network>,
     pub(crate) endpoints: Vec<String>,
-    names: NodeNames,
+    pub(crate) names: NodeNames,
 }
 
 impl NodeConfig {
@@ -97,7 +101,7 @@ impl NodeConfig {
         let endpoints = keys.rpc.into_iter().chain(keys.additional_rpc_endpoints);
         Ok(Self {
             path: path.to_owned(),
-            moved_file: container::evidence(&yaml, path, &storage_path),
+            moved_file: container::suspect(&yaml, path, &storage_path),
             storage_path,
             network,
             endpoints: endpoints.map(str::to_owned).collect(),
@@ -105,54 +109,56 @@ impl NodeConfig {
         })
     }
 
-    pub(crate) const fn names(&self) -> &NodeNames {
-        &self.names
+    /// The node's storage directory. Fails if the file does not say where that is, and warns if it
+    /// may be a container's path.
+    pub(crate) fn storage_path(&self, out: &mut Output) -> Result<&Path> {
+        if let Some(cause) = self.problem_with_storage_path() {
+            let snapshots = "or pass its blob_info_snapshots directory with --snapshot-dir";
+            let advice = Advice::from("write the full path in storage_path")
+                .and(Advice::with("db", "or pass the node's database with --db"))
+                .and(Advice::with("snapshot-dir", snapshots));
+            return Err(unusable(&self.path, cause).advise(advice));
+        }
+        if let Some(moved) = &self.moved_file {
+            out.warn(Escaped(self.warning_about_container(moved)));
+        }
+        Ok(&self.storage_path)
     }
 
-    /// The node's storage directory. Fails if the file does not say where that is.
-    pub(crate) fn storage_path(&self) -> Result<&Path> {
+    /// The storage directory if there is no doubt about it, for a command that can do without it.
+    pub(crate) fn known_storage_path(&self) -> Option<PathBuf> {
+        let is_known = self.problem_with_storage_path().is_none() && self.moved_file.is_none();
+        is_known.then(|| self.storage_path.clone())
+    }
+
+    fn problem_with_storage_path(&self) -> Option<&'static str> {
         let path = &self.storage_path;
-        let cause = if path.to_string_lossy().contains('\u{a0}') && !path.exists() {
-            "storage_path has a no-break space: remove it"
+        if path.to_string_lossy().contains('\u{a0}') && !path.exists() {
+            Some("storage_path has a no-break space: remove it")
         } else if path.starts_with("~") {
-            "storage_path begins with ~, and the home directory of the node's user is unknown"
+            Some("storage_path begins with ~, and the home directory of the node's user is unknown")
         } else if path.is_relative() {
-            "storage_path is relative, and the node resolves it against its own working directory, \
-             which is unknown"
-        } else if let Some(moved) = &self.moved_file {
-            return Err(self.of_other_file_system(moved));
+            Some(
+                "storage_path is relative, and the node resolves it against its own working \
+                 directory, which is unknown",
+            )
         } else {
-            return Ok(path);
-        };
-
-        let advice = or_pass_directory("write the full path in storage_path");
-        Err(unusable(&self.path, cause).advise(advice))
+            None
+        }
     }
 
-    fn of_other_file_system(&self, moved: &MovedFile) -> CliError {
-        let mut cause = format!(
-            "its paths belong to another file system, such as a container's: {} is at {} here, so \
-             the node's database is probably not at {}",
-            Escaped(moved.configured.display()),
-            Escaped(moved.found.display()),
-            Escaped(self.storage_path.display())
+    fn warning_about_container(&self, moved: &MovedFile) -> String {
+        let mut warning = format!(
+            "{} may be a container's path, because {} is at {} here",
+            self.storage_path.display(),
+            moved.configured.display(),
+            moved.found.display()
         );
         if let Some(counterpart) = moved.counterpart_of(&self.storage_path) {
-            cause += &format!(", but at {}", Escaped(counterpart.display()));
+            warning += &format!(", so the node may use {}", counterpart.display());
         }
-        unusable(&self.path, &cause).advise(or_pass_directory(
-            "if the node runs without a container, put that file at its configured path; otherwise \
-             write a configuration for this host (docs/recovery.md, \"Docker Compose\")",
-        ))
+        format!("{warning}: {ADVICE_IF_CONTAINER}")
     }
-}
-
-/// The advice to `fix` the storage path, or to pass the option that replaces it.
-fn or_pass_directory(fix: &str) -> Advice {
-    let snapshots = "or pass its blob_info_snapshots directory with --snapshot-dir";
-    Advice::from(fix)
-        .and(Advice::with("db", "or pass the node's database with --db"))
-        .and(Advice::with("snapshot-dir", snapshots))
 }
 
 /// The values that locate the database and the chain, as the file has them.
@@ -265,7 +271,7 @@ mod tests {
 
         let config = NodeConfig::read(file.path()).expect("valid");
         assert_eq!(
-            config.storage_path().ok(),
+            config.known_storage_path().as_deref(),
             Some(Path::new("/opt/walrus/db"))
         );
     }

@@ -108,7 +108,7 @@ impl TrustArgs {
         claim.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
 
         if self.certified {
-            let (state, snapshots) = self.chain.certified(None, out)?;
+            let (state, snapshots) = self.chain.or_official_network().certified(None, out)?;
             claim.shards = state.shards;
             claim.chain = Some(ChainClaim {
                 snapshots,

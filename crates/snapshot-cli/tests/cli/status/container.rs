@@ -1,53 +1,209 @@
-//! A container's configuration on its host. `healthy` has the set-ups that only resemble it.
+//! A container's configuration on its host, and the healthy layouts that resemble it.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 
-use super::Node;
-use crate::support::names;
+use crate::support::Outcome;
+use crate::support::real_node::Host;
 
-const OPTIONS: &str = "--config volume/config/node.yaml --peer b";
+const WARNING: &str = "may be a container's path";
 
-/// The container sees the directory `volume` as `inside`. Its `setting` names the `file`.
-fn configure(node: &Node, setting: &str, file: &str) {
-    let inside = node.dir().join("inside").display().to_string();
-    node.write(&format!("volume/{file}"), "");
-    node.write(
-        "volume/config/node.yaml",
-        format!("storage_path: {inside}/db\n{setting}: {inside}/{file}\n"),
-    );
+/// The settings that name files, in the node's own configuration and in the manual's file for a
+/// host. `ROOT/` stands for the test's directory.
+const NODE_FILE: &str = "protocol_key_pair:\n  path: ROOT/opt/walrus/config/protocol.key
+sui:\n  wallet_config: ROOT/opt/walrus/config/sui.yaml";
+const HOST_FILE: &str = "sui:\n  wallet_config: ROOT/opt/walrus/config/sui.yaml";
+const RELATIVE_KEYS: &str = "protocol_key_pair:\n  path: protocol.key";
+
+#[derive(Clone, Copy, Debug)]
+enum Disk {
+    Running,
+    /// An old copy of the database is next to the directory of the configuration.
+    RunningWithCopy,
+    Empty,
+    LinkToEmpty,
+    Missing,
+}
+
+fn create(host: &Host, dir: &str) {
+    fs::create_dir_all(host.path(dir)).expect("created");
+}
+
+/// Writes a configuration and the node's keys into `root/dir`, and returns the option to use it.
+fn configure(host: &Host, settings: &str, dir: &str, storage_path: &str) -> String {
+    let dir = format!("root/{dir}");
+    create(host, &dir);
+    let config = format!("storage_path: ROOT/{storage_path}\n{settings}\n");
+    let config = config.replace("ROOT", &format!("{}root", host.prefix()));
+    for (name, text) in [
+        ("node.yaml", &*config),
+        ("protocol.key", ""),
+        ("sui.yaml", ""),
+    ] {
+        fs::write(host.path(&dir).join(name), text).expect("written");
+    }
+    format!("--config {dir}/node.yaml")
+}
+
+fn status(host: &Host, options: &str) -> Outcome {
+    host.run(&format!(
+        "status {options} --peer peer --n-shards 10 --state root/state"
+    ))
+}
+
+fn bootstrap(host: &Host, options: &str) -> Outcome {
+    host.run(&format!("bootstrap {options} --peer peer --if-absent"))
 }
 
 #[test]
-fn container_paths_are_refused_before_anything_is_created() {
-    let node = Node::new();
-    node.publish("11.bin", "b");
-    for name in ["inside", "volume/config", "volume/keys"] {
-        fs::create_dir_all(node.dir().join(name)).expect("created");
+fn container_guess_refuses_no_healthy_layout() {
+    let any = &[Disk::Running, Disk::Empty, Disk::Missing][..];
+    let layouts = [
+        (
+            HOST_FILE,
+            "home/op/walrus/config",
+            "mnt/nvme/walrus-db",
+            any,
+        ),
+        (HOST_FILE, "home/op/walrus/config", "opt/walrus/db", any),
+        (HOST_FILE, "srv/walrus/config", "srv/walrus/db", any),
+        (
+            HOST_FILE,
+            "srv/walrus/config",
+            "var/lib/docker/volumes/w/_data/db",
+            any,
+        ),
+        (NODE_FILE, "config", "var/walrus/db", any),
+        (NODE_FILE, "home/op/backup", "opt/walrus/db", &[Disk::Empty]),
+        (
+            HOST_FILE,
+            "srv/walrus/config",
+            "opt/walrus/db",
+            &[Disk::RunningWithCopy, Disk::LinkToEmpty],
+        ),
+        (NODE_FILE, "opt/walrus/config", "data/db", &[Disk::Missing]),
+        (
+            RELATIVE_KEYS,
+            "opt/walrus/config",
+            "opt/walrus/db",
+            &[Disk::Missing],
+        ),
+    ];
+
+    let mut host = Host::new(2);
+    let mut warned = Vec::new();
+    for (settings, dir, storage_path, disks) in layouts {
+        for &disk in disks {
+            let config = configure(&host, settings, dir, storage_path);
+            let db = format!("root/{storage_path}");
+            prepare(&mut host, &db, disk);
+
+            let recovered = bootstrap(&host, &config).exits(0);
+            assert!(host.path(&db).join("CURRENT").exists(), "{db}");
+            let checked = status(&host, &config).exits(0);
+            for (name, outcome) in [("bootstrap", recovered), ("status", checked)] {
+                if outcome.stderr.contains("container") {
+                    warned.push(format!("{name} in {dir}, {disk:?}"));
+                }
+            }
+
+            host.running = None;
+            fs::remove_dir_all(host.path("root")).expect("removed");
+        }
     }
-    let bootstrap = |options: &str| node.run(&format!("bootstrap {OPTIONS} {options}"));
-    let status = |options: &str| node.run(&format!("status --state state {OPTIONS} {options}"));
-    let is_refused = |evidence: &str| {
-        bootstrap("--if-absent").refused(3, &[evidence, "Docker Compose", "--db"]);
-        status("").refused(3, &[evidence, "Docker Compose", "--snapshot-dir"]);
+
+    // These layouts have the node's own file, and its keys are not where that file says.
+    let expected = [
+        "status in config, Empty",
+        "bootstrap in config, Missing",
+        "status in config, Missing",
+        "bootstrap in home/op/backup, Empty",
+        "status in home/op/backup, Empty",
+    ];
+    assert_eq!(warned, expected);
+}
+
+fn prepare(host: &mut Host, db: &str, disk: Disk) {
+    let path = host.path(db);
+    fs::create_dir_all(path.parent().expect("the root")).expect("created");
+    match disk {
+        Disk::Running => {
+            host.unpack("healthy", db);
+            host.copy_snapshot_to(&format!("{db}/blob_info_snapshots/snapshot_epoch_6.bin"));
+            host.running = Some(host.open(db));
+        }
+        Disk::RunningWithCopy => {
+            host.unpack("behind", "root/srv/walrus/db");
+            prepare(host, db, Disk::Running);
+        }
+        Disk::Empty => create(host, db),
+        Disk::LinkToEmpty => {
+            create(host, "root/mnt/disk");
+            symlink(host.path("root/mnt/disk"), path).expect("linked");
+        }
+        Disk::Missing => {}
+    }
+}
+
+#[test]
+fn container_path_gets_a_warning_until_a_node_starts_there() {
+    let host = Host::new(2);
+    let warns = |outcome: Outcome, sign: &str| {
+        for part in [WARNING, sign, "Docker Compose"] {
+            assert_eq!(
+                outcome.stderr.matches(part).count(),
+                1,
+                "{part}: {outcome:?}"
+            );
+        }
     };
+    let is_quiet = |outcome: Outcome| assert!(!outcome.exits(0).stderr.contains("container"));
+    let install = |settings| configure(&host, settings, "volume/config", "opt/walrus/db");
+    create(&host, "root/opt/walrus");
+    create(&host, "root/volume/keys");
+    fs::write(host.path("root/volume/keys/network.key"), "").expect("written");
 
-    for (setting, file) in [
-        ("sui:\n  wallet_config", "sui.yaml"),
-        ("network_key_pair:\n  path", "keys/network.key"),
-        ("protocol_key_pair:\n  path", "config/protocol.key"),
-    ] {
-        configure(&node, setting, file);
-        is_refused(&format!("volume/{file}"));
-    }
-    assert!(names(&node.dir().join("inside")).is_empty());
+    let inline_key = format!("protocol_key_pair: AAAA\n{HOST_FILE}");
+    warns(
+        status(&host, &install(&inline_key)).exits(3),
+        "volume/config/sui.yaml",
+    );
+    let network_key = "network_key_pair:\n  path: ROOT/opt/walrus/keys/network.key";
+    warns(
+        status(&host, &install(network_key)).exits(3),
+        "volume/keys/network.key",
+    );
 
-    fs::create_dir(node.dir().join("inside/db")).expect("created");
-    is_refused("container");
+    let config = install(NODE_FILE);
+    let key = "volume/config/protocol.key";
+    warns(bootstrap(&host, &config).exits(0), key);
+    warns(status(&host, &config).exits(0), key);
+    warns(
+        host.run(&format!("publish {config} --to store")).exits(0),
+        key,
+    );
+    create(&host, "root/opt/walrus/db/events");
+    is_quiet(status(&host, &config));
 
-    bootstrap("--db volume/db").exits(0);
-    status("--snapshot-dir volume/db/blob_info_snapshots").exits(0);
+    is_quiet(bootstrap(&host, &format!("{config} --db root/volume/db")));
+    let snapshots = "--snapshot-dir root/volume/db/blob_info_snapshots";
+    is_quiet(status(&host, &format!("{config} {snapshots}")));
+    warns(status(&host, &config).exits(0), "volume/db");
+}
 
-    // Release 0.7.0 created this second database, which `status` called repaired.
-    bootstrap("--db inside/db").exits(0);
-    is_refused("volume/db");
+#[test]
+fn container_is_mentioned_without_a_sign_only_for_a_path_that_never_existed() {
+    let mut host = Host::new(2);
+    let config = configure(&host, NODE_FILE, "opt/walrus/config", "db");
+    let outcome = status(&host, &config).refused(3, &["in a container"]);
+    assert!(!outcome.stderr.contains(WARNING), "{outcome:?}");
+
+    prepare(&mut host, "root/db", Disk::Empty);
+    assert!(!status(&host, &config).exits(1).stderr.contains("container"));
+
+    prepare(&mut host, "root/db", Disk::Running);
+    status(&host, &config).exits(0);
+    host.running = None;
+    fs::remove_dir_all(host.path("root/db")).expect("removed");
+    assert!(!status(&host, &config).exits(1).stderr.contains("container"));
 }

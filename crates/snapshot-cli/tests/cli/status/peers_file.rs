@@ -151,3 +151,75 @@ fn peers_file_is_not_read_before_the_start_of_a_healthy_node() {
     node.write(FILE, "ftp://invalid");
     assert_eq!(node.run(&line).exits(0).json()["exists"], true);
 }
+
+#[test]
+fn peers_file_that_is_refused_counts_as_peers_that_fail() {
+    let node = node_with_peers();
+    let typo = "b\nc\nd Blue Harbor\n";
+    node.write(FILE, typo);
+    node.write("reference", format!("11 {}", node.content("11.bin")));
+    node.is("unchecked", "--reference reference");
+
+    node.has(11, "wrong.bin");
+    node.write(FILE, "b\nc\n");
+    node.is("differs", "--no-diff");
+    node.write(FILE, typo);
+    // The first run must keep the answers for the second.
+    for _ in 0..2 {
+        let report = node.is("differs", "--textfile node.prom");
+        assert!(
+            report["problems"].to_string().contains("line 3"),
+            "{report}"
+        );
+        assert_eq!(report["repair"].to_string(), "[]");
+        assert!(node.read("node.prom").contains("recoverable 0"));
+    }
+
+    let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
+    let report = node.is("differs", &chain);
+    assert!(!report["repair"].to_string().contains("--peer"), "{report}");
+    assert!(report["warnings"].to_string().contains("before any repair"));
+    node.has(11, "11.bin");
+    node.is("agrees", &chain);
+
+    fs::remove_dir_all(node.dir().join("db/blob_info_snapshots")).expect("removed");
+    assert!(
+        node.is("behind", "")["problems"]
+            .to_string()
+            .contains("line 3")
+    );
+}
+
+#[test]
+fn peers_file_line_without_scheme_gets_the_hint_and_secrecy_of_the_option() {
+    let node = node_with_peers();
+    for (value, hint) in [
+        ("localhost:1", "use http://localhost:1"),
+        ("u:SECRET's@127.0.0.1:1/x", "use http://***@127.0.0.1:1/x"),
+        ("localhost:1?token=SECRET", "use http://localhost:1?***"),
+        ("https:/SECRET@localhost", "write https://***@localhost"),
+    ] {
+        node.write(FILE, format!("b\nc\n{value}\n"));
+        for options in [String::new(), format!("--peer b --peer c --peer {value}")] {
+            let fetch = format!("fetch --config node.yaml -o got.bin --dry-run {options}");
+            for outcome in [node.status(&format!("--json {options}")), node.run(&fetch)] {
+                let printed = outcome.text() + &outcome.exits(0).stderr;
+                assert!(printed.contains(hint), "{printed}");
+                assert!(!printed.contains("SECRET"), "{printed}");
+            }
+            for name in names(&node.dir().join("state")) {
+                assert!(!node.read(&format!("state/{name}")).contains("SECRET"));
+            }
+        }
+    }
+}
+
+#[test]
+fn peers_file_directory_that_looks_like_a_host_is_remembered_while_missing() {
+    let node = node_with_peers();
+    node.publish("wrong.bin", "d.store");
+    node.write(FILE, "d.store");
+    node.is("differs", "--no-diff");
+    fs::remove_dir_all(node.dir().join("d.store")).expect("removed");
+    node.is("differs", "--no-diff");
+}

@@ -1,13 +1,14 @@
-//! Recognizes a configuration whose paths belong to another file system, as a container's do on its
-//! host.
+//! Guesses whether a configuration's paths belong to another file system, as a container's do on
+//! its host.
 //!
-//! A missing storage path proves nothing, because a lost disk looks the same. The evidence is a
-//! file that the node needs to start, and that is near the configuration instead of at its
-//! configured path. No such file is opened: they hold private keys.
+//! The sign is a file that the node needs to start, and that is near the configuration instead of
+//! at its configured path. A backup on a new host looks the same, so the guess may only cause a
+//! warning. No such file is opened: they hold private keys.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{is_mount_point, is_same_file};
 
 use super::yaml::Document;
@@ -27,8 +28,14 @@ pub(super) struct MovedFile {
     pub(super) found: PathBuf,
 }
 
-/// The evidence, if there is any, that `storage_path` is not the node's directory here.
-pub(super) fn evidence(yaml: &Document, config: &Path, storage_path: &Path) -> Option<MovedFile> {
+/// The sign, if there is any, that `storage_path` is not the node's directory here.
+pub(super) fn suspect(yaml: &Document, config: &Path, storage_path: &Path) -> Option<MovedFile> {
+    // A file without keys was written for the host, and only has a copy of the section `sui`.
+    let lacks = |setting| matches!(yaml.text(&[setting]), Ok(None));
+    if lacks("protocol_key_pair") && lacks("network_key_pair") {
+        return None;
+    }
+
     REQUIRED_FILES
         .iter()
         .filter_map(|setting| yaml.text(setting).ok().flatten())
@@ -72,10 +79,11 @@ impl MovedFile {
             return true;
         }
 
-        // An operator may have created the directory, and an earlier run a second database in it.
+        // An operator may have created the directory, and an earlier run a database in it.
         let is_empty = fs::read_dir(storage_path).is_ok_and(|mut entries| entries.next().is_none());
         match self.counterpart_of(storage_path) {
             Some(other) if is_same_file(&other, storage_path) => false,
+            _ if is_restored_but_unused(storage_path) => true,
             Some(other) => is_empty || other.join("CURRENT").exists(),
             None => is_empty && shared_with_container > shared_with_host,
         }
@@ -90,6 +98,15 @@ impl MovedFile {
         });
         counterpart.filter(|directory| directory.is_dir())
     }
+}
+
+/// Whether a restore has created the database `db`, and no node has started on it.
+fn is_restored_but_unused(db: &Path) -> bool {
+    let created_by_node = ["events", "event_blob_writer"];
+    db.join(RestoreRecord::FILE).exists()
+        && created_by_node
+            .iter()
+            .all(|name| is_missing(&db.join(name)))
 }
 
 /// A path that this user may not look at is not missing.
