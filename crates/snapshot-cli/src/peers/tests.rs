@@ -154,7 +154,10 @@ fn count_gives_a_copied_store_to_the_node_that_published_last() {
     let (peers, warnings) = Peers::new(answers, None, Some(&NodeId::parse("a")));
     assert_eq!(
         warnings,
-        ["a is this node's own store, so it is not a peer"]
+        [
+            "a is this node's own store, so it is not a peer: remove it from your peers, because \
+             a store that is lost with the node counts against a recovery"
+        ]
     );
     assert!(peers.snapshots(Epoch(6)).winner().is_some());
 }
