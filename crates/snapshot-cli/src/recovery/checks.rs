@@ -10,7 +10,6 @@ use snapshot_format::{Epoch, Versioned};
 use snapshot_store::restore::{RestoreReport, RestoreWarning};
 
 use super::warning::Warning;
-use super::wording::{EXPIRED, contradictions};
 use super::{Request, RestoreInput};
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::OTHER_BLOBS;
@@ -77,14 +76,15 @@ pub(super) fn rejections(
     let mut rejections = Vec::new();
 
     // With a proof, other nodes have the same rows, and the contradiction is only a warning.
-    if report.contradictory_objects > 0
+    let objects = report.contradictory_objects;
+    if objects > 0
         && proof.is_none()
         && let Some(file) = request.origin.files().first()
     {
         rejections.push(CliError::unexpected(format!(
             "{}: {}, or pass other nodes' content digest with --expect-content",
             file.display(),
-            contradictions(report)
+            RestoreWarning::ContradictoryObjects { objects }
         )));
     }
 
@@ -94,7 +94,8 @@ pub(super) fn rejections(
         request.is_chain_unread && report.warnings.contains(&RestoreWarning::ExpiredBlobs);
     if may_be_other_network && !request.allow_other_blobs {
         let message = format!(
-            "nothing was installed: {EXPIRED}, and the chain cannot be read to confirm its epoch"
+            "nothing was installed: {}, and the chain cannot be read to confirm its epoch",
+            RestoreWarning::ExpiredBlobs.problem()
         );
         rejections.push(CliError::rejection(FailureKind::Restore, message).advise(OTHER_BLOBS));
     }

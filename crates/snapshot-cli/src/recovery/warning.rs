@@ -2,6 +2,10 @@
 
 use std::fmt::Display;
 
+use snapshot_store::restore::RestoreWarning;
+
+use crate::output::Escaped;
+
 pub(super) struct Warning {
     pub(super) text: String,
     /// What the operator must do before starting the node. The last line of the result repeats it.
@@ -11,6 +15,16 @@ pub(super) struct Warning {
 impl From<String> for Warning {
     fn from(text: String) -> Self {
         Self { text, action: None }
+    }
+}
+
+impl From<&RestoreWarning> for Warning {
+    fn from(warning: &RestoreWarning) -> Self {
+        let problem = Escaped(warning.problem());
+        match warning.action() {
+            Some(action) => Self::needing(problem, action.to_owned()),
+            None => Self::from(problem.to_string()),
+        }
     }
 }
 

@@ -83,6 +83,7 @@ mod tables;
 mod target;
 mod target_lock;
 mod verified;
+mod wording;
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! The stages, results and warnings of a restore. The command line prints them.
+//! The stages, results and warnings of a restore.
 
 use std::path::PathBuf;
 
@@ -66,7 +66,7 @@ pub struct RestoreReport {
     pub warnings: Vec<RestoreWarning>,
 }
 
-/// What the user of a restored database should know.
+/// What the user of a restored database should know. `Display` gives a one-line message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the fields say what they are")]
@@ -114,6 +114,9 @@ pub enum RestoreWarning {
     /// The replaced database loses all its rows of `section`, and the snapshot has none. This can
     /// be right, for example after the last storage pool has expired.
     Emptied { section: SectionId },
+    /// The snapshot has [contradictory objects](RestoreReport::contradictory_objects). To reject it
+    /// before it is installed, look at [`Tables::report`](super::Tables::report).
+    ContradictoryObjects { objects: u64 },
 }
 
 /// A restored column family, with the number and the total length of its SST files.

@@ -202,6 +202,10 @@ impl Verified {
                 objects: counts.later,
             });
         }
+        if counts.contradictory > 0 {
+            let objects = counts.contradictory;
+            warnings.push(RestoreWarning::ContradictoryObjects { objects });
+        }
         let has_marks = self.snapshot.version.has_marks() || self.run.list.is_some();
         if !has_marks && preflight.action != Action::Nothing {
             warnings.push(RestoreWarning::NoInvalidBlobs);
