@@ -1,19 +1,20 @@
 //! Checkpoints whose database confirms their `BOUNDARY` file.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use node_tables::NodeStatus;
 use snapshot_file::labels::Labels;
 use snapshot_file::position::Position;
 use snapshot_file::{BoundaryRecord, Progress, RestoreRecord, SnapshotSummary};
-use snapshot_format::{Epoch, FormatVersion, Framing, Versioned};
+use snapshot_format::{Epoch, FormatVersion, Framing, Header, Versioned};
 
 use crate::create_error::CreateError;
 use crate::database::{Database, OpenError, unreadable};
 use crate::node::open_checkpoint_with;
 use crate::options::MergeRules;
 use crate::restore::last_restore;
-use crate::writer::{CreateOptions, create_file_versioned};
+use crate::writer::{CreateOptions, create_file_versioned, create_versioned};
 
 /// A checkpoint that a node's hook took, and that still has the rows of its epoch boundary.
 #[derive(Debug)]
@@ -61,6 +62,40 @@ impl Checkpoint {
         })
     }
 
+    /// The header of the file that the node writes at this boundary: its epoch and event cursor.
+    #[must_use]
+    pub fn header(&self) -> Header {
+        self.record.header(Framing::Counted)
+    }
+
+    /// The format version that the node writes at this boundary.
+    #[must_use]
+    pub const fn version(&self) -> FormatVersion {
+        self.version
+    }
+
+    /// The size, the file digest and the content digest of the file that the node writes at this
+    /// boundary. This reads the rows twice, and writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// If a row cannot be read, or a snapshot cannot hold it.
+    pub fn summary(&self) -> Result<Versioned<SnapshotSummary>, CreateError> {
+        let options = CreateOptions {
+            content: true,
+            ..CreateOptions::default()
+        };
+        create_versioned(
+            &self.database,
+            &self.header(),
+            self.version,
+            io::sink(),
+            None,
+            &options,
+            &Progress::new(),
+        )
+    }
+
     /// Atomically writes the file that the node writes at this boundary, in the counted framing.
     ///
     /// # Errors
@@ -71,11 +106,10 @@ impl Checkpoint {
         path: impl AsRef<Path>,
         options: &CreateOptions,
     ) -> Result<Versioned<SnapshotSummary>, CreateError> {
-        let header = self.record.header(Framing::Counted);
         let progress = Progress::new();
         create_file_versioned(
             &self.database,
-            &header,
+            &self.header(),
             self.version,
             path.as_ref(),
             options,

@@ -20,11 +20,14 @@
 //!     let summary = checkpoint.write_snapshot("created.bin", &CreateOptions::default())?;
 //!     println!("wrote {} bytes with the digest {}", summary.size, summary.digest);
 //! #   assert!(std::fs::read("created.bin")? == example.snapshot);
+//! #   assert_eq!(checkpoint.version(), example.version);
+//! #   assert_eq!(checkpoint.summary()?.content, Some(example.content));
 //! #   }
 //!     Ok(())
 //! }
 //! ```
 //!
+//! [`Checkpoint::summary`] gives the size and the digests without writing a file.
 //! [`Checkpoint`] refuses a checkpoint on which a node has since run. For other databases or
 //! headers, use [`node::open_checkpoint_versioned`] and [`create_file_versioned`], which do not
 //! check the header.
@@ -50,7 +53,7 @@
 //!     let files = [PathBuf::from("snapshot_epoch_11.bin")];
 //!     let report = restore(&files, Path::new("db"), &options, &Progress::new())?;
 //!     for warning in &report.warnings {
-//!         eprintln!("warning: {warning:?}");
+//!         eprintln!("warning: {warning}");
 //!     }
 //!     println!("restored epoch {}", report.snapshot.header.epoch());
 //! #   assert_eq!(report.next_event_index, Some(35_938));
@@ -62,6 +65,8 @@
 //! This creates a new database. [`RestoreOptions::replace_tables`] repairs a stopped node's
 //! database instead. A version 1 snapshot has no marks of invalid blobs, which the report warns
 //! about. Such a database gives wrong version 2 snapshots, so [add a list](mod@restore).
+//! The fields of [`RestoreReport`] show a missing event cursor, and rows that garbage collection
+//! should have removed.
 //!
 //! # Contents
 //!

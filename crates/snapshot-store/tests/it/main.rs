@@ -2,6 +2,7 @@
 //!
 //! One program for all of it, since each would link RocksDB again.
 
+mod checkpoint;
 mod common;
 mod compression;
 mod create;
