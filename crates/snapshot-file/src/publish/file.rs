@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
@@ -46,8 +47,9 @@ pub struct AtomicFile {
     reserved: u64,
     /// The maximum size of a file of this process.
     limit: Option<u64>,
-    failed: bool,
-    synced: bool,
+    // These are atomic because `write_at` changes them from several threads.
+    failed: AtomicBool,
+    synced: AtomicBool,
     pub(super) warnings: Vec<PublishWarning>,
 }
 
@@ -148,8 +150,8 @@ impl AtomicFile {
             early_sync: EarlySync::default(),
             reserved: 0,
             limit: getrlimit(Resource::Fsize).current,
-            failed: false,
-            synced: false,
+            failed: AtomicBool::new(false),
+            synced: AtomicBool::new(false),
             warnings: Vec::new(),
         }
     }
@@ -202,7 +204,8 @@ impl AtomicFile {
             Err(_) => space::available(&self.path).is_ok_and(|free| free < bytes),
         };
         // A failed reservation may have taken a part, which is released below.
-        self.reserved = bytes;
+        self.reserved = self.reserved.max(bytes);
+        *self.synced.get_mut() = false;
         if full {
             let released = self.release();
             let available = released.and_then(|()| space::available(&self.path));
@@ -222,25 +225,30 @@ impl AtomicFile {
     /// If writing fails. Nothing more can be written or committed then.
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), PublishError> {
         self.require_complete()?;
-        // This is reset at the end, if everything succeeded.
-        self.failed = true;
-        if self.is_file() {
-            self.require_limit(self.written, bytes)?;
-        }
-        // The bytes written from here on need another sync.
-        self.synced = false;
-        let written = self.file.write_all(bytes);
-        written
-            .map_err(|error| PublishError::classify("write", &self.path, self.written, error))?;
+        self.write_with(bytes, self.written, |mut file| file.write_all(bytes))?;
         self.written += bytes.len() as u64;
         self.start_writeback();
-        self.sync_early(bytes.len())?;
-        self.failed = false;
         Ok(())
     }
 
+    /// Runs `write`, which puts `bytes` at `offset`. Afterwards the output needs another sync or,
+    /// after an error, cannot be committed.
+    fn write_with(
+        &self,
+        bytes: &[u8],
+        offset: u64,
+        write: impl FnOnce(&File) -> io::Result<()>,
+    ) -> Result<(), PublishError> {
+        self.synced.store(false, Ordering::Relaxed);
+        let classify = |error| PublishError::classify("write", &self.path, offset, error);
+        self.require_limit(offset, bytes)
+            .and_then(|()| write(&self.file).map_err(classify))
+            .and_then(|()| self.sync_early(bytes.len()))
+            .inspect_err(|_| self.failed.store(true, Ordering::Relaxed))
+    }
+
     fn require_complete(&self) -> Result<(), PublishError> {
-        if self.failed {
+        if self.failed.load(Ordering::Relaxed) {
             let path = self.path.clone();
             return Err(PublishError::Incomplete { path });
         }
@@ -251,7 +259,7 @@ impl AtomicFile {
     /// without a message.
     fn require_limit(&self, offset: u64, bytes: &[u8]) -> Result<(), PublishError> {
         match self.limit {
-            Some(limit) if offset.saturating_add(bytes.len() as u64) > limit => {
+            Some(limit) if self.is_file() && offset.saturating_add(bytes.len() as u64) > limit => {
                 let path = self.path.clone();
                 Err(PublishError::FileSizeLimit { path, limit })
             }
@@ -272,12 +280,9 @@ impl AtomicFile {
     ///
     /// # Errors
     ///
-    /// If writing fails. The output must not be committed then.
+    /// If writing fails. The output cannot be committed then.
     pub fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), PublishError> {
-        self.require_limit(offset, bytes)?;
-        let written = self.file.write_all_at(bytes, offset);
-        written.map_err(|error| PublishError::classify("write", &self.path, offset, error))?;
-        self.sync_early(bytes.len())
+        self.write_with(bytes, offset, |file| file.write_all_at(bytes, offset))
     }
 
     /// Lets the disk begin to write, so that the sync has less to do.
@@ -292,7 +297,8 @@ impl AtomicFile {
     /// Releases reserved space that was not used.
     fn release(&mut self) -> io::Result<()> {
         if self.reserved > self.written {
-            self.file.set_len(self.written)?;
+            // A reservation does not change the length, but `write_at` or an earlier run may have.
+            self.file.set_len(self.file.metadata()?.len())?;
         }
         self.reserved = 0;
         Ok(())
@@ -307,7 +313,7 @@ impl AtomicFile {
     /// If syncing fails. The output cannot be committed then.
     pub fn sync(&mut self) -> Result<(), PublishError> {
         self.require_complete()?;
-        if self.synced {
+        if *self.synced.get_mut() {
             return Ok(());
         }
         if let Err(source) = self.take_over_attributes() {
@@ -321,11 +327,11 @@ impl AtomicFile {
             // Pipes and terminals cannot be synced.
             Err(error) if !self.is_file() && error.kind() == io::ErrorKind::InvalidInput => {}
             synced => {
-                self.failed = synced.is_err();
+                *self.failed.get_mut() = synced.is_err();
                 synced.map_err(PublishError::syncing(&self.path))?;
             }
         }
-        self.synced = true;
+        *self.synced.get_mut() = true;
         Ok(())
     }
 

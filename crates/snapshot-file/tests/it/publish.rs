@@ -524,3 +524,26 @@ fn a_file_system_that_cannot_sync_directories_is_a_warning() {
         }
     }
 }
+
+#[test]
+fn reserve_keeps_the_bytes_of_write_at() {
+    let (_dir, path) = output();
+    let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
+    file.reserve(1 << 20).unwrap();
+    file.write_at(b"shot", 4).unwrap();
+    file.write_at(b"snap", 0).unwrap();
+    file.commit().unwrap();
+    assert_eq!(fs::read(&path).unwrap(), b"snapshot");
+    assert!(fs::metadata(&path).unwrap().blocks() * 512 < 1 << 20);
+}
+
+#[test]
+fn reserve_keeps_the_bytes_of_a_resumed_file() {
+    let (_dir, path) = output();
+    fs::write(path.with_extension("bin.part"), "....shot").unwrap();
+    let mut file = AtomicFile::resume(&path, ".part", Replace::Refuse).unwrap();
+    file.reserve(1 << 20).unwrap();
+    file.write_at(b"snap", 0).unwrap();
+    file.commit().unwrap();
+    assert_eq!(fs::read(&path).unwrap(), b"snapshot");
+}

@@ -112,6 +112,14 @@ fn plays_its_part() {
                 .commit()
                 .map_or_else(|it| with_causes(&it), |_| "published".to_owned()));
         }
+        #[cfg(target_os = "linux")]
+        "write at an offset after a sync" => {
+            let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
+            file.sync().unwrap();
+            file.write_at(b"late", 0).unwrap();
+            forbid(&[libc::SYS_fsync], libc::EIO);
+            say(&format!("{:?}", file.commit()));
+        }
         "exchange a set" => super::set::exchange(&path),
         "fill the disk" => fill(&path),
         "create" => match AtomicFile::create(&path, Replace::Refuse) {

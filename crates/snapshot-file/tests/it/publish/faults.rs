@@ -300,3 +300,26 @@ fn a_directory_without_permission_is_reported() {
     running.finish();
     mode(dir.path(), 0o755);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn write_at_after_a_sync_is_synced_before_the_file_appears() {
+    let (dir, path) = output();
+    let part = "write at an offset after a sync";
+    let mut running = Running::start(child::command(&[], part, &path));
+    // The child's second sync fails, which shows that there is one.
+    let result = running.said().unwrap();
+    assert!(result.starts_with("Err(Sync {"), "{result}");
+    running.finish();
+    assert!(names(dir.path()).is_empty());
+}
+
+#[test]
+fn write_at_that_failed_prevents_the_commit() {
+    let (dir, path) = output();
+    let file = AtomicFile::create(&path, Replace::Refuse).unwrap();
+    file.write_at(b"too far", 1 << 63).unwrap_err();
+    let error = file.commit().unwrap_err();
+    assert!(matches!(error, PublishError::Incomplete { .. }), "{error}");
+    assert!(names(dir.path()).is_empty());
+}
