@@ -44,8 +44,19 @@ pub enum BuildError {
         n_shards: u16,
         source: Box<dyn Error + Send + Sync>,
     },
-    #[error("the node cannot vote")]
+    #[error("the node cannot vote{}", condition_for_vote(.0))]
     CannotVote(#[source] SnapshotFileError),
+}
+
+/// Mode `checkpoint` is wrong only for a node that needs the hook's file, so its own message gives
+/// no advice.
+const fn condition_for_vote(cause: &SnapshotFileError) -> &'static str {
+    match cause {
+        SnapshotFileError::CheckpointMode => {
+            " unless you set blob_info_snapshot_hook.mode to snapshot or live"
+        }
+        _ => "",
+    }
 }
 
 /// Why an epoch has no snapshot file.
@@ -72,10 +83,9 @@ pub enum SnapshotFileError {
          lost"
     )]
     NotFound,
-    #[error(
-        "mode checkpoint writes no snapshot file; set blob_info_snapshot_hook.mode to snapshot or \
-         live"
-    )]
+    /// This is not a failure. From [`write_snapshot`](crate::SnapshotHook::write_snapshot), it
+    /// means that the checkpoint was taken.
+    #[error("mode checkpoint writes no snapshot file, and leaves that to the node's own writer")]
     CheckpointMode,
     #[error(
         "the snapshot is sealed, but the committee votes for counted files; set \

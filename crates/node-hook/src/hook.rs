@@ -326,12 +326,16 @@ impl SnapshotHook {
     ///
     /// Like the node's writer, it removes the snapshots of later epochs, which a rollback leaves.
     ///
+    /// [Mode `checkpoint`](crate#keep-checkpoints) only takes the checkpoint, and verifies it in
+    /// the background. It removes nothing of later epochs.
+    ///
     /// # Errors
     ///
-    /// After any error, continue as the node would without the hook. The hook has logged and
-    /// counted its failure, unless it has [skipped](SnapshotFileError::Skipped) the boundary. After
-    /// a failure, or if the future is dropped, it does not write or rename that epoch's file any
-    /// more, even if it is called again.
+    /// After any error, continue as the node would without the hook. Two errors are not failures:
+    /// [`Skipped`](SnapshotFileError::Skipped), and
+    /// [`CheckpointMode`](SnapshotFileError::CheckpointMode), which means that the checkpoint was
+    /// taken. The hook has logged and counted any failure. After a failure, or if the future is
+    /// dropped, it does not write or rename that epoch's file any more, even if it is called again.
     pub async fn write_snapshot(
         &self,
         boundary: EpochBoundary,
@@ -373,8 +377,12 @@ impl SnapshotHook {
             return refuse_sealed();
         }
 
-        self.pass_boundary(boundary, version, Role::InFront).await;
+        let outcome = self.pass_boundary(boundary, version, Role::InFront).await;
         let epoch = boundary.epoch;
+        if config.mode == Mode::Checkpoint {
+            return Err(self.checkpoint_result(epoch, outcome).await);
+        }
+
         let limit = Duration::from_secs(config.checkpoint_timeout_secs.get());
         match self.snapshot_file(epoch, limit).await {
             Ok(file) if file.framing == Framing::Sealed => refuse_sealed(),
@@ -384,6 +392,20 @@ impl SnapshotHook {
                 Err(timeout)
             }
             other => other,
+        }
+    }
+
+    /// The result of a boundary in mode `checkpoint`. Success is an error too, because the node's
+    /// own writer must run.
+    async fn checkpoint_result(&self, epoch: Epoch, outcome: Outcome) -> SnapshotFileError {
+        match outcome {
+            Outcome::Taken => SnapshotFileError::CheckpointMode,
+            Outcome::Skipped(reason) => SnapshotFileError::Skipped(reason),
+            Outcome::Failed(_) => {
+                // The failed stage has left its cause as the result of the boundary's file.
+                let file = lock(&self.sources).clone().file(epoch);
+                file.await.err().unwrap_or(SnapshotFileError::Stopped)
+            }
         }
     }
 

@@ -100,6 +100,26 @@
 //! The hook writes the marks that the node has, so a node that was restored without them must be
 //! repaired before it writes version 2.
 //!
+//! # Keep checkpoints
+//!
+//! With `settings.mode = Mode::Checkpoint`, the hook keeps a RocksDB checkpoint of the latest
+//! boundary for `blob-snapshot`, and the node's own writer writes every file. So `write_snapshot`
+//! always returns an error, and the handler above needs no change. The error says what happened:
+//!
+//! ```
+//! use node_hook::{EpochBoundary, FormatVersion, SnapshotFileError, SnapshotHook};
+//!
+//! /// Call this before the node's own writer.
+//! async fn take_checkpoint(hook: &SnapshotHook, boundary: EpochBoundary) {
+//!     match hook.write_snapshot(boundary, FormatVersion::V1).await {
+//!         Err(SnapshotFileError::CheckpointMode) => println!("the checkpoint was taken"),
+//!         Err(SnapshotFileError::Skipped(reason)) => println!("skipped, because {reason}"),
+//!         Err(failure) => println!("no checkpoint: {failure}"),
+//!         Ok(_) => println!("the hook is in another mode"),
+//!     }
+//! }
+//! ```
+//!
 //! # Which configuration type to use
 //!
 //! | type | use |
@@ -119,8 +139,9 @@
 //!
 //! The hook reads the database through a [`NodeStore`], which [`RocksDbStore`] implements for a
 //! RocksDB handle and [`WrappedStore`] for a node's wrapper around one. The modes with checkpoints
-//! also need [`StoreWithOptions`], which adds the node's merge operators. [`check_variants`] tests
-//! the node's row and operand types. A node depends on this crate alone, and runs it only on Linux.
+//! read them with this project's merge rules, or optionally, through [`StoreWithOptions`], with the
+//! node's own. [`check_variants`] tests the node's row and operand types. A node depends on this
+//! crate alone, and runs it only on Linux.
 
 mod artifacts;
 #[cfg(feature = "blob-id")]

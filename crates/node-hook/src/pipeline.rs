@@ -19,7 +19,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
@@ -145,7 +145,8 @@ impl Pipeline {
             // The node has resumed, so a failure goes to `job.file`, and not into the outcome.
             self.stage(&job.file, Stage::Serialize, || {
                 let _attempt = self.attempt(job)?;
-                let written = self.write_snapshot(job, Rows::View(view), token);
+                let writing = lock(&self.writing);
+                let written = self.write_snapshot(job, Rows::View(view), token, &writing);
                 written.map_err(|error| self.explain_stopped_view(error, epoch))
             });
             self.report.view_held(taken.elapsed());
@@ -284,11 +285,10 @@ impl Pipeline {
                     let _ = self.remove_later_artifacts(epoch);
                 }
                 self.retire(&[(ArtifactKind::Checkpoint, epoch)]);
-                drop(writing);
-                return self.finish_checkpoint(&job);
+                return self.finish_checkpoint(&job, &writing);
             }
             // No checkpoint was taken if the snapshot exists. If it does not, `serialize` fails.
-            Ok(None) if owes_snapshot => return self.finish_checkpoint(&job),
+            Ok(None) if owes_snapshot => return self.finish_checkpoint(&job, &lock(&self.writing)),
             Ok(None) => {
                 let path = self.artifacts.path_of(checkpoint_name(epoch));
                 HookError::io("find", &path)(io::ErrorKind::NotFound.into())
@@ -307,11 +307,15 @@ impl Pipeline {
 
     /// Runs the remaining steps for a verified checkpoint. Startup enters the pipeline here. After
     /// an error the checkpoint stays while the disk has room, so that the next start can retry.
-    pub(crate) fn finish_checkpoint(self: &Arc<Self>, job: &BoundaryJob) -> Result<()> {
+    pub(crate) fn finish_checkpoint(
+        self: &Arc<Self>,
+        job: &BoundaryJob,
+        writing: &MutexGuard<'_, ()>,
+    ) -> Result<()> {
         let epoch = job.boundary.epoch;
         if self.config.mode != Mode::Checkpoint {
             let token = self.scheduler.checkpoint_token(epoch);
-            let written = self.write_snapshot(job, Rows::Checkpoint, &token);
+            let written = self.write_snapshot(job, Rows::Checkpoint, &token, writing);
             return written.map_err(|error| self.disk_watch.explain(checkpoint_name(epoch), error));
         }
         let time = self.artifacts.time_of_checkpoint(epoch);
@@ -326,9 +330,9 @@ impl Pipeline {
         job: &BoundaryJob,
         rows: Rows<'_>,
         token: &Token,
+        _writing: &MutexGuard<'_, ()>,
     ) -> Result<()> {
         let epoch = job.boundary.epoch;
-        let _writing = lock(&self.writing);
         let serialized = self.serialize(job, rows, token);
         // The handler has reported the cause, and the node's own writer may be running.
         if self.scheduler.is_left_to_node(epoch) {
@@ -607,7 +611,8 @@ impl Pipeline {
         self.remove_old_markers(epoch);
 
         let attempt = self.artifacts.begin_attempt(epoch, Work::Produce);
-        if matches!(attempt, Err(HookError::Crashed { .. })) {
+        let owes_snapshot = self.config.mode != Mode::Checkpoint;
+        if owes_snapshot && matches!(attempt, Err(HookError::Crashed { .. })) {
             let token = self.scheduler.token();
             if let Ok(Some(snapshot)) = self.artifacts.existing_snapshot(&job.boundary, &token) {
                 self.hand_over(&snapshot, job)?;

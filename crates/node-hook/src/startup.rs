@@ -63,7 +63,9 @@ pub(crate) fn run(
             Ok(Some(event_index)) => valid.push(ValidArtifact { name, event_index }),
             // A replayed boundary has replaced the snapshot since it was listed.
             Ok(None) => {}
-            Err(error) => failed.push((name, pipeline.disk_watch.explain(name, error))),
+            // A boundary or the disk watch has removed the artifact since it was listed.
+            Err(_) if artifacts.is_absent(name) => {}
+            Err(error) => failed.push((name, error)),
         }
     }
     if token.is_cancelled() {
@@ -106,9 +108,6 @@ pub(crate) fn run(
     snapshots
         .retain(|it| mode != Mode::Checkpoint && Some(it.summary.header.epoch()) == plan.snapshot);
     if let Some((boundary, version)) = checkpoints.pop() {
-        if mode != Mode::Checkpoint {
-            report::resuming(boundary.epoch);
-        }
         let file = file.clone();
         let job = BoundaryJob {
             boundary,
@@ -116,21 +115,18 @@ pub(crate) fn run(
             role: Role::OnlyWriter,
             file,
         };
-        pipeline.stage(&job.file, Stage::Serialize, || {
-            let _attempt = pipeline.attempt(&job)?;
-            pipeline.finish_checkpoint(&job)
-        });
+        pipeline.stage(&job.file, Stage::Serialize, || resume(pipeline, &job));
     } else if let Some(snapshot) = snapshots.pop() {
         pipeline.stage(file, Stage::Serialize, || pipeline.publish(&snapshot, file));
         let summary = snapshot.summary;
-        if pipeline.artifacts.lacks_list(&summary) {
-            let name = snapshot_name(summary.header.epoch());
+        let name = snapshot_name(summary.header.epoch());
+        if pipeline.artifacts.lacks_list(&summary) && !pipeline.artifacts.is_absent(name) {
             report::no_list(&pipeline.artifacts.path_of(name));
         }
         let exported = lock(&pipeline.exported);
         if exported.is_none() || *exported == plan.snapshot {
             pipeline.report.export(&summary, snapshot.time, None);
-            pipeline.derive(snapshot_name(summary.header.epoch()), Some(summary));
+            pipeline.derive(name, Some(summary));
         }
     }
     if let Some((epoch, time)) = unread
@@ -140,6 +136,22 @@ pub(crate) fn run(
     }
     file.resolve(Err(SnapshotFileError::NotFound));
     Ok(())
+}
+
+/// Runs the remaining steps for a verified checkpoint of the previous run.
+fn resume(pipeline: &Arc<Pipeline>, job: &BoundaryJob) -> Result<()> {
+    let epoch = job.boundary.epoch;
+    // A boundary in mode `live` does not wait for startup, and removes checkpoints under this lock.
+    let writing = lock(&pipeline.writing);
+    if pipeline.artifacts.is_absent(checkpoint_name(epoch)) {
+        return Ok(());
+    }
+
+    if pipeline.config.mode != Mode::Checkpoint {
+        report::resuming(epoch);
+    }
+    let _attempt = pipeline.attempt(job)?;
+    pipeline.finish_checkpoint(job, &writing)
 }
 
 /// When `epoch` got the artifact that the mode keeps, if it has one.

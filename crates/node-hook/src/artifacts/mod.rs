@@ -181,6 +181,12 @@ impl Artifacts {
         Ok(names)
     }
 
+    /// Whether the artifact is known not to exist.
+    pub(crate) fn is_absent(&self, name: ArtifactName) -> bool {
+        let metadata = if_exists(fs::symlink_metadata(self.path_of(name)));
+        matches!(metadata, Ok(None))
+    }
+
     /// When the artifact was last changed, if it exists.
     pub(crate) fn modified(&self, name: ArtifactName) -> Option<SystemTime> {
         fs::metadata(self.path_of(name)).ok()?.modified().ok()

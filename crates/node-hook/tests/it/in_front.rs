@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_hook::{
-    BlobInfoSnapshotConfig, DurableSnapshot, FormatVersion, Mode, Probe, SnapshotFileError,
-    SnapshotHook, SnapshotHookConfig, Step,
+    BlobInfoSnapshotConfig, DurableSnapshot, FormatVersion, Mode, Probe, SkipReason,
+    SnapshotFileError, SnapshotHook, SnapshotHookConfig, Stage, Step,
 };
 use prometheus::{IntCounter, Registry};
 use tokio::task::spawn_blocking;
@@ -202,6 +202,57 @@ async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node_without_a
     assert_eq!(hook.metric("last_epoch"), Some(8.0));
     assert!(hook.metric("content_digest{epoch_bucket=\"8\"}").is_some());
     assert_eq!(errors(&hook), 0.0);
+}
+
+#[tokio::test]
+async fn write_snapshot_in_mode_checkpoint_distinguishes_failures_and_skips() {
+    let node = Node::new();
+    let (store, _hanging) = Wilful::new(node.store());
+    let hook = node.hook_on(settings(Mode::Checkpoint), store.clone(), None);
+    for (act, expected) in [(Act::Fail, "the store will not"), (Act::Panic, "panicked")] {
+        store.on_checkpoint(act);
+        let result = write(&hook, 7).await;
+        let Err(SnapshotFileError::Failed { stage, cause }) = result else {
+            panic!("{result:?}");
+        };
+        assert_eq!(stage, Stage::Checkpoint);
+        assert!(cause.contains(expected), "{cause}");
+    }
+
+    store.on_checkpoint(Act::Pass);
+    handled(&node.db, 701);
+    let replayed = SkipReason::Reprocessing {
+        latest_handled: 701,
+        boundary: 700,
+    };
+    for (epoch, reason) in [(0, SkipReason::Genesis), (7, replayed)] {
+        let result = write(&hook, epoch).await;
+        assert_eq!(result, Err(SnapshotFileError::Skipped(reason)));
+    }
+
+    let taken = write(&hook, 8).await.expect_err("no file");
+    assert_eq!(taken, SnapshotFileError::CheckpointMode);
+    assert!(!taken.to_string().contains("set "), "{taken}");
+    hook.hook.idle().await;
+    assert_eq!(node.names(), ["checkpoint_epoch_8"]);
+    assert_eq!(errors(&hook), 2.0);
+}
+
+#[tokio::test]
+async fn write_snapshot_in_mode_checkpoint_fails_after_crashes_and_keeps_a_later_checkpoint() {
+    let node = Node::new();
+    node.hook(Mode::Checkpoint).boundary(9).await;
+    writer(&node).write(7, &counted(&node, 7));
+    for crash in [1, 2] {
+        fs::write(node.path(&format!("snapshot_epoch_7.attempt-{crash}")), "").expect("written");
+    }
+
+    let result = write(&hook(&node, Mode::Checkpoint, Recorder::new()), 7).await;
+    assert!(
+        matches!(result, Err(SnapshotFileError::Failed { .. })),
+        "{result:?}"
+    );
+    assert!(node.path("checkpoint_epoch_9").is_dir());
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ mod live;
 mod logs;
 mod metrics;
 mod misconfigured;
+mod mode_change;
 mod modes;
 mod mounts;
 mod newer_node;
