@@ -62,6 +62,8 @@ pub(super) struct Mirror {
     /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still
     /// be filling.
     pub(super) is_cold: Cell<bool>,
+    /// Whether a download has failed because it ignored a range.
+    pub(super) ignores_ranges: Cell<bool>,
     /// Whether it sent another file than expected, which may be a cache's old copy.
     is_suspected_stale: Cell<bool>,
     /// Why it was given up, until [`Mirrors::failures`] takes this.
@@ -192,6 +194,9 @@ impl<'a> Mirrors<'a> {
     pub(super) fn note_failure(&self, index: usize, reason: SourceError) -> SourceFailure {
         let mirror = &self.mirrors[index];
         mirror.prospect.set(mirror.prospect_after(&reason));
+        if matches!(reason, SourceError::NoRanges(_)) {
+            mirror.ignores_ranges.set(true);
+        }
         self.named(index, reason)
     }
 
@@ -228,9 +233,12 @@ impl<'a> Mirrors<'a> {
         Some(result)
     }
 
-    /// The sources that may have failed only because of the other sources' answers.
+    /// The sources that may have failed only because of how they were asked.
     pub(super) fn worth_asking_alone(&self) -> Vec<usize> {
-        if self.len() == 1 {
+        // A lone source was asked in its own way, unless the probe for ranges was misleading.
+        if let [only] = &self.mirrors[..]
+            && !only.ignores_ranges.get()
+        {
             return Vec::new();
         }
         (0..self.len())

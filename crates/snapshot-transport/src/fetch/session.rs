@@ -28,7 +28,7 @@ use super::prefix::Prefix;
 use super::select::Candidate;
 use crate::catalog::MAX_METADATA;
 use crate::net;
-use crate::remote::{Body, Remote, SourceError};
+use crate::remote::{Asked, Body, Remote, SourceError};
 
 /// Bytes at the beginning of a snapshot that contain its header.
 pub(super) const HEADER_LENGTH: u64 = 4096;
@@ -197,9 +197,14 @@ impl<'a> Session<'a> {
     /// Whether any source may send a range of the blob.
     pub(super) fn serves_ranges(&self, candidate: &Candidate) -> Result<bool, FetchError> {
         let ask = async |index: usize, _: &Remote| {
+            let place = self.place(candidate, index)?;
+            if self.mirrors.mirrors[index].ignores_ranges.get() {
+                return Ok(Err(SourceError::NoRanges(Asked::file(place.name))));
+            }
             // The range must not start at 0, which a server can answer with the entire file.
-            let answer = self.place(candidate, index)?.get(Some(1..2)).await;
-            // Any error is an answer, so that it is not retried. It shows again in the download.
+            let answer = place.get(Some(1..2)).await;
+            // Any error is an answer, so that only the download retries it. If the source then
+            // ignores ranges, it gets a second try.
             Ok(answer.map(drop))
         };
         let answers = self.wait(self.mirrors.ask(ask, |_| true))?;

@@ -162,3 +162,22 @@ fn a_login_page_is_called_that_and_the_next_mirror_is_asked() {
         fetch_to(&both, &path).0.expect("the other one has it");
     }
 }
+
+#[test]
+fn lone_store_without_ranges_delivers_after_a_misleading_probe() {
+    // The snapshot takes more than one range.
+    let made = make(9, 2000);
+    for fault in [Fault::Busy(503), Fault::Missing, Fault::Nothing] {
+        let server = Server::start(made.files.clone(), move |request| match request.range {
+            Some((1, 2)) => fault,
+            _ => Fault::Whole,
+        });
+        for proof in [made.pinned(), made.certified()] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let path = dir.path().join("a.bin");
+            let (fetched, _) = fetch_to(&options(&[server.url()], proof), &path);
+            assert!(fetched.is_ok(), "{fault:?}: {fetched:?}");
+            assert!(fs::read(&path).expect("there") == made.bytes);
+        }
+    }
+}
