@@ -56,6 +56,7 @@ mod chain;
 mod fetch;
 mod foreign;
 mod location;
+mod markup;
 mod net;
 mod obstacle;
 mod prune;

@@ -23,7 +23,7 @@ use url::{Position, Url};
 use crate::location::without_secrets;
 use crate::net::{self, pieces, retry_after, runtime};
 use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
-use crate::remote::code_and_message;
+use crate::remote::{code_and_message, text_of};
 use crate::secrets::Secrets;
 use crate::store::Snapshot;
 
@@ -250,7 +250,7 @@ impl Request<'_> {
             )));
         }
 
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body: Value = serde_json::from_str(&text_of(&answer.body)).unwrap_or_default();
         if !body["markedInvalid"].is_null() {
             // Nodes found the blob inconsistent, so nobody can read it.
             let message = format!("{name} reports that Walrus has marked this blob as invalid");
@@ -276,7 +276,7 @@ impl Request<'_> {
         let mut secrets = Secrets::of(self.publisher);
         secrets.add(self.token.unwrap_or_default());
         let reason = match error {
-            Value::Null => String::from_utf8_lossy(&answer.body).into_owned(),
+            Value::Null => text_of(&answer.body),
             error => code_and_message(error).join(": "),
         };
         let reason: String = secrets.hide(&reason).chars().take(300).collect();

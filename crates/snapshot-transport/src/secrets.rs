@@ -6,6 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use url::{Url, form_urlencoded};
 
+use crate::markup::unescaped;
+
+/// How often a secret may have been escaped, as in a URL inside JSON inside JSON.
+const MAX_LAYERS: usize = 3;
+
 /// Shorter values, such as those of `?v=1`, occur in any text by chance.
 const MIN_LENGTH: usize = 4;
 
@@ -36,10 +41,13 @@ impl Secrets {
         secrets
     }
 
-    /// Adds a secret, with and without percent-encoding.
+    /// Adds a secret, in each form in which a server may have read it.
     pub(crate) fn add(&mut self, secret: &str) {
         let encoded = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
         self.0.extend([secret.to_owned(), decoded(secret), encoded]);
+        self.0.push(decoded(&secret.replace('+', " ")));
+        // Quoted text is unescaped, even if an escape was a part of the secret.
+        self.0.push(unescaped(&decoded(secret)));
         self.0.retain(|secret| secret.len() >= MIN_LENGTH);
         // One secret may be a part of another, so the longest is hidden first.
         self.0.sort_by_key(|secret| Reverse(secret.len()));
@@ -51,8 +59,21 @@ impl Secrets {
         self.0.iter().any(|secret| decoded.contains(secret))
     }
 
-    /// Replaces each secret in `text` with `***`.
+    /// Replaces each secret in `text` with `***`. If an escaped one remains, `text` is unescaped.
     pub(crate) fn hide(&self, text: &str) -> String {
+        let mut shown = self.hide_literal(text);
+        let mut layer = shown.clone();
+        for decode in [unescaped, decoded].repeat(MAX_LAYERS) {
+            let plain = decode(&layer);
+            layer = self.hide_literal(&plain);
+            if layer != plain {
+                shown.clone_from(&layer);
+            }
+        }
+        shown
+    }
+
+    fn hide_literal(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for secret in &self.0 {
             text = text.replace(secret, "***");

@@ -8,6 +8,7 @@ use std::iter;
 
 use object_store::Error;
 
+use crate::markup::{unescaped, xml_element};
 use crate::obstacle::Obstacle;
 use crate::secrets::Secrets;
 
@@ -99,7 +100,10 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
         let message = element(&answer, "Message").split("\nRequestId:").next();
         // Google names the missing permission only here.
         let details = element(&answer, "Details");
-        format!("{code}: {} {details}", message.unwrap_or_default())
+        unescaped(&format!(
+            "{code}: {} {details}",
+            message.unwrap_or_default()
+        ))
     };
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = text.trim_end_matches([':', ' ', '.']);
@@ -151,8 +155,7 @@ fn last_cause(error: &Error) -> &(dyn StdError + 'static) {
 
 /// The text of the first XML element `name`, or nothing.
 fn element<'a>(xml: &'a str, name: &str) -> &'a str {
-    let (_, rest) = xml.split_once(&format!("<{name}>")).unwrap_or_default();
-    rest.split('<').next().unwrap_or_default()
+    xml_element(xml, name).unwrap_or_default()
 }
 
 #[cfg(test)]

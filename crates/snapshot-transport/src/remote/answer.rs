@@ -151,7 +151,7 @@ impl Encoding {
             "" | "identity" => Ok(None),
             "gzip" | "x-gzip" => Ok(Some(Self::Gzip)),
             "deflate" => Ok(Some(Self::Deflate)),
-            // The body of an error is not decoded, and its status says more.
+            // An error's status says more than its encoding.
             _ if !answer.status().is_success() => Ok(None),
             name => Err(asked.answered(format!("the unsupported content encoding {name}"))),
         }

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use reqwest::{Response, StatusCode};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::answer::Encoding;
 use super::error::{Asked, SourceError};
-use super::text::quoted;
+use super::text::{quoted, text_of};
+use crate::markup::xml_element;
 use crate::net::retry_after;
 
 /// Reading an error's body stops after this many bytes.
@@ -35,7 +38,11 @@ pub(super) async fn check_status(
 
     let asked = asked.clone();
     let retry_after = retry_after(response.headers());
-    Err(match reason_in(&error_body(response).await) {
+    let mut body = error_body(response).await;
+    if let Ok(Some(encoding)) = Encoding::of(&asked, response) {
+        body = decompressed_start(&body, encoding).await.unwrap_or(body);
+    }
+    Err(match reason_in(&body) {
         Some(reason) => SourceError::Declined {
             asked,
             status,
@@ -77,10 +84,17 @@ async fn error_body(response: &mut Response) -> Bytes {
     body
 }
 
+async fn decompressed_start(body: &Bytes, encoding: Encoding) -> Option<Bytes> {
+    let encoded = stream::iter([Ok(body.clone())]).boxed();
+    let mut start = encoding.decode(encoded).await.next().await?.ok()?;
+    start.truncate(MAX_BODY);
+    Some(start)
+}
+
 /// The code and message in an aggregator's JSON or a bucket's XML, or else the start of a text. A
 /// web page has no reason, because it usually only repeats the status.
 fn reason_in(body: &[u8]) -> Option<String> {
-    let text = str::from_utf8(body).ok()?.trim();
+    let text = &text_of(body);
     let json: Value = serde_json::from_str(text).unwrap_or_default();
 
     let parts = if let Some(error) = json.get("error") {
@@ -106,10 +120,4 @@ pub(crate) fn code_and_message(error: &Value) -> Vec<String> {
         return vec![error.to_string()];
     }
     code.into_iter().chain(message).map(str::to_owned).collect()
-}
-
-fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    let (content, _) = rest.split_once('<')?;
-    Some(content)
 }

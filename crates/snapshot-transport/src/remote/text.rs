@@ -4,6 +4,7 @@
 use snapshot_trust::plain_text;
 
 use super::error::{Asked, SourceError};
+use crate::markup::unescaped;
 
 /// Characters of a page that are quoted.
 const QUOTED: usize = 120;
@@ -61,19 +62,34 @@ fn skip_tag(html: &str) -> Option<&str> {
 pub(crate) fn refuse_text(name: &str, file: &[u8]) -> Result<(), SourceError> {
     let text = plain_text(file);
     let text = String::from_utf8_lossy(&text);
-    let is_binary = text.contains(|c: char| c.is_control() && !c.is_whitespace());
     let is_document = JSON_FIELDS.iter().any(|field| text.contains(field));
-    let words = quoted(&text);
-    if is_binary || is_document || words.is_empty() {
+    if is_binary(&text) || is_document || text.trim().is_empty() {
         return Ok(());
     }
 
     let asked = Asked::file(name);
+    let words = quoted(&text);
     Err(SourceError::WebPage { asked, words })
 }
 
-/// The start of `text` on one line.
+/// The text in the `body` of an error, which may be truncated. It is empty if the body is binary.
+pub(crate) fn text_of(body: &[u8]) -> String {
+    let body = plain_text(body);
+    // UTF-16 may have no byte order mark.
+    let text = String::from_utf8_lossy(&body).replace('\0', "");
+    if str::from_utf8(&body).is_err() && is_binary(&text) {
+        return String::new();
+    }
+    text.trim().to_owned()
+}
+
+fn is_binary(text: &str) -> bool {
+    text.contains(|c: char| c.is_control() && !c.is_whitespace())
+}
+
+/// The start of `text` on one line, without escapes.
 pub(super) fn quoted(text: &str) -> String {
+    let text = unescaped(text);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let start: String = text.chars().take(QUOTED).collect();
     if start == text {

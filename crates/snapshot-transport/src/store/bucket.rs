@@ -26,7 +26,7 @@ use crate::bucket::{Bucket, is_absent, is_full, is_unsupported, local};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::location::without_secrets;
 use crate::net::{self, runtime};
-use crate::remote::words;
+use crate::remote::{text_of, words};
 
 /// Bytes that one request sends. S3 demands 5 MiB or more, and permits 10,000 parts, which hold any
 /// blob.
@@ -176,7 +176,7 @@ impl<'a> BucketStore<'a> {
 
             // A web page ends up in an error message, and may repeat the request's secrets.
             if words(&bytes).is_some() {
-                bytes = self.bucket.hide(&String::from_utf8_lossy(&bytes)).into();
+                bytes = self.bucket.hide(&text_of(&bytes)).into();
             }
             Ok((bytes, version))
         })

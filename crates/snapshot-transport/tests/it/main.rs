@@ -14,6 +14,7 @@ mod mixes;
 mod odd_answers;
 mod publish;
 mod ranges;
+mod reasons;
 mod resume;
 mod select;
 mod snapshots;
