@@ -59,10 +59,10 @@ impl<'a> Check<'a> {
             given_shards: args.n_shards,
             ..Facts::default()
         };
-        let sources = Sources::read(args, &mut facts, out)?;
+        let mut sources = Sources::read(args, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
-        let node = Node::open(args, &mut facts)?;
+        let mut node = Node::open(args, &mut facts)?;
 
         // The watch script remembers no source.
         let last = if args.as_watch {
@@ -74,6 +74,11 @@ impl<'a> Check<'a> {
             facts.peers = Peers::of_refused_file(&last);
         }
         facts.add_claims_of_peers(&last);
+
+        let ambiguous = mem::take(&mut sources.ambiguous);
+        sources
+            .errors
+            .extend(ambiguous.resolve(&mut node, &mut facts, out));
         Ok(Self {
             failed_downloads: Vec::new(),
             newer: BTreeSet::new(),

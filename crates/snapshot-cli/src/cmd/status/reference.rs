@@ -1,15 +1,18 @@
 //! Reads the reference file (`docs/operations.md`, "The reference file"). People paste it together
 //! from logs, chats and spreadsheets. A line that cannot be understood is an error.
 
+mod choice;
+mod claims;
 mod line;
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use snapshot_format::Epoch;
 use snapshot_trust::plain_text;
 
+use self::choice::Epochs;
+pub(super) use self::claims::Ambiguous;
 pub(super) use self::line::Value;
 use self::line::{Line, Problem, classify};
 use crate::error::{CliError, FailureKind};
@@ -23,10 +26,12 @@ const MAX_SIZE: usize = 16 << 20;
 const MAX_ERRORS: usize = 10;
 
 pub(super) struct Entry {
-    pub(super) epoch: Epoch,
+    epochs: Epochs,
     pub(super) value: Value,
     /// The name of the file, and the number of the line.
-    pub(super) line: String,
+    line: String,
+    /// The start of the line, if an error may show it.
+    quoted: Option<String>,
 }
 
 #[derive(Default)]
@@ -88,20 +93,25 @@ fn parse(bytes: &[u8], path: &Path) -> Contents {
     for (line, number) in text.split(['\r', '\n']).zip(1_u32..) {
         let name = || format!("{}, line {number}", Escaped(path.display()));
         let has_entries = !contents.entries.is_empty();
+        // Only a file with entries is known to be a reference and not a secret.
+        let quoted = has_entries.then(|| format!("{line:.200}"));
         match classify(line, epoch_column, has_entries) {
             Line::Ignored => {}
             Line::Heading(column) => epoch_column = column.or(epoch_column),
-            Line::Values(epoch, values) => {
+            Line::Values(epochs, values) => {
                 for value in values {
-                    let line = name();
-                    contents.entries.push(Entry { epoch, value, line });
+                    contents.entries.push(Entry {
+                        epochs: epochs.clone(),
+                        value,
+                        line: name(),
+                        quoted: quoted.clone(),
+                    });
                 }
             }
             Line::Invalid(problem) => {
                 if contents.errors.len() < MAX_ERRORS {
-                    // Only a file with entries is known to be a reference and not a secret.
-                    let quoted = has_entries.then_some(line);
-                    contents.errors.push(invalid_line(&name(), quoted, problem));
+                    let error = invalid_line(&name(), quoted.as_deref(), problem);
+                    contents.errors.push(error);
                 }
             }
         }
@@ -109,10 +119,10 @@ fn parse(bytes: &[u8], path: &Path) -> Contents {
     contents
 }
 
-/// The error for the line called `name`. It shows the start of the `quoted` text.
+/// The error for the line called `name`. It shows the `quoted` text.
 fn invalid_line(name: &str, quoted: Option<&str>, problem: Problem) -> CliError {
     let subject = match quoted {
-        Some(line) => format!("\"{}\"", Escaped(format!("{line:.200}"))),
+        Some(line) => format!("\"{}\"", Escaped(line)),
         None => "this line".to_owned(),
     };
     let problem = problem.text();

@@ -6,7 +6,7 @@ use snapshot_transport::{Chain, ChainState};
 
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
-use super::reference::{self, Value};
+use super::reference::{self, Ambiguous, Value};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Endpoint, Installation};
 use crate::output::{Escaped, Output};
@@ -16,6 +16,7 @@ use crate::recovery::plan::ChainView;
 #[derive(Default)]
 pub(super) struct Sources {
     pub(super) chain: Option<Chain>,
+    pub(super) ambiguous: Ambiguous,
     /// Why sources cannot be used.
     pub(super) errors: Vec<CliError>,
 }
@@ -120,22 +121,11 @@ impl Sources {
                 Value::Content(digest) => SnapshotId::Content(digest),
                 Value::File(digest) => SnapshotId::File(digest),
             };
-            if facts.is_possible(entry.epoch) {
-                let source = Claimant::Reference(entry.line);
-                facts.claims.push(Claim::new(entry.epoch, id, source));
-            } else {
-                first_impossible.get_or_insert(entry);
+            if let Err(error) = self.ambiguous.add_or_keep(entry, id, facts) {
+                first_impossible.get_or_insert(error);
             }
         }
-
-        if let Some(entry) = first_impossible {
-            let message = format!(
-                "{} has epoch {}, which the chain has not reached",
-                entry.line, entry.epoch
-            );
-            self.errors
-                .push(CliError::new(FailureKind::Transport, message));
-        }
+        self.errors.extend(first_impossible);
     }
 }
 

@@ -154,3 +154,60 @@ fn reference_accepts_the_sha256_of_the_file_even_after_its_deletion() {
         true
     );
 }
+
+#[test]
+fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_on_them() {
+    let node = Node::new();
+    let own = node.blob_id(OWN, 10);
+    for (text, verdict) in [
+        ("11,OWN,4679", "agrees"),
+        ("3,OWN,11", "agrees"),
+        ("12,OWN,11", "agrees"),
+        ("11,OTHER,4679", "differs"),
+        ("11 OTHER until epoch 12", "differs"),
+        ("Staking Node: 11 OTHER 4679", "differs"),
+        ("10,OTHER,4679", "pending"),
+        ("11 OWN\n13,OTHER,3", "behind"),
+        ("11 OWN\n3,OTHER,4679\n3 9 OTHER", "agrees"),
+        ("11 OWN\n3,OTHER,11", "unchecked"),
+        ("11 OWN\n3,OTHER,12", "unchecked"),
+        ("epoch 10 OWN, epoch 11 OTHER", "unchecked"),
+    ] {
+        let lines = text.replace("OTHER", WRONG).replace("OWN", &own);
+        node.write("reference", lines);
+        let report = node.status(&format!("--json {REFERENCE}")).json();
+        assert_eq!(report["status"], verdict, "{text}\n{report}");
+        let is_rejected = report["problems"].to_string().contains("several numbers");
+        assert_eq!(is_rejected, verdict == "unchecked", "{text}\n{report}");
+    }
+}
+
+#[test]
+fn reference_line_keeps_its_epoch_when_the_node_reaches_its_other_number() {
+    let node = Node::new();
+    node.write("reference", format!("11 {} 12 Dec", node.content(OWN)));
+    node.is("agrees", REFERENCE);
+    node.has(12, "12.bin");
+    node.is("pending", REFERENCE);
+
+    // Until a line has epoch 12, the verdict depends on epoch 11.
+    let doubtful = format!("3,{WRONG},11");
+    node.write("reference", &doubtful);
+    node.is("unchecked", REFERENCE);
+    let newest = node.blob_id("12.bin", 10);
+    node.write("reference", format!("{doubtful}\n3,{newest},12"));
+    node.is("agrees", REFERENCE);
+}
+
+#[test]
+fn reference_content_digest_of_an_earlier_epoch_hides_no_difference() {
+    let node = Node::new();
+    node.has(11, "wrong.bin");
+    let earlier = node.content(OWN);
+    node.write("reference", format!("11 {earlier}"));
+    node.is("agrees", REFERENCE);
+
+    node.has(12, "12.bin");
+    node.write("reference", format!("12 {earlier} same as epoch 11"));
+    node.is("differs", REFERENCE);
+}

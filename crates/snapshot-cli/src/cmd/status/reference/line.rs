@@ -11,8 +11,8 @@
 //! node-b,7,11,BLOB_ID                                below a heading whose third column is `epoch`
 //! ```
 //!
-//! A value under the wrong epoch would never be compared, so a line whose epoch is in doubt is
-//! invalid.
+//! A value under the wrong epoch would never be compared, so a line keeps every number that could
+//! be its epoch, and `choice` decides between them.
 //!
 //! `#` starts a comment, but a spreadsheet also writes errors such as `#N/A` into cells, in the
 //! user's language. A value after such an error must not be lost. So `#` directly before a word in
@@ -26,12 +26,12 @@
 //! #NV BLOB_ID                invalid, because the first word may have replaced the epoch
 //! ```
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 
+use super::choice::Epochs;
 use crate::input::parse_pasted_blob_id;
 
 /// The longest line in bytes: enough for the digests of 200 nodes. The time to find the epoch can
@@ -45,13 +45,10 @@ const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
 const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
 /// The ends of the names of fields whose values only look like a digest or a blob ID.
 const OTHER_IDS: [&str; 4] = ["object_id", "event", "tx_digest", "TransactionDigest"];
-/// The words that say that the number after them is not an epoch.
-const OTHER_LABELS: [&str; 5] = ["version", "line", "node", "size", "rows"];
-/// The words that say that the number before them is not an epoch. `status` prints the weight of a
-/// vote as `667 for BLOB_ID`.
-const UNITS: [&str; 8] = [
-    "rows", "bytes", "shards", "peers", "nodes", "votes", "of", "for",
-];
+/// The words by which our commands say that the number after them is not an epoch.
+const OTHER_LABELS: [&str; 4] = ["version", "line", "size", "rows"];
+/// The words that say that the number before them is not an epoch.
+const UNITS: [&str; 6] = ["rows", "bytes", "shards", "peers", "nodes", "votes"];
 /// How our commands mark the digests and IDs of anything but a complete snapshot.
 const OTHER_SUBJECTS: [&str; 6] = [
     "of invalid blobs",
@@ -77,7 +74,7 @@ pub(super) enum Line {
     Ignored,
     /// A title or the heading of a table, with the position of the column `epoch`.
     Heading(Option<usize>),
-    Values(Epoch, Vec<Value>),
+    Values(Epochs, Vec<Value>),
     Invalid(Problem),
 }
 
@@ -99,8 +96,8 @@ impl Problem {
             }
             Self::Mistyped => "has an invalid digest or blob ID: copy it again",
             Self::SeveralNumbers => {
-                "has several numbers that could be the epoch: remove the others, start the file \
-                 with a heading that names the column `epoch`"
+                "has several numbers that could be the epoch: write `epoch N` directly before the \
+                 value, start the file with a heading that names the column `epoch`"
             }
             Self::TooLong => "is longer than the limit of 16 KiB: split it",
             Self::OtherSubject => {
@@ -121,9 +118,9 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
         return Line::Invalid(Problem::TooLong);
     }
     let values = values(&words);
-    let epoch = find_epoch(line, &words, epoch_column);
+    let epochs = find_epochs(line, &words, epoch_column);
 
-    if is_commented_out(first_word, &values, epoch) {
+    if is_commented_out(first_word, &values, &epochs) {
         return Line::Ignored;
     }
 
@@ -133,20 +130,31 @@ pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: boo
     if values.is_empty() {
         return classify_without_values(line, &words, has_entries);
     }
-    let text = words.join(" ");
-    if OTHER_SUBJECTS.iter().any(|subject| text.contains(subject)) {
+    if has_other_subject(&words) {
         return Line::Invalid(Problem::OtherSubject);
     }
-    match epoch {
-        // Commands print this placeholder for a database whose epoch is not given.
-        Ok(Epoch(0)) if line.contains("(epoch 0,") => Line::Invalid(Problem::NoEpochWithDigest),
-        Ok(epoch) => Line::Values(epoch, values),
-        Err(problem) => Line::Invalid(problem),
+    // Commands print this placeholder for a database whose epoch is not given.
+    let is_placeholder = epochs.possible.contains(&Epoch(0)) && line.contains("(epoch 0,");
+    if epochs.possible.is_empty() || is_placeholder {
+        return Line::Invalid(Problem::NoEpochWithDigest);
     }
+    Line::Values(epochs, values)
+}
+
+fn has_other_subject(words: &[&str]) -> bool {
+    // After `11 BLOB_ID`, the rest is somebody's remark.
+    if let [epoch, value, ..] = words
+        && parse_epoch(epoch).is_some()
+        && parse_value(value).is_some()
+    {
+        return false;
+    }
+    let text = words.join(" ");
+    OTHER_SUBJECTS.iter().any(|subject| text.contains(subject))
 }
 
 /// Whether a line whose `first_word` may be an error of a spreadsheet is a comment after all.
-fn is_commented_out(first_word: &str, values: &[Value], epoch: Result<Epoch, Problem>) -> bool {
+fn is_commented_out(first_word: &str, values: &[Value], epochs: &Epochs) -> bool {
     if !first_word.starts_with('#') {
         return false;
     }
@@ -154,7 +162,7 @@ fn is_commented_out(first_word: &str, values: &[Value], epoch: Result<Epoch, Pro
         return true;
     }
 
-    let may_have_replaced_epoch = epoch == Err(Problem::NoEpochWithDigest);
+    let may_have_replaced_epoch = epochs.possible.is_empty();
     !is_cell_error(first_word) && !may_have_replaced_epoch
 }
 
@@ -274,61 +282,49 @@ fn is_mistyped(word: &str) -> bool {
     }
 }
 
-/// The epoch of a line: the cell in the `column` with the heading `epoch`, or else the number with
-/// that label, or else the only number that stands where an epoch does.
-fn find_epoch(line: &str, words: &[&str], column: Option<usize>) -> Result<Epoch, Problem> {
-    let mut candidates = labeled_epochs(words);
+/// The cell in the `column` with the heading `epoch`, or else the numbers that could be the epoch.
+fn find_epochs(line: &str, words: &[&str], column: Option<usize>) -> Epochs {
+    let labeled = labeled_epochs(words);
+    let cell = column.and_then(|column| cells(line).nth(column));
+    let in_column = cell
+        .filter(|cell| could_be_epoch(line, cell))
+        .and_then(parse_epoch);
 
-    // Any text has columns between its spaces, so there a label shows that it is not a table's row.
-    let may_be_row = line.contains(COLUMN_SEPARATORS) || candidates.is_empty();
-    if may_be_row && let Some(cell) = column.and_then(|column| cells(line).nth(column)) {
-        if let Some(epoch) = unnamed_number(line, cell) {
-            return Ok(epoch);
-        }
-        // No other column may stand in for the epoch. Only a line in another layout, which has
-        // other text there, is searched further.
-        if cell.is_empty() || is_cell_error(cell) {
-            return Err(Problem::NoEpochWithDigest);
-        }
+    // Any text has columns between its spaces, so there a label shows that it may not be a row.
+    let is_row = line.contains(COLUMN_SEPARATORS) || labeled.is_empty();
+    // No other column may stand in for a missing epoch. Only a line in another layout, which has
+    // other text there, is searched further.
+    let is_missing = cell.is_some_and(|cell| cell.is_empty() || is_cell_error(cell));
+    if is_row && (in_column.is_some() || is_missing) {
+        return Epochs::likeliest_first(in_column);
     }
 
     // `epoch 10 BLOB_ID, epoch 11 BLOB_ID`
-    if candidates.len() > 1 && values(words).len() > 1 {
-        return Err(Problem::SeveralNumbers);
-    }
-    // `epoch 11: BLOB_ID, unlike epoch 10`
     let layout = Layout::new(line, words);
+    let has_label_after_value = !labeled_epochs(layout.from_values).is_empty();
+    if labeled.len() > 1 && has_label_after_value && values(words).len() > 1 {
+        return Epochs::any_of(labeled);
+    }
+
+    // `epoch 11: BLOB_ID, unlike epoch 10`
     if let [.., label, number] = layout.before
         && let Some(epoch) = labeled_epoch(label, number)
     {
-        // `11 (previous epoch 10) BLOB_ID`
-        let is_remark = around(line, number).1.starts_with(')');
-        if is_remark && layout.numbers_before().len() > 1 {
-            return Err(Problem::SeveralNumbers);
+        // `11 (previous epoch 10) BLOB_ID`, but also `operator 3 (epoch 11) BLOB_ID`
+        if around(line, number).1.starts_with(')') {
+            let others = parse_epochs(&layout.plain_numbers_before());
+            return Epochs::likeliest_first([vec![epoch], others].concat());
         }
-        return Ok(epoch);
+        return Epochs::likeliest_first([epoch]);
     }
 
-    // `3 BLOB_ID in epoch 11` looks like `11 BLOB_ID until epoch 12`, so all candidates must agree.
-    if candidates.is_empty() {
-        candidates.extend(words.last().and_then(|path| epoch_in_path(path)));
+    if !labeled.is_empty() {
+        return layout.epochs_with([labeled, Vec::from_iter(in_column)].concat());
     }
-    let is_labeled = !candidates.is_empty();
-    match layout.numbers_before()[..] {
-        [] => {}
-        [only] if !is_labeled && is_item_number(line, only) => {}
-        [only] if layout.is_usual_place(only) => candidates.extend(parse_epoch(only)),
-        // `Dec 26 09:00:01 BLOB_ID epoch 11`
-        _ if is_labeled => {}
-        [_] => return Err(Problem::NoEpochWithDigest),
-        _ => return Err(Problem::SeveralNumbers),
+    match words.last().and_then(|path| epoch_in_path(path)) {
+        Some(epoch) => layout.epochs_with(vec![epoch]),
+        None => layout.epochs_without_label(),
     }
-    candidates.extend(layout.epochs_after());
-
-    if candidates.len() > 1 {
-        return Err(Problem::SeveralNumbers);
-    }
-    candidates.pop_first().ok_or(Problem::NoEpochWithDigest)
 }
 
 /// The words of a line, split at its first value.
@@ -359,17 +355,70 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn numbers_before(&self) -> Vec<&'a str> {
-        let mut numbers = self.before.to_vec();
-        numbers.retain(|word| unnamed_number(self.line, word).is_some());
+    /// The epochs of a line in which a label or a file's name has `named` some.
+    fn epochs_with(&self, named: Vec<Epoch>) -> Epochs {
+        let mut epochs = [named, self.epochs_after()].concat();
+
+        // `11 BLOB_ID until epoch 12` looks like `3 BLOB_ID in epoch 11`.
+        if let [number] = self.numbers_before()[..]
+            && let Some(epoch) = parse_epoch(number)
+            && !is_field(self.line, number)
+            && !starts_with_node(self.line, number)
+        {
+            let is_at_edge = [self.before.first(), self.before.last()].contains(&Some(&number));
+            let is_alone = parse_epochs(self.before).len() == 1;
+            if is_at_edge && is_alone && is_plain(self.line, number) {
+                epochs.insert(0, epoch);
+            } else if is_at_edge || self.is_cell(number) {
+                epochs.push(epoch);
+            }
+        }
+        Epochs::likeliest_first(epochs)
+    }
+
+    fn epochs_without_label(&self) -> Epochs {
+        let before = self.numbers_before();
+        let after = self.epochs_after();
+        let all = [parse_epochs(&before), after.clone()].concat();
+        match before[..] {
+            // `BLOB_ID node-b 11`
+            [] if after.is_empty() => {
+                Epochs::likeliest_first(parse_epochs(&self.numbers_in(self.from_values)))
+            }
+            // `BLOB_ID 11 4679`
+            [] => Epochs::likeliest_first(after),
+            // `node 3: BLOB_ID 11`
+            [only] if starts_with_node(self.line, only) && !after.is_empty() => {
+                Epochs::likeliest_first(after)
+            }
+            // `11,BLOB_ID,4679`
+            [only] if is_plain(self.line, only) && !is_item_number(self.line, only) => {
+                Epochs::likeliest_first(all)
+            }
+            // `3 11 BLOB_ID`; and `11. BLOB_ID 4679` looks like `3. BLOB_ID 11`.
+            _ => Epochs::any_of(all),
+        }
+    }
+
+    fn numbers_in(&self, words: &[&'a str]) -> Vec<&'a str> {
+        let mut numbers = words.to_vec();
+        numbers.retain(|word| could_be_epoch(self.line, word));
         numbers
     }
 
-    /// Whether `number` stands as in `11 node-b BLOB_ID`, `node-b 11 BLOB_ID` or `b,11,ok,BLOB_ID`.
-    fn is_usual_place(&self, number: &str) -> bool {
-        self.before.first() == Some(&number)
-            || self.before.last() == Some(&number)
-            || self.is_cell(number)
+    fn plain_numbers_before(&self) -> Vec<&'a str> {
+        let mut numbers = self.numbers_in(self.before);
+        numbers.retain(|word| is_plain(self.line, word));
+        numbers
+    }
+
+    /// The numbers before the value. One with a name counts only if none is plain.
+    fn numbers_before(&self) -> Vec<&'a str> {
+        let plain = self.plain_numbers_before();
+        if plain.is_empty() {
+            return self.numbers_in(self.before);
+        }
+        plain
     }
 
     /// The numbers that stand as in `BLOB_ID 11` or `BLOB_ID,node-b,11`.
@@ -377,8 +426,11 @@ impl<'a> Layout<'a> {
         let mut epochs = Vec::new();
         let mut follows_value = false;
         for &word in self.from_values {
-            match unnamed_number(self.line, word) {
-                Some(epoch) if follows_value || self.is_cell(word) => epochs.push(epoch),
+            let is_candidate = could_be_epoch(self.line, word) && is_plain(self.line, word);
+            match parse_epoch(word) {
+                Some(epoch) if is_candidate && (follows_value || self.is_cell(word)) => {
+                    epochs.push(epoch)
+                }
                 // `digest` prints this in place of a database's file digest.
                 None if word == "-" => {}
                 _ => follows_value = parse_value(word).is_some(),
@@ -398,30 +450,66 @@ fn is_item_number(line: &str, number: &str) -> bool {
     before.trim().is_empty() && after.starts_with(['.', ')'])
 }
 
-/// The number `word`, a slice of `line`, unless the text around it says what it is.
-fn unnamed_number(line: &str, word: &str) -> Option<Epoch> {
-    let number = parse_epoch(word)?;
-    let (before, after) = around(line, word);
+/// Whether `number`, a slice of `line`, stands as in `node 3 has BLOB_ID`.
+fn starts_with_node(line: &str, number: &str) -> bool {
+    around(line, number).0.trim().eq_ignore_ascii_case("node")
+}
 
-    let previous = before
-        .trim_end_matches([' ', ':'])
-        .rsplit([' ', '('])
-        .next()?;
-    let next = after
-        .trim_start_matches(' ')
-        .split([' ', ',', ')'])
-        .next()?;
-    let is_label = |label: &&str| previous.eq_ignore_ascii_case(label);
-    let is_named =
-        is_field(line, word) || OTHER_LABELS.iter().any(is_label) || UNITS.contains(&next);
-    if is_named || is_part_of_number(before, after) {
-        return None;
+/// Whether `number`, a slice of `line`, has no name. Even with one it can be the epoch, as in
+/// `snapshot_epoch=11` and `Staking Node 11 BLOB_ID`.
+fn is_plain(line: &str, number: &str) -> bool {
+    let previous = last_word(around(line, number).0);
+    !is_field(line, number) && !previous.eq_ignore_ascii_case("node")
+}
+
+/// Whether `word`, a slice of `line`, is a number that the text around it does not explain. A line
+/// without an epoch must be an error, or its value would never be compared.
+fn could_be_epoch(line: &str, word: &str) -> bool {
+    if parse_epoch(word).is_none() {
+        return false;
     }
-    Some(number)
+    let (before, after) = around(line, word);
+    !has_other_label(line, word) && !is_count(before, after) && !is_part_of_number(before, after)
+}
+
+/// Whether `number` stands as in `version 1`, `format_version=1` or `--n-shards 10`.
+fn has_other_label(line: &str, number: &str) -> bool {
+    let (before, _) = around(line, number);
+    let previous = last_word(before).to_ascii_lowercase();
+    let is_option = previous.starts_with("--");
+    if !is_field(line, number) && !is_option {
+        return OTHER_LABELS.contains(&previous.as_str());
+    }
+
+    let mut parts = before.rsplit(|c: char| !c.is_alphanumeric());
+    let name = parts.find(|part| !part.is_empty()).unwrap_or_default();
+    name == "node" || OTHER_LABELS.contains(&name) || UNITS.contains(&name)
+}
+
+fn last_word(text: &str) -> &str {
+    let mut words = text.trim_end_matches([' ', ':']).rsplit([' ', '(']);
+    words.next().unwrap_or_default()
+}
+
+/// Whether the number between `before` and `after` counts something, as in `3 peers` or `3 of 5`.
+fn is_count(before: &str, after: &str) -> bool {
+    if let Some(part) = before.strip_suffix(" of ")
+        && parse_epoch(last_word(part)).is_some()
+    {
+        return true;
+    }
+
+    let mut words = after.trim_start_matches(' ').split([' ', ',', ')']);
+    match (words.next(), words.next()) {
+        (Some("of"), Some(total)) => parse_epoch(total).is_some(),
+        // `status` prints the weight of a vote as `667 for BLOB_ID`.
+        (Some("for"), Some(value)) => parse_value(value).is_some(),
+        (unit, _) => unit.is_some_and(|unit| UNITS.contains(&unit)),
+    }
 }
 
 /// Whether the digits between `before` and `after` belong to a word such as `09:00:01`,
-/// `127.0.0.1:80`, or the count in `1,234,567 rows`.
+/// `127.0.0.1:80`, `http://host:80`, or the count in `1,234,567 rows`.
 fn is_part_of_number(before: &str, after: &str) -> bool {
     let is_number =
         |word: &str| word.starts_with(|c: char| c.is_ascii_digit()) && parse_value(word).is_none();
@@ -433,7 +521,15 @@ fn is_part_of_number(before: &str, after: &str) -> bool {
         .and_then(|text| text.split(separates_words).next());
 
     let after_groups = after.trim_start_matches(|c: char| c == ',' || c.is_ascii_digit());
-    left.is_some_and(is_number) || right.is_some_and(is_number) || after_groups.starts_with(" rows")
+    let is_port = left.is_some_and(|host| host.starts_with("//"));
+    is_port
+        || left.is_some_and(is_number)
+        || right.is_some_and(is_number)
+        || after_groups.starts_with(" rows")
+}
+
+fn parse_epochs(words: &[&str]) -> Vec<Epoch> {
+    words.iter().filter_map(|word| parse_epoch(word)).collect()
 }
 
 fn parse_epoch(word: &str) -> Option<Epoch> {
@@ -446,11 +542,13 @@ fn parse_epoch(word: &str) -> Option<Epoch> {
     digits.parse().ok().map(Epoch)
 }
 
-/// Whether `word`, a slice of `line`, is the value of a named field, as in `name=word` or
-/// `"name": "word"`.
+/// Whether `word`, a slice of `line`, is the value of a named field, as in `name=word`,
+/// `name=Some(word)` or `"name": "word"`.
 fn is_field(line: &str, word: &str) -> bool {
     let (before, _) = around(line, word);
-    let name = before.trim_end_matches([' ', '"']);
+    let name = before
+        .trim_end_matches("Some(")
+        .trim_end_matches([' ', '"']);
     name.ends_with('=') || name.ends_with("\":")
 }
 
@@ -461,7 +559,7 @@ fn around<'a>(line: &'a str, word: &str) -> (&'a str, &'a str) {
 }
 
 /// The numbers that follow one of the [`EPOCH_LABELS`].
-fn labeled_epochs(words: &[&str]) -> BTreeSet<Epoch> {
+fn labeled_epochs(words: &[&str]) -> Vec<Epoch> {
     words
         .windows(2)
         .filter_map(|pair| labeled_epoch(pair[0], pair[1]))
@@ -496,10 +594,10 @@ mod tests {
     }
 
     fn assert_blob_id_of_epoch_11(line: &str) {
-        let Line::Values(epoch, values) = classified(line) else {
+        let Line::Values(epochs, values) = classified(line) else {
             panic!("no values in {line}");
         };
-        assert_eq!(epoch, Epoch(11), "{line}");
+        assert_eq!(epochs.certain(), Some(Epoch(11)), "{line}");
         assert!(matches!(values[..], [Value::Blob(_)]), "{line}");
     }
 
@@ -552,27 +650,69 @@ mod tests {
     }
 
     #[test]
+    fn reference_reads_the_only_number_wherever_it_stands() {
+        for line in [
+            "11. @",
+            "11) @",
+            "Staking Node 11 @",
+            "my node: 11 @",
+            "11 for node-b @",
+            "11 of node-b: @",
+            "snapshot_epoch=11 blob_id=@",
+            r#"{"blob_id": "@", "e": 11, "size_bytes": 4679}"#,
+            r#"{"walrus.epoch":11,"format_version":2,"invalid_blob":"Some(2)","digest":"@"}"#,
+            "2026-12-30 11 node-b @",
+            "node-c: 11 -> @",
+            "@ node-b 11",
+            "node 3 11 @",
+            "node 3 @ 11",
+            "11 @ and the same list of invalid blobs",
+        ] {
+            assert_blob_id_of_epoch_11(line);
+        }
+    }
+
+    #[test]
+    fn reference_keeps_each_number_that_could_be_the_epoch() {
+        for (line, likely, possible) in [
+            ("11,@,4679", Some(11), [11, 4679]),
+            ("11 @ 30 Dec 2026", Some(11), [11, 30]),
+            ("epoch 11 node-b @ 4679", Some(11), [11, 4679]),
+            ("4679 INFO epoch=11 rows=3 b=@", Some(11), [11, 4679]),
+            ("@ 11 same as before epoch 12", Some(12), [11, 12]),
+            ("3 @ in epoch 11", Some(3), [3, 11]),
+            ("11 @ replaced at epoch=12", Some(11), [11, 12]),
+            ("11 b=@ size=1234 until epoch 12", Some(11), [11, 12]),
+            ("11 blob_id=@ (epoch=10 agreed)", Some(11), [10, 11]),
+            ("11,node-b,b=@,since epoch=10", Some(11), [10, 11]),
+            ("node-b,11,@,restored in epoch 5", Some(11), [5, 11]),
+            ("- 11 @ until epoch 12", Some(11), [11, 12]),
+            ("1. @ snapshot_epoch_11.bin", Some(1), [1, 11]),
+            ("11 (was epoch 10) @", Some(10), [10, 11]),
+            ("3,@,11", Some(3), [3, 11]),
+            ("@ 3 11", Some(3), [3, 11]),
+            ("unlike epoch 10, epoch 11 has @", Some(10), [10, 11]),
+            ("epoch 10 @, epoch 11 @", None, [10, 11]),
+            ("3 11 @", None, [3, 11]),
+            ("3. @ 11", None, [3, 11]),
+            ("Staking Node: 11 @ 4679", None, [11, 4679]),
+        ] {
+            let Line::Values(epochs, _) = classified(line) else {
+                panic!("no values in {line}");
+            };
+            assert_eq!(epochs.likely, likely.map(Epoch), "{line}");
+            assert_eq!(epochs.possible, possible.map(Epoch).into(), "{line}");
+        }
+    }
+
+    #[test]
     fn reference_rejects_a_line_that_it_would_have_to_guess() {
         for (line, problem) in [
-            ("@ 11 same as before epoch 12", Problem::SeveralNumbers),
-            ("3 @ in epoch 11", Problem::SeveralNumbers),
-            ("11 @ replaced at epoch=12", Problem::SeveralNumbers),
-            ("11 b=@ size=1234 until epoch 12", Problem::SeveralNumbers),
-            ("11 blob_id=@ (epoch=10 agreed)", Problem::SeveralNumbers),
-            ("11,node-b,b=@,since epoch=10", Problem::SeveralNumbers),
-            ("node-b,11,@,restored in epoch 5", Problem::SeveralNumbers),
-            ("- 11 @ until epoch 12", Problem::SeveralNumbers),
-            ("1. @ snapshot_epoch_11.bin", Problem::SeveralNumbers),
-            ("11 (was epoch 10) @", Problem::SeveralNumbers),
             ("@ (epoch 0, 36 rows)", Problem::NoEpochWithDigest),
             ("@ (3 peers)", Problem::NoEpochWithDigest),
             ("@ 3 of 5", Problem::NoEpochWithDigest),
-            ("3) @", Problem::NoEpochWithDigest),
-            ("3. @", Problem::NoEpochWithDigest),
-            ("3,@,11", Problem::SeveralNumbers),
-            ("@ 3 11", Problem::SeveralNumbers),
-            ("epoch 10 @, epoch 11 @", Problem::SeveralNumbers),
-            ("unlike epoch 10, epoch 11 has @", Problem::SeveralNumbers),
+            ("format_version=2 digest=@", Problem::NoEpochWithDigest),
+            ("node=3 blob_id=@", Problem::NoEpochWithDigest),
             (
                 "blob ID @, format version 1, 318 rows",
                 Problem::NoEpochWithDigest,
