@@ -91,6 +91,13 @@ pub enum NodeStatus {
 codec!(StoredEventCursor, NodeStatus);
 
 impl NodeStatus {
+    /// Whether the node is catching up without the network's first events, which had expired.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_incomplete_history(&self) -> bool {
+        matches!(self, Self::RecoveryCatchUpWithIncompleteHistory { .. })
+    }
+
     fn read(fields: &mut Fields<'_>) -> Result<Self, ValueError> {
         match fields.variant()? {
             0 => Ok(Self::Standby),

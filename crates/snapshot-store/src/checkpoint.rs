@@ -127,12 +127,8 @@ impl Database {
 
         let state = self.node_state();
         let status = state.status();
-        let has_incomplete_history = matches!(
-            status,
-            Ok(Some(
-                NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }
-            ))
-        );
+        let has_incomplete_history =
+            matches!(&status, Ok(Some(status)) if status.has_incomplete_history());
         Ok(Position {
             next_event: state.next_event_index()?,
             last_applied_event: state.latest_handled_event_index()?,

@@ -6,6 +6,7 @@
 //! checkpoint, and `running` has the steps for a running node. Both check the files first, in
 //! `directory`, `examine` and `table_files`, and then let RocksDB open them, in `read_only`.
 
+mod ahead_of_wal;
 mod directory;
 mod error;
 mod examine;
@@ -28,6 +29,7 @@ use crate::merge::MergeFailures;
 use crate::options::MergeRules;
 use crate::rocks::{Db, limit_open_files};
 
+pub(crate) use self::ahead_of_wal::AheadOfWal;
 pub use self::directory::require_finished;
 pub(crate) use self::directory::{
     UNFINISHED_FAMILY, UNFINISHED_FILE, WORKING, find_unusual_contents,
@@ -145,6 +147,12 @@ impl Database {
             db: &self.db,
             path: &self.path,
         }
+    }
+
+    /// Fails if the node is stopped, and RocksDB would refuse its WAL because of any column family.
+    #[doc(hidden)]
+    pub fn require_recoverable_wal(&self) -> Result<(), OpenError> {
+        self.ahead_of_wal.require_none()
     }
 
     /// The database's directory.

@@ -178,7 +178,7 @@ pub enum OpenError {
     /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its
     /// last record is incomplete, nothing else is wrong, and dropping only it was not yet tried.
     #[error(
-        "{path} cannot be recovered: its write-ahead log is corrupt, and tables hold rows from \
+        "{path} cannot be opened: its write-ahead log is corrupt, and tables hold rows from \
          after the corruption; {COPY_AGAIN}, with all its .log files, or use a checkpoint"
     )]
     AheadOfLogs {
@@ -211,6 +211,12 @@ pub enum OpenError {
         listed(files)
     )]
     UnfinishedRepair { path: PathBuf, files: Vec<PathBuf> },
+    /// As [`Self::AheadOfLogs`], but found in the manifest, for any column family.
+    #[error(
+        "{log} is corrupt or truncated, and {family} has flushed rows from after that point, so \
+         no node can open the database as it is"
+    )]
+    UnrecoverableWal { log: PathBuf, family: String },
 }
 
 /// Why an options file cannot be read.
@@ -241,6 +247,7 @@ impl OpenError {
             | Self::Unrestored { .. }
             | Self::UnreferencedFiles { .. }
             | Self::UnfinishedRepair { .. }
+            | Self::UnrecoverableWal { .. }
             | Self::MissingColumnFamily { .. }
             | Self::MissingFile { .. }
             | Self::CutTable { .. }

@@ -10,6 +10,7 @@ use rocksdb_logs::{Extract, Fault, Keep, Loss, Manifest, Scan, TableFiles, Wal, 
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Progress, Stage, Unit, with_causes};
 
+use super::ahead_of_wal::AheadOfWal;
 use super::directory::{
     has_manifest_of_repair, has_restored_files, require_database, require_own_logs,
 };
@@ -138,6 +139,7 @@ pub(crate) struct Examined {
     pub(crate) damage: Damage,
     /// The writes that a node drops, if the damage is a corrupt or incomplete record.
     pub(crate) loss: Option<Loss>,
+    pub(crate) ahead_of_wal: AheadOfWal,
     /// `None` if RocksDB has to replay the WAL itself.
     pub(crate) extract: Option<Extract>,
 }
@@ -232,6 +234,7 @@ fn verify_logs(
                 bytes: 0,
                 damage,
                 loss: None,
+                ahead_of_wal: AheadOfWal::default(),
                 extract: None,
             });
         }
@@ -248,6 +251,7 @@ fn verify_logs(
     Ok(Examined {
         bytes: wal.size(&manifest),
         damage,
+        ahead_of_wal: AheadOfWal::find(path, &manifest, scan.loss.as_ref()),
         loss: scan.loss,
         extract: scan.extract,
     })

@@ -7,6 +7,7 @@ use rocksdb::{ColumnFamilyDescriptor, Options};
 use rocksdb_logs::HeldFiles;
 use tempfile::TempDir;
 
+use super::ahead_of_wal::AheadOfWal;
 use super::error::OpenWarning;
 use super::read_only::ReadOnlyDb;
 use crate::merge::MergeFailures;
@@ -19,6 +20,7 @@ pub struct Database {
     /// `None` with a node's own merge operators, which record no failures.
     pub(crate) failures: Option<MergeFailures>,
     pub(super) warnings: Vec<OpenWarning>,
+    pub(super) ahead_of_wal: AheadOfWal,
     /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the
     /// kernel.
     pub(crate) read_ahead: usize,
@@ -41,6 +43,7 @@ impl Database {
             path: path.to_path_buf(),
             failures: Some(failures),
             warnings: Vec::new(),
+            ahead_of_wal: AheadOfWal::default(),
             read_ahead: 0,
             held: None,
         }

@@ -27,6 +27,9 @@ use crate::rocks::{Db, limit_open_files};
 const EVENT_CURSOR: &str = ColumnFamily::EventCursor.name();
 const LATEST_HANDLED: &str = ColumnFamily::LatestHandledEventIndex.name();
 
+/// The mode in which a node recovers its logs.
+pub(crate) const AS_NODE: DBRecoveryMode = DBRecoveryMode::PointInTime;
+
 /// The column families that show which events a node has handled.
 pub(crate) const CURSOR_FAMILIES: [&str; 2] = [EVENT_CURSOR, LATEST_HANDLED];
 
@@ -155,7 +158,7 @@ pub(crate) fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> O
     cursor.map(|cursor| cursor.next_event_index()).max(handled)
 }
 
-/// As [`open_as_node`], but skips any column family in `names` that the database lacks.
+/// As [`open_families`] in the mode of a node, but skips any column family that is missing.
 pub(crate) fn open_existing(
     path: &Path,
     logs: &Logs<'_>,
@@ -164,20 +167,27 @@ pub(crate) fn open_existing(
     let existing = Db::list_cf(&Options::default(), path);
     let mut existing = existing.map_err(|source| explain(path, Damage::NONE, source))?;
     existing.retain(|name| names.contains(&name.as_str()));
-    open_as_node(path, logs, None, existing.iter().map(String::as_str))
+    open_families(
+        path,
+        logs,
+        AS_NODE,
+        None,
+        existing.iter().map(String::as_str),
+    )
 }
 
-/// Opens the column families `names` of a stopped node's database for reading. The logs are
-/// recovered as the node would recover them. `spare` is as in [`ReadOnlyDb::open`].
-pub(crate) fn open_as_node<'a>(
+/// Opens the column families `names` of a stopped node's database for reading. `spare` is as in
+/// [`ReadOnlyDb::open`].
+pub(crate) fn open_families<'a>(
     path: &Path,
     logs: &Logs<'_>,
+    mode: DBRecoveryMode,
     spare: Option<&Path>,
     names: impl IntoIterator<Item = &'a str>,
 ) -> Result<ReadOnlyDb, OpenError> {
     let families = names.into_iter().chain(["default"]).map(descriptor);
     ReadOnlyDb::open(path, logs, spare, |dir, mut options| {
-        options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+        options.set_wal_recovery_mode(mode);
         limit_open_files(&mut options);
         Db::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|source| explain(path, Damage::NONE, source))

@@ -132,6 +132,7 @@ impl Opener<'_> {
 
         require_unchanged(path, stamp, options, &mut warnings)?;
         database.warnings = warnings;
+        database.ahead_of_wal = examined.ahead_of_wal;
         Ok(database)
     }
 

@@ -22,7 +22,7 @@ const POOLS: ColumnFamily = ColumnFamily::StoragePoolInfo;
 #[non_exhaustive]
 pub enum Condition {
     /// All files that the manifest names are there, with the right lengths, and the logs are intact
-    /// as far as the node needs them. The node can start.
+    /// as far as the node needs them. RocksDB can open the database.
     Whole {
         /// Which writes the node will drop from its logs, and which files it does not need.
         warnings: Vec<OpenWarning>,
@@ -96,6 +96,7 @@ impl Inspection {
         let wanted: Vec<_> = names.map(|name| (name, Keep::Rows)).collect();
         let mut warnings = Vec::new();
         let examined = database::examine(&path, &options, &wanted, progress, &mut warnings)?;
+        examined.ahead_of_wal.require_none()?;
         database::require_all_files(&path)?;
         Ok(Self {
             condition: Condition::Whole { warnings },

@@ -17,20 +17,18 @@ use snapshot_file::filesystem;
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::state;
 use super::target_lock::TargetLock;
+use crate::database::AheadOfWal;
 use crate::files::{if_exists, name_before_restore, numbered_files};
 
 /// The obstacle if a column family that stays has rows from after a corrupt record. No node opens
-/// such a database.
+/// such a database. An incomplete last record is no obstacle, because no write follows it.
 pub(super) fn find_obstacle(dir: &Path, manifest: &Manifest, loss: &Loss) -> Option<Finding> {
-    let is_ahead = manifest.families.values().any(|family| {
-        !state::is_replaced(&family.name)
-            && family.log_number > loss.log
-            && !family.tables.is_empty()
-    });
-    if loss.is_torn_tail || !is_ahead {
+    let ahead = AheadOfWal::find(dir, manifest, Some(loss));
+    let are_all_replaced = ahead.families.iter().all(|name| state::is_replaced(name));
+    if loss.is_torn_tail || are_all_replaced {
         return None;
     }
-    Some(Obstacle::AheadOfLog.at(&dir.join(format!("{:06}.log", loss.log))))
+    Some(Obstacle::AheadOfLog.at(&ahead.log))
 }
 
 /// Renames RocksDB's report `LOG`, as RocksDB does when a process opens the database. The report

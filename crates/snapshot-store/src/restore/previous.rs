@@ -14,16 +14,16 @@ use node_tables::{
     EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY,
     NODE_STATUS_KEY, NodeStatus, StoredEventCursor,
 };
-use rocksdb::IteratorMode;
-use rocksdb_logs::{Keep, Manifest};
+use rocksdb::{DBRecoveryMode, IteratorMode};
+use rocksdb_logs::{Keep, Loss, Manifest};
 use snapshot_file::{Progress, RestoreRecord, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
 use super::record::{lacks_marks, last_restore};
 use super::report::RestoreWarning;
 use super::state::{self, StateRow, is_shard_status, node_wide_families};
-use crate::database::node_state::{next_index, open_as_node, started_epoch};
-use crate::database::{self, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
+use crate::database::node_state::{AS_NODE, next_index, open_families, started_epoch};
+use crate::database::{self, AheadOfWal, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
 use crate::objects::Known;
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
@@ -84,11 +84,12 @@ impl Previous {
     pub(super) fn open(
         path: &Path,
         logs: &Logs<'_>,
+        loss: Option<&Loss>,
         warnings: &mut Vec<RestoreWarning>,
         progress: &Progress,
     ) -> Result<Self, OpenError> {
         let manifest = rocksdb_logs::read_manifest(path)?;
-        let (db, unreadable) = open_intact_tables(path, logs, &manifest)?;
+        let (db, unreadable) = open_intact_tables(path, logs, &manifest, loss)?;
 
         let mut is_incomplete = manifest.family(UNFINISHED_FAMILY).is_some();
         let mut unreadable_state = Vec::new();
@@ -440,20 +441,35 @@ fn open_intact_tables(
     path: &Path,
     logs: &Logs<'_>,
     manifest: &Manifest,
+    loss: Option<&Loss>,
 ) -> Result<(ReadOnlyDb, Vec<Unreadable>), OpenError> {
+    // The restore cuts off an incomplete last record, after which RocksDB accepts the column
+    // families that have flushed since. Until then, it accepts them only in another mode.
+    let ahead = AheadOfWal::find(path, manifest, loss.filter(|loss| loss.is_torn_tail));
+    let mode = if ahead.families.is_empty() {
+        AS_NODE
+    } else {
+        DBRecoveryMode::TolerateCorruptedTailRecords
+    };
+
     let mut unreadable = Vec::new();
     let mut with_all_files = Vec::new();
     for name in node_wide_families() {
         let Some(family) = manifest.family(name) else {
             continue;
         };
+        // Such a table is from a later moment than the others.
+        if ahead.families.iter().any(|family| family == name) {
+            unreadable.push((name, ahead.error_for(name)));
+            continue;
+        }
         match retry_once(|| database::require_family_files(path, family)) {
             Ok(_) => with_all_files.push(name),
             Err(error) => unreadable.push((name, error)),
         }
     }
 
-    let open = |tables: &[&str]| retry_once(|| open_tables(path, logs, manifest, tables));
+    let open = |tables: &[&str]| retry_once(|| open_tables(path, logs, mode, manifest, tables));
     match open(&with_all_files) {
         Ok(db) => return Ok((db, unreadable)),
         Err(error) if is_corruption(&error) => {}
@@ -478,13 +494,15 @@ fn open_intact_tables(
 fn open_tables(
     path: &Path,
     logs: &Logs<'_>,
+    mode: DBRecoveryMode,
     manifest: &Manifest,
     tables: &[&str],
 ) -> Result<ReadOnlyDb, OpenError> {
     let others = [METADATA, SLIVER_BACKEND]
         .into_iter()
         .filter(|name| manifest.family(name).is_some());
-    open_as_node(path, logs, Some(path), tables.iter().copied().chain(others))
+    let names = tables.iter().copied().chain(others);
+    open_families(path, logs, mode, Some(path), names)
 }
 
 fn retry_once<T>(read: impl Fn() -> Result<T, OpenError>) -> Result<T, OpenError> {

@@ -78,7 +78,8 @@ impl Target {
         let has_database = preflight.action == Action::Replace;
         if has_database && preflight.findings.is_empty() {
             let warnings = &mut preflight.warnings;
-            let previous = Previous::open(&target.path, &target.logs(), warnings, progress);
+            let loss = target.loss.as_ref();
+            let previous = Previous::open(&target.path, &target.logs(), loss, warnings, progress);
             progress.check().map_err(cannot("read", &target.path))?;
             target.previous = preflight.note(previous);
         }
