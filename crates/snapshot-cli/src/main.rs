@@ -34,9 +34,11 @@ mod offered;
 mod output;
 mod peer_location;
 mod peers;
+mod procedure;
 mod recovery;
 mod short_help;
 mod source;
+mod storage_dir;
 
 use std::env;
 use std::process::ExitCode;

@@ -47,9 +47,9 @@ pub(crate) struct BootstrapArgs {
     /// Database to create or repair [default with --config: the node's storage_path]
     #[arg(long, value_name = "DIR", short_help = "Database to create or repair")]
     db: Option<PathBuf>,
-    /// Do nothing if a node can start on the database; the network is not contacted
+    /// Do nothing if the database is already complete; the network is not contacted
     #[arg(long, conflicts_with = "replace_tables")]
-    #[arg(short_help = "Do nothing if a node can start on the database")]
+    #[arg(short_help = "Do nothing if the database is already complete")]
     if_absent: bool,
     /// Expected digest of the list of invalid blobs, 64 hex digits; ignored for format version 2
     #[arg(long, value_name = "HEX")]

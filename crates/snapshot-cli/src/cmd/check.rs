@@ -34,7 +34,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot check /data/blob_info_snapshots/checkpoint_epoch_25 --epoch 25\n",
     "      also reports rows that garbage collection should have deleted\n",
     "  blob-snapshot check /data/db --files\n",
-    "      quickly checks whether a node can start on the database"
+    "      quickly checks that the database's files are complete"
 );
 
 #[derive(Debug, Args)]

@@ -7,7 +7,7 @@ use std::error::Error;
 use std::fmt::Display;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::{fs, io, iter};
+use std::{io, iter};
 
 use node_tables::merge::MergeError;
 use node_tables::{ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
@@ -18,7 +18,7 @@ use snapshot_file::lock::LockError;
 use snapshot_format::{EntryError, ValueError};
 use snapshot_store::check::CheckError;
 use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
-use snapshot_store::wal::{LogKind, WalError};
+use snapshot_store::wal::{Fault, LogKind, WalError};
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 
 use super::{CliError, Exit, FailureKind};
@@ -28,6 +28,8 @@ use crate::hint::{
     advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
 };
 use crate::mount;
+use crate::procedure::{Evidence, Procedure};
+use crate::storage_dir::has_database;
 
 /// The advice for a corrupt blob info table.
 const REPAIR: &str = "if this is a copy, copy it again into an empty directory; in a node's own \
@@ -250,9 +252,12 @@ fn advice_on_restoring(error: &RestoreError) -> Advice {
     match error {
         RestoreError::Refused { findings } => findings
             .iter()
+            // The advice to try a repair would contradict the procedure for an unusable file.
+            .filter(|finding| !is_about_existence(finding) || unusable_file(error).is_none())
             .map(advice_on_finding)
-            .fold(Advice::default(), Advice::and),
-        RestoreError::Open(error) => advice_on_replacing(error),
+            .fold(Advice::default(), Advice::and)
+            .and(procedure_after(error)),
+        RestoreError::Open(cause) => advice_on_replacing(cause).and(procedure_after(error)),
         RestoreError::Snapshot(error) => advice_on_verifying(error).into(),
         RestoreError::Publish(error) => advice_on_publishing(error),
         RestoreError::NotDurable { source, .. } | RestoreError::WalTruncated { source, .. } => {
@@ -261,6 +266,16 @@ fn advice_on_restoring(error: &RestoreError) -> Advice {
         RestoreError::Io { path, source, .. } => advice_on_errno(path, &**source).into(),
         _ => Advice::default(),
     }
+}
+
+const fn is_about_existence(finding: &Finding) -> bool {
+    matches!(
+        finding,
+        Finding::Path {
+            what: Obstacle::Exists,
+            ..
+        }
+    )
 }
 
 /// The advice for a `path` in or of a database that this user may not access.
@@ -309,7 +324,7 @@ fn enclosing_database(path: &Path) -> Option<PathBuf> {
     let existing = nearest_existing(path).unwrap_or_default();
     existing
         .ancestors()
-        .find(|dir| dir.join("CURRENT").exists())
+        .find(|dir| has_database(dir))
         .map(Path::to_path_buf)
 }
 
@@ -327,15 +342,9 @@ fn advice_on_finding(finding: &Finding) -> Advice {
     let on_cursor = |text| Advice::with("event-tx-digest", text);
     match finding {
         Finding::Path { path, what } => match what {
-            Obstacle::Exists => {
-                "to replace its blob info tables, stop the node and use --replace-tables; if the \
-                 node created it by starting too early on a new disk, move its files aside instead \
-                 (docs/recovery.md, \"A lost database\")"
-                    .into()
-            }
+            Obstacle::Exists => Procedure::of(path).advice(str::to_owned).into(),
             Obstacle::NoPermission => advice_on_permission(path).into(),
             Obstacle::ReadOnly => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem).into(),
-            Obstacle::NoCurrent => rewrite_current(parent(path)).into(),
             Obstacle::NothingToReplace => "omit --replace-tables to create a new database".into(),
             _ => Advice::default(),
         },
@@ -357,28 +366,12 @@ fn advice_on_finding(finding: &Finding) -> Advice {
 /// The advice for a database that a restore cannot open: the usual advice, and then how to proceed
 /// with the restore.
 fn advice_on_replacing(error: &OpenError) -> Advice {
-    const LOST: &str = "if there is no other copy, no node can open this database: move its files \
-        aside (docs/recovery.md, \"A lost database\"), or restore to a new directory";
     let further = match error {
-        // RocksDB opens a blob file when one of its values is read.
         OpenError::MissingFile { file, .. } | OpenError::WrongSize { file, .. }
-            if file
-                .extension()
-                .is_some_and(|extension| extension == "blob") =>
+            if is_blob_file(file) =>
         {
             "if there is no other copy, only the slivers in that file are lost: the node can still \
              start on this database"
-        }
-        OpenError::MissingFile { .. }
-        | OpenError::WrongSize { .. }
-        | OpenError::CutTable { .. }
-        | OpenError::Log(WalError::Current { .. }) => LOST,
-        // A log, which has an extension, holds only the last writes. A file without one is the
-        // manifest.
-        OpenError::Log(error @ WalError::Io { path, .. })
-            if is_missing(error) && path.extension().is_none() =>
-        {
-            LOST
         }
         // The node would go on without the log, and its last writes would be lost.
         OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) => {
@@ -391,6 +384,71 @@ fn advice_on_replacing(error: &OpenError) -> Advice {
         _ => "",
     };
     advice_on_opening(error).and(further)
+}
+
+/// The procedure for a database whose files have failed the checks of a restore with `error`.
+fn procedure_after(error: &RestoreError) -> Advice {
+    match unusable_file(error) {
+        Some((file, evidence)) => Procedure::choose(parent(file), evidence).to_string().into(),
+        None => Advice::default(),
+    }
+}
+
+/// What the failed checks of a restore show about its database.
+pub(crate) fn evidence_in(error: &RestoreError) -> Evidence {
+    unusable_file(error).map_or(Evidence::Inconclusive, |(_, evidence)| evidence)
+}
+
+/// The first file in `error` that a repair needs, and cannot use with any option.
+fn unusable_file(error: &RestoreError) -> Option<(&PathBuf, Evidence)> {
+    let findings = match error {
+        RestoreError::Refused { findings } => findings,
+        RestoreError::Open(error) => return unopenable_file(error),
+        _ => return None,
+    };
+    findings.iter().find_map(|finding| match finding {
+        Finding::Database(error) => unopenable_file(error),
+        Finding::Path { path, what } => match what {
+            Obstacle::NoCurrent => Some((path, Evidence::NoManifestNamed)),
+            Obstacle::AheadOfLog => Some((path, Evidence::BeyondRepair)),
+            _ => None,
+        },
+        _ => None,
+    })
+}
+
+fn unopenable_file(error: &OpenError) -> Option<(&PathBuf, Evidence)> {
+    match error {
+        OpenError::MissingFile { file, .. }
+        | OpenError::WrongSize { file, .. }
+        | OpenError::CutTable { file, .. }
+            if !is_blob_file(file) && !is_in_replaced_table(error) =>
+        {
+            Some((file, Evidence::BeyondRepair))
+        }
+        OpenError::Log(WalError::Current { path, .. }) => Some((path, Evidence::NoManifestNamed)),
+        // A log, which has an extension, holds only the last writes. A file without one is the
+        // manifest, or `CURRENT`.
+        OpenError::Log(error @ WalError::Io { path, .. })
+            if is_missing(error) && path.extension().is_none() =>
+        {
+            Some((path, Evidence::NoManifestNamed))
+        }
+        // A newer RocksDB may have written a record of an unknown type.
+        OpenError::Log(WalError::Damaged {
+            path,
+            kind: LogKind::Manifest,
+            fault,
+            ..
+        }) if !matches!(fault, Fault::UnknownType { .. }) => Some((path, Evidence::BeyondRepair)),
+        _ => None,
+    }
+}
+
+/// RocksDB opens a blob file only when one of its values is read, so a node starts without it.
+fn is_blob_file(file: &Path) -> bool {
+    file.extension()
+        .is_some_and(|extension| extension == "blob")
 }
 
 fn advice_on_opening(error: &OpenError) -> Advice {
@@ -406,10 +464,7 @@ fn advice_on_opening(error: &OpenError) -> Advice {
             "finish it with `blob-snapshot restore SNAPSHOT --db {} --replace-tables`",
             quoted_path(path)
         )),
-        OpenError::Unrestored { .. } => Advice::from(
-            "if none is running, run the same `blob-snapshot restore` or `blob-snapshot bootstrap` \
-             again",
-        ),
+        OpenError::Unrestored { path } => Procedure::of(path).to_string().into(),
 
         // A file is inaccessible or missing.
         OpenError::Unreadable { path, source }
@@ -427,10 +482,8 @@ fn advice_on_opening(error: &OpenError) -> Advice {
         OpenError::Log(error) if is_missing(error) => MISSING.into(),
 
         // `CURRENT` does not lead to the manifest.
-        OpenError::Log(WalError::Current { path, .. }) => rewrite_current(parent(path)).into(),
-        OpenError::NotADatabase { path, found: None } if has_manifest(path) => {
-            rewrite_current(path).into()
-        }
+        OpenError::Log(WalError::Current { path, .. }) => rewrite_current(parent(path)),
+        OpenError::NotADatabase { path, found: None } => rewrite_current(path),
 
         // The WAL is incomplete or corrupt.
         OpenError::Log(WalError::TornTail { .. }) => {
@@ -454,17 +507,12 @@ fn is_missing(error: &WalError) -> bool {
     matches!(error, WalError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
-fn rewrite_current(database: &Path) -> String {
-    format!(
-        "if the directory has one MANIFEST-* file, write its name and a newline to CURRENT, and \
-         run `blob-snapshot check {} --files`; otherwise take CURRENT from a backup",
-        quoted_path(database)
-    )
-}
-
-fn has_manifest(database: &Path) -> bool {
-    let mut entries = fs::read_dir(database).into_iter().flatten().flatten();
-    entries.any(|entry| entry.file_name().to_string_lossy().starts_with("MANIFEST-"))
+/// The advice is empty if `database` has no manifest to name.
+fn rewrite_current(database: &Path) -> Advice {
+    match Procedure::choose(database, Evidence::NoManifestNamed) {
+        rewrite @ Procedure::RewriteCurrent(_) => rewrite.to_string().into(),
+        _ => Advice::default(),
+    }
 }
 
 const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup, or \

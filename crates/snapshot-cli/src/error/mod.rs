@@ -19,7 +19,7 @@ use snapshot_file::with_causes;
 use snapshot_file::{OutputError, ReadBackError, VerifyError};
 
 #[cfg(feature = "database")]
-pub(crate) use self::database::advice_on_corruption;
+pub(crate) use self::database::{advice_on_corruption, evidence_in};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};

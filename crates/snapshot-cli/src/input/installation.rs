@@ -12,6 +12,7 @@ use super::node::config::{NodeConfig, NodeNames};
 use crate::args::SNAPSHOTS;
 use crate::error::Result;
 use crate::output::Output;
+use crate::storage_dir::has_database;
 
 /// A node as the options and its files describe it. Its directories may not exist.
 #[derive(Debug, Default)]
@@ -48,9 +49,7 @@ impl Installation {
         let mut candidates = vec![snapshots.with_file_name("."), snapshots.join("..")];
         candidates.extend(chain.config()?.and_then(NodeConfig::known_storage_path));
 
-        let found = candidates
-            .into_iter()
-            .find(|db| db.join("CURRENT").exists());
+        let found = candidates.into_iter().find(|db| has_database(db));
         let db = found.unwrap_or_else(|| snapshots.join(".."));
         Ok(Self {
             snapshots: snapshots.to_owned(),
@@ -100,6 +99,6 @@ impl Installation {
     }
 
     pub(crate) fn has_database(&self) -> bool {
-        !self.db.as_os_str().is_empty() && self.db.join("CURRENT").exists()
+        !self.db.as_os_str().is_empty() && has_database(&self.db)
     }
 }

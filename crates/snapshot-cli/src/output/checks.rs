@@ -11,6 +11,7 @@ use snapshot_file::publish::{Destination as Kind, PublishError};
 
 use crate::error::{CliError, Result};
 use crate::source::InputPath;
+use crate::storage_dir::has_database;
 
 /// The content of an output, with which its extension must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,8 +174,7 @@ fn is_database(dir: &Path) -> bool {
         let name = entry.file_name();
         name.as_encoded_bytes().starts_with(b"MANIFEST-")
     };
-    dir.join("CURRENT").is_file()
-        && fs::read_dir(dir).is_ok_and(|entries| entries.flatten().any(is_manifest))
+    has_database(dir) && fs::read_dir(dir).is_ok_and(|entries| entries.flatten().any(is_manifest))
 }
 
 /// Whether writing to `output` overwrites `input`. Terminals and sockets can be both, as they keep

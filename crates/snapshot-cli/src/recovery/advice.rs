@@ -129,9 +129,8 @@ fn steps(peers: &Peers, chain: &ChainView, options: &PlanOptions, purpose: Purpo
     match (purpose, newest_listed) {
         (Purpose::Repair, _) => {
             steps.push(
-                "the node still has its tables, so start it again meanwhile, unless it created \
-                 them by starting too early on a new disk: then follow \"A lost database\" in \
-                 docs/recovery.md"
+                "the node still has its tables, so start it again meanwhile; if it cannot run on \
+                 them, replace them with a confirmed snapshot (docs/recovery.md, \"Without peers\")"
                     .to_owned(),
             );
         }

@@ -6,20 +6,22 @@
 
 use std::path::Path;
 
-use node_tables::{ColumnFamily, NodeStatus};
-use snapshot_store::merge::MergeFailure;
 use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
-use snapshot_store::{OpenError, Opener, WalRecovery};
+use snapshot_store::{OpenError, WalRecovery};
 
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
 use crate::command_line::cited;
-use crate::error::{CliError, FailureKind, Result};
-use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, describe_unknown_pool};
-use crate::input::{FilesCondition, check_files};
-use crate::interrupt::{clean_up_on_signals, signal_behind};
+use crate::error::{CliError, FailureKind, Result, evidence_in};
+use crate::input::history::{
+    ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, describe_unknown_pool,
+};
+use crate::input::{FilesCondition, NodeDatabase, check_files};
+use crate::interrupt::signal_behind;
 use crate::output::one_line;
+use crate::procedure::{Evidence, Procedure};
+use crate::storage_dir::has_database;
 
 enum Database {
     /// A running node has it open.
@@ -39,18 +41,21 @@ pub(crate) fn is_present(
     reporter: Reporter<'_>,
 ) -> Result<bool> {
     require_mounted(db)?;
-    if !db.join("CURRENT").is_file() {
+    if !has_database(db) {
         return Ok(false);
     }
     if let Some(finding) = restore::unfinished_wipe(db) {
         return Err(RestoreError::from(finding).into());
     }
 
-    let unusable = |cause: String| {
-        CliError::new(FailureKind::Database, cause).context(format_args!(
-            "{} has a database, but a node cannot resume from it",
-            db.display()
-        ))
+    let unusable = |cause: String, evidence| {
+        let command = |options: &str| cited(&format!("{again} {options}"));
+        CliError::new(FailureKind::Database, cause)
+            .context(format_args!(
+                "{} has a database, but a node cannot resume from it",
+                db.display()
+            ))
+            .advise(Procedure::choose(db, evidence).advice(command))
     };
 
     match examine(db, reporter)? {
@@ -58,9 +63,7 @@ pub(crate) fn is_present(
             let Some(cause) = check_running(db, reporter)? else {
                 return Ok(true);
             };
-            let repair = cited(&format!("{again} --replace-tables"));
-            let advice = format!("stop the node, and replace its tables with {repair}");
-            Err(unusable(cause).advise(advice))
+            Err(unusable(cause, Evidence::Inconclusive))
         }
         Database::Resumable { next_event } => {
             if !dry_run {
@@ -68,9 +71,7 @@ pub(crate) fn is_present(
             }
             Ok(true)
         }
-        Database::Unusable(cause) => {
-            Err(unusable(cause).advise(advice_on_unusable(db, again, reporter)))
-        }
+        Database::Unusable(cause) => Err(unusable(cause, check_repair(db, reporter))),
     }
 }
 
@@ -93,13 +94,10 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         return Ok(Database::Unusable(files.text));
     };
 
-    let has_incomplete_history = matches!(
-        database.node_status(),
-        Ok(Some(
-            NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }
-        ))
-    );
-    if let Some(cause) = check_history(has_incomplete_history, database.unknown_pool(), reporter) {
+    let status = database.node_status().unwrap_or_default();
+    let is_incomplete = status.is_some_and(|status| status.has_incomplete_history());
+    let unknown_pool = database.unknown_pool().as_ref().map(describe_unknown_pool);
+    if let Some(cause) = check_history(is_incomplete, unknown_pool, reporter) {
         return Ok(Database::Unusable(cause));
     }
 
@@ -113,24 +111,10 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
 /// As [`check_history`], for a running node. It may be between two panics, because systemd
 /// restarts it.
 fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
-    // Opening creates temporary directories.
-    clean_up_on_signals();
-    let read = reporter.meter.stages(|progress| -> Result<_> {
-        let opener = Opener {
-            path: db,
-            column_families: &[ColumnFamily::StoragePoolInfo],
-            with_node_state: true,
-            spare: None,
-            progress,
-        };
-        let database = opener.open_running(WalRecovery::TolerateTornTail, |_| {})?;
-        Ok((database.position()?, database.unknown_pool()))
-    });
-
-    match read {
-        Ok((position, pool)) => Ok(check_history(
-            position.has_incomplete_history,
-            pool,
+    match NodeDatabase::read(db, &[], WalRecovery::TolerateTornTail, reporter.meter) {
+        Ok(database) => Ok(check_history(
+            database.position.has_incomplete_history,
+            database.unknown_pool(),
             reporter,
         )),
         Err(error) if signal_behind(&error).is_some() => Err(error),
@@ -145,15 +129,14 @@ fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
     }
 }
 
-/// Returns the cause if the node panics because it lacks earlier events, and warns if it may do so
-/// later.
+/// Returns the cause if the node panics because it lacks earlier events, and warns if it may fail
+/// for that reason.
 fn check_history(
     is_incomplete: bool,
-    unknown_pool: Option<MergeFailure>,
+    unknown_pool: Option<String>,
     reporter: Reporter<'_>,
 ) -> Option<String> {
-    if let Some(row) = unknown_pool {
-        let cause = describe_unknown_pool(&row);
+    if let Some(cause) = unknown_pool {
         if is_incomplete {
             return Some(format!("the node {INCOMPLETE_HISTORY}, and {cause}"));
         }
@@ -162,42 +145,31 @@ fn check_history(
 
     if is_incomplete {
         reporter.warn(format_args!(
-            "the node {INCOMPLETE_HISTORY}; it can start, but will panic if an older storage pool \
-             is extended: {ADVICE_IF_INCOMPLETE}"
+            "the node {INCOMPLETE_HISTORY}; {RISK_IF_INCOMPLETE}: {ADVICE_IF_INCOMPLETE}"
         ));
     }
     None
 }
 
-/// Suggests a repair, which keeps the slivers, if the preflight checks allow one.
-fn advice_on_unusable(db: &Path, again: &str, reporter: Reporter<'_>) -> String {
-    let can_repair = |wal_recovery| {
+/// Runs the checks of a repair, which change nothing.
+fn check_repair(db: &Path, reporter: Reporter<'_>) -> Evidence {
+    let preflight = |wal_recovery| {
         let replacing = RestoreOptions {
             replace_tables: true,
             wal_recovery,
             ..RestoreOptions::default()
         };
-        let preflight = reporter.meter.stages(|progress| {
-            Destination::examine_with(db, &replacing, progress)?.require_clear()
-        });
-        preflight.is_ok()
+        reporter
+            .meter
+            .stages(|progress| Destination::examine_with(db, &replacing, progress)?.require_clear())
     };
 
-    let repair = format!("{again} --replace-tables");
-    if can_repair(WalRecovery::Absolute) {
-        return format!("replace its tables with {}", cited(&repair));
+    if preflight(WalRecovery::Absolute).is_ok() {
+        return Evidence::Repairable;
     }
     // This repair loses only the last writes, but a new database would lose all slivers.
-    if can_repair(WalRecovery::PointInTime) {
-        return format!(
-            "discard its WAL from the first unreadable record on, and replace its tables, with {}",
-            cited(&format!("{repair} --wal-recovery point-in-time"))
-        );
+    match preflight(WalRecovery::PointInTime) {
+        Ok(_) => Evidence::RepairableWithWalCut,
+        Err(error) => evidence_in(&error),
     }
-    format!(
-        "its tables cannot be replaced as it is, and `{again} --replace-tables --dry-run` shows \
-         why; to begin anew, move its files aside as in \"A lost database\" in docs/recovery.md, \
-         and run {}",
-        cited(again)
-    )
 }

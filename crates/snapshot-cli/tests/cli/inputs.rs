@@ -13,6 +13,8 @@ mod locked_databases;
 #[cfg(feature = "database")]
 mod pasted;
 #[cfg(feature = "database")]
+mod procedure;
+#[cfg(feature = "database")]
 mod real_causes;
 #[cfg(feature = "database")]
 mod resolution;

@@ -212,14 +212,14 @@ obstacles! {
     NotUtf8: "is not UTF-8, which RocksDB requires: choose another path",
     NotADirectory: "is not a directory: specify a directory, or a path that does not exist",
     NotEmpty: "is not empty and holds no database: check the path, or use a new or empty directory",
-    NoCurrent: "belongs to a database whose CURRENT file is missing: move that database's files \
-        elsewhere, or specify another directory",
+    NoCurrent: "belongs to a database whose CURRENT file is missing: restore that file, or \
+        specify another directory",
     Interrupted: "contains the database that an interrupted restore was replacing: run the same \
         command without a dry run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
     AheadOfLog: "is corrupt, and other column families have flushed rows from after the \
         corruption, so no node can open the database: copy it again into an empty directory, with \
-        all its .log files, or restore to a new directory",
+        all its .log files",
     Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear \
         the attribute (`chattr -i -a`)",
     Kept: "already exists, so the previous database cannot be kept there: move it aside",

@@ -214,6 +214,11 @@ fn publish_names_the_snapshot_that_discarded_tables_wrote() {
     let advice = format!("delete {}, and run this again", nodes.path(FILE).display());
     assert_has(&nodes.run(PUBLISH, 3).1, &advice);
 
+    let checkpoint = nodes.path("a/blob_info_snapshots/checkpoint_epoch_5");
+    fs::create_dir(&checkpoint).unwrap();
+    assert_has(&nodes.run(PUBLISH, 3).1, "move checkpoint_epoch_5 out of");
+    fs::remove_dir(checkpoint).unwrap();
+
     fs::remove_file(nodes.path(FILE)).unwrap();
     let (stdout, _) = nodes.run(PUBLISH, 0);
     assert_has(&stdout, "present tables have no snapshot yet");
@@ -335,7 +340,7 @@ fn position_makes_status_behind_on_a_new_database() {
         nodes.handle_some_events("a");
         let (stdout, stderr) = nodes.run(STATUS, 1);
         assert_has(&stdout, "is behind: its database is at event 19");
-        assert_has(&stderr, "A lost database");
+        assert_has(&stderr, "--replace-tables --dry-run");
         let metrics = fs::read_to_string(nodes.path("a.prom")).unwrap();
         assert_has(&metrics, "{status=\"behind\"} 1");
 

@@ -13,6 +13,7 @@ use crate::error::Result;
 use crate::hint::quoted_path;
 use crate::input::{InputPath, Summary, mismatch, read_list, writing_command};
 use crate::output::{Output, require_outside};
+use crate::storage_dir::has_database;
 
 pub(super) struct CertifiedList {
     pub(super) list: InvalidBlobs,
@@ -95,8 +96,7 @@ impl ListAdvice {
         if !is_found_without_option {
             option = format!(" with --invalid-blobs {}", quoted_path(&list));
         }
-        let is_database = |dir: &&Path| dir.join("CURRENT").is_file();
-        let db = directory.ancestors().find(is_database);
+        let db = directory.ancestors().find(|dir| has_database(dir));
         let command = writing_command(db.unwrap_or(Path::new("/path/to/db")), snapshot, &list);
         Self { command, option }
     }

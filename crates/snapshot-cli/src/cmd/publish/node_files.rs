@@ -17,6 +17,8 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::input::artifacts::{require_no_backup, restore_record, restored_snapshot};
 use crate::input::{NodeNames, host_id};
 use crate::peers::NodeId;
+use crate::procedure::Procedure;
+use crate::storage_dir::Contents;
 
 /// The holdings of the node with the database `db`, and these `names` in its configuration.
 pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
@@ -54,9 +56,7 @@ fn require_database(db: &Path) -> Result<()> {
         );
         CliError::new(FailureKind::Database, error)
             .context(context)
-            .advise(
-                "check storage_path, or recover the node (docs/recovery.md, \"A lost database\")",
-            )
+            .advise(Procedure::of(db).to_string())
     })?;
     Ok(())
 }
@@ -82,7 +82,7 @@ fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
     // The node creates the directory at its first boundary. A dangling symlink is not that case.
     let is_absent =
         fs::symlink_metadata(&dir).is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
-    if is_absent && db.join("CURRENT").exists() {
+    if is_absent && Contents::of(db).is_database() {
         return Ok(None);
     }
 

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, Event, VersionedDecoder};
 use snapshot_transport::{Catalog, Files, Location};
 
@@ -13,7 +14,7 @@ use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::quoted_path;
 use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY};
-use crate::input::{ADVICE_IF_BEHIND, Boundary, Position, artifacts, with_store};
+use crate::input::{Boundary, Position, advice_if_behind, artifacts, with_store};
 use crate::output::{Escaped, Output};
 
 /// More bytes than the header of a snapshot has.
@@ -49,8 +50,8 @@ pub(super) fn require_caught_up(
             .context(format_args!("{location} stays as it is"))
     };
     let usual_advice = format!(
-        "{ADVICE_IF_BEHIND}; after a network reset, delete the node's old snapshots, and publish \
-         to a new store"
+        "{}; after a network reset, delete the node's old snapshots, and publish to a new store",
+        advice_if_behind(db)
     );
 
     if let Some(file) = &holdings.snapshot {
@@ -60,11 +61,7 @@ pub(super) fn require_caught_up(
             if !holdings.has_gone_back(catalog) {
                 return Err(behind(boundary).advise(usual_advice));
             }
-            return Err(behind(boundary).advise(format!(
-                "that snapshot is from the tables that you discarded, and the node would vote for \
-                 it: delete {}, and run this again to withdraw their snapshots",
-                quoted_path(&file.path)
-            )));
+            return Err(behind(boundary).advise(advice_on_discarded(db, file)));
         }
     }
 
@@ -83,6 +80,21 @@ pub(super) fn require_caught_up(
         "if you went back from a wrong repair, delete the directory {epoch} and catalog.json from \
          the store, and run this again; {usual_advice}"
     )))
+}
+
+/// The advice for a `file` that stayed in `db` when the operator went back to the old tables.
+fn advice_on_discarded(db: &Path, file: &SnapshotFile) -> String {
+    let mut steps = format!("delete {}", quoted_path(&file.path));
+    // Without the file, its checkpoint would speak for the node. It may have the only copy of
+    // some slivers, so it is not deleted.
+    let name = ArtifactName::finished(ArtifactKind::Checkpoint, file.epoch);
+    if db.join(SNAPSHOTS).join(name.to_string()).exists() {
+        steps += &format!(", move {name} out of that directory");
+    }
+    format!(
+        "that snapshot is from the tables that you discarded, and the node would vote for it: \
+         {steps}, and run this again to withdraw their snapshots"
+    )
 }
 
 /// The boundary in the header of the store's snapshot of `epoch`.

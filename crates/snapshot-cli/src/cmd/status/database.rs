@@ -1,8 +1,10 @@
 //! What `status` reads from the node's database. A build without RocksDB reads nothing.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
+
+use snapshot_file::lock::{self, LockState};
 
 #[cfg(feature = "database")]
 pub(super) use self::with_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
@@ -10,13 +12,13 @@ pub(super) use self::with_rocksdb::{earlier_database, lacks_marks, read_list, ta
 pub(super) use self::without_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
 use crate::error::Result;
 use crate::input::NodeDatabase;
-use crate::input::artifacts::stamp_of;
+use crate::input::artifacts::{changed, stamp_of};
 use crate::output::Output;
+use crate::storage_dir::{has_database, is_rocksdb_file, names_in};
 
 /// The node's database, which is opened at most once: that reads a WAL of up to 10 GiB.
 pub(super) struct LazyDatabase {
-    /// Identifies the node's present run on this database; `None` if there is no database. RocksDB
-    /// replaces `CURRENT` at every start, and so does every restore.
+    /// Identifies the node's present run on this database; `None` if there is no database.
     pub(super) run: Option<String>,
     pub(super) has_failed: bool,
     /// Whether the user has asked only about the snapshots, and may not read the database.
@@ -27,9 +29,9 @@ pub(super) struct LazyDatabase {
 impl LazyDatabase {
     pub(super) fn new(db: &Path, is_optional: bool) -> Self {
         Self {
-            run: stamp_of(&db.join("CURRENT")).ok(),
+            run: identify_run(db),
             has_failed: false,
-            is_withheld: is_optional && db.join("CURRENT").exists() && is_denied(db),
+            is_withheld: is_optional && has_database(db) && is_denied(db),
             opened: None,
         }
     }
@@ -47,24 +49,30 @@ impl LazyDatabase {
     }
 }
 
+/// A text that changes when the node starts or stops, and when a stopped node's logs change.
+fn identify_run(db: &Path) -> Option<String> {
+    // RocksDB replaces `CURRENT` at every successful start, and so does every restore.
+    let current = stamp_of(&db.join("CURRENT")).ok()?;
+    if let Ok(LockState::Held { pid }) = lock::holder(db) {
+        return Some(format!("{current} running {pid:?}"));
+    }
+
+    // A crash can leave logs on which no node starts. A start that fails changes only `LOG`.
+    let mut logs = names_in(db).unwrap_or_default();
+    logs.retain(|name| name.ends_with(".log") || name.starts_with("MANIFEST-") || name == "LOG");
+    let last_change = logs.iter().filter_map(|name| changed(&db.join(name))).max();
+    Some(format!("{current} stopped {} {last_change:?}", logs.len()))
+}
+
 /// Whether this user lacks the permission to list `db`, or to read one of RocksDB's files there.
 fn is_denied(db: &Path) -> bool {
     let is_denied = |path: &Path| {
         File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     };
     let is_needed = |name: &str| is_rocksdb_file(name) || name == "LOCK" || name.ends_with(".log");
-    is_denied(db) || names_in(db).any(|name| is_needed(&name) && is_denied(&db.join(name)))
-}
-
-/// Whether only RocksDB gives a file this name.
-pub(super) fn is_rocksdb_file(name: &str) -> bool {
-    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
-    ["CURRENT", "IDENTITY", "MANIFEST-", "OPTIONS-"].contains(&stem) || name.ends_with(".sst")
-}
-
-pub(super) fn names_in(dir: &Path) -> impl Iterator<Item = String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.map(|entry| entry.file_name().to_string_lossy().into_owned())
+    let names = names_in(db).unwrap_or_default();
+    let mut needed = names.iter().filter(|name| is_needed(name));
+    is_denied(db) || needed.any(|name| is_denied(&db.join(name)))
 }
 
 #[cfg(feature = "database")]

@@ -1,6 +1,7 @@
 //! Explains a verdict: shows the rows or marks that differ, and suggests the repair.
 
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -16,6 +17,7 @@ use crate::command_line::{blanks_in, cited};
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{Escaped, Output, counted};
 use crate::peer_location::can_be_peer;
+use crate::procedure::Procedure;
 use crate::recovery::plan::ChainView;
 
 /// How long the download of the other snapshot may take.
@@ -24,9 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The number of missing marks that the text shows.
 const MAX_MARKS: usize = 10;
 
-const NO_SNAPSHOT: &str = "a running node writes one at the next epoch boundary, unless it is \
-                           catching up; a node that has lost its database needs `bootstrap`, even \
-                           if it has started again (docs/recovery.md, \"A lost database\")";
+const NO_SNAPSHOT: &str =
+    "a running node writes one at the next epoch boundary, unless it is catching up";
 const NO_SNAPSHOT_SINCE_RESTORE: &str = "a restored node writes one at the next epoch boundary \
     after it has caught up (docs/recovery.md, \"Start the node\")";
 const SAME_ROWS: &str = "the tables that both snapshots have are equal, and only the framings or \
@@ -75,7 +76,7 @@ impl Explanation {
                 }
             }
             _ if verdict.status == Status::Behind && check.facts.epoch.is_none() => Self {
-                advice: Some(NO_SNAPSHOT.to_owned()),
+                advice: Some(advice_without_snapshot(&check.node.db)),
                 ..Self::default()
             },
             _ => Self::default(),
@@ -175,6 +176,16 @@ impl Explanation {
             ));
         }
         warn_of_earlier_database(check, out);
+    }
+}
+
+fn advice_without_snapshot(db: &Path) -> String {
+    match Procedure::of(db) {
+        // A node that has caught up no longer records how it began.
+        repair @ Procedure::DryRun => {
+            format!("{NO_SNAPSHOT}; if it started on an empty disk, {repair}")
+        }
+        other => format!("{NO_SNAPSHOT}; no usable database was found: {other}"),
     }
 }
 

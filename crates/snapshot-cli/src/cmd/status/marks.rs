@@ -19,6 +19,7 @@ use crate::input::Boundary;
 use crate::interrupt::signal_behind;
 use crate::output::{Escaped, Output, joined, one_line};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
+use crate::storage_dir::has_database;
 
 /// Counts the marks of the node's `epoch`, and warns of disputes. Returns `None` if there is
 /// nothing to compare, or if the node's marks cannot be read.
@@ -41,7 +42,7 @@ pub(super) fn compare(
     }
 
     let digests = peers.lists(epoch);
-    let has_database = node.db.join("CURRENT").exists();
+    let has_database = has_database(&node.db);
     if has_database {
         warn_of_peers_without_list(peers, &digests, epoch, out);
     }

@@ -39,6 +39,7 @@ use crate::input::artifacts::{
 };
 use crate::input::{Boundary, InputPath, sha256};
 use crate::output::{Output, SnapshotReport};
+use crate::storage_dir::has_database;
 
 /// The number of epochs whose records are kept. A certified snapshot is stored for 53.
 pub(super) const KEPT_EPOCHS: u32 = 60;
@@ -127,7 +128,7 @@ impl Node {
 
         // The watch script of release 0.1 knew nothing of restores, and compared every file.
         let mut restored = None;
-        if !args.as_watch && db.join("CURRENT").exists() {
+        if !args.as_watch && has_database(&db) {
             match restore_record(&db) {
                 Ok(record) => restored = record,
                 // A restore renames the snapshots of the tables that it replaces.

@@ -4,23 +4,22 @@
 //! and say nothing about the rows that the node has.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
 
-use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{is_same_file, parent};
 
 use super::args::StatusArgs;
-use super::database::{is_rocksdb_file, names_in};
 use super::facts::DatabaseState;
 use super::node::{Kept, Node};
 use super::state_dir::StateDir;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY};
-use crate::input::{ADVICE_IF_BEHIND, Moment, NodeDatabase, artifacts};
+use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE};
+use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
 use crate::interrupt::signal_behind;
 use crate::mount::resolved;
 use crate::output::{Output, one_line};
+use crate::procedure::Procedure;
+use crate::storage_dir::Contents;
 
 /// Compares the database with the node's newest snapshot, and warns unless it has reached that.
 pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
@@ -87,8 +86,8 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     }
 
     out.warn(format_args!(
-        "the database is behind the node's own snapshot, so that snapshot does not describe it: \
-         {ADVICE_IF_BEHIND}"
+        "the database is behind the node's own snapshot, so that snapshot does not describe it: {}",
+        advice_if_behind(&node.db)
     ));
     Ok(DatabaseState::Behind(format!(
         "its database is {position}, but its snapshot is from {boundary}"
@@ -111,8 +110,7 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
 fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseState> {
     if database.position.has_incomplete_history {
         out.warn(format_args!(
-            "the node lacks all older storage pools, and panics if one of them is extended: \
-             {ADVICE_IF_INCOMPLETE}"
+            "the node lacks earlier events, so {RISK_IF_INCOMPLETE}: {ADVICE_IF_INCOMPLETE}"
         ));
         return Some(DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}")));
     }
@@ -136,13 +134,18 @@ fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> Databas
         None => has_usual_name && kept.reached_in.is_some(),
     });
 
-    if was_read_here || (is_storage_path && has_remains_of_node(above)) {
-        out.warn(
-            "storage_path has no database, so the snapshots that are left there may not describe \
-             the node: check storage_path, or recover the node (docs/recovery.md, \"A lost \
-             database\")",
-        );
-        return DatabaseState::Behind("its database is missing".to_owned());
+    let contents = Contents::of(above);
+    if was_read_here || (is_storage_path && contents.is_of_node()) {
+        out.warn(format_args!(
+            "storage_path has no database that a node can open, so the snapshots there may not \
+             describe the node: {}",
+            Procedure::of(above)
+        ));
+        let cause = match contents {
+            Contents::WithoutCurrent => "its database has no file CURRENT",
+            _ => "its database is missing",
+        };
+        return DatabaseState::Behind(cause.to_owned());
     }
     if is_storage_path {
         out.warn("storage_path has no database, so only the snapshots there are judged");
@@ -161,20 +164,11 @@ pub(super) fn is_disk_emptied(args: &StatusArgs, error: &CliError) -> bool {
     }
 
     let dir = &args.installation.db;
-    let is_empty = dir.read_dir().is_ok() && names_in(dir).all(|name| name == "lost+found");
+    let contents = Contents::of(dir);
     let was_read = StateDir::find(args.state.clone()).is_ok_and(|state| {
         let key = resolved(&dir.join(SNAPSHOTS)).display().to_string();
         let records = state.load_records::<Kept>(&key);
         records.values().any(|kept| kept.reached_in.is_some())
     });
-    is_empty || was_read || has_remains_of_node(dir)
-}
-
-/// Whether `dir` has files that only a node, its own tool or a recovery leaves in a storage path.
-fn has_remains_of_node(dir: &Path) -> bool {
-    names_in(dir).any(|name| {
-        let is_of_node = ["events", "event_blob_writer", RestoreRecord::FILE].contains(&&*name);
-        let is_moved_aside = name.starts_with("broken-") || name.starts_with("wiped-");
-        is_of_node || is_moved_aside || is_rocksdb_file(&name)
-    })
+    contents == Contents::Empty || contents.is_of_node() || was_read
 }

@@ -11,6 +11,8 @@ use snapshot_store::{OpenError, OpenWarning};
 use crate::error::{Result, advice_on_corruption};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::output::{Meter, one_line};
+use crate::procedure::Procedure;
+use crate::storage_dir::Contents;
 
 /// The state of a database's files, as `--json` names it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -29,8 +31,8 @@ pub(crate) struct FilesCheck {
     /// The condition for people: `problem`, if there is one.
     pub(crate) text: String,
     pub(crate) problem: Option<String>,
-    /// The advice, if a repair solves the `problem`.
-    pub(crate) repair: Option<&'static str>,
+    /// The advice, if a repair may solve the `problem`.
+    pub(crate) repair: Option<String>,
     pub(crate) warnings: Vec<OpenWarning>,
     /// `Some` if the database is complete.
     pub(crate) complete: Option<Inspection>,
@@ -42,8 +44,15 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
         Ok(inspection) => inspection,
         Err(RestoreError::Open(error)) if error.is_verdict() => {
             let error: &OpenError = &error;
+            let repair = match error {
+                OpenError::NotADatabase { .. } if Contents::of(db) == Contents::WithoutCurrent => {
+                    Some(Procedure::of(db).to_string())
+                }
+                OpenError::UnrecoverableWal { .. } => Some(Procedure::of(db).to_string()),
+                _ => advice_on_corruption(error).map(str::to_owned),
+            };
             return Ok(FilesCheck {
-                repair: advice_on_corruption(error),
+                repair,
                 ..FilesCheck::new(FilesCondition::Damaged, "", Some(one_line(error)))
             });
         }

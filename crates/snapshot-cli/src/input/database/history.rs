@@ -11,8 +11,12 @@ use crate::error::CliError;
 pub(crate) const INCOMPLETE_HISTORY: &str =
     "has incomplete history: it started on an empty database after the first events had expired";
 
-pub(crate) const ADVICE_IF_INCOMPLETE: &str = "replace its tables with \
-    `bootstrap --replace-tables`, by the steps in docs/recovery.md, \"Incomplete history\"";
+/// No command reads enough to tell whether such an event has come, so none promises a start.
+pub(crate) const RISK_IF_INCOMPLETE: &str =
+    "it fails at every start once an event changes an older storage pool or one of its blobs";
+
+pub(crate) const ADVICE_IF_INCOMPLETE: &str = "replace its tables (docs/recovery.md, \
+    \"Incomplete history\") with `bootstrap --replace-tables`";
 
 /// Says why a node cannot run with this `row`. The row is evidence even after the node has caught
 /// up, when it no longer records its incomplete history.

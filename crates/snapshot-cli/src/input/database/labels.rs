@@ -9,12 +9,13 @@ use snapshot_file::labels::Labels;
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::advice_on_access;
 use crate::output::{Escaped, Output, one_line};
+use crate::storage_dir::has_database;
 
 /// A corrupt `BOUNDARY` file causes a warning. Fails if the file may be intact, but cannot be read
 /// or is newer than this release.
 pub(crate) fn read_labels(path: &Path, out: &mut Output) -> Result<Labels> {
     // Opening the database reports why `path` is not one.
-    if !path.join("CURRENT").exists() {
+    if !has_database(path) {
         return Ok(Labels::default());
     }
     let error = match Labels::read(path) {

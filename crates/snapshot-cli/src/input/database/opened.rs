@@ -27,6 +27,9 @@ use crate::interrupt::clean_up_on_signals;
 use crate::output::{Escaped, OUTPUT_DISK, Output, one_line};
 use crate::source::Summary;
 
+pub(crate) const TORN_TAIL_IS_IGNORED: &str =
+    "an incomplete last record of the WAL is ignored, as a node ignores it";
+
 /// A database that is read as a snapshot.
 pub(crate) struct Database {
     pub(crate) opened: snapshot_store::Database,
@@ -44,9 +47,6 @@ pub(crate) enum Access {
     ForSnapshot,
     /// The node may be running. The WAL is read once.
     Running,
-    /// As `Running`, for a database that is known not to be a copy. Its WAL is read as far as the
-    /// node reads it after a crash.
-    AsNode,
 }
 
 /// Opens the column families given and the state of the node. Prints the database's warnings, and
@@ -65,8 +65,7 @@ pub(crate) fn open_families(
     };
     // The hook's checkpoint has all rows in SST files, and its WAL may end within the next write.
     let is_from_hook = labels.record.is_some() && rocksdb_logs::is_checkpoint(path);
-    let expects_torn_tail =
-        (is_from_hook || access == Access::AsNode) && args.wal_recovery != WalMode::PointInTime;
+    let expects_torn_tail = is_from_hook && args.wal_recovery != WalMode::PointInTime;
     if expects_torn_tail {
         options.wal_recovery = WalRecovery::TolerateTornTail;
     }
@@ -89,7 +88,7 @@ pub(crate) fn open_families(
                 opener.with_node_state = false;
                 Ok(opener.open(&options, Replay::Wal, |_| {})?)
             }),
-            Access::Running | Access::AsNode => open_running(&opener, options.wal_recovery),
+            Access::Running => open_running(&opener, options.wal_recovery),
         }
     })?;
 
@@ -100,12 +99,7 @@ pub(crate) fn open_families(
             OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. }
         );
         if is_about_wal && expects_torn_tail {
-            out.note_once("an incomplete last record of the WAL is ignored, as a node ignores it");
-        } else if is_about_wal && access == Access::AsNode {
-            out.warn_once(format!(
-                "{name}: the WAL has a corrupt record, so the node loses all later writes when it \
-                 starts; the database is read without them"
-            ));
+            out.note_once(TORN_TAIL_IS_IGNORED);
         } else {
             out.warn_once(format!("{name}: {warning}"));
         }
@@ -118,9 +112,7 @@ pub(crate) fn open_families(
     match &position {
         Ok(position) => {
             // The commands for a running node say what this means for their result.
-            if position.has_incomplete_history
-                && !matches!(access, Access::Running | Access::AsNode)
-            {
+            if position.has_incomplete_history && access != Access::Running {
                 out.warn_once(format!(
                     "{name}: rows may be missing, because the node has incomplete history"
                 ));
@@ -138,7 +130,10 @@ pub(crate) fn open_families(
     Ok((opened, position.map_err(CliError::from)))
 }
 
-fn open_running(opener: &Opener<'_>, recovery: WalRecovery) -> Result<snapshot_store::Database> {
+pub(crate) fn open_running(
+    opener: &Opener<'_>,
+    recovery: WalRecovery,
+) -> Result<snapshot_store::Database> {
     // All logs are open at once, and a busy node can have more than the usual soft limit of 1,024.
     // If the limit cannot be raised and is too low, opening reports that.
     let mut limit = getrlimit(Resource::Nofile);

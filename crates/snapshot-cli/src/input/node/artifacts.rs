@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use snapshot_file::filesystem::parent;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::{BoundaryRecord, RestoreRecord};
 use snapshot_format::{Epoch, FormatVersion};
@@ -19,6 +20,7 @@ use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Input, InputPath, Request};
 use crate::output::Output;
+use crate::storage_dir::{Contents, has_database};
 
 /// The finished artifacts in `dir`. A snapshot replaces the checkpoint of its epoch.
 ///
@@ -27,8 +29,8 @@ pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
     require_no_backup(dir)?;
 
     // The node creates the directory at its first boundary.
-    let may_be_new = dir.ends_with(SNAPSHOTS) && dir.with_file_name("CURRENT").exists();
-    let is_database = dir.join("CURRENT").exists();
+    let may_be_new = dir.ends_with(SNAPSHOTS) && Contents::of(parent(dir)).is_database();
+    let is_database = has_database(dir);
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == ErrorKind::NotFound && may_be_new => {

@@ -1,15 +1,19 @@
-//! The database of a node that may be running, as `publish --config` and `status` read it.
+//! The database of a node that may be running, as `publish --config`, `status` and
+//! `bootstrap --if-absent` read it.
 
 use std::path::Path;
 
 use snapshot_file::position::Position;
 
-use crate::error::Result;
-use crate::output::Output;
+use crate::procedure::Procedure;
 
-/// The advice for a database that is behind a snapshot of its own node.
-pub(crate) const ADVICE_IF_BEHIND: &str = "if the database was lost, recover the node \
-    (docs/recovery.md, \"A lost database\"); if it is from a backup, let the node catch up";
+/// The advice for a database `db` that is behind a snapshot of its own node.
+pub(crate) fn advice_if_behind(db: &Path) -> String {
+    format!(
+        "if the database is from a backup, let the node catch up; otherwise {}",
+        Procedure::of(db)
+    )
+}
 
 /// The node's position, its marks of invalid blobs and its storage pools, from one pass over the
 /// WAL. It keeps files on the disk that the node deletes, so it should be dropped early.
@@ -22,65 +26,124 @@ pub(crate) struct NodeDatabase {
 impl NodeDatabase {
     /// Whether this build can read databases.
     pub(crate) const IS_SUPPORTED: bool = cfg!(feature = "database");
+}
 
-    #[cfg(feature = "database")]
-    pub(crate) fn open(db: &Path, out: &mut Output) -> Result<Self> {
-        use node_tables::ColumnFamily::{AggregateBlobInfo, StoragePoolInfo};
-        use snapshot_store::OpenError;
-        use snapshot_store::wal::WalError;
+#[cfg(feature = "database")]
+mod with_rocksdb {
+    use std::path::{Path, PathBuf};
 
-        use crate::args::{OpenArgs, WalMode};
-        use crate::input::{Access, Labels, open_families};
+    use node_tables::ColumnFamily::{self, AggregateBlobInfo, StoragePoolInfo};
+    use snapshot_store::wal::WalError;
+    use snapshot_store::{OpenError, OpenWarning, Opener, WalRecovery};
 
-        // Older nodes have no storage pools. Opening reports a manifest that cannot be read.
-        let mut families = vec![AggregateBlobInfo];
-        let manifest = rocksdb_logs::read_manifest(db);
-        if manifest.is_ok_and(|manifest| manifest.family(StoragePoolInfo.name()).is_some()) {
-            families.push(StoragePoolInfo);
+    use super::NodeDatabase;
+    use crate::error::{CliError, Result};
+    use crate::input::database::opened::{TORN_TAIL_IS_IGNORED, open_running};
+    use crate::input::history::describe_unknown_pool;
+    use crate::interrupt::clean_up_on_signals;
+    use crate::output::{Escaped, Meter, OUTPUT_DISK, Output};
+    use crate::procedure::Procedure;
+
+    impl NodeDatabase {
+        /// Reads the WAL as far as the node reads it after a crash, and prints the warnings.
+        pub(crate) fn open(db: &Path, out: &mut Output) -> Result<Self> {
+            let meter = out.meter();
+            let read = |recovery| Self::read(db, &[AggregateBlobInfo], recovery, meter);
+
+            // The second mode would also accept a missing log, which no crash explains.
+            let mut result = read(WalRecovery::TolerateTornTail);
+            let has_corrupt_record = result.as_ref().is_err_and(|error| {
+                matches!(
+                    error.cause(),
+                    Some(OpenError::Log(WalError::Damaged { .. }))
+                )
+            });
+            if has_corrupt_record {
+                result = read(WalRecovery::PointInTime);
+            }
+            let database = result.map_err(|error| with_procedure(error, db))?;
+
+            let name = Escaped(db.display());
+            for warning in database.opened.warnings() {
+                match warning {
+                    OpenWarning::DamagedWal { .. } if has_corrupt_record => out.warn_once(format!(
+                        "{name}: the WAL has a corrupt record, so the node loses all later writes \
+                         when it starts; the database is read without them"
+                    )),
+                    OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. } => {
+                        out.note_once(TORN_TAIL_IS_IGNORED);
+                    }
+                    _ => out.warn_once(format!("{name}: {warning}")),
+                }
+            }
+            Ok(database)
         }
 
-        let mut open = |wal_recovery| {
-            let args = OpenArgs {
-                wal_recovery,
-                ..OpenArgs::default()
-            };
-            open_families(
-                db,
-                &Labels::default(),
-                &families,
-                Access::AsNode,
-                &args,
-                out,
-            )
-        };
-        // The second mode would also accept a missing log, which no crash explains.
-        let (opened, position) =
-            open(WalMode::TolerateTornTail).or_else(|error| match error.cause() {
-                Some(OpenError::Log(WalError::Damaged { .. })) => open(WalMode::PointInTime),
-                _ => Err(error),
+        /// Opens the node's state, its storage pools and these `tables`. Fails if RocksDB would
+        /// refuse the node's logs.
+        pub(crate) fn read(
+            db: &Path,
+            tables: &[ColumnFamily],
+            recovery: WalRecovery,
+            meter: Meter,
+        ) -> Result<Self> {
+            // Older nodes have no storage pools. Opening reports a manifest that cannot be read.
+            let mut families = tables.to_vec();
+            let manifest = rocksdb_logs::read_manifest(db);
+            if manifest.is_ok_and(|manifest| manifest.family(StoragePoolInfo.name()).is_some()) {
+                families.push(StoragePoolInfo);
+            }
+
+            // Opening may create temporary directories.
+            clean_up_on_signals();
+            let opened = meter.stages(|progress| {
+                let opener = Opener {
+                    path: db,
+                    column_families: &families,
+                    with_node_state: true,
+                    spare: OUTPUT_DISK.get().map(PathBuf::as_path),
+                    progress,
+                };
+                open_running(&opener, recovery)
             })?;
-        Ok(Self {
-            position: position?,
-            opened,
-        })
+            opened.require_recoverable_wal()?;
+
+            let position = opened.position()?;
+            Ok(Self { position, opened })
+        }
+
+        /// Describes the extension of an unknown storage pool, if the database has one.
+        pub(crate) fn unknown_pool(&self) -> Option<String> {
+            Some(describe_unknown_pool(&self.opened.unknown_pool()?))
+        }
     }
 
-    #[cfg(not(feature = "database"))]
-    pub(crate) fn open(_: &Path, _: &mut Output) -> Result<Self> {
-        use crate::error::{CliError, FailureKind};
-
-        Err(CliError::not_built(FailureKind::Database, "read databases"))
+    /// Adds the way out if the WAL keeps the node from starting.
+    fn with_procedure(error: CliError, db: &Path) -> CliError {
+        match error.cause() {
+            Some(OpenError::AheadOfLogs { .. } | OpenError::UnrecoverableWal { .. }) => {
+                error.advise(Procedure::of(db).to_string())
+            }
+            _ => error,
+        }
     }
+}
 
-    /// Describes the extension of an unknown storage pool, if the database has one.
-    #[cfg(feature = "database")]
-    pub(crate) fn unknown_pool(&self) -> Option<String> {
-        let row = self.opened.unknown_pool()?;
-        Some(crate::input::history::describe_unknown_pool(&row))
-    }
+#[cfg(not(feature = "database"))]
+mod without_rocksdb {
+    use std::path::Path;
 
-    #[cfg(not(feature = "database"))]
-    pub(crate) const fn unknown_pool(&self) -> Option<String> {
-        None
+    use super::NodeDatabase;
+    use crate::error::{CliError, FailureKind, Result};
+    use crate::output::Output;
+
+    impl NodeDatabase {
+        pub(crate) fn open(_: &Path, _: &mut Output) -> Result<Self> {
+            Err(CliError::not_built(FailureKind::Database, "read databases"))
+        }
+
+        pub(crate) const fn unknown_pool(&self) -> Option<String> {
+            None
+        }
     }
 }

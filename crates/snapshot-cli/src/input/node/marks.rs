@@ -12,6 +12,7 @@ use snapshot_store::{Database, all_invalid_blobs};
 use super::database::NodeDatabase;
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::Output;
+use crate::procedure::Procedure;
 
 /// The marks that a node has for one epoch's snapshot.
 pub(crate) struct NodeMarks {
@@ -44,7 +45,10 @@ pub(crate) fn read(database: &NodeDatabase, boundary: Boundary, out: &Output) ->
 impl Gap {
     pub(crate) fn of(database: &Database) -> Result<Option<Self>> {
         let status = database.node_state().status()?;
-        if let Some(NodeStatus::RecoveryCatchUpWithIncompleteHistory { .. }) = status {
+        if status
+            .as_ref()
+            .is_some_and(NodeStatus::has_incomplete_history)
+        {
             return Ok(Some(Self::IncompleteHistory));
         }
         if lacks_marks(database.path()) {
@@ -91,8 +95,7 @@ pub(crate) fn require_reached(path: &Path, position: &Position, boundary: Bounda
         "the database {} is empty, or has lost its event cursor",
         path.display()
     );
-    Err(CliError::new(FailureKind::Database, message)
-        .advise("recover the node (docs/recovery.md, \"A lost database\")"))
+    Err(CliError::new(FailureKind::Database, message).advise(Procedure::of(path).to_string()))
 }
 
 pub(crate) fn not_reached(path: &Path, epoch: Epoch) -> CliError {

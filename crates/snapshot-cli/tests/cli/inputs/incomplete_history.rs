@@ -52,7 +52,7 @@ fn incomplete_history_is_named_by_every_command_and_repaired() {
 }
 
 #[test]
-fn incomplete_history_without_an_unknown_pool_lets_the_node_start() {
+fn incomplete_history_without_an_unknown_pool_is_a_warning_that_promises_no_start() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.put(
@@ -68,6 +68,10 @@ fn incomplete_history_without_an_unknown_pool_lets_the_node_start() {
         .stderr;
     assert!(
         stderr.starts_with("warning: ") && stderr.contains(CAUSE),
+        "{stderr}"
+    );
+    assert!(
+        stderr.contains("or one of its blobs") && !stderr.contains("can start"),
         "{stderr}"
     );
 

@@ -156,7 +156,16 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db"), repaired);
     host.succeeds(&format!("rm -r {other}"));
 
+    // The repaired tables pass a boundary in mode `checkpoint`. An older checkpoint must stay.
+    let later = "checkpoint_epoch_12 snapshot_epoch_12.bin snapshot_epoch_12.attestation.json";
+    host.succeeds(&format!(
+        "cd db/blob_info_snapshots; mkdir checkpoint_epoch_10 checkpoint_epoch_12; \
+         touch -d yesterday checkpoint_epoch_10; touch -d tomorrow {later}"
+    ));
     page.run(host, "Going back", 0);
+    host.succeeds(&format!(
+        "rmdir db/blob_info_snapshots/checkpoint_epoch_10; cd db/discarded; rm -r {later}"
+    ));
     // A second paste must not discard the database again.
     page.exits(2, host, "Going back", 0);
     assert_eq!(host.succeeds("files_in db/discarded"), repaired);

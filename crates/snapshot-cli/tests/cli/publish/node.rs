@@ -675,7 +675,7 @@ fn publish_config_changes_no_store_after_the_node_created_an_empty_database() {
     }
     drop(make_database(&node.path("db"), &ColumnFamily::ALL));
     node.run(&publish)
-        .refused(3, &["is empty", "A lost database"]);
+        .refused(3, &["is empty", "--replace-tables --dry-run"]);
     assert_eq!((node.catalog(), list()), before);
 
     // Nothing shows any more whether a restore has withdrawn the snapshot, so no store gets it.

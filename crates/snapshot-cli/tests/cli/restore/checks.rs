@@ -331,8 +331,12 @@ fn bootstrap_checks_the_age_with_any_proof() {
 fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
     let line = format!("{} --db db --if-absent", COMMANDS[1]);
     Site::new(&REPAIR).run("", &line).exits(0);
-    for prepare in [": > db/CURRENT", "rm db/MANIFEST-*", "rm db/*.sst"] {
-        (Site::new(&REPAIR).run(prepare, &line)).refused(3, &["cannot resume", "A lost database"]);
+    for (prepare, advice) in [
+        (": > db/CURRENT", "a newline to CURRENT"),
+        ("rm db/MANIFEST-*", "A lost database"),
+        ("rm db/*.sst", "A lost database"),
+    ] {
+        (Site::new(&REPAIR).run(prepare, &line)).refused(3, &["cannot resume", advice]);
     }
     let no_cursor = "\"$0\" restore \"$PWD/sealed.bin\" --db db > /dev/null";
     for (situation, prepare) in [

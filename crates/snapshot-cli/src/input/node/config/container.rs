@@ -13,6 +13,7 @@ use snapshot_file::filesystem::{is_mount_point, is_same_file};
 
 use super::yaml::Document;
 use crate::mount::resolved;
+use crate::storage_dir::has_database;
 
 /// The settings that name files without which the node does not start.
 const REQUIRED_FILES: [[&str; 2]; 3] = [
@@ -84,7 +85,7 @@ impl MovedFile {
         match self.counterpart_of(storage_path) {
             Some(other) if is_same_file(&other, storage_path) => false,
             _ if is_restored_but_unused(storage_path) => true,
-            Some(other) => is_empty || other.join("CURRENT").exists(),
+            Some(other) => is_empty || has_database(&other),
             None => is_empty && shared_with_container > shared_with_host,
         }
     }

@@ -1,0 +1,92 @@
+//! What a node's storage path holds, as far as the names of its files show.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use snapshot_file::RestoreRecord;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contents {
+    Database,
+    /// A restore of a new database is running, or was interrupted.
+    UnfinishedRestore,
+    /// A database that has its manifest, but has lost the file that names it.
+    WithoutCurrent,
+    /// Files that only a node, its own tool or a recovery leaves.
+    Remains,
+    Empty,
+    /// Nothing shows that a node has used this path, which may not even exist.
+    Unrelated,
+    /// The directory cannot be listed or entered, so it may hold a database.
+    Unreadable,
+}
+
+impl Contents {
+    pub(crate) fn of(dir: &Path) -> Self {
+        if has_database(dir) {
+            return Self::Database;
+        }
+        let names = match names_in(dir).map_err(|error| error.kind()) {
+            Ok(names) => names,
+            Err(ErrorKind::NotFound | ErrorKind::NotADirectory) => return Self::Unrelated,
+            Err(_) => return Self::Unreadable,
+        };
+
+        if dir.join("CURRENT").try_exists().is_err() {
+            Self::Unreadable
+        } else if names.iter().any(|name| name == RestoreRecord::WORKING) {
+            Self::UnfinishedRestore
+        } else if may_have_manifest(dir) {
+            Self::WithoutCurrent
+        } else if names.iter().any(|name| is_left_by_node(name)) {
+            Self::Remains
+        } else if names.iter().all(|name| name == "lost+found") {
+            Self::Empty
+        } else {
+            Self::Unrelated
+        }
+    }
+
+    /// Whether this is a database, or will be one again when `CURRENT` is rewritten.
+    pub(crate) const fn is_database(self) -> bool {
+        matches!(self, Self::Database | Self::WithoutCurrent)
+    }
+
+    /// Whether the files show that this is a node's storage path.
+    pub(crate) const fn is_of_node(self) -> bool {
+        !matches!(self, Self::Empty | Self::Unrelated | Self::Unreadable)
+    }
+}
+
+/// Whether RocksDB would take `dir` for an existing database, which may be corrupt.
+pub(crate) fn has_database(dir: &Path) -> bool {
+    dir.join("CURRENT").is_file()
+}
+
+/// False only if `dir` is known to have no manifest. A dangling symlink is not one.
+pub(crate) fn may_have_manifest(dir: &Path) -> bool {
+    let Ok(names) = names_in(dir) else {
+        return true;
+    };
+    let mut manifests = names.iter().filter(|name| name.starts_with("MANIFEST-"));
+    manifests.any(|name| dir.join(name).try_exists().unwrap_or(true))
+}
+
+/// Whether only RocksDB gives a file this name.
+pub(crate) fn is_rocksdb_file(name: &str) -> bool {
+    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    ["CURRENT", "IDENTITY", "MANIFEST-", "OPTIONS-"].contains(&stem) || name.ends_with(".sst")
+}
+
+fn is_left_by_node(name: &str) -> bool {
+    let is_of_node = ["events", "event_blob_writer", RestoreRecord::FILE].contains(&name);
+    let is_moved_aside = name.starts_with("broken-") || name.starts_with("wiped-");
+    is_of_node || is_moved_aside || is_rocksdb_file(name)
+}
+
+pub(crate) fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    fs::read_dir(dir)?
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+        .collect()
+}
