@@ -37,6 +37,8 @@ pub(crate) enum Action {
     Store,
     /// Flushes all memtables.
     Flush,
+    /// Flushes only the primary slivers, so that the present log is still needed.
+    FlushPrimary,
     /// Prints `ready`, and waits for a line or the end of standard input.
     Wait,
 }
@@ -225,6 +227,7 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
             }
             Action::Store => store_slivers(&mut tables)?,
             Flush => tables.flush(tables.families())?,
+            Action::FlushPrimary => tables.flush(&of_shard(0)[..1])?,
             Wait => {
                 println!("ready");
                 std::io::stdout().flush()?;

@@ -2,7 +2,10 @@
 //! turn. The campaign cannot find a fault that needs two of them.
 //!
 //! `step` draws the steps from a seed, `play` carries them out, and `rules` judges each one.
+//! `observe` asks RocksDB and the program about the directory, and `advice` checks the advice.
 
+mod advice;
+mod observe;
 mod play;
 mod rules;
 mod step;

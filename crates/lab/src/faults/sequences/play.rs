@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use nix::errno::Errno;
 use rocksdb::checkpoint::Checkpoint;
+use snapshot_file::SnapshotReader;
 
-use super::rules::{State, files_in, is_log, open_copy};
+use super::advice::replace_current;
+use super::observe::{files_in, is_log, open_copy, status};
+use super::rules::State;
 use super::step::{Mishap, MishapKind, Phase, Restore, Step};
 use crate::faults::interleave::{Action, run_node};
 use crate::faults::supervise::{Exit, Fault, ITSELF, Run, TIME_LIMIT};
@@ -42,10 +46,14 @@ impl Setting {
         };
 
         shrink(&worker.fixtures.dir.join("db"))?;
+        add_agreeing_snapshot(worker)?;
         reset(worker)?;
+        let first_state = State::observe(worker)?;
+        ensure!(first_state.status.is_ok(), "{:?}", first_state.status);
+
         let repair = format!("restore b.bin --db db {REPAIR} --keep-old");
         Ok(Self {
-            first_state: State::observe(worker)?,
+            first_state,
             restore_operations: count(&worker.fixtures.blob_snapshot, &repair)?,
             node_operations: count(ITSELF.as_ref(), "node db store")?,
         })
@@ -64,15 +72,38 @@ fn shrink(db: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Gives the worker a stopped node's database, and two snapshots.
+/// Gives the node of the fixtures a snapshot, and a reference with which `status` succeeds.
+fn add_agreeing_snapshot(worker: &Worker<'_>) -> Result<()> {
+    let fixtures = &worker.fixtures.dir;
+    let snapshot = fixtures.join("a.counted");
+    let epoch = SnapshotReader::open(&snapshot)?.header().epoch();
+    let own = fixtures.join("db").join(node_hook::DIRECTORY);
+    fs::create_dir_all(&own)?;
+    fs::copy(&snapshot, own.join(format!("snapshot_epoch_{epoch}.bin")))?;
+
+    let mut digest = Command::new(&worker.fixtures.blob_snapshot);
+    let output = digest
+        .args(["digest", "a.counted"])
+        .current_dir(fixtures)
+        .output()?;
+    Ok(fs::write(fixtures.join("reference"), output.stdout)?)
+}
+
+/// Gives the worker a stopped node's database, two snapshots, and the inputs of `status`.
 fn reset(worker: &Worker<'_>) -> Result<()> {
     let case = worker.case();
     crate::remove(&case)?;
     fs::create_dir(&case)?;
-    for name in ["db", "a.bin", "b.bin"] {
+    for name in ["db", "a.bin", "b.bin", "reference"] {
         crate::copy(&worker.fixtures.dir.join(name), &case.join(name), |_| false)?;
     }
-    Ok(())
+
+    crate::remove(&case.with_file_name("state"))?;
+    let config = format!(
+        "storage_path: {}\n",
+        case.canonicalize()?.join("db").display()
+    );
+    Ok(fs::write(case.with_file_name("node.yaml"), config)?)
 }
 
 pub(super) struct Player<'a> {
@@ -99,7 +130,13 @@ impl<'a> Player<'a> {
             Step::Node { flushes, mishap } => return self.node(flushes, mishap).map(Some),
             Step::Copy => self.copy()?,
             Step::Backup { is_read_only } => self.restore_backup(is_read_only, state)?,
-            Step::CorruptWal => self.corrupt_wal()?,
+            Step::CorruptWal => self.corrupt_wal(false)?,
+            Step::CorruptOlderWal { is_truncated } => {
+                self.corrupt_older_wal(is_truncated, state)?
+            }
+            Step::LoseCurrent { is_emptied } => {
+                replace_current(&self.db, is_emptied.then_some(""))?
+            }
             Step::Lose { tried_rocksdb } => self.lose(tried_rocksdb)?,
         }
         Ok(None)
@@ -197,12 +234,27 @@ impl<'a> Player<'a> {
         Ok(crate::remove(&backup)?)
     }
 
-    /// Overwrites some bytes in the middle of the newest log that has records.
-    fn corrupt_wal(&self) -> Result<()> {
+    fn corrupt_older_wal(&self, is_truncated: bool, state: &State) -> Result<()> {
+        if state.slivers.is_err() {
+            return Ok(());
+        }
+        self.worker
+            .run(ITSELF.as_ref(), "node db store flush-primary")?;
+        // A result that `status` has kept from before the damage must not hide it.
+        let _ = status(self.worker)?;
+        self.corrupt_wal(is_truncated)
+    }
+
+    /// Overwrites some bytes in the middle of the newest log that has records, or ends it there.
+    fn corrupt_wal(&self, is_truncated: bool) -> Result<()> {
         for file in files_in(&self.db)?.iter().rev() {
             let length = fs::metadata(file)?.len();
             if is_log(file) && length > 0 {
                 let log = File::options().write(true).open(file)?;
+                if is_truncated {
+                    // The exact middle may be the end of a record.
+                    return Ok(log.set_len(length / 2 + 100)?);
+                }
                 return Ok(log.write_all_at(b"XXXX", length / 2)?);
             }
         }

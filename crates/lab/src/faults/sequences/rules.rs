@@ -1,28 +1,20 @@
 //! The state of the directory between two steps, and the rules that each step must keep.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{fs, io};
+use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use nix::sys::signal::Signal;
-use rocksdb::IteratorMode;
 use snapshot_file::RestoreRecord;
 
+use super::advice;
+use super::observe::{Outcome, check_files, is_log, start_node, status};
 use super::step::{Restore, Step};
 use crate::faults::supervise::{Exit, Run};
 use crate::faults::worker::{Tree, Worker};
-use crate::node::families::Tuning;
-use crate::node::tables::Tables;
 
 const CURRENT: &str = "db/CURRENT";
 const KEPT: &str = "db.old/CURRENT";
-
-/// The result of running a program on the directory, or its error message.
-type Outcome<T> = Result<T, String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
@@ -32,6 +24,10 @@ pub(super) enum Rule {
     /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL, and
     /// a backup with an empty `LOG`.
     CheckAgrees,
+    /// `status` fails if no node starts on the database. A crash alone does not make it fail.
+    StatusAgrees,
+    /// No message advises discarding a database whose slivers a repair would keep.
+    AdviceKeepsSlivers,
     /// A restore without a mishap succeeds, if `check --files` has passed or there is no database.
     RestoreSucceeds,
     /// A dry run changes none of the database's files.
@@ -52,6 +48,9 @@ pub(super) struct State {
     pub(super) slivers: Outcome<BTreeSet<u64>>,
     /// The result of `check --files`.
     check: Outcome<()>,
+    pub(super) status: Outcome<()>,
+    /// The messages that break [`Rule::AdviceKeepsSlivers`].
+    wasteful_advice: Option<String>,
     /// Whether a step has corrupted the WAL, and neither a node nor a repair has dropped that part.
     pub(super) has_corrupt_wal: bool,
 }
@@ -62,6 +61,8 @@ impl State {
             tree: worker.tree()?,
             slivers: start_node(worker),
             check: check_files(worker)?,
+            status: status(worker)?,
+            wasteful_advice: None,
             has_corrupt_wal: false,
         })
     }
@@ -76,18 +77,24 @@ impl State {
         let is_seen_by_node = |path: &Path| {
             path.parent() == Some("db".as_ref()) && !path.ends_with(RestoreRecord::WORKING)
         };
-        let slivers = if tree.differences(&self.tree).any(is_seen_by_node) {
-            start_node(worker)
-        } else {
-            self.slivers.clone()
-        };
+        let is_changed_for_node = tree.differences(&self.tree).any(is_seen_by_node);
         let mut next = Self {
             tree,
-            slivers,
+            slivers: self.slivers.clone(),
             check: check_files(worker)?,
+            status: self.status.clone(),
+            wasteful_advice: None,
             has_corrupt_wal: false,
         };
-        let may_be_corrupt = self.has_corrupt_wal || matches!(step, Step::CorruptWal);
+        if is_changed_for_node {
+            next.slivers = start_node(worker);
+            next.status = status(worker)?;
+            let alarms = [&next.check, &next.status].map(|outcome| outcome.as_ref().err());
+            let alarms: Vec<&String> = alarms.into_iter().flatten().collect();
+            next.wasteful_advice = advice::find_wasteful(worker, &alarms)?;
+        }
+
+        let may_be_corrupt = self.has_corrupt_wal || step.corrupts_wal();
         next.has_corrupt_wal = may_be_corrupt && next.has_database() && next.check.is_err();
         Ok(next)
     }
@@ -128,75 +135,6 @@ fn is_own_log(path: &Path) -> bool {
     is_log(path) && path.parent() == Some("db".as_ref())
 }
 
-pub(super) fn is_log(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "log")
-}
-
-/// The files in `dir` without its directories, in the order of their names.
-pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() {
-            files.push(entry.path());
-        }
-    }
-    files.sort();
-    Ok(files)
-}
-
-/// Starts a node on a copy of the database, because a start changes the files.
-pub(super) fn open_copy(worker: &Worker<'_>) -> Result<Tables> {
-    let db = worker.case().join("db");
-    ensure!(db.join("CURRENT").exists(), "there is no database");
-    // Root could open the file anyway.
-    if let Ok(lock) = fs::metadata(db.join("LOCK")) {
-        let mode = lock.permissions().mode() & 0o777;
-        ensure!(mode & 0o600 == 0o600, "LOCK has the mode {mode:o}");
-    }
-
-    let copy = worker.case().with_file_name("node");
-    crate::remove(&copy)?;
-    fs::create_dir(&copy)?;
-    for file in files_in(&db)? {
-        fs::copy(&file, copy.join(file.strip_prefix(&db)?))?;
-    }
-    Tables::open(&copy, Tuning::uncompacted())
-}
-
-/// Runs `check --files`.
-fn check_files(worker: &Worker<'_>) -> Result<Outcome<()>> {
-    let mut command = Command::new(&worker.fixtures.blob_snapshot);
-    command.args(["check", "db", "--files"]);
-    let output = command.current_dir(worker.case()).output()?;
-    if output.status.success() {
-        return Ok(Ok(()));
-    }
-    let printed = [output.stdout, output.stderr].concat();
-    Ok(Err(String::from_utf8_lossy(&printed).trim().to_owned()))
-}
-
-fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
-    read_slivers(worker).map_err(|error| format!("{error:#}"))
-}
-
-fn read_slivers(worker: &Worker<'_>) -> Result<BTreeSet<u64>> {
-    let node = open_copy(worker)?;
-    let mut slivers = BTreeSet::new();
-    for name in node.families() {
-        if !name.ends_with("-slivers") {
-            continue;
-        }
-        let family = node.family(&name)?;
-        for row in node.database().iterator_cf(&family, IteratorMode::Start) {
-            let mut hasher = DefaultHasher::new();
-            (&name, row?).hash(&mut hasher);
-            slivers.insert(hasher.finish());
-        }
-    }
-    Ok(slivers)
-}
-
 /// The first rule that `step` has broken, with details. `ran` is the run of its program.
 pub(super) fn judge(
     step: &Step,
@@ -204,8 +142,9 @@ pub(super) fn judge(
     before: &State,
     after: &State,
 ) -> Option<(Rule, String)> {
-    let is_destructive = matches!(step, Step::CorruptWal | Step::Lose { .. });
-    if !is_destructive && let Ok(had) = &before.slivers {
+    if !step.is_destructive()
+        && let Ok(had) = &before.slivers
+    {
         match &after.slivers {
             Err(cause) => return Some((Rule::NodeStarts, cause.clone())),
             Ok(has) if !has.is_superset(had) => {
@@ -228,10 +167,28 @@ pub(super) fn judge(
         _ => {}
     }
 
+    if let Some(details) = judge_status(step, before, after) {
+        return Some((Rule::StatusAgrees, details));
+    }
+    if let Some(messages) = &after.wasteful_advice {
+        return Some((Rule::AdviceKeepsSlivers, messages.clone()));
+    }
+
     let (Step::Restore(restore), Some(ran)) = (step, ran) else {
         return None;
     };
     judge_restore(restore, ran, before, after)
+}
+
+fn judge_status(step: &Step, before: &State, after: &State) -> Option<String> {
+    let was_healthy = before.status.is_ok() && before.slivers.is_ok();
+    let has_only_run = was_healthy && matches!(step, Step::Node { .. }) && after.check.is_ok();
+    match (&after.status, &after.slivers) {
+        // Without any trace of a database, `status` judges the snapshots as copies.
+        (Ok(()), Err(cause)) if after.has_database() => Some(format!("it succeeds, but {cause}")),
+        (Err(cause), Ok(_)) if has_only_run => Some(format!("a node starts, but {cause}")),
+        _ => None,
+    }
 }
 
 fn judge_restore(

@@ -22,11 +22,27 @@ pub(super) enum Step {
     Backup { is_read_only: bool },
     /// The disk corrupts a record of the WAL.
     CorruptWal,
+    /// The node flushes one column family and stops. The disk then damages the log before that
+    /// flush, which the other column families still need.
+    CorruptOlderWal { is_truncated: bool },
+    /// The file `CURRENT` is emptied or deleted.
+    LoseCurrent { is_emptied: bool },
     /// The database's files are moved aside, as in "A lost database" in `docs/recovery.md`.
     Lose {
         /// Whether the operator has tried RocksDB's own repair first, which leaves `lost/`.
         tried_rocksdb: bool,
     },
+}
+
+impl Step {
+    pub(super) const fn corrupts_wal(&self) -> bool {
+        matches!(self, Self::CorruptWal | Self::CorruptOlderWal { .. })
+    }
+
+    /// Whether the step itself may lose slivers, or keep a node from starting.
+    pub(super) const fn is_destructive(&self) -> bool {
+        self.corrupts_wal() || matches!(self, Self::Lose { .. } | Self::LoseCurrent { .. })
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +137,25 @@ pub(super) fn sequence(seed: u64) -> Vec<Step> {
             }
         }
     }
+    steps.extend(ending(rng));
     steps
+}
+
+/// Some sequences end in a state where the operator depends on advice.
+fn ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
+    match rng.random_range(0..8) {
+        0 => vec![Step::CorruptOlderWal {
+            is_truncated: rng.random(),
+        }],
+        1 => vec![Step::LoseCurrent {
+            is_emptied: rng.random(),
+        }],
+        2 => {
+            let tried_rocksdb = false;
+            vec![Step::Lose { tried_rocksdb }, node(rng)]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// A restore that has a mishap with this `probability`.

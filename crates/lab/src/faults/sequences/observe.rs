@@ -1,0 +1,98 @@
+//! Asks RocksDB and the program about a database, without changing it.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use anyhow::{Result, ensure};
+use rocksdb::IteratorMode;
+
+use crate::faults::worker::Worker;
+use crate::node::families::Tuning;
+use crate::node::tables::Tables;
+
+/// The result of running a program on the directory, or its error message.
+pub(super) type Outcome<T> = Result<T, String>;
+
+pub(super) fn is_log(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "log")
+}
+
+/// The files in `dir` without its directories, in the order of their names.
+pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_file() {
+            files.push(entry.path());
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Starts a node on a copy of the database, because a start changes the files.
+pub(super) fn open_copy(worker: &Worker<'_>) -> Result<Tables> {
+    let db = worker.case().join("db");
+    ensure!(db.join("CURRENT").exists(), "there is no database");
+    // Root could open the file anyway.
+    if let Ok(lock) = fs::metadata(db.join("LOCK")) {
+        let mode = lock.permissions().mode() & 0o777;
+        ensure!(mode & 0o600 == 0o600, "LOCK has the mode {mode:o}");
+    }
+
+    let copy = worker.case().with_file_name("node");
+    crate::remove(&copy)?;
+    fs::create_dir(&copy)?;
+    for file in files_in(&db)? {
+        fs::copy(&file, copy.join(file.strip_prefix(&db)?))?;
+    }
+    Tables::open(&copy, Tuning::uncompacted())
+}
+
+pub(super) fn check_files(worker: &Worker<'_>) -> Result<Outcome<()>> {
+    ask(worker, "check db --files")
+}
+
+/// Runs `status`, whose state lasts for the whole sequence.
+pub(super) fn status(worker: &Worker<'_>) -> Result<Outcome<()>> {
+    let line = "status --config ../node.yaml --reference reference --state ../state --n-shards 10";
+    ask(worker, line)
+}
+
+/// Runs the program with the arguments in `line`.
+pub(super) fn ask(worker: &Worker<'_>, line: &str) -> Result<Outcome<()>> {
+    let mut command = Command::new(&worker.fixtures.blob_snapshot);
+    command.args(line.split(' '));
+    let output = command.current_dir(worker.case()).output()?;
+    if output.status.success() {
+        return Ok(Ok(()));
+    }
+    let printed = [output.stdout, output.stderr].concat();
+    Ok(Err(String::from_utf8_lossy(&printed).trim().to_owned()))
+}
+
+pub(super) fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
+    open_copy(worker)
+        .and_then(|node| read_slivers(&node))
+        .map_err(|error| format!("{error:#}"))
+}
+
+pub(super) fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {
+    let mut slivers = BTreeSet::new();
+    for name in node.families() {
+        if !name.ends_with("-slivers") {
+            continue;
+        }
+        let family = node.family(&name)?;
+        for row in node.database().iterator_cf(&family, IteratorMode::Start) {
+            let mut hasher = DefaultHasher::new();
+            (&name, row?).hash(&mut hasher);
+            slivers.insert(hasher.finish());
+        }
+    }
+    Ok(slivers)
+}
