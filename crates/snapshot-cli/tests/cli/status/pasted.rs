@@ -166,6 +166,7 @@ fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_o
         ("11,OTHER,4679", "differs"),
         ("11 OTHER until epoch 12", "differs"),
         ("Staking Node: 11 OTHER 4679", "differs"),
+        ("name epoch id\nnode 3 OTHER 11", "differs"),
         ("10,OTHER,4679", "pending"),
         ("11 OWN\n13,OTHER,3", "behind"),
         ("11 OWN\n3,OTHER,4679\n3 9 OTHER", "agrees"),

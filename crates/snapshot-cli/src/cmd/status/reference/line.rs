@@ -287,7 +287,7 @@ fn find_epochs(line: &str, words: &[&str], column: Option<usize>) -> Epochs {
     let labeled = labeled_epochs(words);
     let cell = column.and_then(|column| cells(line).nth(column));
     let in_column = cell
-        .filter(|cell| could_be_epoch(line, cell))
+        .filter(|cell| could_be_epoch(line, cell) && is_plain(line, cell))
         .and_then(parse_epoch);
 
     // Any text has columns between its spaces, so there a label shows that it may not be a row.
