@@ -15,13 +15,14 @@ use std::path::{Path, PathBuf};
 
 use snapshot_file::compression::{self, Foreign};
 use snapshot_file::filesystem::parent;
-use snapshot_file::{ReadError, VerifyError, backup_repository};
+use snapshot_file::{BoundaryRecord, ReadError, VerifyError, backup_repository};
 use snapshot_format::limits::MAGIC;
 use snapshot_format::{DecodeError, InvalidBlobs};
 use snapshot_trust::plain_text;
 use zeroize::Zeroizing;
 
 pub(crate) use self::remote::Link;
+use crate::command_line::cited;
 use crate::hint::{Advice, decompress, quoted_path};
 
 /// The number of bytes that are examined. A node's configuration has about 10 KiB.
@@ -407,10 +408,16 @@ impl WrongKind {
                  restored directory"
                     .to_owned(),
             ),
-            FileKind::Database if self.needed == FileKind::Snapshot => Some(format!(
-                "`blob-snapshot create {path}` writes its snapshot, and \
-                 `blob-snapshot digest {path}` prints its digest"
-            )),
+            FileKind::Database if self.needed == FileKind::Snapshot => {
+                // Only a counted file has the digest and the blob ID that the node logs.
+                let has_cursor = matches!(BoundaryRecord::read_versioned(&self.path), Ok(Some(_)));
+                let framing = if has_cursor { " --framing counted" } else { "" };
+                Some(format!(
+                    "write its snapshot with {}, or print its digest with {}",
+                    cited(&format!("blob-snapshot create {path}{framing}")),
+                    cited(&format!("blob-snapshot digest {path}"))
+                ))
+            }
             _ => None,
         }
     }

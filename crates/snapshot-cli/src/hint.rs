@@ -188,6 +188,15 @@ pub(crate) fn advice_on_shards(shards: ShardCount, usual: &str) -> String {
     format!("--n-shards {shards} may be wrong: omit it for Mainnet and Testnet")
 }
 
+/// The command that prints the blob ID of `path`.
+pub(crate) fn blob_id_command(path: &Path, shards: ShardCount) -> String {
+    let command = format!("blob-snapshot blob-id {}", quoted_path(path));
+    if shards == ShardCount::MAINNET {
+        return command;
+    }
+    format!("{command} --n-shards {shards}")
+}
+
 pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
     let Difference { expected, got, .. } = difference;
     match difference.field {

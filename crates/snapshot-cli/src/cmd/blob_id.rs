@@ -1,5 +1,8 @@
 //! `blob-id`: prints the ID that files have as blobs on Walrus.
 
+#[cfg(feature = "database")]
+mod checkpoint;
+
 use clap::{Args, ValueHint};
 use serde::Serialize;
 use serde_json::json;
@@ -8,6 +11,7 @@ use snapshot_trust::{BlobMetadata, RootHash, ShardCount};
 
 use crate::decimal;
 use crate::error::{CliError, Result, with_exit_codes};
+use crate::file_kind::FileKind;
 use crate::input::{Blob, Bytes, InputPath, shards};
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath};
 use crate::short_help::ShortHelp as _;
@@ -19,19 +23,23 @@ pub(crate) const HELP: &str = with_exit_codes!(
      any kind. A file that is compressed ",
     "with Zstandard is decompressed first, because nodes store snapshots uncompressed.\n",
     "\n",
-    "Temporary files take up to 1.5 times the size of the file, in TMPDIR or /tmp.\n",
+    "For a checkpoint that the hook took, the ID is the one that its node logs and votes for. Equal \
+     IDs mean equal bytes, so this is the line to compare between machines.\n",
+    "\n",
+    "Temporary files take up to 1.5 times the size of the file, or 2.5 times the size of a \
+     checkpoint's snapshot, in TMPDIR or /tmp.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot blob-id snapshot_epoch_11.bin\n",
     "  blob-snapshot blob-id snapshot_epoch_11.chunk-*.bin\n",
-    "  blob-snapshot create checkpoint_epoch_11 -o - | blob-snapshot blob-id -"
+    "  blob-snapshot blob-id checkpoint_epoch_11"
 );
 
 #[derive(Debug, Args)]
 pub(crate) struct BlobIdArgs {
-    /// Files; use - for standard input
+    /// Files or checkpoints; use - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = ValueHint::AnyPath)]
-    #[arg(short_help = "Files")]
+    #[arg(short_help = "Files or checkpoints")]
     files: Vec<InputPath>,
     /// Number of shards of the Walrus network, on which blob IDs depend
     #[arg(long, value_name = "N", default_value = "1000", value_parser = shards())]
@@ -99,6 +107,23 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
 }
 
 fn encode(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<BlobMetadata> {
+    let metadata = open(args, source, out)?.encode(args.n_shards, out.meter())?;
+    if let Some(output) = &args.metadata {
+        output.write_whole(&metadata.to_bytes(), args.force, out)?;
+    }
+    Ok(metadata)
+}
+
+fn open(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<Blob> {
+    if let InputPath::Database(path) = source
+        && FileKind::of(path) == Some(FileKind::Database)
+    {
+        #[cfg(feature = "database")]
+        return checkpoint::snapshot_of(source, args.n_shards, out);
+        #[cfg(not(feature = "database"))]
+        return Err(CliError::database_not_built(path));
+    }
+
     let bytes = if args.as_is {
         Bytes::AsIs
     } else {
@@ -112,10 +137,5 @@ fn encode(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<Blo
             Escaped(source.name())
         ));
     }
-
-    let metadata = blob.encode(args.n_shards, out.meter())?;
-    if let Some(output) = &args.metadata {
-        output.write_whole(&metadata.to_bytes(), args.force, out)?;
-    }
-    Ok(metadata)
+    Ok(blob)
 }

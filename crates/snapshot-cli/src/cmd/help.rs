@@ -18,11 +18,18 @@ const EVERYDAY: Group = Group {
 const OTHER_GROUPS: [Group; 5] = [
     Group {
         title: "Checkpoints and databases",
-        names: &["create", "restore", "check", "invalid-blobs"],
+        names: &["create", "restore", "check", "invalid-blobs", "bench"],
     },
     Group {
         title: "Compare snapshots",
-        names: &["verify", "digest", "diff", "compare", "fingerprint"],
+        names: &[
+            "verify",
+            "blob-id",
+            "digest",
+            "diff",
+            "compare",
+            "fingerprint",
+        ],
     },
     Group {
         title: "Inspect and convert files",
@@ -32,11 +39,11 @@ const OTHER_GROUPS: [Group; 5] = [
     },
     Group {
         title: "Stores and certificates",
-        names: &["fetch", "prune", "blob-id", "attest", "certify"],
+        names: &["fetch", "prune", "attest", "certify"],
     },
     Group {
         title: "Other",
-        names: &["bench", "completions", "man"],
+        names: &["completions", "man"],
     },
 ];
 

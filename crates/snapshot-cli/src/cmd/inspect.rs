@@ -16,8 +16,10 @@ use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
 
+use crate::command_line::cited;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
+use crate::hint::blob_id_command;
 use crate::input::{
     InputArgs, InputPath, LIST_DIGEST, Proof, Purpose, blob_id, note_unproven, read_if_list, shards,
 };
@@ -86,10 +88,15 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     }
 
     if args.blob_id && matches!(source, InputPath::Database(_)) {
-        return Err(CliError::usage(
-            "a database has no blob ID: run `blob-snapshot create`, then inspect the snapshot file",
-        )
-        .or_wrong_kind(WrongKind::of_location(source.path(), FileKind::Snapshot)));
+        let command = blob_id_command(source.path(), args.n_shards);
+        return Err(
+            CliError::usage("--blob-id needs a snapshot file, not a database")
+                .advise(format!(
+                    "for the ID that a checkpoint's node votes for, run {}",
+                    cited(&command)
+                ))
+                .or_wrong_kind(WrongKind::of_location(source.path(), FileKind::Snapshot)),
+        );
     }
     if let Some(list) = read_if_list(source)? {
         if args.blob_id {

@@ -51,6 +51,7 @@ const HELP: &str = with_exit_codes!(
     "  blob-snapshot status\n",
     "  blob-snapshot bootstrap --config walrus-node.yaml\n",
     "  blob-snapshot publish --config walrus-node.yaml --to /srv/snapshots\n",
+    "  blob-snapshot compare node-a/checkpoint_epoch_11 node-b/checkpoint_epoch_11\n",
     "\n",
     "For the options and examples of a command, run: blob-snapshot <COMMAND> --help"
 );
@@ -141,7 +142,7 @@ pub(crate) enum Command {
     /// Show the rows that differ between two snapshots, and likely causes
     #[command(after_help = diff::HELP)]
     Diff(diff::DiffArgs),
-    /// Compute the Walrus blob ID of a file
+    /// Compute the Walrus blob ID of a file or checkpoint
     #[command(after_help = blob_id::HELP)]
     BlobId(blob_id::BlobIdArgs),
     /// Sign a statement about a snapshot with your node's key

@@ -159,6 +159,12 @@ impl CliError {
         Self::new(kind, message)
     }
 
+    #[cfg(not(feature = "database"))]
+    pub(crate) fn database_not_built(path: &Path) -> Self {
+        Self::not_built(FailureKind::Database, "support databases")
+            .context(format_args!("cannot read {}", path.display()))
+    }
+
     pub(crate) fn stdout(cause: io::Error) -> Self {
         Self::new(FailureKind::Output, cause).context("cannot write to standard output")
     }

@@ -18,6 +18,8 @@ mod procedure;
 mod real_causes;
 #[cfg(feature = "database")]
 mod resolution;
+#[cfg(feature = "database")]
+mod same_answer;
 mod same_node;
 #[cfg(feature = "database")]
 mod unusable_databases;

@@ -36,6 +36,9 @@ use crate::short_help::ShortHelp as _;
 const MARGIN: u64 = 16 << 20;
 
 pub(crate) const HELP: &str = with_exit_codes!(
+    "To get the size and file digest that the node logs, add --framing counted. The default is a \
+     sealed file, which has the same rows in other bytes.\n",
+    "\n",
     "Temporary files are created next to the output, next to the node's database or in $TMPDIR, \
      whichever has enough space first, and are deleted at the end. They are never inside a \
      database, and leave 1 GiB of its disk free (10% of a small disk). The result says if they are \
@@ -43,7 +46,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "The database may be read from the page cache: run twice for stable results.\n",
     "\n",
     "Examples:\n",
-    "  blob-snapshot bench /data/checkpoint_epoch_11\n",
+    "  blob-snapshot bench /data/checkpoint_epoch_11 --framing counted\n",
     "  blob-snapshot bench checkpoint_epoch_11 --zstd-levels 1,19 --skip-bulk-load"
 );
 

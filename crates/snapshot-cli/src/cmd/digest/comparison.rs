@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use snapshot_format::Epoch;
 use snapshot_tools::groups::{by_epoch, by_key, largest_first};
+use snapshot_tools::header::HeaderField;
 
 use super::report::InputReport;
 use crate::error::CliError;
@@ -54,10 +55,39 @@ pub(super) fn compare_rows(inputs: &[&InputReport], out: &mut Output) -> Vec<Cli
                 differences.extend(compare_at_same_event(&version.members, |snapshots| {
                     compare_contents(snapshots, epoch.key)
                 }));
+                for same_rows in by_key(version.members, |input| input.digest.clone()) {
+                    out.warn_all(describe_different_cursors(&same_rows.members, epoch.key));
+                }
             }
         }
     }
     differences
+}
+
+/// Says that snapshots with the `same_rows` have different event cursors; `None` if the known
+/// cursors are equal.
+fn describe_different_cursors(same_rows: &[&InputReport], epoch: Option<Epoch>) -> Option<String> {
+    for field in [HeaderField::EventId, HeaderField::NextEventIndex] {
+        let known = same_rows
+            .iter()
+            .filter_map(|input| Some((input.header_field(field)?, Escaped(&input.path))));
+        let groups = by_key(known, |(value, _)| value.clone());
+        if groups.len() < 2 {
+            continue;
+        }
+
+        let values = groups.iter().map(|group| {
+            let names = joined(group.members.iter().map(|(_, name)| name), " and ");
+            format!("{} in {names}", group.key)
+        });
+        return Some(format!(
+            "the rows{} are equal, but the event cursors differ, so these nodes write different \
+             files: {field} is {}",
+            of_epoch(epoch),
+            joined(values, ", ")
+        ));
+    }
+    None
 }
 
 /// Calls `compare` for each group of `inputs` that are at the same event. Several groups are an

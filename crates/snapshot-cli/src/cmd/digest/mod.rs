@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{ContentDigest, ContentHasher, FormatVersion};
+use snapshot_format::{ContentDigest, ContentHasher, FormatVersion, Framing};
 use snapshot_tools::header::{HeaderFacts, Origin};
 
 use self::comparison::{compare_files, compare_lists, compare_rows};
@@ -36,7 +36,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
      is the same for a checkpoint ",
     "and for files of either framing, with or without an event cursor. Exit code 1 means that rows \
      or epochs ",
-    "differ.\n",
+    "differ. Equal rows with different event cursors cause a warning.\n",
     "\n",
     "The content digest also depends on the format version. A database that records none gets the \
      version of the inputs that it is ",
@@ -45,7 +45,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "\n",
     "With --files, each line is a file digest and the path, and only files of the same framing and \
      epoch are ",
-    "compared. For a database, that is the file that `create` would write with the same options.\n",
+    "compared. For a database, that is the file that `create` would write with the same options. \
+     Next to counted files, which nodes write, a checkpoint that records its event cursor is \
+     counted too, unless --framing or a sealed file of its epoch is given.\n",
     "\n",
     "For a list of invalid blobs, the digest of the list is printed in place of the content \
      digest.\n",
@@ -56,6 +58,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "Examples:\n",
     "  blob-snapshot digest snapshot_epoch_11.bin\n",
     "  blob-snapshot digest node-a/checkpoint_epoch_11 node-b/snapshot_epoch_11.bin\n",
+    "  blob-snapshot digest --files checkpoint_epoch_11 snapshot_epoch_11.bin\n",
     "  blob-snapshot digest --files epoch_11.bin --expect-digest 0123456789abcdef\n",
     "  blob-snapshot join epoch_11.chunk-*.bin --output - | blob-snapshot digest -"
 );
@@ -104,7 +107,9 @@ fn read_all(
 ) -> Result<Vec<InputReport>> {
     let sources = &args.inputs.sources;
     let expect = &args.expect;
-    let purpose = if args.files || expect.expect_digest.is_some() || expect.expect_epoch.is_some() {
+    let purpose = if args.files {
+        Purpose::CompareFiles
+    } else if expect.expect_digest.is_some() || expect.expect_epoch.is_some() {
         Purpose::DescribeFile
     } else {
         Purpose::CompareRows
@@ -167,6 +172,14 @@ fn read_input(
         && is_database
     {
         summary = without_cursor;
+    }
+
+    let misses_file_digest = args
+        .expect
+        .expect_digest
+        .is_some_and(|expected| expected != summary.digest);
+    if misses_file_digest && is_database && summary.header.framing() == Framing::Sealed {
+        out.note_once("to compare with the digest that a node logs, add --framing counted");
     }
 
     let mismatches = args.expect.differences(&name, &summary);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, InvalidBlobs};
+use snapshot_tools::header::HeaderField;
 
 use crate::input::{InputPath, ListReport, Moment};
 use crate::output::{Escaped, SnapshotReport};
@@ -64,6 +65,15 @@ impl InputReport {
 
     pub(super) fn version(&self) -> Option<FormatVersion> {
         self.snapshot.map(|snapshot| snapshot.version)
+    }
+
+    /// The value of `field`, if the input has a header in which it is known.
+    pub(super) fn header_field(&self, field: HeaderField) -> Option<String> {
+        let fields = self.snapshot?.versioned_header().fields();
+        let (_, value) = fields
+            .into_iter()
+            .find(|(name, _)| *name == field.as_str())?;
+        value
     }
 
     /// The input's line: the digest, the file digest, the epoch and the path. With `--files`, the

@@ -5,6 +5,7 @@
 //! several passes, and must not be a stream.
 
 use std::fmt::Display;
+use std::mem;
 
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{Epoch, Framing, Header, Item, SealedHeader, Versioned};
@@ -87,9 +88,10 @@ pub(crate) fn diff_rows(
 
     // Both sides advance together, so only the progress of side A is shown.
     let hidden_progress = cancellable_progress();
+    let mut statistics: Sides<Statistics> = Sides::default();
     let (read, compared) = side_by_side(
-        |rows| send_rows(a, order, progress, rows),
-        |rows| send_rows(b, order, &hidden_progress, rows),
+        |rows| send_rows(a, order, progress, rows, &mut statistics.a),
+        |rows| send_rows(b, order, &hidden_progress, rows, &mut statistics.b),
         |rows_a, rows_b| comparison.run(rows_a, rows_b, &mut on_event),
     )
     .map_err(|error| {
@@ -132,7 +134,7 @@ pub(crate) fn diff_rows(
             a: inputs.a.is_node_database(),
             b: inputs.b.is_node_database(),
         },
-        outdated: outdated(&mut inputs, &differences, progress)?,
+        outdated: outdated(&mut inputs, statistics, &differences, progress)?,
         snapshots,
         differences,
     })
@@ -196,6 +198,7 @@ impl Comparison {
 /// in every epoch, so the last registration shows the input's real age.
 fn outdated(
     inputs: &mut Sides<&mut Input>,
+    mut stream_statistics: Sides<Statistics>,
     differences: &VersionedSummary,
     progress: &Progress,
 ) -> Result<Sides<Option<Epoch>>> {
@@ -204,31 +207,28 @@ fn outdated(
         let Cause::CollectionDisabled { side, epoch, .. } = cause else {
             continue;
         };
-        if inputs[side].is_stream() {
-            continue;
+        let mut statistics = mem::take(&mut stream_statistics[side]);
+        if !inputs[side].is_stream() {
+            inputs[side].read(Hashing::File, progress, |item| statistics.item(&item))?;
         }
 
         // A snapshot is taken at the start of its epoch, so its last registration is normally from
         // the epoch before.
         let is_too_old =
             |last: &Epoch| epoch.is_some_and(|epoch| last.0.saturating_add(1) < epoch.0);
-        outdated[side] = last_registration(inputs[side], progress)?.filter(is_too_old);
+        outdated[side] = last_registration(statistics).filter(is_too_old);
     }
     Ok(outdated)
 }
 
-/// Reads `input` again, for the last epoch in which one of its rows was registered.
-fn last_registration(input: &mut Input, progress: &Progress) -> Result<Option<Epoch>> {
-    let mut statistics = Statistics::default();
-    input.read(Hashing::File, progress, |item| statistics.item(&item))?;
-
+/// The last epoch in which a row was registered.
+fn last_registration(statistics: Statistics) -> Option<Epoch> {
     let tables = statistics.finish_versioned();
-    let last = tables
+    tables
         .iter()
         .filter_map(|(_, table)| table.registered_epoch)
         .map(|epochs| epochs.max)
-        .max();
-    Ok(last)
+        .max()
 }
 
 /// The error of inputs that are sound, and cannot be compared for another reason.
@@ -240,17 +240,27 @@ pub(crate) fn not_comparable(why: impl Display) -> CliError {
 }
 
 /// Reads an input as often as it takes to send its tables in the order of the framing `order`.
+///
+/// Few comparisons need statistics, but a stream cannot be read again for them. So only a stream
+/// fills `stream_statistics`.
 fn send_rows(
     input: &mut Input,
     order: Framing,
     progress: &Progress,
     mut rows: RowSender,
+    stream_statistics: &mut Statistics,
 ) -> Result<Summary> {
+    let is_stream = input.is_stream();
     let passes = passes(input.framing, order);
     let mut first_reading: Option<Summary> = None;
     for (index, tables) in passes.iter().enumerate() {
         let is_last_pass = index + 1 == passes.len();
-        let on_item = |item: Item<'_>| rows.item(&item, tables, is_last_pass);
+        let on_item = |item: Item<'_>| {
+            if is_stream {
+                stream_statistics.item(&item);
+            }
+            rows.item(&item, tables, is_last_pass);
+        };
         match &first_reading {
             None => first_reading = Some(input.read(Hashing::FileAndContent, progress, on_item)?),
             Some(first) => {

@@ -8,11 +8,12 @@ use std::path::Path;
 use snapshot_file::BoundaryRecord;
 use snapshot_file::labels::Labels;
 use snapshot_file::position::{Boundary, Position};
-use snapshot_format::{FormatVersion, Header, SectionId};
+use snapshot_format::{FormatVersion, Framing, Header, SectionId};
 
 use super::header::{CursorArgs, HeaderArgs};
 use super::moment::Moment;
 use crate::error::{CliError, FailureKind, Result};
+use crate::hint::Advice;
 use crate::output::{Escaped, added_sections, joined};
 
 /// The source of an epoch, an event cursor or a format version.
@@ -36,6 +37,8 @@ pub(crate) enum Purpose {
     PrintRows,
     /// The result has a file digest, which covers the header.
     DescribeFile,
+    /// As `DescribeFile`, and that digest is compared with the digests of the other inputs.
+    CompareFiles,
     WriteFile,
 }
 
@@ -47,6 +50,9 @@ pub(crate) struct Request {
     pub(crate) selected: Option<FormatVersion>,
     /// The newest version that the other inputs have or record.
     pub(crate) others: Option<FormatVersion>,
+    /// Whether a checkpoint stands for the counted file that its node writes. That needs a recorded
+    /// event cursor, and no option that asks for another header.
+    pub(crate) prefers_counted: bool,
 }
 
 impl Request {
@@ -84,6 +90,12 @@ pub(crate) fn resolve(labels: Labels, request: &Request) -> Result<Resolved> {
     let (cursor, cursor_basis) = choose(given_cursor, recorded_cursor, None);
     options.cursor = cursor;
 
+    let has_nodes_header =
+        cursor_basis == Basis::Recorded && options.prev_snapshot_blob_id.is_none();
+    if request.prefers_counted && has_nodes_header {
+        options.framing.get_or_insert(Framing::Counted);
+    }
+
     // Selecting a table gives its version, but never lowers a recorded one.
     let selected = request.selected.and(request.selected.max(labels.version));
     let given_version = options.format_version.or(selected);
@@ -119,7 +131,9 @@ impl Resolved {
         if self.version_basis == Basis::Unknown || prints_all_rows {
             notes.extend(describe_omitted_sections(self.version));
         }
-        if self.epoch_basis == Basis::Unknown && self.purpose == Purpose::DescribeFile {
+        let prints_file_digest =
+            matches!(self.purpose, Purpose::DescribeFile | Purpose::CompareFiles);
+        if self.epoch_basis == Basis::Unknown && prints_file_digest {
             let note = "without --epoch, a database that is not a checkpoint gets the \
                 placeholder epoch 0, which does not affect its content digest";
             notes.push(note.to_owned());
@@ -182,10 +196,11 @@ impl Resolved {
                 "{name} is not at the start of epoch {epoch}, so its snapshot would have a false \
                  header"
             );
-            return Err(CliError::new(FailureKind::Database, message).advise(
-                "use an untouched checkpoint; to write these rows for a comparison, pass --epoch \
-                 and --next-event-index 0",
+            let advice = Advice::from("use an untouched checkpoint").and(Advice::with(
+                "next-event-index",
+                "to write these rows for a comparison, pass --epoch and --next-event-index 0",
             ));
+            return Err(CliError::new(FailureKind::Database, message).advise(advice));
         }
 
         let mut warnings = Vec::new();

@@ -6,7 +6,6 @@
 
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek as _, Write};
-use std::mem;
 use std::path::Path;
 
 use snapshot_file::compression::Transport;
@@ -45,6 +44,8 @@ pub(crate) struct Input {
     pub(crate) version: FormatVersion,
     /// Whether the input begins as a JSON object does, which no snapshot does.
     pub(crate) is_json: bool,
+    /// The header of a stream, which is gone once the stream has been read.
+    stream_header: Option<Versioned<Header>>,
 }
 
 /// Where the bytes of an input come from.
@@ -86,12 +87,7 @@ impl Input {
                 Ok(Self::stream(source, stdin))
             }
             #[cfg(not(feature = "database"))]
-            InputPath::Database(path) => {
-                let path = crate::output::Escaped(path.display());
-                let error =
-                    CliError::not_built(crate::error::FailureKind::Database, "support databases");
-                Err(error.context(format_args!("cannot read {path}")))
-            }
+            InputPath::Database(path) => Err(CliError::database_not_built(path)),
             #[cfg(feature = "database")]
             InputPath::Database(path) => {
                 let database = Database::open(path, resolve(labels, request)?, args, out)?;
@@ -109,8 +105,14 @@ impl Input {
     fn stream(source: &InputPath, mut reader: impl Read + Send + 'static) -> Self {
         // A stream cannot be rewound, so its first bytes are put back in front of the rest.
         let prefix = first_bytes(&mut reader);
-        let reader = Cursor::new(prefix.clone()).chain(reader);
-        Self::new(source.clone(), Medium::Stream(Box::new(reader)), &prefix)
+        let mut reader = Cursor::new(prefix.clone()).chain(reader);
+        let mut header_bytes = Vec::new();
+        let stream_header = read_header(&mut reader, &mut header_bytes);
+        let reader = Cursor::new(header_bytes).chain(reader);
+        Self {
+            stream_header,
+            ..Self::new(source.clone(), Medium::Stream(Box::new(reader)), &prefix)
+        }
     }
 
     #[cfg(feature = "database")]
@@ -121,6 +123,7 @@ impl Input {
             version: database.resolved.version,
             medium: Medium::Database(Box::new(database)),
             is_json: false,
+            stream_header: None,
         }
     }
 
@@ -134,6 +137,7 @@ impl Input {
             framing: framing_of(prefix),
             version: version_of(prefix).unwrap_or_default(),
             is_json: FileKind::of_bytes(even_prefix) == Some(FileKind::Json),
+            stream_header: None,
         }
     }
 
@@ -150,14 +154,15 @@ impl Input {
         }
     }
 
-    /// The moment that the rows are from. A stream does not show it before it is read.
+    /// The moment that the rows are from.
     pub(crate) fn moment(&self) -> Moment {
-        match &self.medium {
-            Medium::File => Boundary::of_artifact(self.source.path())
-                .map_or(Moment::Unknown, Moment::of_snapshot),
-            Medium::Stream(_) | Medium::Copied(_) => Moment::Unknown,
-            #[cfg(feature = "database")]
-            Medium::Database(database) => database.moment,
+        #[cfg(feature = "database")]
+        if let Medium::Database(database) = &self.medium {
+            return database.moment;
+        }
+        match self.header() {
+            Some(header) => Moment::of_snapshot(Boundary::from(&header.base)),
+            None => Moment::Unknown,
         }
     }
 
@@ -298,23 +303,12 @@ impl Input {
 
     /// The header, before any row is read; `None` if it is unreadable. Reading the input reports
     /// the error.
-    pub(crate) fn header(&mut self) -> Option<Versioned<Header>> {
-        match &mut self.medium {
+    pub(crate) fn header(&self) -> Option<Versioned<Header>> {
+        match &self.medium {
             Medium::File => {
                 read_header(compression::open(self.source.path()).ok()?, &mut Vec::new())
             }
-            Medium::Copied(file) => {
-                file.rewind().ok()?;
-                read_header(file, &mut Vec::new())
-            }
-            Medium::Stream(reader) => {
-                // A stream cannot be rewound, so the bytes are put back in front of the rest.
-                let mut bytes = Vec::new();
-                let header = read_header(&mut *reader, &mut bytes);
-                let rest = mem::replace(reader, Box::new(io::empty()));
-                *reader = Box::new(Cursor::new(bytes).chain(rest));
-                header
-            }
+            Medium::Stream(_) | Medium::Copied(_) => self.stream_header,
             #[cfg(feature = "database")]
             Medium::Database(database) => {
                 // As after a file's header, no row is counted yet.

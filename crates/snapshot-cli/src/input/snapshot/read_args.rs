@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum as _, ValueHint};
-use snapshot_format::FormatVersion;
+use snapshot_format::{Epoch, FormatVersion, Framing, Header};
 
 use super::opened::{Input, version_of_file};
 use crate::args::{OpenArgs, WalMode};
@@ -124,11 +124,20 @@ impl ReadArgs {
 
         let mut request = Request::new(self.header, purpose);
         let mut results = BTreeMap::new();
+        let mut file_headers = Vec::new();
         for (is_database, index, labels) in queue {
             request.others = versions.last().copied();
-            let source = &sources[index];
-            let input = labels
-                .and_then(|labels| Input::open_labeled(source, labels, &request, &self.open, out));
+            let input = labels.and_then(|labels| {
+                request.prefers_counted = is_among_counted_files(labels.epoch(), &file_headers);
+                Input::open_labeled(&sources[index], labels, &request, &self.open, out)
+            });
+            if purpose == Purpose::CompareFiles
+                && !is_database
+                && let Ok(input) = &input
+            {
+                file_headers.extend(input.header().map(|header| header.base));
+            }
+
             let result = read(
                 input,
                 Among {
@@ -144,6 +153,14 @@ impl ReadArgs {
         }
         results.into_values().collect()
     }
+}
+
+/// Whether a checkpoint of `epoch` must be counted to be compared with these `files`. A sealed file
+/// of that epoch can be compared with it in the default framing.
+fn is_among_counted_files(epoch: Option<Epoch>, files: &[Header]) -> bool {
+    let is_counted = |file: &Header| file.framing() == Framing::Counted;
+    let is_sealed_in_epoch = |file: &Header| !is_counted(file) && Some(file.epoch()) == epoch;
+    files.iter().any(is_counted) && !files.iter().any(is_sealed_in_epoch)
 }
 
 /// An input's place among the inputs of its command.
