@@ -51,8 +51,6 @@ END
 # Reads the boundary from what `reference-node make-db` has shown.
 read_boundary() {
     epoch=$(sed -n 's/^epoch  *//p' .shown)
-    event=$(sed -n 's/^began with  *//p' .shown)
-    next=$(sed -n 's/^next event  *//p' .shown)
     checkpoint=checkpoint_epoch_$epoch
 }
 
@@ -67,15 +65,8 @@ start_node() {
     grep -q '"ended"' ".$name" || fail "$name has not reached the boundary"
 }
 
-# Prints the first line of the benchmark of node $1.
-show_digest() {
-    echo "\$ blob-snapshot --quiet bench-blob-info-snapshot --db-path $1/$in_place | head -n 1"
-    blob-snapshot --quiet bench-blob-info-snapshot --db-path "$1/$in_place" > .shown
-    head -n 1 .shown
-}
-
 compare_checkpoints() {
-    heading "1. Three nodes run with the hook, which takes a checkpoint at each epoch boundary"
+    heading "1. Three nodes with the hook take a checkpoint at each epoch boundary"
     # The nodes end with their standard input, which this script holds open.
     mkfifo .running
     exec 3<> .running
@@ -83,14 +74,12 @@ compare_checkpoints() {
     start_node node-2
     start_node node-3 --lose-row-before 4
     in_place=db/blob_info_snapshots/checkpoint_epoch_4
-    show blob-snapshot bench-blob-info-snapshot --db-path "node-1/$in_place"
-    first=$(head -n 1 .shown)
 
-    heading "2. Node 2 prints the same first line. Node 3 does not, and diff names the row that it has lost"
-    show_digest node-2
-    [ "$(head -n 1 .shown)" = "$first" ] || fail "nodes 1 and 2 must agree"
-    show_digest node-3
-    [ "$(head -n 1 .shown)" != "$first" ] || fail "node 3 must differ"
+    heading "2. Equal blob IDs mean equal bytes. Node 3 differs, and diff names the row"
+    show blob-snapshot blob-id "node-1/$in_place" "node-2/$in_place" "node-3/$in_place"
+    { read -r first _; read -r second _; read -r third _; } < .shown
+    [ "$second" = "$first" ] || fail "nodes 1 and 2 must agree"
+    [ "$third" != "$first" ] || fail "node 3 must differ"
     show_refusal blob-snapshot diff "node-1/$in_place" "node-3/$in_place"
     exec 3>&-
     wait
@@ -101,12 +90,13 @@ entries=$2 seed=$3 decoder=$4
 if [ "$1" = story ]; then
     compare_checkpoints
 
-    heading "3. A checkpoint of a larger node becomes a snapshot file"
+    heading "3. A larger node's checkpoint is measured, and becomes a snapshot file"
+    echo "This build is not optimized. For real times, see docs/performance.md."
     reference-node make-db --dir large --entries "$entries" --seed "$seed" > .shown
     read_boundary
     snapshot=snapshot_epoch_$epoch.bin
-    show blob-snapshot create "large/$checkpoint" --framing counted --output "$snapshot" \
-        --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
+    show blob-snapshot bench "large/$checkpoint" --framing counted --zstd-levels 3
+    show blob-snapshot create "large/$checkpoint" --framing counted --output "$snapshot"
 
     heading "4. Three operators publish their snapshots, and agree"
     for node in a b c; do
@@ -136,7 +126,7 @@ if [ "$1" = story ]; then
     show blob-snapshot bootstrap --config a.yaml --replace-tables
     blob-snapshot --quiet digest --epoch "$epoch" node-a/db "$snapshot" > /dev/null || fail "the repaired tables differ"
     show blob-snapshot status --config a.yaml
-    printf '\nThe everyday commands of an operator are publish, status and bootstrap. For more, run: cargo xtask demo --tour\n'
+    printf '\nThe everyday commands of an operator are publish, status and bootstrap.\nFor more, run: cargo xtask demo --tour\n'
     exit
 fi
 
@@ -159,8 +149,7 @@ agree_on sealed
 
 heading "3. The same content in the counted framing, as released nodes write it"
 counted=snapshot_epoch_$epoch.counted.bin
-show blob-snapshot create --db "$checkpoint" --output "$counted" --framing counted \
-    --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
+show blob-snapshot create --db "$checkpoint" --output "$counted" --framing counted
 agree_on counted
 show blob-snapshot verify "$counted"
 agree_on counted
@@ -206,8 +195,7 @@ echo "
     Version 2 adds the marks of invalid blobs, so this one file is all that a node needs after it lost its database.
 "
 second=snapshot_epoch_$epoch.v2.bin
-show blob-snapshot create --db "$checkpoint" --output "$second" --format-version 2 --framing counted \
-    --event-tx-digest "${event%:*}" --event-seq "${event#*:}" --next-event-index "$next"
+show blob-snapshot create --db "$checkpoint" --output "$second" --format-version 2 --framing counted
 content=$(sed -n 's/^content digest \([0-9a-f]*\).*/\1/p' .shown)
 show blob-snapshot verify "$second" --expect-content "$content"
 show blob-snapshot restore "$second" --db restored --expect-content "$content"

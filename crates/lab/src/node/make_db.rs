@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Serialize;
+use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_format::{Epoch, PerTable, TransactionDigest};
+use snapshot_format::{FormatVersion, Epoch, PerTable, TransactionDigest};
 use snapshot_store::node::create_checkpoint;
 
 use crate::node::families::{Tuning, of_shard};
@@ -113,6 +114,9 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
     crate::copy(&made.database, copy.path(), crate::is_immutable)?;
     let tables = Tables::open(copy.path(), config.tuning)?;
     create_checkpoint(&**tables.database(), &made.checkpoint)?;
+
+    let record = BoundaryRecord { epoch: at.epoch, event_id: at.event_id, event_index: at.event_index };
+    fs::write(made.checkpoint.join(BoundaryRecord::FILE), record.encode_versioned(FormatVersion::V1)?)?;
     Ok(made)
 }
 
