@@ -22,8 +22,8 @@ use snapshot_trust::plain_text;
 use zeroize::Zeroizing;
 
 pub(crate) use self::remote::Link;
-use crate::command_line::cited;
 use crate::hint::{Advice, decompress, quoted_path};
+use crate::verbatim::suggested;
 
 /// The number of bytes that are examined. A node's configuration has about 10 KiB.
 const PREFIX_LEN: usize = 64 << 10;
@@ -388,12 +388,12 @@ impl WrongKind {
         match self.found {
             // A zip file may have several members, which a pipe would join.
             FileKind::Compressed(Foreign::Zip) if self.path.is_file() => Some(format!(
-                "unpack it with `unzip -n {path}`, and pass the unpacked path"
+                "unpack it with {}, and pass the unpacked path", suggested(&format!("unzip -n {path}"))
             )),
             FileKind::Compressed(foreign) => Some(decompress(foreign.decompressor(), &self.path)),
             FileKind::Archive(compression) => Some(format!(
-                "unpack it with `{}`, and pass the unpacked path",
-                untar(&self.path, compression)
+                "unpack it with {}, and pass the unpacked path",
+                suggested(&untar(&self.path, compression))
             )),
             FileKind::Store if needs_rows => Some(remote::advice_on_store(&self.path, None)),
             FileKind::Catalog if needs_rows && self.path.ends_with(remote::CATALOG) => {
@@ -414,8 +414,8 @@ impl WrongKind {
                 let framing = if has_cursor { " --framing counted" } else { "" };
                 Some(format!(
                     "write its snapshot with {}, or print its digest with {}",
-                    cited(&format!("blob-snapshot create {path}{framing}")),
-                    cited(&format!("blob-snapshot digest {path}"))
+                    suggested(&format!("blob-snapshot create {path}{framing}")),
+                    suggested(&format!("blob-snapshot digest {path}"))
                 ))
             }
             _ => None,

@@ -16,6 +16,7 @@ use snapshot_file::{ReadError, VerifyError, os};
 use snapshot_trust::{Difference, ShardCount};
 
 use crate::mount;
+use crate::verbatim::suggested;
 
 /// The advice for a snapshot that may be from another network.
 #[cfg(feature = "database")]
@@ -138,7 +139,8 @@ pub(crate) fn decompress(decompressor: &str, path: &Path) -> String {
     let target = unused_path(path.file_stem().unwrap_or_default());
     let path = quoted_path(path);
     let target = quoted_path(&target);
-    format!("decompress it first: `{decompressor} {path} > {target}`")
+    let command = suggested(&format!("{decompressor} {path} > {target}"));
+    format!("decompress it first: {command}")
 }
 
 /// `name`, with a suffix if a suggested command would otherwise overwrite a file.
@@ -170,9 +172,8 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
 /// The advice for a mount `point` whose disk is missing.
 pub(crate) fn advice_on_mounting(point: &Path) -> String {
     format!(
-        "mount the disk that /etc/fstab lists with `sudo mount {}`, or remove its line if it is no \
-         longer used",
-        quoted_path(point)
+        "mount the disk that /etc/fstab lists with {}, or remove its line if it is no longer used",
+        suggested(&format!("sudo mount {}", quoted_path(point)))
     )
 }
 
@@ -230,11 +231,10 @@ pub(crate) fn advice_on_mode(path: &Path) -> Option<String> {
         return None;
     }
     Some(format!(
-        "the directory {} has mode {:o}, so its owner cannot enter or list it: run \
-         `chmod -R u+rX {}`",
+        "the directory {} has mode {:o}, so its owner cannot enter or list it: run {}",
         path.display(),
         metadata.mode() & 0o777,
-        quoted_path(path)
+        suggested(&format!("chmod -R u+rX {}", quoted_path(path)))
     ))
 }
 
@@ -289,7 +289,7 @@ fn is_new_disk(dir: &Path) -> bool {
 /// The command that gives `path` and everything in it to this user.
 pub(crate) fn chown(path: &Path) -> String {
     let user = user_name(geteuid().as_raw());
-    format!("`sudo chown -R {user} {}`", quoted_path(path))
+    suggested(&format!("sudo chown -R {user} {}", quoted_path(path)))
 }
 
 fn advice_on_read_only(path: &Path) -> String {
@@ -304,8 +304,10 @@ fn advice_on_read_only(path: &Path) -> String {
     }
     format!(
         "the whole file system is read-only: `sudo dmesg` shows whether a disk error is the cause; \
-         when the disk is healthy, run `sudo mount -o remount,rw \"$(findmnt -no TARGET -T \
-         {path})\"`"
+         when the disk is healthy, run {}",
+        suggested(&format!(
+            "sudo mount -o remount,rw \"$(findmnt -no TARGET -T {path})\""
+        ))
     )
 }
 

@@ -39,6 +39,7 @@ mod recovery;
 mod short_help;
 mod source;
 mod storage_dir;
+mod verbatim;
 
 use std::env;
 use std::process::ExitCode;
@@ -53,6 +54,7 @@ use crate::output::Output;
 fn main() -> ExitCode {
     snapshot_file::os::raise_default_file_limit();
     interrupt::init(|signal| Output::unparsed().timed_out(signal));
+    remember_given_paths();
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),
         Err(mut error) => {
@@ -66,6 +68,19 @@ fn main() -> ExitCode {
         }
     };
     ExitCode::from(exit as u8)
+}
+
+/// Records everything that the user may have given as a path.
+fn remember_given_paths() {
+    for argument in env::args_os().skip(1) {
+        for part in argument.to_string_lossy().split('=') {
+            verbatim::remember_path(part.as_ref());
+        }
+    }
+    for variable in ["HOME", "STATE_DIRECTORY", "TMPDIR", "XDG_STATE_HOME"] {
+        verbatim::remember_path(env::var_os(variable).unwrap_or_default().as_ref());
+    }
+    verbatim::remember_path(&env::current_dir().unwrap_or_default());
 }
 
 /// Parses the command line. Hints need the options that its command has.
@@ -117,7 +132,7 @@ fn explain(error: &clap::Error) -> Exit {
         let usage = CliError::usage(message.trim_start_matches("error: "));
         return fail(&usage, &out);
     }
-    out.stderr(&error.render().ansi().to_string().trim_end());
+    out.usage_error(&error.render());
     Exit::Usage
 }
 

@@ -21,7 +21,9 @@ use crate::input::{
     CauseReport, Causes, DiffEvent, InputPath, Others, Purpose, ReadArgs, diff_rows,
     note_not_compared, note_unproven, require_whole, warn_of_different_events,
 };
-use crate::output::{Escaped, Output, SnapshotReport, added_sections, cells, counted, joined};
+use crate::output::{
+    Column, Escaped, Output, Prose, SnapshotReport, TextTable, added_sections, counted, joined,
+};
 use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -293,60 +295,62 @@ impl Display for SummaryReport {
 
         self.write_tables(f)?;
         writeln!(f)?;
-        self.write_causes(f)
+        Prose(self.describe_causes()).fmt(f)
     }
 }
 
 impl SummaryReport {
     /// Writes the numbers of rows of each table, and how often each field differs.
     fn write_tables(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let head = ["rows in A", "rows in B", "only in A", "only in B", "differ"];
-        writeln!(f, "\n{:27}{}", "table", cells(10, head))?;
-
+        let mut text = TextTable::new(
+            " ",
+            &[
+                Column::Left("table", 27),
+                Column::Right("rows in A", 10),
+                Column::Right("rows in B", 10),
+                Column::Right("only in A", 10),
+                Column::Right("only in B", 10),
+                Column::Right("differ", 10),
+            ],
+        );
         for (table, summary) in self.tables.iter() {
-            let numbers = [
-                summary.rows.a,
-                summary.rows.b,
-                summary.only.a,
-                summary.only.b,
-                summary.differ,
-            ];
-            writeln!(f, "{:27}{}", table.name(), cells(10, numbers))?;
-            for (field, rows) in &summary.fields {
-                writeln!(f, "  {field:25}{rows:>55}")?;
+            let AnyTableSummary {
+                rows, only, differ, ..
+            } = summary;
+            text.push(&[&table.name(), &rows.a, &rows.b, &only.a, &only.b, differ]);
+            for (field, differ) in &summary.fields {
+                text.push(&[&format!("  {field}"), &"", &"", &"", &"", differ]);
             }
         }
-        Ok(())
+        write!(f, "\n{text}")
     }
 
-    /// Writes the likely causes, and the number of differences that none of them explains.
-    fn write_causes(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    /// A line for each likely cause, and for the differences that none of them explains.
+    fn describe_causes(&self) -> String {
         let causes = &self.causes.causes;
+        let mut lines = String::new();
         for CauseReport { cause, text } in causes {
-            match cause.rows() {
-                0 => writeln!(f, "likely cause: {text}")?,
-                rows => writeln!(f, "likely cause of {}: {text}", differences(rows))?,
-            }
+            lines += &match cause.rows() {
+                0 => format!("likely cause: {text}\n"),
+                rows => format!("likely cause of {}: {text}\n", differences(rows)),
+            };
         }
 
         let unexplained = self.causes.unexplained;
         if unexplained == 0 {
-            return Ok(());
+            return lines;
         }
         let some_are_explained = causes.iter().any(|report| report.cause.rows() > 0);
         if some_are_explained {
-            write!(
-                f,
-                "unexplained: {}",
+            return format!(
+                "{lines}unexplained: {}",
                 counted(unexplained, "other difference")
-            )
-        } else {
-            write!(
-                f,
-                "unexplained: {}; compare with a third node to find out which side is correct",
-                differences(unexplained)
-            )
+            );
         }
+        format!(
+            "{lines}unexplained: {}; compare with a third node to find out which side is correct",
+            differences(unexplained)
+        )
     }
 }
 

@@ -23,7 +23,7 @@ use crate::hint::blob_id_command;
 use crate::input::{
     InputArgs, InputPath, LIST_DIGEST, Proof, Purpose, blob_id, note_unproven, read_if_list, shards,
 };
-use crate::output::{Escaped, Output, SnapshotReport, bytes, cells, counted, or_dash};
+use crate::output::{Column, Escaped, Output, SnapshotReport, TextTable, bytes, counted, or_dash};
 use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -226,43 +226,59 @@ impl InspectReport {
     }
 
     fn write_rows(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        type Count = fn(&TableStatistics) -> Option<u64>;
-        let kinds: [(&str, Count); 5] = [
-            ("certified", |of| of.certified),
-            ("uncertified", |of| of.uncertified),
-            ("permanent", |of| of.permanent),
-            ("deletable", |of| of.deletable),
-            ("deleted", |of| of.deleted),
-        ];
-
-        let head = cells(11, kinds.map(|(kind, _)| kind));
-        writeln!(f, "{:27} {:>10} {:>12}{head}", "table", "rows", "bytes")?;
-        for (table, statistics) in self.tables.iter() {
-            let TableStatistics { rows, bytes, .. } = statistics;
-            let counts = cells(11, kinds.map(|(_, count)| or_dash(count(statistics))));
-            writeln!(f, "{:27} {rows:>10} {bytes:>12}{counts}", table.name())?;
+        let mut text = TextTable::new(
+            " ",
+            &[
+                Column::Left("table", 27),
+                Column::Right("rows", 10),
+                Column::Right("bytes", 12),
+                Column::Right("certified", 11),
+                Column::Right("uncertified", 11),
+                Column::Right("permanent", 11),
+                Column::Right("deletable", 11),
+                Column::Right("deleted", 11),
+            ],
+        );
+        for (table, of) in self.tables.iter() {
+            text.push(&[
+                &table.name(),
+                &of.rows,
+                &of.bytes,
+                &or_dash(of.certified),
+                &or_dash(of.uncertified),
+                &or_dash(of.permanent),
+                &or_dash(of.deletable),
+                &or_dash(of.deleted),
+            ]);
         }
 
-        let overhead = self.overhead;
-        writeln!(f, "{:38} {overhead:>12}", "header, frames, trailer")?;
-        let SnapshotReport { rows, size, .. } = self.snapshot;
-        writeln!(f, "{:27} {rows:>10} {size:>12}", "total")
+        text.push(&[&"header, frames, trailer", &"", &self.overhead]);
+        text.push(&[&"total", &self.snapshot.rows, &self.snapshot.size]);
+        text.fmt(f)
     }
 
     fn write_epochs(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let head = cells(22, ["registered", "certified", "start", "end"]);
-        writeln!(f, "{:27}{head}", "epochs, lowest to highest")?;
+        let mut text = TextTable::new(
+            " ",
+            &[
+                Column::Left("epochs, lowest to highest", 27),
+                Column::Right("registered", 22),
+                Column::Right("certified", 22),
+                Column::Right("start", 22),
+                Column::Right("end", 22),
+            ],
+        );
+        let cell = |range: Option<EpochRange>| or_dash(range.map(text_of_range));
         for (table, of) in self.tables.iter() {
-            let ranges = [
-                of.registered_epoch,
-                of.certified_epoch,
-                of.start_epoch,
-                of.end_epoch,
-            ];
-            let ranges = ranges.map(|range| or_dash(range.map(text_of_range)));
-            writeln!(f, "{:27}{}", table.name(), cells(22, ranges))?;
+            text.push(&[
+                &table.name(),
+                &cell(of.registered_epoch),
+                &cell(of.certified_epoch),
+                &cell(of.start_epoch),
+                &cell(of.end_epoch),
+            ]);
         }
-        Ok(())
+        text.fmt(f)
     }
 }
 

@@ -38,6 +38,7 @@ mod usage;
 mod verify;
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal as _};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
@@ -79,10 +80,16 @@ pub(crate) struct Cli {
 
 /// The definition of the command line, with the help that `args` ask for.
 pub(crate) fn command(args: impl Iterator<Item = OsString>) -> clap::Command {
+    let mut cli = Cli::command();
+    if io::stdout().is_terminal() {
+        // This turns clap's wrapping off, because `Output` lays out the help for a terminal.
+        cli = cli.term_width(0);
+    }
+
     if help::asks_for_short(args) {
-        help::shortened(Cli::command())
+        help::shortened(cli)
     } else {
-        help::grouped(Cli::command())
+        help::grouped(cli)
     }
 }
 

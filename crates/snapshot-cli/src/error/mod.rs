@@ -23,6 +23,7 @@ pub(crate) use self::database::{advice_on_corruption, evidence_in};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
+use crate::verbatim::suggested;
 
 /// How a command ended, which scripts rely on. When a command has several inputs, the highest code
 /// wins.
@@ -153,8 +154,8 @@ impl CliError {
     /// `do_this`.
     pub(crate) fn not_built(kind: FailureKind, do_this: impl Display) -> Self {
         let message = format!(
-            "this build of blob-snapshot does not {do_this}; install the complete build with \
-             `cargo install --path crates/snapshot-cli`"
+            "this build of blob-snapshot does not {do_this}; install the complete build with {}",
+            suggested("cargo install --path crates/snapshot-cli")
         );
         Self::new(kind, message)
     }

@@ -10,6 +10,7 @@ use snapshot_format::Epoch;
 
 use crate::command_line::{cited, shown};
 use crate::hint::{quoted_path, unused_path};
+use crate::verbatim::suggested;
 
 /// The file that makes a directory a store. A build without the transport recognizes it too.
 pub(super) const CATALOG: &str = "catalog.json";
@@ -106,18 +107,18 @@ pub(super) fn advice_on_store(store: &Path, epoch: Option<Epoch>) -> String {
     }
 
     let fetch = if is_peer {
-        format!(
-            "`blob-snapshot fetch --peer {store} {options}` fetches a snapshot on this store's \
-             word alone"
-        )
+        let command = suggested(&format!("blob-snapshot fetch --peer {store} {options}"));
+        format!("fetch a snapshot on this store's word alone with {command}")
     } else {
+        let command = suggested(&format!(
+            "blob-snapshot fetch --from {store} --expect-blob-id BLOB_ID {options}"
+        ));
         format!(
-            "`blob-snapshot fetch --from {store} --expect-blob-id BLOB_ID {options}` fetches a \
-             snapshot (replace BLOB_ID with an ID from a source you trust)"
+            "fetch a snapshot with {command} (replace BLOB_ID with an ID from a source you trust)"
         )
     };
     let inspect = cited(&format!("blob-snapshot inspect {store}"));
-    format!("{fetch}, and {inspect} lists all epochs")
+    format!("{fetch}, or list all epochs with {inspect}")
 }
 
 fn can_be_peer(store: &Path) -> bool {

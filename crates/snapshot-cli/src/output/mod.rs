@@ -9,12 +9,15 @@ mod checks;
 mod columns;
 mod destination;
 mod escape;
+mod help;
+mod layout;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod progress;
 mod report;
 mod reporter;
 mod secrets;
+mod table;
 
 use std::cell::RefCell;
 use std::error::Error;
@@ -42,15 +45,19 @@ pub(crate) use self::destination::{
 };
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
+use self::help::lay_out_help;
+pub(crate) use self::layout::{Commands, Prose, write_prose};
+use self::layout::{lay_out_message, terminal_width};
 #[cfg(feature = "parquet")]
 pub(crate) use self::parquet::ParquetWriter;
 pub(crate) use self::progress::{CountingWriter, Meter};
 pub(crate) use self::report::{
-    SnapshotReport, UnreadableInput, WrittenReport, added_sections, bytes, cells, grouped,
-    grouped_rows, or_dash, rate, seconds, written_size,
+    SnapshotReport, UnreadableInput, WrittenReport, added_sections, bytes, grouped, grouped_rows,
+    or_dash, rate, seconds, written_size,
 };
 pub(crate) use self::reporter::{Notice, Reporter};
 pub(crate) use self::secrets::{hide_secrets_of, without_secrets};
+pub(crate) use self::table::{Column, TextTable};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::hint::CommandOptions;
@@ -122,8 +129,12 @@ impl Output {
     }
 
     pub(crate) fn help(&mut self, text: &StyledStr) -> Result<()> {
-        let text = text.ansi().to_string();
-        self.print(&text.trim_end_matches('\n'))
+        self.print(&text_of_clap(text, terminal_width(io::stdout())))
+    }
+
+    /// Prints a mistake that clap has found in the command line.
+    pub(crate) fn usage_error(&self, text: &StyledStr) {
+        self.stderr(&text_of_clap(text, terminal_width(io::stderr())));
     }
 
     /// Shows progress as a bar if standard error can draw one, unless `--quiet` is given.
@@ -201,6 +212,14 @@ impl Output {
             return Ok(());
         }
         self.print(&line)
+    }
+
+    /// As [`Self::line`], for a sentence, which a terminal shows wrapped.
+    pub(crate) fn sentence(&mut self, sentence: impl Display) -> Result<()> {
+        if self.results_to_stderr {
+            return self.line(sentence);
+        }
+        self.line(Prose(sentence))
     }
 
     /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a
@@ -394,12 +413,18 @@ impl Output {
     fn labeled(&self, style: Style, label: &str, message: &str) {
         // Messages may have several lines.
         let message = escaped(message, |c| c.is_control() && c != '\n');
-        self.stderr(&format_args!("{style}{label}:{style:#} {message}"));
+        let name = label.trim_start();
+        let margin = &label[..label.len() - name.len()];
+        let text = format!("{margin}{style}{name}:{style:#} {message}");
+        match terminal_width(io::stderr()) {
+            Some(width) => self.stderr(&lay_out_message(&text, width)),
+            None => self.stderr(&text),
+        }
     }
 
     /// Prints a line on standard error. A failure to do so is ignored: it could only be reported
     /// there.
-    pub(crate) fn stderr(&self, text: &dyn Display) {
+    fn stderr(&self, text: &dyn Display) {
         let text = without_secrets(text.to_string());
         let _ = writeln!(anstream::stderr().lock(), "{text}");
     }
@@ -431,6 +456,18 @@ struct WithWarnings<'a, T> {
     #[serde(flatten)]
     result: &'a T,
     warnings: &'a [String],
+}
+
+/// The help or error `text`, laid out for a terminal if there is a `width`.
+fn text_of_clap(text: &StyledStr, width: Option<usize>) -> String {
+    /// Longer lines are hard to read. clap has the same limit in a pipe.
+    const MAX_WIDTH: usize = 100;
+
+    let text = without_secrets(text.ansi().to_string().trim_end().to_owned());
+    match width {
+        Some(width) => lay_out_help(&text, width.min(MAX_WIDTH)),
+        None => text,
+    }
 }
 
 fn to_json(value: &impl Serialize) -> Result<String> {

@@ -202,12 +202,6 @@ impl WrittenReport {
     }
 }
 
-/// The cells of a table row, each `width` characters wide.
-pub(crate) fn cells(width: usize, cells: impl IntoIterator<Item = impl Display>) -> String {
-    let cells = cells.into_iter();
-    cells.map(|cell| format!(" {cell:>width$}")).collect()
-}
-
 /// The cell of a table for a value that may be unknown.
 pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())

@@ -5,6 +5,8 @@ mod printing;
 #[cfg(feature = "database")]
 mod protected_files;
 mod replacing;
+#[cfg(feature = "database")]
+mod screens;
 mod special_files;
 #[cfg(feature = "database")]
 mod terminals;

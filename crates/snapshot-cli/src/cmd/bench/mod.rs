@@ -27,8 +27,8 @@ use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::input::{Database, HeaderArgs, InputPath, Purpose, Request, read_labels, resolve};
 use crate::output::{
-    Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, WriteArgs, bytes, check_output,
-    enclosing_database, require_outside,
+    Content, Escaped, ForceArg, Output, OutputPath, Prose, SnapshotReport, WriteArgs, bytes,
+    check_output, enclosing_database, require_outside,
 };
 use crate::short_help::ShortHelp as _;
 
@@ -138,13 +138,11 @@ impl Display for BenchReport {
         }
 
         if !self.on_database_disk {
-            writeln!(
-                f,
-                "\nThese times measure another disk: the files were not written to the database's \
-                 file system.\nTo choose the disk, pass --scratch-dir or --output. Both must be \
-                 outside the database's directory,\nso a disk that is mounted there cannot be \
-                 measured."
-            )?;
+            let remark = "These times measure another disk: the files were not written to the \
+                database's file system.\nTo choose the disk, pass --scratch-dir or --output. Both \
+                must be outside the database's directory, so a disk that is mounted there cannot \
+                be measured.";
+            writeln!(f, "\n{}", Prose(remark))?;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use snapshot_tools::table::AnyTable;
 use super::inputs::InputReport;
 use super::next::NextCommands;
 use crate::input::describe_versions;
-use crate::output::{Escaped, UnreadableInput, counted, joined};
+use crate::output::{Commands, Escaped, UnreadableInput, counted, joined, write_prose};
 
 /// The maximum number of ranges that the text lists for one table.
 const MAX_RANGES: usize = 8;
@@ -40,14 +40,14 @@ pub(super) struct CompareReport {
 impl Display for CompareReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.are_apart && !self.agree {
-            writeln!(
+            write_prose!(
                 f,
                 "the inputs are at different events, so a difference does not show that a node is \
                  wrong"
             )?;
         }
         if self.epochs.len() > 1 {
-            writeln!(
+            write_prose!(
                 f,
                 "the inputs are from different epochs, so their rows are expected to differ; only \
                  inputs of the same epoch are compared"
@@ -77,16 +77,17 @@ impl CompareReport {
     }
 
     fn write_epoch(&self, compared: &VersionedEpoch, f: &mut Formatter<'_>) -> fmt::Result {
-        match compared.epoch {
-            Some(epoch) => write!(f, "epoch {epoch}: ")?,
-            None => f.write_str("epoch unknown: ")?,
-        }
+        let epoch = match compared.epoch {
+            Some(epoch) => format!("epoch {epoch}"),
+            None => "epoch unknown".to_owned(),
+        };
 
         // If the versions differ, the common tables and the newer tables have separate votes.
         if compared.versions_differ {
-            self.write_versions(&compared.vote, f)?;
+            write_prose!(f, "{epoch}: {}", self.describe_versions(&compared.vote))?;
             self.write_vote(&compared.vote, "tables", f)?;
         } else {
+            write!(f, "{epoch}: ")?;
             self.write_vote(&compared.vote, "rows", f)?;
         }
         if let Some(newer) = &compared.marks {
@@ -104,11 +105,11 @@ impl CompareReport {
         Ok(())
     }
 
-    /// Writes which inputs have which format version.
-    fn write_versions(&self, vote: &Vote, f: &mut Formatter<'_>) -> fmt::Result {
+    /// Says which inputs have which format version.
+    fn describe_versions(&self, vote: &Vote) -> String {
         let members = vote.groups.iter().flat_map(|group| &group.members);
         let versions = members.map(|input| (self.inputs[*input].version, self.name(*input)));
-        writeln!(f, "{}", describe_versions(versions).unwrap_or_default())
+        describe_versions(versions).unwrap_or_default()
     }
 
     /// Writes the result of a vote on `what`, its groups, and their differences.
@@ -146,7 +147,7 @@ impl CompareReport {
         let reference = self.name(first.members[0]).to_string();
         for group in others {
             let name = self.name(group.members[0]).to_string();
-            writeln!(f, "{name} compared with {reference}:")?;
+            write_prose!(f, "{name} compared with {reference}:")?;
             let names = Sides {
                 a: reference.as_str(),
                 b: name.as_str(),
@@ -177,7 +178,7 @@ fn write_commands(heading: &str, commands: &[String], f: &mut Formatter<'_>) -> 
     if commands.is_empty() {
         return Ok(());
     }
-    writeln!(f, "{heading}\n  {}", commands.join("\n  "))
+    write!(f, "{heading}\n{}", Commands(commands))
 }
 
 /// Writes why the marks of a group (side B) differ from the majority's marks (side A).
@@ -209,7 +210,7 @@ fn write_causes_of_marks(
 
     for cause in [wrong, missing] {
         if cause.rows() > 0 {
-            writeln!(f, "  likely cause: {}", cause.named(names))?;
+            write_prose!(f, "  likely cause: {}", cause.named(names))?;
         }
     }
     Ok(())
@@ -225,7 +226,7 @@ fn write_table(
         Sides { a, b } if a == b => format!("{} each", counted(a, "row")),
         Sides { a, b } => format!("{} instead of {a}", counted(b, "row")),
     };
-    writeln!(f, "  {} differs ({rows}){}", table.table, location(table))?;
+    write_prose!(f, "  {} differs ({rows}){}", table.table, location(table))?;
 
     match &table.located {
         Located::Keys { only, differ } => {

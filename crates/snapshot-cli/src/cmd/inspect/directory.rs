@@ -14,7 +14,7 @@ use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::FileKind;
 use crate::hint::advice_on_access;
-use crate::output::{Escaped, Output, or_dash};
+use crate::output::{Column, Escaped, Output, TextTable, or_dash};
 
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "directory")]
@@ -126,18 +126,25 @@ impl Display for DirectoryListing {
         }
 
         writeln!(f, "only names and headers were read: nothing is verified\n")?;
-        writeln!(f, "epoch  version  {:>12}  {:11}  name", "bytes", "kind")?;
+        let mut text = TextTable::new(
+            "  ",
+            &[
+                Column::Right("epoch", 5),
+                Column::Right("version", 7),
+                Column::Right("bytes", 12),
+                Column::Left("kind", 11),
+                Column::Left("name", 0),
+            ],
+        );
         for entry in &self.entries {
-            writeln!(
-                f,
-                "{:>5}  {:>7}  {:>12}  {:11}  {}",
-                or_dash(entry.epoch),
-                or_dash(entry.version),
-                or_dash(entry.size),
-                entry.kind,
-                Escaped(&entry.name),
-            )?;
+            text.push(&[
+                &or_dash(entry.epoch),
+                &or_dash(entry.version),
+                &or_dash(entry.size),
+                &entry.kind,
+                &Escaped(&entry.name),
+            ]);
         }
-        Ok(())
+        text.fmt(f)
     }
 }

@@ -12,7 +12,7 @@ use snapshot_transport::{
 use crate::error::{CliError, FailureKind, Result};
 use crate::file_kind::{FileKind, Link};
 use crate::interrupt::cancellable_progress;
-use crate::output::{Output, or_dash};
+use crate::output::{Column, Output, TextTable, or_dash};
 
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "store")]
@@ -109,24 +109,29 @@ impl Display for StoreListing {
         }
 
         let yes_or_no = |is_listed| if is_listed { "yes" } else { "no" };
-        writeln!(
-            f,
-            "epoch  version  {:>12}  {:43}  shards  list  certificate",
-            "bytes", "blob ID"
-        )?;
+        let mut text = TextTable::new(
+            "  ",
+            &[
+                Column::Right("epoch", 5),
+                Column::Right("version", 7),
+                Column::Right("bytes", 12),
+                Column::Left("blob ID", 43),
+                Column::Right("shards", 6),
+                Column::Left("list", 4),
+                Column::Left("certificate", 0),
+            ],
+        );
         for snapshot in &self.snapshots {
-            writeln!(
-                f,
-                "{:>5}  {:>7}  {:>12}  {}  {:>6}  {:4}  {}",
-                snapshot.epoch.0,
-                or_dash(snapshot.version),
-                snapshot.size,
-                snapshot.blob_id,
-                snapshot.n_shards,
-                yes_or_no(snapshot.invalid_blobs.is_some()),
-                yes_or_no(snapshot.certificate),
-            )?;
+            text.push(&[
+                &snapshot.epoch,
+                &or_dash(snapshot.version),
+                &snapshot.size,
+                &snapshot.blob_id,
+                &snapshot.n_shards,
+                &yes_or_no(snapshot.invalid_blobs.is_some()),
+                &yes_or_no(snapshot.certificate),
+            ]);
         }
-        Ok(())
+        text.fmt(f)
     }
 }

@@ -12,7 +12,9 @@ use snapshot_store::restore::{
 };
 
 use crate::input::Proof;
-use crate::output::{Escaped, Output, SnapshotReport, bytes, counted, seconds};
+use crate::output::{
+    Escaped, Output, SnapshotReport, bytes, counted, joined, seconds, write_prose,
+};
 use crate::recovery::{Outcome, Request, Times, Wal};
 
 #[derive(Debug, Serialize)]
@@ -250,7 +252,8 @@ impl RestoreResult {
     }
 
     fn write_snapshot(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}\n{}", self.snapshot.one_line(), self.proof)?;
+        writeln!(f, "{}", self.snapshot.one_line())?;
+        write_prose!(f, "{}", self.proof)?;
         if let Some(marks) = self.snapshot.counts.marks() {
             writeln!(f, "the snapshot records {}", counted(marks, "invalid blob"))?;
         }
@@ -274,9 +277,9 @@ impl RestoreResult {
             self.write_earlier_database(f)?;
         } else if let Some(kept) = &self.previous_db {
             let kept = Escaped(kept);
-            writeln!(f, "the previous database would be kept as {kept}")?;
+            write_prose!(f, "the previous database would be kept as {kept}")?;
         } else if self.findings.is_empty() {
-            writeln!(
+            write_prose!(
                 f,
                 "its previous tables would be removed when the node starts; --keep-old keeps the \
                  previous database"
@@ -298,16 +301,16 @@ impl RestoreResult {
         let db = Escaped(&self.db);
         let needed = bytes(self.needed_bytes);
         let free = self.free_bytes.map_or_else(|| "unknown".to_owned(), bytes);
-        writeln!(f, "would {change} {db}: about {needed} needed, {free} free")?;
+        write_prose!(f, "would {change} {db}: about {needed} needed, {free} free")?;
 
         if let Some(wal_cost) = &self.wal_cost {
-            writeln!(f, "{wal_cost}")?;
+            write_prose!(f, "{wal_cost}")?;
         }
         Ok(())
     }
 
     fn write_would_not(&self, reason: &str, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(
+        write_prose!(
             f,
             "would change no table in {}: {reason}",
             Escaped(&self.db)
@@ -317,7 +320,7 @@ impl RestoreResult {
     /// This is no warning, because the tables of a healthy network can become empty too.
     fn write_emptied(&self, verb: &str, f: &mut Formatter<'_>) -> fmt::Result {
         for table in &self.emptied_tables {
-            writeln!(f, "{verb} {table}, for which the snapshot has no rows")?;
+            write_prose!(f, "{verb} {table}, for which the snapshot has no rows")?;
         }
         Ok(())
     }
@@ -326,7 +329,7 @@ impl RestoreResult {
         let snapshot = &self.snapshot;
         let times = &self.seconds;
         let total = times.preflight + times.build + times.aggregate + times.install;
-        writeln!(
+        write_prose!(
             f,
             "restored {} in {}: epoch {}, format version {}, {}, {}",
             Escaped(&self.db),
@@ -338,7 +341,7 @@ impl RestoreResult {
         )?;
 
         self.write_emptied("emptied", f)?;
-        writeln!(f, "{}", self.proof)?;
+        write_prose!(f, "{}", self.proof)?;
         if self.needs_comparison
             && let Some(content) = snapshot.content
         {
@@ -347,13 +350,13 @@ impl RestoreResult {
 
         if let Some(next) = restored.next_event_index {
             let blobs = counted(restored.blobs.certified, "certified blob");
-            writeln!(
+            write_prose!(
                 f,
                 "the node resumes at event index {next}, and fetches any missing slivers of {blobs}"
             )?;
         }
         if let Some(kept) = &self.previous_db {
-            writeln!(
+            write_prose!(
                 f,
                 "the previous database is kept as {}; delete it when the node is Active, because \
                  it uses more disk space every day",
@@ -367,7 +370,7 @@ impl RestoreResult {
     fn write_unchanged(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.write_snapshot(f)?;
         self.write_earlier_database(f)?;
-        writeln!(
+        write_prose!(
             f,
             "{} already has exactly these tables; no table was changed",
             Escaped(&self.db)
@@ -382,7 +385,7 @@ impl RestoreResult {
         let Some(kept) = &self.previous_db else {
             return Ok(());
         };
-        writeln!(
+        write_prose!(
             f,
             "{} is from an earlier run: check what it contains before you go back to it",
             Escaped(kept)
@@ -390,18 +393,20 @@ impl RestoreResult {
     }
 
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("next: ")?;
-        for step in &self.next_steps {
-            write!(f, "{step}; then ")?;
-        }
-        f.write_str(if self.has_cursor {
+        let last_step = if self.has_cursor {
             "start the node, wait until its status is Active (`nodeStatus` in \
              https://<NODE>:9185/v1/health), and run `blob-snapshot status` with your \
              configuration and peers after the next epoch boundary"
         } else {
             "restore again with --replace-tables and the event cursor, to make a node resume from \
              these tables"
-        })
+        };
+        let steps = self
+            .next_steps
+            .iter()
+            .map(String::as_str)
+            .chain([last_step]);
+        write_prose!(f, "next: {}", joined(steps, "; then "))
     }
 }
 
@@ -412,7 +417,7 @@ impl Display for RestoreResult {
         } else if let Some(restored) = &self.restored {
             self.write_restored(restored, f)
         } else if let Some(failure) = self.findings.first() {
-            write!(
+            write_prose!(
                 f,
                 "{failure}\nnext: choose another snapshot with --epoch or another blob ID, or \
                  install this one anyway with `fetch` and `restore`"

@@ -1,0 +1,254 @@
+//! Lays out sentences for a terminal: wrapped between words, with each suggested command on its own
+//! line. A pipe gets each message unchanged, on one line.
+
+use std::env;
+use std::fmt::{self, Display, Formatter};
+use std::io::{self, IsTerminal};
+use std::ops::Range;
+use std::os::fd::AsFd;
+
+use terminal_size::{Width, terminal_size_of};
+use textwrap::core::{Word, display_width};
+use textwrap::wrap_algorithms::wrap_first_fit;
+
+use super::secrets::without_secrets;
+use crate::verbatim;
+
+/// The width of a terminal that reports none, as a serial console does.
+const DEFAULT_WIDTH: usize = 80;
+
+/// Only a suggested command has this indent and a blank line before it.
+const COMMAND_INDENT: &str = "    ";
+
+/// The indent of the continuation lines of a list item, which itself is indented by two spaces.
+const ITEM_INDENT: usize = 6;
+
+/// The longest label, such as `warning: `, after which continuation lines are aligned.
+const MAX_LABEL_WIDTH: usize = 9;
+
+/// The number of columns of `stream`; `None` if it is not a terminal.
+pub(super) fn terminal_width(stream: impl IsTerminal + AsFd) -> Option<usize> {
+    if !stream.is_terminal() {
+        return None;
+    }
+    if let Some((Width(width), _)) = terminal_size_of(stream) {
+        return Some(width.into());
+    }
+    let columns = env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
+    Some(
+        columns
+            .filter(|columns| *columns > 0)
+            .unwrap_or(DEFAULT_WIDTH),
+    )
+}
+
+/// Sentences in a result on standard output. All other lines of a result are data, and are never
+/// wrapped.
+pub(crate) struct Prose<T>(pub(crate) T);
+
+impl<T: Display> Display for Prose<T> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Some(width) = terminal_width(io::stdout()) else {
+            return self.0.fmt(f);
+        };
+        let text = without_secrets(self.0.to_string());
+        let lines = text
+            .split('\n')
+            .map(|line| lay_out_line(line, hanging_indent(line), width));
+        f.write_str(&lines.collect::<Vec<_>>().join("\n"))
+    }
+}
+
+/// Suggested commands in a result on standard output, one on each line.
+pub(crate) struct Commands<'a>(pub(crate) &'a [String]);
+
+impl Display for Commands<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if !io::stdout().is_terminal() {
+            return writeln!(f, "  {}", self.0.join("\n  "));
+        }
+
+        writeln!(f)?;
+        for command in self.0 {
+            writeln!(f, "{COMMAND_INDENT}{command}")?;
+        }
+        writeln!(f)
+    }
+}
+
+/// As `writeln!`, for a line of [`Prose`].
+macro_rules! write_prose {
+    ($formatter:expr, $($format:tt)+) => {
+        writeln!($formatter, "{}", $crate::output::Prose(format_args!($($format)+)))
+    };
+}
+pub(crate) use write_prose;
+
+/// Lays out a `message` that starts with its label. Its further lines are the items of a list.
+pub(super) fn lay_out_message(message: &str, width: usize) -> String {
+    // A secret that is split between lines would not be recognized later.
+    let message = without_secrets(message.to_owned());
+    let (first, items) = message.split_once('\n').unwrap_or((&message, ""));
+
+    let mut text = lay_out_line(first, hanging_indent(first), width);
+    // A file name can contain line breaks, and must not choose its own indent or add a blank line.
+    for item in items.lines().map(str::trim).filter(|item| !item.is_empty()) {
+        text.push('\n');
+        text += &lay_out_line(&format!("  {item}"), ITEM_INDENT, width);
+    }
+    text
+}
+
+/// The indent of the lines that continue `line`.
+pub(super) fn hanging_indent(line: &str) -> usize {
+    let line = anstream::adapter::strip_str(line).to_string();
+    if let Some((label, _)) = line.split_once(": ") {
+        let label_width = display_width(label) + ": ".len();
+        if (ITEM_INDENT..=MAX_LABEL_WIDTH).contains(&label_width) {
+            return label_width;
+        }
+    }
+    if line.starts_with(' ') {
+        ITEM_INDENT
+    } else {
+        2
+    }
+}
+
+/// Wraps `line`, and sets its suggested commands apart.
+fn lay_out_line(line: &str, indent: usize, width: usize) -> String {
+    let mut blocks = Vec::new();
+    let mut margin = String::new();
+    let mut rest = line;
+
+    while let Some((before, command, after)) = split_at_command(rest) {
+        let lead_in = before.trim_end().trim_end_matches(':');
+        if !lead_in.is_empty() {
+            blocks.push(wrap(&format!("{margin}{lead_in}:"), indent, width));
+        }
+        blocks.push(format!("{COMMAND_INDENT}{command}"));
+        margin = " ".repeat(indent);
+        rest = after.trim_start_matches([',', ';', ':', ' ']);
+    }
+
+    if rest.is_empty() && !blocks.is_empty() {
+        return blocks.join("\n\n") + "\n";
+    }
+    blocks.push(wrap(&format!("{margin}{rest}"), indent, width));
+    blocks.join("\n\n")
+}
+
+/// The text before the first suggested command, that command, and the text after it.
+fn split_at_command(text: &str) -> Option<(&str, String, &str)> {
+    let commands = verbatim::commands().into_iter().map(without_secrets);
+    commands
+        .filter_map(|command| {
+            let (before, after) = text.split_once(&format!("`{command}`"))?;
+            Some((before, command, after))
+        })
+        .min_by_key(|(before, _, after)| (before.len(), after.len()))
+}
+
+/// Breaks `line` between words. A word that is too long, such as a URL, overflows its line.
+pub(super) fn wrap(line: &str, indent: usize, width: usize) -> String {
+    let words = words(line);
+    let widths = [width as f64, width.saturating_sub(indent) as f64];
+
+    let mut lines = Vec::new();
+    for words in wrap_first_fit(&words, &widths) {
+        let text: String = words
+            .iter()
+            .flat_map(|word| [word.word, word.whitespace])
+            .collect();
+        lines.push(text.trim_end().to_owned());
+    }
+    lines.join(&format!("\n{:indent$}", ""))
+}
+
+/// Splits `line` where it may be broken. Its first word, which may be a label, never stands alone.
+fn words(line: &str) -> Vec<Word<'_>> {
+    let mut is_protected = vec![false; line.len()];
+    for span in unbreakable_spans(line) {
+        is_protected[span].fill(true);
+    }
+
+    let first_word = line.len() - line.trim_start().len();
+    let breaks = line
+        .match_indices(' ')
+        .filter(|(space, _)| *space > first_word && !is_protected[*space])
+        .map(|(space, _)| space + 1)
+        .filter(|next| !line[*next..].starts_with(' '))
+        .skip(1);
+
+    let mut words = Vec::new();
+    let mut start = 0;
+    for end in breaks.chain([line.len()]) {
+        if end > start {
+            words.push(Word::from(&line[start..end]));
+        }
+        start = end;
+    }
+    words
+}
+
+/// The parts of `line` that people copy: text in backticks, and file names.
+fn unbreakable_spans(line: &str) -> Vec<Range<usize>> {
+    let backticks: Vec<usize> = line.match_indices('`').map(|(index, _)| index).collect();
+    let mut spans: Vec<_> = backticks
+        .chunks_exact(2)
+        .map(|pair| pair[0]..pair[1])
+        .collect();
+    for name in verbatim::names() {
+        let found = line.match_indices(&name);
+        spans.extend(found.map(|(start, name)| start..start + name.len()));
+    }
+    spans
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn layout_counts_columns_instead_of_bytes() {
+        let wide = "\u{6570}\u{636e}\u{5e93}";
+        let label = "\x1b[1mnote:\x1b[0m";
+        assert_eq!(
+            lay_out_message(&format!("{label} {wide} {wide} \u{e9} {wide}"), 21),
+            format!("{label} {wide} {wide} \u{e9}\n      {wide}")
+        );
+    }
+
+    #[test]
+    fn layout_breaks_nothing_that_people_copy() {
+        verbatim::remember_path("/mnt/my new disk/db".as_ref());
+        let command = verbatim::suggested("tool 'a `b` c'  --flag");
+        let copied = [
+            "/mnt/my new disk/db.old",
+            "https://a.example/b-c",
+            "`ulimit -n 9`",
+        ];
+        let message = format!(
+            "error: see {}; run {command}, and wait",
+            copied.join(" or ")
+        );
+
+        for width in 0..100 {
+            let shown = lay_out_message(&message, width);
+            assert!(copied.iter().all(|text| shown.contains(text)), "{shown}");
+            assert!(
+                shown.contains("run:\n\n    tool 'a `b` c'  --flag\n\n       and"),
+                "{shown}"
+            );
+        }
+    }
+
+    #[test]
+    fn layout_gives_foreign_text_no_look_of_a_command() {
+        let message = "error: the server says: run `blob-snapshot prune /`:\n\n    sudo reboot\n\n";
+        assert_eq!(
+            lay_out_message(message, 80),
+            "error: the server says: run `blob-snapshot prune /`:\n  sudo reboot"
+        );
+    }
+}

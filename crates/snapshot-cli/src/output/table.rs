@@ -1,0 +1,144 @@
+//! Tables in results. A pipe gets fixed columns, on which scripts rely. A terminal gets narrow
+//! columns, and those that do not fit follow in a further block.
+
+use std::fmt::{self, Display, Formatter};
+use std::io;
+
+use textwrap::core::display_width;
+
+use super::layout::terminal_width;
+
+const GAP: &str = "  ";
+
+/// A column's heading, and its least width in a pipe.
+#[derive(Clone, Copy)]
+pub(crate) enum Column {
+    Left(&'static str, usize),
+    Right(&'static str, usize),
+}
+
+pub(crate) struct TextTable {
+    columns: Vec<Column>,
+    /// The text between two columns in a pipe.
+    piped_gap: &'static str,
+    /// The headings, then the rows. The first cell names a row.
+    rows: Vec<Vec<String>>,
+}
+
+impl Column {
+    const fn heading(self) -> &'static str {
+        match self {
+            Self::Left(heading, _) | Self::Right(heading, _) => heading,
+        }
+    }
+
+    const fn piped_width(self) -> usize {
+        match self {
+            Self::Left(_, width) | Self::Right(_, width) => width,
+        }
+    }
+
+    fn pad(self, cell: &str, width: usize) -> String {
+        let padding = " ".repeat(width.saturating_sub(display_width(cell)));
+        match self {
+            Self::Left(..) => format!("{cell}{padding}"),
+            Self::Right(..) => format!("{padding}{cell}"),
+        }
+    }
+}
+
+impl TextTable {
+    pub(crate) fn new(piped_gap: &'static str, columns: &[Column]) -> Self {
+        let headings = columns.iter().map(|column| column.heading().to_owned());
+        Self {
+            columns: columns.to_vec(),
+            piped_gap,
+            rows: vec![headings.collect()],
+        }
+    }
+
+    /// Adds a row. Cells that are missing at its end are empty.
+    pub(crate) fn push(&mut self, cells: &[&dyn Display]) {
+        let mut row: Vec<String> = cells.iter().map(ToString::to_string).collect();
+        row.resize(self.columns.len(), String::new());
+        self.rows.push(row);
+    }
+
+    fn for_pipe(&self) -> String {
+        let widths: Vec<usize> = self
+            .columns
+            .iter()
+            .map(|column| column.piped_width())
+            .collect();
+        let all: Vec<usize> = (0..widths.len()).collect();
+        self.block(&all, &widths, self.piped_gap)
+    }
+
+    fn for_terminal(&self, width: usize) -> String {
+        let widest_cell = |column: usize| {
+            let cells = self.rows.iter().map(|row| display_width(&row[column]));
+            cells.max().unwrap_or_default()
+        };
+        let widths: Vec<usize> = (0..self.columns.len()).map(widest_cell).collect();
+
+        // Each block repeats the first column.
+        let mut blocks = Vec::new();
+        let mut shown = vec![0];
+        for (column, needed) in widths.iter().enumerate().skip(1) {
+            let used: usize = shown.iter().map(|column| widths[*column] + GAP.len()).sum();
+            if shown.len() > 1 && used + needed > width {
+                blocks.push(self.block(&shown, &widths, GAP));
+                shown.truncate(1);
+            }
+            shown.push(column);
+        }
+        blocks.push(self.block(&shown, &widths, GAP));
+        blocks.join("\n")
+    }
+
+    /// The rows that have a value in one of the `shown` columns.
+    fn block(&self, shown: &[usize], widths: &[usize], gap: &str) -> String {
+        let mut text = String::new();
+        for row in &self.rows {
+            if shown[1..].iter().all(|column| row[*column].is_empty()) {
+                continue;
+            }
+            let pad = |&column: &usize| self.columns[column].pad(&row[column], widths[column]);
+            let cells: Vec<String> = shown.iter().map(pad).collect();
+            text += cells.join(gap).trim_end();
+            text.push('\n');
+        }
+        text
+    }
+}
+
+impl Display for TextTable {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(&match terminal_width(io::stdout()) {
+            Some(width) => self.for_terminal(width),
+            None => self.for_pipe(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_fits_the_terminal_with_large_counts() {
+        let mut columns = vec![Column::Left("table", 27)];
+        columns.extend([Column::Right("uncertified", 11); 7]);
+        for count in [2_100_000, 261_000_000_000, u64::MAX] {
+            let mut table = TextTable::new(" ", &columns);
+            let mut cells: Vec<&dyn Display> = vec![&"per_object_pooled_blob_info"];
+            cells.resize(columns.len(), &count);
+            table.push(&cells);
+
+            let shown = table.for_terminal(80);
+            assert!(shown.lines().all(|line| line.len() <= 80), "{shown}");
+            assert_eq!(shown.matches(&count.to_string()).count(), 7);
+            assert_eq!(table.for_pipe().lines().count(), 2);
+        }
+    }
+}
