@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 
+use node_tables::ColumnFamily;
 use serde_json::{Value, json};
 use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs};
 
 use crate::bootstrap::peers::follow;
+use crate::support::databases::make_database;
 use crate::support::{Outcome, TempDir, command, fixture, temp_dir};
 
 /// The real node's snapshot of epoch 6, its two marks, and a false mark.
@@ -188,9 +190,10 @@ fn status_reads_the_marks_once() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
+    let _running = make_database(&fleet.path("db"), &ColumnFamily::ALL);
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
 
-    // `CURRENT` stays, as it does while a node runs.
+    // Without the manifest, only the state has the marks.
     let manifest = fs::read_to_string(fleet.path("db/CURRENT")).expect("read");
     fs::remove_file(fleet.path("db").join(manifest.trim_end())).expect("removed");
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
