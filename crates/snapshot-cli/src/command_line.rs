@@ -5,6 +5,7 @@ use std::env;
 use snapshot_format::BlobId;
 
 use crate::hint::quoted;
+use crate::verbatim::suggested;
 
 /// The flags that say what happens to an existing database.
 pub(crate) const DATABASE_FLAGS: [&str; 5] = [
@@ -30,8 +31,8 @@ pub(crate) fn has_any(options: &[&str]) -> bool {
 /// A `command` as advice quotes it, with the source of each value that is left to fill in.
 pub(crate) fn cited(command: &str) -> String {
     match blanks_in(command) {
-        Some(blanks) => format!("`{command}` ({blanks})"),
-        None => format!("`{command}`"),
+        Some(blanks) => format!("{} ({blanks})", suggested(command)),
+        None => suggested(command),
     }
 }
 
@@ -48,14 +49,8 @@ pub(crate) fn blanks_in(command: &str) -> Option<String> {
             "the URL of a Walrus aggregator, or of another operator's store",
         ),
         ("DIR", "the storage_path in the node's configuration"),
-        (
-            "LIST",
-            "the file that a healthy node's operator writes with invalid-blobs --all",
-        ),
-        (
-            "DIGEST",
-            "the list's digest, as another operator confirms it",
-        ),
+        ("LIST", "the list's file"),
+        ("DIGEST", "its digest, as another operator confirms it"),
     ];
 
     let mut steps = Vec::new();

@@ -23,6 +23,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::remote::Link;
 use crate::hint::{Advice, decompress, quoted_path};
+use crate::storage_dir::has_database;
 use crate::verbatim::suggested;
 
 /// The number of bytes that are examined. A node's configuration has about 10 KiB.
@@ -92,7 +93,7 @@ impl FileKind {
 
     /// As [`Self::of`], without regard to the directories around `path`.
     fn by_itself(path: &Path) -> Option<Self> {
-        if path.join("CURRENT").is_file() {
+        if has_database(path) {
             return Some(Self::Database);
         }
         if path.join(remote::CATALOG).is_file() {

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use crate::hint::quoted_path;
 use crate::storage_dir::{Contents, may_have_manifest};
+use crate::verbatim::suggested;
 
 /// What a command has already learned about the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,13 +76,12 @@ impl<'a> Procedure<'a> {
             ),
             Self::RewriteCurrent(db) => format!(
                 "if the directory has one MANIFEST-* file, write its name and a newline to \
-                 CURRENT, or else take CURRENT from a backup; before you start the node, run \
-                 `blob-snapshot check {} --files`",
-                quoted_path(db)
+                 CURRENT, or else take CURRENT from a backup; before you start the node, run {}",
+                suggested(&format!("blob-snapshot check {} --files", quoted_path(db)))
             ),
             Self::FinishRestore => {
                 "if no restore is running, run the same `blob-snapshot restore` \
-                                    or `blob-snapshot bootstrap` again"
+                 or `blob-snapshot bootstrap` again"
                     .to_owned()
             }
             Self::Create => format!("check storage_path, or recover the node {LOST}"),

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde::Serialize;
 use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_format::{FormatVersion, Epoch, PerTable, TransactionDigest};
+use snapshot_format::{Epoch, FormatVersion, PerTable, TransactionDigest};
 use snapshot_store::node::create_checkpoint;
 
 use crate::node::families::{Tuning, of_shard};
@@ -115,8 +115,15 @@ pub fn make_db(dir: &Path, plan: &DemoPlan) -> Result<DemoDb> {
     let tables = Tables::open(copy.path(), config.tuning)?;
     create_checkpoint(&**tables.database(), &made.checkpoint)?;
 
-    let record = BoundaryRecord { epoch: at.epoch, event_id: at.event_id, event_index: at.event_index };
-    fs::write(made.checkpoint.join(BoundaryRecord::FILE), record.encode_versioned(FormatVersion::V1)?)?;
+    let record = BoundaryRecord {
+        epoch: at.epoch,
+        event_id: at.event_id,
+        event_index: at.event_index,
+    };
+    fs::write(
+        made.checkpoint.join(BoundaryRecord::FILE),
+        record.encode_versioned(FormatVersion::V1)?,
+    )?;
     Ok(made)
 }
 

@@ -28,6 +28,7 @@ use crate::input::{
 };
 use crate::output::{DocumentArgs, Output, quoted};
 use crate::short_help::ShortHelp as _;
+use crate::verbatim::suggested;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The signature states that your node wrote exactly this file at this epoch boundary. Attest \
@@ -191,7 +192,7 @@ fn require_private(file: &File, path: &Path, out: &mut Output) -> Result<()> {
 
     let name = path.display().to_string();
     let risk = format!("other users can access the secret key in {name}");
-    let remedy = format!("run `chmod 600 {}`", quoted(&name));
+    let remedy = format!("run {}", suggested(&format!("chmod 600 {}", quoted(&name))));
     let is_read_only =
         fstatvfs(file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
     let user = geteuid();

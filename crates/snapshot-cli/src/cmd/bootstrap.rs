@@ -93,6 +93,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         RestoreInput::Mirrors(&mirrors),
         args.expect_invalid_blobs,
         fetching.signers(),
+        out,
     );
     request.reservation = reservation;
     // The options name a chain, but it could not be read.
@@ -111,7 +112,7 @@ fn is_present(db: &Path, dry_run: bool, out: &mut Output) -> Result<bool> {
 
 fn print_present(db: &Path, out: &mut Output) -> Result<()> {
     let db = db.display().to_string();
-    out.line(format_args!(
+    out.sentence(format_args!(
         "{} already has a database; nothing to do",
         Escaped(&db)
     ))?;
@@ -133,7 +134,7 @@ fn print_outcome(
     let Some(mut restore) = RestoreResult::new(request, outcome, out) else {
         // This is a dry run, which did not download the snapshot.
         if is_proven_by_peers {
-            out.line(format_args!(
+            out.sentence(format_args!(
                 "the blob ID is listed by {}",
                 mirrors.describe_peers(found)
             ))?;
@@ -176,16 +177,16 @@ fn print_plan(
         };
         let needed = bytes(outcome.needed);
         let free = outcome.free.map_or_else(|| "unknown".to_owned(), bytes);
-        out.line(format_args!(
+        out.sentence(format_args!(
             "would {verb} the database {shown}: about {needed} needed, {free} free"
         ))?;
         if let Some(wal_cost) = describe_wal(outcome.wal, request.options.keep_old) {
-            out.line(wal_cost)?;
+            out.sentence(wal_cost)?;
         }
         // Only the download shows whether the database already has these tables.
         if let Some(kept) = &outcome.kept {
             let kept = Escaped(kept.display());
-            out.line(format_args!(
+            out.sentence(format_args!(
                 "if any table changes, the previous database would be kept as {kept}"
             ))?;
         }
@@ -195,13 +196,13 @@ fn print_plan(
         } else {
             ", and whether the snapshot has this node's blobs"
         };
-        out.line(format_args!(
+        out.sentence(format_args!(
             "the real run also checks, before it changes anything: every byte of the download, the \
              consistency of its rows{blobs}"
         ))?;
-        out.line(preflight_passed(out.warning_count()))?;
+        out.sentence(preflight_passed(out.warning_count()))?;
     } else {
-        out.line(format_args!(
+        out.sentence(format_args!(
             "{shown} already has a database, which would not be changed: without --replace-tables, \
              the command fails if its tables differ from the snapshot"
         ))?;

@@ -154,7 +154,7 @@ fn check_tables(args: &CheckArgs, out: &mut Output) -> Result<()> {
     let ok = checked.violations == 0;
     let db = path.display().to_string();
     print_content_digest(&checked, &resolved, out)?;
-    out.line(summary_line(&db, &checked))?;
+    out.sentence(summary_line(&db, &checked))?;
     out.json_result(&TablesReport {
         ok,
         db,
@@ -259,7 +259,7 @@ fn check_files(db: &Path, out: &mut Output) -> Result<()> {
 
     let ok = files.condition == input::FilesCondition::Complete;
     let db = db.display().to_string();
-    out.line(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;
+    out.sentence(format_args!("{}: {}", Escaped(&db), Escaped(&files.text)))?;
     if let Some(repair) = files.repair {
         out.note(repair);
     }

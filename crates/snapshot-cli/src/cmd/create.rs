@@ -169,7 +169,8 @@ fn print_result(written: WrittenReport, elapsed: Duration, out: &mut Output) -> 
         Some(time) => format!("{} in {}", written.proof(), seconds(time)),
         None => written.proof().to_owned(),
     };
-    out.line(format_args!("{snapshot}\n{tables}{wrote}; {verified}"))?;
+    out.line(format_args!("{snapshot}\n{tables}"))?;
+    out.sentence(format_args!("{wrote}; {verified}"))?;
 
     out.json_result(&CreateReport {
         written,

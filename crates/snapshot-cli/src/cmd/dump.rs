@@ -169,10 +169,10 @@ fn write<W: Write + Send>(
             Ok((writer.finish().map_err(failed)?, rows))
         }
         #[cfg(not(feature = "parquet"))]
-        Format::Parquet => Err(failed(io::Error::other(
-            "this build of blob-snapshot does not support Parquet; install a complete build with \
-             `cargo install --path crates/snapshot-cli`",
-        ))),
+        Format::Parquet => Err(failed(io::Error::other(CliError::not_built(
+            FailureKind::Output,
+            "support Parquet",
+        )))),
     }
 }
 

@@ -24,6 +24,7 @@ use crate::peers::Dispute;
 use crate::recovery::peer_lists::FormerMarks;
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
 use crate::short_help::ShortHelp as _;
+use crate::verbatim::suggested;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority \
@@ -198,7 +199,7 @@ fn print_plan(node: &Installation, mirrors: &Mirrors, out: &mut Output) -> Resul
 
     let epoch = found.header.epoch();
     let Found { size, blob_id, .. } = found;
-    out.line(format_args!(
+    out.sentence(format_args!(
         "would fetch the snapshot of epoch {epoch}, {size} bytes, blob ID {blob_id} ({})",
         origin(mirrors, &found)
     ))?;
@@ -294,8 +295,8 @@ fn write_list(
         Err(cause) => {
             out.warn(format_args!(
                 "{cause}, and a restored node may never become active without it: create it on \
-                 a healthy node with `{}`",
-                writing_command_of(epoch)
+                 a healthy node with {}",
+                suggested(&writing_command_of(epoch))
             ));
             return Ok(None);
         }

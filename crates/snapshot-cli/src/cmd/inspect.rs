@@ -16,7 +16,6 @@ use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
 
-use crate::command_line::cited;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::file_kind::{FileKind, WrongKind};
 use crate::hint::blob_id_command;
@@ -25,6 +24,7 @@ use crate::input::{
 };
 use crate::output::{Column, Escaped, Output, SnapshotReport, TextTable, bytes, counted, or_dash};
 use crate::short_help::ShortHelp as _;
+use crate::verbatim::suggested;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The entire input is read and verified. It can also be one chunk of a split snapshot, or a \
@@ -93,7 +93,7 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
             CliError::usage("--blob-id needs a snapshot file, not a database")
                 .advise(format!(
                     "for the ID that a checkpoint's node votes for, run {}",
-                    cited(&command)
+                    suggested(&command)
                 ))
                 .or_wrong_kind(WrongKind::of_location(source.path(), FileKind::Snapshot)),
         );

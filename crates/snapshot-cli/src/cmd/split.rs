@@ -283,7 +283,7 @@ fn print_result(
     } else {
         "the chunks were not read back"
     };
-    out.line(format_args!(
+    out.sentence(format_args!(
         "compare the content digest with other nodes: it covers the complete snapshot; {proof}"
     ))?;
     out.json_result(&SplitReport {

@@ -30,6 +30,7 @@ use crate::hint::{
 use crate::mount;
 use crate::procedure::{Evidence, Procedure};
 use crate::storage_dir::has_database;
+use crate::verbatim::suggested;
 
 /// The advice for a corrupt blob info table.
 const REPAIR: &str = "if this is a copy, copy it again into an empty directory; in a node's own \
@@ -298,7 +299,7 @@ fn advice_on_permission(path: &Path) -> String {
         return format!("{RUN}; {advice}");
     };
 
-    let chown = format!("`sudo chown -R walrus:walrus {}`", quoted_path(&db));
+    let chown = suggested(&format!("sudo chown -R walrus:walrus {}", quoted_path(&db)));
     // The root directory of a new file system belongs to root.
     if db.metadata().is_ok_and(|metadata| metadata.uid() == 0) {
         return format!("give the database to the node's user with {chown}, then {RUN}");
@@ -461,8 +462,11 @@ fn advice_on_opening(error: &OpenError) -> Advice {
              inconsistent",
         ),
         OpenError::Unfinished { path, .. } => Advice::from(format!(
-            "finish it with `blob-snapshot restore SNAPSHOT --db {} --replace-tables`",
-            quoted_path(path)
+            "finish it with {}",
+            suggested(&format!(
+                "blob-snapshot restore SNAPSHOT --db {} --replace-tables",
+                quoted_path(path)
+            ))
         )),
         OpenError::Unrestored { path } => Procedure::of(path).to_string().into(),
 

@@ -19,6 +19,7 @@ use super::{CliError, Exit, FailureKind};
 use crate::hint::{
     Advice, advice_on_access, advice_on_committee, advice_on_publishing, advice_on_shards,
 };
+use crate::verbatim::suggested;
 
 const WRONG_BYTES: &str = "use other mirrors with --from, and omit those that sent wrong bytes";
 
@@ -55,10 +56,14 @@ impl CliError {
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
         let advice = advice_on_store(location, &error);
         let exit = Exit::of_error(error.is_verdict());
-        Self::new(FailureKind::Transport, error)
-            .context(location)
+        let names_location = error.to_string() == format!("cannot open {location}");
+        let error = Self::new(FailureKind::Transport, error)
             .exiting(exit)
-            .advise(advice)
+            .advise(advice);
+        if names_location {
+            return error;
+        }
+        error.context(location)
     }
 
     /// The error of a fetch from the mirrors `from`, which required `proof`.
@@ -217,8 +222,8 @@ fn advice_on_address(
     let name = &failure.source_name;
     if let Some(mistake) = mistake_in_address(location_of(failure, from)?, name) {
         return Some(format!(
-            "`{name}` {mistake}, or copy the snapshot manually and verify it: \
-             `blob-snapshot verify FILE {proof}`"
+            "`{name}` {mistake}, or copy the snapshot manually and verify it: {}",
+            suggested(&format!("blob-snapshot verify FILE {proof}"))
         ));
     }
 

@@ -13,6 +13,7 @@ use crate::args::SNAPSHOTS;
 use crate::error::Result;
 use crate::output::Output;
 use crate::storage_dir::has_database;
+use crate::verbatim::remember_path;
 
 /// A node as the options and its files describe it. Its directories may not exist.
 #[derive(Debug, Default)]
@@ -77,6 +78,7 @@ impl Installation {
     }
 
     fn new(chain: ChainArgs, db: PathBuf) -> Result<Self> {
+        remember_path(&db);
         let names = chain.config()?.map(|config| config.names.clone());
         Ok(Self {
             names: names.unwrap_or_default(),
@@ -95,6 +97,11 @@ impl Installation {
             Some(config) => self.peers_file.read(config, given, out)?,
             None => given.to_vec(),
         };
+        for peer in &self.peers {
+            if let Location::Directory(path) = peer {
+                remember_path(path);
+            }
+        }
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDige
 use super::count::{Count, THIS_NODE};
 use super::voters::Peers;
 use crate::output::{Escaped, counted, joined};
+use crate::verbatim::suggested;
 
 /// The number of disputed marks that warnings name.
 const MAX_NAMED: usize = 10;
@@ -278,8 +279,9 @@ pub(crate) fn describe_disputes(disputed: &[Dispute]) -> Vec<String> {
         let separator = if blob_id.starts_with('-') { '=' } else { ' ' };
         warnings.push(format!(
             "the mark of the invalid blob {blob_id} is disputed, because it is held only by {}: \
-             ask the committee with `walrus blob-status --blob-id{separator}{blob_id}`{remedy}",
-            Escaped(joined(holders, ", "))
+             ask the committee with {}{remedy}",
+            Escaped(joined(holders, ", ")),
+            suggested(&format!("walrus blob-status --blob-id{separator}{blob_id}"))
         ));
     }
 

@@ -413,8 +413,13 @@ impl<'a> Recovery<'a> {
     }
 
     fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
-        for Warning { text, action } in warnings {
-            self.reporter.warn(text);
+        for Warning { problem, action } in warnings {
+            match &action {
+                Some(action) if !self.request.prints_next_steps => {
+                    self.reporter.warn(format_args!("{problem}; {action}"))
+                }
+                _ => self.reporter.warn(problem),
+            }
             self.outcome.actions.extend(action);
         }
     }

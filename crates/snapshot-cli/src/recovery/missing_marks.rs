@@ -11,6 +11,7 @@ use super::{Request, RestoreInput};
 use crate::command_line::{cited, has_any};
 use crate::input::writing_command_of;
 use crate::output::{Escaped, joined};
+use crate::verbatim::suggested;
 
 /// The column family that has the marks.
 pub(super) const AGGREGATE: &str = "aggregate_blob_info";
@@ -31,15 +32,11 @@ pub(super) fn warning(
         let action = how_to_add_offers(marks).unwrap_or_else(|| how_to_add_list(request));
         let action = after_retry(marks, action);
         let problem = format!(
-            "{}, and format version 1 does not record invalid blobs: {effect}; any healthy node's \
-             operator can create the complete list, and print its digest, with `{}`",
+            "{}: {effect}; a healthy node's operator can write the complete list with {}",
             gap.cause,
-            writing_command_of(gap.epoch)
+            suggested(&writing_command_of(gap.epoch))
         );
-        return Some(Warning {
-            text: format!("{problem}; {action}"),
-            action: Some(action),
-        });
+        return Some(Warning::needing(problem, action));
     }
 
     // The node has the marks that most peers have, but some peers may have more.
@@ -108,8 +105,8 @@ fn effect_of_gap(gap: &Gap, marks: &Marks, warnings: &[RestoreWarning]) -> Optio
              since its last event"
         }
         Remedy::OwnMarks(_) => {
-            "the node will keep requesting such blobs, may never become active, and will differ \
-             from other nodes once format version 2 is active"
+            "the node may never become active, and will differ from other nodes once format \
+             version 2 is active"
         }
     })
 }

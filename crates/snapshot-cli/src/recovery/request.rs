@@ -25,6 +25,8 @@ pub(crate) struct Request<'a> {
     /// The lock of `db`, if it was taken before the snapshot was known.
     pub(crate) reservation: Option<Reservation>,
     pub(crate) dry_run: bool,
+    /// Whether the result ends with the next steps. A dry run and JSON have none.
+    pub(crate) prints_next_steps: bool,
     /// The command line without the options for a list and for an existing database, which advice
     /// adds.
     pub(crate) again: String,

@@ -14,6 +14,7 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{advice_on_mounting, chown, quoted_path};
 use crate::mount;
 use crate::output::Escaped;
+use crate::verbatim::suggested;
 
 const ROOT: u32 = 0;
 
@@ -132,8 +133,8 @@ pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning>
         Escaped(dir.display())
     );
     let action = format!(
-        "unless the node runs as root, run `sudo chown -R {user} {}`",
-        Escaped(quoted_path(target))
+        "unless the node runs as root, run {}",
+        suggested(&format!("sudo chown -R {user} {}", quoted_path(target)))
     );
     Some(Warning::needing(problem, action))
 }

@@ -7,14 +7,17 @@ use snapshot_store::restore::RestoreWarning;
 use crate::output::Escaped;
 
 pub(super) struct Warning {
-    pub(super) text: String,
-    /// What the operator must do before starting the node. The last line of the result repeats it.
+    pub(super) problem: String,
+    /// What the operator must do before starting the node. The last line of the result has it.
     pub(super) action: Option<String>,
 }
 
 impl From<String> for Warning {
-    fn from(text: String) -> Self {
-        Self { text, action: None }
+    fn from(problem: String) -> Self {
+        Self {
+            problem,
+            action: None,
+        }
     }
 }
 
@@ -29,10 +32,10 @@ impl From<&RestoreWarning> for Warning {
 }
 
 impl Warning {
-    /// A warning about `problem` that ends with the `action` that solves it.
+    /// A warning about `problem` that the `action` solves.
     pub(super) fn needing(problem: impl Display, action: String) -> Self {
         Self {
-            text: format!("{problem}: {action}"),
+            problem: problem.to_string(),
             action: Some(action),
         }
     }

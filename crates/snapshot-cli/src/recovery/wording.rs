@@ -10,6 +10,7 @@ use super::missing_marks;
 use super::warning::Warning;
 use crate::hint::quoted_path;
 use crate::output::{Escaped, counted};
+use crate::verbatim::suggested;
 
 type Report = Versioned<RestoreReport>;
 
@@ -132,8 +133,11 @@ fn word(warning: &RestoreWarning) -> Warning {
         RestoreWarning::Owner { path } => Warning::needing(
             problem,
             format!(
-                "run `sudo chown -R walrus:walrus {}`, with the node's user and group",
-                Escaped(quoted_path(path))
+                "run {}, with the node's user and group",
+                suggested(&format!(
+                    "sudo chown -R walrus:walrus {}",
+                    quoted_path(path)
+                ))
             ),
         ),
         RestoreWarning::ContradictoryObjects { .. } => Warning::from(format!(
@@ -160,6 +164,6 @@ fn of_stale_files(warnings: &[RestoreWarning], dry_run: bool) -> Option<Warning>
         "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from wrong \
          tables; remove it when the node is Active",
         Escaped(path.display()),
-        Escaped(renamed.display())
+        Escaped(renamed.file_name().unwrap_or_default().display())
     )))
 }

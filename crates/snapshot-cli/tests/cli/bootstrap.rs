@@ -185,7 +185,8 @@ fn the_advice_about_an_unproven_list_can_be_followed() {
         let line = format!("bootstrap --from mirror {proof} --db {db}");
         command(dir.path(), &line)
     };
-    let warned = bootstrap("db").exits(0).stderr;
+    let outcome = bootstrap("db").exits(0);
+    let warned = outcome.text() + &outcome.stderr;
     for words in ["--expect-invalid-blobs", "--replace-tables"] {
         assert!(warned.contains(words), "{warned}");
     }

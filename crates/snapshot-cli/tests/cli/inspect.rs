@@ -109,7 +109,7 @@ fn the_blob_id_is_shown_on_request() {
 
     inspect(&["counted.bin", "--n-shards", "10"]).refused(2, &["--blob-id"]);
     inspect(&["counted.bin", "--blob-id", "--n-shards", "3"]).refused(2, &["4 to"]);
-    inspect(&[".", "--blob-id"]).refused(2, &["a database has no blob ID"]);
+    inspect(&[".", "--blob-id"]).refused(2, &["`blob-snapshot blob-id .`"]);
 }
 
 #[test]

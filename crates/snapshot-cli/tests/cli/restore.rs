@@ -485,7 +485,7 @@ fn what_was_proven_is_said_and_no_more() {
     .exits(0);
     let said = outcome.text() + &outcome.stderr;
     assert!(
-        said.contains("corrupt values cannot be detected") && !said.contains("verified"),
+        said.contains("trusts every row, even a corrupt one") && !said.contains("verified"),
         "{said}"
     );
 }

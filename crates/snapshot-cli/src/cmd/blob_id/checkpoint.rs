@@ -7,13 +7,13 @@ use snapshot_format::Framing;
 use snapshot_trust::ShardCount;
 
 use crate::args::OpenArgs;
-use crate::command_line::cited;
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{blob_id_command, quoted_path};
 use crate::input::{
     Blob, Database, InputPath, Labels, Purpose, Request, read_labels, resolve, temporary_file,
 };
 use crate::output::{Escaped, Output};
+use crate::verbatim::suggested;
 
 /// Writes the node's snapshot of the checkpoint `source` to an anonymous temporary file.
 pub(super) fn snapshot_of(
@@ -73,6 +73,6 @@ fn unknown_cursor(path: &Path, labels: &Labels, shards: ShardCount) -> CliError 
     CliError::new(FailureKind::Snapshot, message).advise(format!(
         "pass the node's snapshot file; or `inspect` any node's snapshot of that epoch for its \
          event (TX:SEQ) and next event (NEXT), and run {}",
-        cited(&command)
+        suggested(&command)
     ))
 }

@@ -14,6 +14,7 @@ use crate::hint::quoted_path;
 use crate::input::{InputPath, Summary, mismatch, read_list, writing_command};
 use crate::output::{Output, require_outside};
 use crate::storage_dir::has_database;
+use crate::verbatim::suggested;
 
 pub(super) struct CertifiedList {
     pub(super) list: InvalidBlobs,
@@ -37,8 +38,9 @@ pub(super) fn read(
         if needs_list {
             let ListAdvice { command, option } = ListAdvice::new(args, epoch);
             out.note(format_args!(
-                "there is no list of invalid blobs next to the snapshot, and a restore needs one: \
-                 create it with `{command}`, then publish again{option}"
+                "there is no list of invalid blobs next to the snapshot, and a restore needs one; \
+                 create it with {}, then publish again{option}",
+                suggested(&command)
             ));
         }
         // This fails if the options name a certificate for the missing list.

@@ -144,7 +144,7 @@ impl<'a> Node<'a> {
             if holdings.restored.is_some() {
                 node_files::require_readable_kept_snapshot(self.db)?;
             }
-            out.line(match holdings.restored {
+            out.sentence(match holdings.restored {
                 Some(_) => "the node has written no snapshot since it was restored",
                 None => {
                     "the node's present tables have no snapshot yet: it writes one at the next \

@@ -151,7 +151,7 @@ pub(super) fn report_later_checkpoint(
     };
 
     if !file.is_outdated_in(epoch) {
-        return out.line(format_args!(
+        return out.sentence(format_args!(
             "the node has a checkpoint of epoch {epoch}, but has not written its snapshot file"
         ));
     }

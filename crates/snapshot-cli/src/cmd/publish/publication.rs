@@ -14,6 +14,7 @@ use crate::hint::advice_on_mounting;
 use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
 use crate::mount;
 use crate::output::{Escaped, Output, replace_if};
+use crate::verbatim::suggested;
 
 pub(super) struct Publication<'a> {
     args: &'a PublishArgs,
@@ -76,10 +77,11 @@ impl<'a> Publication<'a> {
             let ListAdvice { command, option } = ListAdvice::new(self.args, self.epoch());
             out.warn(format_args!(
                 "the list of invalid blobs belongs to another network or snapshot: this snapshot \
-                 has no certified object for {} of its {} blobs (first: {first}); run \
-                 `{command} --force`, then publish again{option}",
+                 has no certified object for {} of its {} blobs (first: {first}); run {}, \
+                 then publish again{option}",
                 foreign.len(),
-                list.blobs().len()
+                list.blobs().len(),
+                suggested(&format!("{command} --force"))
             ));
         }
         Ok(())

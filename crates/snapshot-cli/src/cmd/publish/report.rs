@@ -13,6 +13,7 @@ use crate::error::Result;
 use crate::hint::quoted_path;
 use crate::interrupt;
 use crate::output::{Escaped, Output, bytes, joined};
+use crate::verbatim::suggested;
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct LocationReport {
@@ -59,12 +60,13 @@ pub(super) fn report(
                 && let Some((closed, command)) = closed_to_others(directory)
             {
                 out.warn(format_args!(
-                    "only its owner can read {}, so a web server cannot serve it: run `{command}`",
-                    Escaped(closed.display())
+                    "only its owner can read {}, so a web server cannot serve it: run {}",
+                    Escaped(closed.display()),
+                    suggested(&command)
                 ));
             }
             let sent = describe_sent(&published.sent, activity);
-            out.line(format_args!("{}: {sent}", Escaped(location)))?;
+            out.sentence(format_args!("{}: {sent}", Escaped(location)))?;
             report.sent = Some(published.sent);
             report.replaced = published.replaced;
         }

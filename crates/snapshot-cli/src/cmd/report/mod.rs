@@ -35,6 +35,7 @@ use crate::input::{
 };
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput, joined,
+    write_prose,
 };
 use crate::short_help::ShortHelp as _;
 
@@ -86,15 +87,16 @@ impl Display for PageReport {
         let findings = &self.findings;
         let path = |index: usize| Escaped(&findings.inputs[index].path);
         for (index, check) in findings.checks() {
-            match check.level {
+            let label = match check.level {
                 Level::Good => continue,
-                Level::Doubt => write!(f, "warning: ")?,
-                Level::Bad => write!(f, "problem: ")?,
+                Level::Doubt => "warning",
+                Level::Bad => "problem",
+            };
+            let text = Escaped(&check.text);
+            match index {
+                Some(index) => write_prose!(f, "{label}: {}: {text}", path(index))?,
+                None => write_prose!(f, "{label}: {text}")?,
             }
-            if let Some(index) = index {
-                write!(f, "{}: ", path(index))?;
-            }
-            writeln!(f, "{}", Escaped(&check.text))?;
         }
 
         for pair in findings
@@ -109,7 +111,7 @@ impl Display for PageReport {
                 }
             }
             for cause in &pair.causes.causes {
-                writeln!(f, "likely cause: {}", Escaped(&cause.text))?;
+                write_prose!(f, "likely cause: {}", Escaped(&cause.text))?;
             }
             if pair.causes.unexplained > 0 {
                 let rows = differences(pair.causes.unexplained);

@@ -10,6 +10,7 @@ use snapshot_store::restore::{RestoreOptions, ToldCursor};
 use crate::args::{WalMode, threads};
 use crate::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::input::{CursorArgs, Signers};
+use crate::output::Output;
 use crate::recovery::{ListRequest, Request, RestoreInput};
 use crate::short_help::ShortHelp as _;
 
@@ -126,11 +127,13 @@ impl RecoveryArgs {
         origin: RestoreInput<'a>,
         expected: Option<InvalidBlobsDigest>,
         signers: Signers<'a>,
+        out: &Output,
     ) -> Request<'a> {
         Request {
             db,
             origin,
             is_chain_unread: false,
+            prints_next_steps: !self.dry_run && !out.is_json,
             list: ListRequest {
                 file: self.list.invalid_blobs.as_deref(),
                 certificate: self.list_certificate().map(|path| (path, signers)),

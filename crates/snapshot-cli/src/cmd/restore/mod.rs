@@ -94,6 +94,7 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
         origin,
         expect.expect_invalid_blobs,
         trust.signers(),
+        out,
     );
     request.options.expect_content = expect.expect_content;
     request.options.expect_digest = expect.expect_digest;
@@ -170,8 +171,8 @@ fn warn_of_origin(args: &RestoreArgs, out: &mut Output) {
          unless you trust the file's source, pass --certified, --expect-blob-id, or --certificate \
          with --committee"
     } else {
-        "the snapshot's origin is unknown, and the node trusts every row: pass --certified, \
-         --expect-blob-id, --certificate with --committee, or --expect-content with a digest from \
-         operators you trust"
+        "the snapshot's origin is unknown, and the node trusts every row, even a corrupt one: pass \
+         --certified, --expect-blob-id, --certificate with --committee, or --expect-content with a \
+         digest from operators you trust"
     });
 }

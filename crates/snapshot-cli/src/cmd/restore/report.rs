@@ -40,6 +40,8 @@ pub(crate) struct RestoreResult {
     /// The sentence that says how the snapshot was verified.
     #[serde(skip)]
     proof: String,
+    #[serde(skip)]
+    is_proven: bool,
     /// Whether the operator should compare the content digest with other nodes.
     #[serde(skip)]
     needs_comparison: bool,
@@ -150,16 +152,8 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
             "the snapshot has the expected content digest, which covers its rows, but not its \
              header",
         ),
-        (None, Framing::Sealed) => (
-            "checksum",
-            "the snapshot's checksum is valid, but no expected digest was given, so its origin is \
-             unknown",
-        ),
-        (None, Framing::Counted) => (
-            "nothing",
-            "the snapshot has no checksum and no expected digest was given, so corrupt values \
-             cannot be detected; compare its content digest with other nodes",
-        ),
+        (None, Framing::Sealed) => ("checksum", "the snapshot's checksum is valid"),
+        (None, Framing::Counted) => ("nothing", "the snapshot has no checksum"),
     }
 }
 
@@ -237,6 +231,7 @@ impl RestoreResult {
             }),
             seconds: outcome.seconds,
             proof: proof.to_owned(),
+            is_proven: outcome.proof.is_some(),
             // A checksum and a file digest do not detect forgery.
             needs_comparison: matches!(outcome.proof, None | Some(Proof::ExpectedDigest)),
             next_steps: outcome.actions.clone(),
@@ -341,7 +336,10 @@ impl RestoreResult {
         )?;
 
         self.write_emptied("emptied", f)?;
-        write_prose!(f, "{}", self.proof)?;
+        // Without a proof, a warning has said so already.
+        if self.is_proven {
+            write_prose!(f, "{}", self.proof)?;
+        }
         if self.needs_comparison
             && let Some(content) = snapshot.content
         {

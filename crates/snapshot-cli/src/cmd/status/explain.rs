@@ -1,7 +1,6 @@
 //! Explains a verdict: shows the rows or marks that differ, and suggests the repair.
 
 use std::fmt::{self, Display, Formatter};
-use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -10,12 +9,12 @@ use snapshot_format::{BlobId, Epoch};
 use super::facts::{DatabaseState, SnapshotId};
 use super::gather::Check;
 use super::record::Diff;
-use super::repair::{Repair, Repairs};
+use super::repair::{Repair, Repairs, bootstrap_command};
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
 use crate::command_line::{blanks_in, cited};
 use crate::input::WHERE_PEERS_ARE_ADDED;
-use crate::output::{Escaped, Output, counted};
+use crate::output::{Commands, Escaped, Output, counted, write_prose};
 use crate::peer_location::can_be_peer;
 use crate::procedure::Procedure;
 use crate::recovery::plan::ChainView;
@@ -76,7 +75,7 @@ impl Explanation {
                 }
             }
             _ if verdict.status == Status::Behind && check.facts.epoch.is_none() => Self {
-                advice: Some(advice_without_snapshot(&check.node.db)),
+                advice: Some(advice_without_snapshot(check)),
                 ..Self::default()
             },
             _ => Self::default(),
@@ -179,10 +178,11 @@ impl Explanation {
     }
 }
 
-fn advice_without_snapshot(db: &Path) -> String {
-    match Procedure::of(db) {
+fn advice_without_snapshot(check: &Check<'_>) -> String {
+    match Procedure::of(&check.node.db) {
         // A node that has caught up no longer records how it began.
         repair @ Procedure::DryRun => {
+            let repair = repair.advice(|options| cited(&bootstrap_command(check.args, options)));
             format!("{NO_SNAPSHOT}; if it started on an empty disk, {repair}")
         }
         other => format!("{NO_SNAPSHOT}; no usable database was found: {other}"),
@@ -278,17 +278,22 @@ fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) {
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for line in self.diff.iter().flat_map(|diff| &diff.lines) {
-            writeln!(f, "{}", Escaped(line))?;
+            // The state of `status` stores rows and causes as one list of lines.
+            if line.starts_with("likely cause") {
+                write_prose!(f, "{}", Escaped(line))?;
+            } else {
+                writeln!(f, "{}", Escaped(line))?;
+            }
         }
         for blob_id in self.missing_marks.iter().take(MAX_MARKS) {
             writeln!(f, "no mark for the invalid blob {blob_id}")?;
         }
         if let Some(advice) = &self.advice {
-            writeln!(f, "{advice}")?;
+            write_prose!(f, "{advice}")?;
         }
-        for command in &self.repair {
-            writeln!(f, "  {command}")?;
+        if self.repair.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        Commands(&self.repair).fmt(f)
     }
 }

@@ -219,6 +219,18 @@ impl Repair {
     }
 }
 
+/// The `bootstrap` command with `options`, for the node and all peers of this run.
+pub(super) fn bootstrap_command(args: &StatusArgs, options: &str) -> String {
+    let node = &args.installation;
+    format!(
+        "{} bootstrap{}{}{} {options}",
+        as_node_user(),
+        node.chain.as_options(),
+        args.db_option(),
+        args.bootstrap_peer_options(&node.peers)
+    )
+}
+
 /// The placeholder for a mirror that the operator must name.
 fn mirror_to_fill_in() -> Location {
     Location::Directory("MIRROR".into())

@@ -16,6 +16,7 @@ use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::file_kind::read_limited;
 use crate::hint::quoted_path;
 use crate::output::{Escaped, Output, counted, hide_secrets_of};
+use crate::verbatim::suggested;
 
 const NAME: &str = "blob-snapshot-peers";
 
@@ -179,7 +180,8 @@ fn require_protected(path: &Path, metadata: &Metadata, config: &Path) -> Result<
     let fix = |command: &str| {
         let path = quoted_path(path);
         format!(
-            "it decides whom a restore trusts: check its lines, and run `sudo {command} {path}`"
+            "it decides whom a restore trusts: check its lines, and run {}",
+            suggested(&format!("sudo {command} {path}"))
         )
     };
     if metadata.mode() & WRITABLE_BY_OTHERS != 0 {

@@ -13,6 +13,7 @@ use crate::event_window::EventWindow;
 use crate::hint::advice_on_shards;
 use crate::input::{LIST_DIGEST, Summary, list_for_snapshot, mismatch, snapshot_for_list};
 use crate::output::joined;
+use crate::verbatim::suggested;
 
 /// The properties that an expected blob ID, a certificate or the chain requires. Only the right
 /// file has them.
@@ -125,8 +126,10 @@ impl ChainClaim {
                  `blob-snapshot convert --help`",
             ),
             Framing::Counted => format!(
-                "`blob-snapshot fetch --certified{options} -o certified.bin` downloads the newest \
-                 certified snapshot"
+                "download the newest certified snapshot with {}",
+                suggested(&format!(
+                    "blob-snapshot fetch --certified{options} -o certified.bin"
+                ))
             ),
         };
         Some(CliError::unexpected(format!("{name} is not certified: {cause}")).advise(advice))

@@ -14,6 +14,7 @@ use super::documents::{CertificateKind, OF_LIST, OF_SNAPSHOT, read_committee};
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::hint::advice_on_committee;
 use crate::output::{Output, counted};
+use crate::verbatim::suggested;
 
 /// Counts who of the `committee` signed the certificates of a snapshot at `paths`. Attestations are
 /// certificates with one signature. A `threshold` replaces the quorum.
@@ -81,10 +82,13 @@ fn advice_on_signatures(error: &JudgeError) -> String {
              again with the network's number"
         }
         JudgeError::Alarm(_) => {
-            "do not restore any of them; each signer runs `blob-snapshot fingerprint FILE > \
-             NAME.fingerprint.json`, and `blob-snapshot compare \
-             *.fingerprint.json` shows who differs and where; then certify without the wrong \
-             statement, or, if all rows agree, attest the nodes' own files again"
+            return format!(
+                "do not restore any of them; each signer runs {}, and you see who differs and \
+                 where with {}; then certify without the wrong statement, or, if all rows agree, \
+                 attest the nodes' own files again",
+                suggested("blob-snapshot fingerprint FILE > NAME.fingerprint.json"),
+                suggested("blob-snapshot compare *.fingerprint.json")
+            );
         }
         JudgeError::Unfit { difference, .. } => {
             return advice_on_committee(difference).unwrap_or_default();

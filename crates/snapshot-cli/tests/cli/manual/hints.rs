@@ -91,7 +91,7 @@ fn manual_hints_work_as_printed() {
         }
     }
     for layout in Layout::sample() {
-        for scenario in [compare, proofs, files, permissions] {
+        for scenario in [compare, blob_id, proofs, files, permissions] {
             scenario(&mut followed, &Host::with_ten_shards(layout));
         }
     }
@@ -126,6 +126,17 @@ fn compare(hints: &mut Followed, host: &Host) {
     hints.follow(host, &output, "blob-snapshot fingerprint", &[], 0);
     let rows = hints.follow(host, &output, "blob-snapshot compare", &[], 1);
     assert!(rows.contains("0x6976e5f8"), "{rows}");
+}
+
+fn blob_id(hints: &mut Followed, host: &Host) {
+    let output = host.exits(2, "blob-snapshot inspect db --blob-id --n-shards 10");
+    let output = hints.follow(host, &output, "blob-snapshot blob-id", &[], 3);
+
+    let [_, tx, _, seq, _, next] = &crate::support::cursor();
+    let fill = [("EPOCH", "11"), ("NEXT", next), ("SEQ", seq), ("TX", tx)];
+    let printed = hints.follow(host, &output, "blob-snapshot create", &fill, 0);
+    let expected = host.succeeds("blob-snapshot blob-id - --n-shards 10 < $V1");
+    assert!(printed.contains(&expected), "{printed}");
 }
 
 fn invalid_blobs(hints: &mut Followed, host: &Host) {

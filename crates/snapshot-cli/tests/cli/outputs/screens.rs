@@ -152,7 +152,10 @@ fn screens_of_both_recoveries() {
 
         rm -r db/* db.old
         show status --config node.yaml --n-shards 10
-        show bootstrap --config node.yaml";
+        show bootstrap --config node.yaml
+
+        rm db/TABLES_ORIGIN db/blob_info_snapshots/*
+        show status --config node.yaml --n-shards 10";
     assert_screens("recoveries", prepare, script);
 }
 

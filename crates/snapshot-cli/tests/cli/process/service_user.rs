@@ -106,9 +106,8 @@ fn restore_to_volume_with_group_access_asks_for_no_chown() {
     let restore = "./bin restore s.bin --without-cursor --db volume/db";
     let as_user = |user: u32, options: &str| {
         let user = format!("setpriv --reuid {user} --regid {user} --groups 52000");
-        as_root(dir, &format!("{user} {restore} {options}"))
-            .exits(0)
-            .stderr
+        let outcome = as_root(dir, &format!("{user} {restore} {options}")).exits(0);
+        outcome.text() + &outcome.stderr
     };
     // This is what Kubernetes does for `fsGroup` at each mount.
     let mount = "chgrp -R 52000 volume; chmod -R g+rwX volume; chmod g+s volume";
@@ -122,8 +121,8 @@ fn restore_to_volume_with_group_access_asks_for_no_chown() {
         (51000, ""),
         (51001, "--replace-tables"),
     ] {
-        let stderr = as_user(user, options);
-        assert!(!stderr.contains("chown"), "{stderr}");
+        let printed = as_user(user, options);
+        assert!(!printed.contains("chown"), "{printed}");
     }
     let current = fs::metadata(dir.join("volume/db/CURRENT")).expect("restored");
     assert_eq!((current.gid(), current.mode() & 0o60), (52000, 0o60));

@@ -237,14 +237,15 @@ fn restore_onto_root_owned_disk_prints_chown_command() {
     .exits(0);
     let advice = format!("`sudo chown -R 4321:8765 '{}'`", db.display());
     assert_eq!(
-        outcome.stderr.contains(&advice),
+        outcome.text().contains(&advice),
         is_root,
         "{}",
-        outcome.stderr
+        outcome.text()
     );
 
     let outcome = command(dir.path(), "restore s.bin --db walrus/new").exits(0);
-    assert!(!outcome.stderr.contains("chown"), "{}", outcome.stderr);
+    let printed = outcome.text() + &outcome.stderr;
+    assert!(!printed.contains("chown"), "{printed}");
     let owner = |name| fs::metadata(dir.path().join(name)).expect("there").uid();
     assert_eq!(owner("walrus/new/CURRENT"), owner("walrus"));
 }
