@@ -389,7 +389,8 @@ impl WrongKind {
         match self.found {
             // A zip file may have several members, which a pipe would join.
             FileKind::Compressed(Foreign::Zip) if self.path.is_file() => Some(format!(
-                "unpack it with {}, and pass the unpacked path", suggested(&format!("unzip -n {path}"))
+                "unpack it with {}, and pass the unpacked path",
+                suggested(&format!("unzip -n {path}"))
             )),
             FileKind::Compressed(foreign) => Some(decompress(foreign.decompressor(), &self.path)),
             FileKind::Archive(compression) => Some(format!(
@@ -405,8 +406,8 @@ impl WrongKind {
                 Some(Link::parse(&self.path)?.advice_on_file())
             }
             FileKind::Backup if self.needed == FileKind::Snapshot => Some(
-                "restore a backup from it first; `blob-snapshot create` writes the snapshot of the \
-                 restored directory"
+                "restore a backup from it first; `blob-snapshot create` writes the snapshot of \
+                 the restored directory"
                     .to_owned(),
             ),
             FileKind::Database if self.needed == FileKind::Snapshot => {

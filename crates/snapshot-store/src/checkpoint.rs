@@ -127,8 +127,10 @@ impl Database {
 
         let state = self.node_state();
         let status = state.status();
-        let has_incomplete_history =
-            matches!(&status, Ok(Some(status)) if status.has_incomplete_history());
+        let has_incomplete_history = match &status {
+            Ok(Some(status)) => status.has_incomplete_history(),
+            _ => false,
+        };
         Ok(Position {
             next_event: state.next_event_index()?,
             last_applied_event: state.latest_handled_event_index()?,

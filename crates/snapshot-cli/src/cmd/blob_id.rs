@@ -23,8 +23,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
      any kind. A file that is compressed ",
     "with Zstandard is decompressed first, because nodes store snapshots uncompressed.\n",
     "\n",
-    "For a checkpoint that the hook took, the ID is the one that its node logs and votes for. Equal \
-     IDs mean equal bytes, so this is the line to compare between machines.\n",
+    "For a checkpoint that the hook took, the ID is the one that its node logs and votes for. \
+     Equal IDs mean equal bytes, so this is the line to compare between machines.\n",
     "\n",
     "Temporary files take up to 1.5 times the size of the file, or 2.5 times the size of a \
      checkpoint's snapshot, in TMPDIR or /tmp.\n",

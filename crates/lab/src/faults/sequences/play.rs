@@ -132,10 +132,10 @@ impl<'a> Player<'a> {
             Step::Backup { is_read_only } => self.restore_backup(is_read_only, state)?,
             Step::CorruptWal => self.corrupt_wal(false)?,
             Step::CorruptOlderWal { is_truncated } => {
-                self.corrupt_older_wal(is_truncated, state)?
+                self.corrupt_older_wal(is_truncated, state)?;
             }
             Step::LoseCurrent { is_emptied } => {
-                replace_current(&self.db, is_emptied.then_some(""))?
+                replace_current(&self.db, is_emptied.then_some(""))?;
             }
             Step::Lose { tried_rocksdb } => self.lose(tried_rocksdb)?,
         }

@@ -132,7 +132,7 @@ impl Resolved {
             notes.extend(describe_omitted_sections(self.version));
         }
         let prints_file_digest =
-            matches!(self.purpose, Purpose::DescribeFile | Purpose::CompareFiles);
+            [Purpose::DescribeFile, Purpose::CompareFiles].contains(&self.purpose);
         if self.epoch_basis == Basis::Unknown && prints_file_digest {
             let note = "without --epoch, a database that is not a checkpoint gets the \
                 placeholder epoch 0, which does not affect its content digest";
