@@ -343,7 +343,10 @@ fn advice_on_finding(finding: &Finding) -> Advice {
     let on_cursor = |text| Advice::with("event-tx-digest", text);
     match finding {
         Finding::Path { path, what } => match what {
-            Obstacle::Exists => Procedure::of(path).advice(str::to_owned).into(),
+            Obstacle::Exists => {
+                let repair = Procedure::of(path).advice(str::to_owned);
+                format!("if you meant this database, {repair}").into()
+            }
             Obstacle::NoPermission => advice_on_permission(path).into(),
             Obstacle::ReadOnly => advice_on_access(path, io::ErrorKind::ReadOnlyFilesystem).into(),
             Obstacle::NothingToReplace => "omit --replace-tables to create a new database".into(),

@@ -36,11 +36,10 @@ pub(super) fn lay_out_help(help: &str, width: usize) -> String {
 
 fn lay_out_line(line: &str, width: usize) -> String {
     let Some((term, description)) = split_columns(line) else {
-        let is_error = anstream::adapter::strip_str(line)
-            .to_string()
-            .starts_with("error: ");
+        let plain = anstream::adapter::strip_str(line).to_string();
+        let has_label = plain.starts_with("error: ") || plain.starts_with("Usage: ");
         let margin = line.len() - line.trim_start().len();
-        let indent = if is_error {
+        let indent = if has_label {
             hanging_indent(line)
         } else {
             margin

@@ -6,7 +6,7 @@ use snapshot_file::{Hashing, Unit};
 use snapshot_format::Framing;
 use snapshot_trust::ShardCount;
 
-use crate::args::OpenArgs;
+use crate::args::{OpenArgs, SNAPSHOTS};
 use crate::error::{CliError, FailureKind, Result};
 use crate::hint::{blob_id_command, quoted_path};
 use crate::input::{
@@ -71,8 +71,8 @@ fn unknown_cursor(path: &Path, labels: &Labels, shards: ShardCount) -> CliError 
         Escaped(path.display())
     );
     CliError::new(FailureKind::Snapshot, message).advise(format!(
-        "pass the node's snapshot file; or `inspect` any node's snapshot of that epoch for its \
-         event (TX:SEQ) and next event (NEXT), and run {}",
+        "pass the checkpoint or file in the node's {SNAPSHOTS}; or `inspect` any node's snapshot \
+         of that epoch for its event (TX:SEQ) and next event (NEXT), and run {}",
         suggested(&command)
     ))
 }

@@ -185,7 +185,9 @@ fn advice_without_snapshot(check: &Check<'_>) -> String {
             let repair = repair.advice(|options| cited(&bootstrap_command(check.args, options)));
             format!("{NO_SNAPSHOT}; if it started on an empty disk, {repair}")
         }
-        other => format!("{NO_SNAPSHOT}; no usable database was found: {other}"),
+        other => {
+            format!("no usable database was found: {other}; as for the snapshot, {NO_SNAPSHOT}")
+        }
     }
 }
 
