@@ -173,12 +173,24 @@ fn compare_contents(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<
 /// Compares the snapshots among `inputs` by their file digests, which can be equal only within one
 /// framing, epoch and chunk.
 pub(super) fn compare_files(inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
-    let groups = by_key(snapshots(inputs), |input| {
+    let mut files = snapshots(inputs);
+    files.extend(
+        inputs
+            .iter()
+            .filter_map(|input| input.as_counted.as_deref()),
+    );
+    let groups = by_key(files, |input| {
         let snapshot = input.snapshot?;
         Some((snapshot.framing, snapshot.epoch, snapshot.header.chunk()))
     });
     if groups.len() > 1 {
-        out.warn("only files of the same framing and epoch are compared");
+        let alone = groups.iter().filter(|group| group.members.len() == 1);
+        let names = joined(alone.map(|group| Escaped(&group.members[0].path)), ", ");
+        let mut warning = "only files of the same framing and epoch are compared".to_owned();
+        if !names.is_empty() {
+            warning += &format!(", so nothing is compared with {names}");
+        }
+        out.warn(warning);
     }
 
     let mut differences = Vec::new();

@@ -17,7 +17,7 @@ use clap::Args;
 use serde_json::json;
 use snapshot_file::Hashing;
 use snapshot_format::{ContentDigest, ContentHasher, FormatVersion, Framing};
-use snapshot_tools::header::{HeaderFacts, Origin};
+use snapshot_tools::header::{HeaderFacts, Origin, reframed};
 
 use self::comparison::{compare_files, compare_lists, compare_rows};
 use self::report::InputReport;
@@ -47,7 +47,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
      epoch are ",
     "compared. For a database, that is the file that `create` would write with the same options. \
      Next to counted files, which nodes write, a checkpoint that records its event cursor is \
-     counted too, unless --framing or a sealed file of its epoch is given.\n",
+     counted too, unless --framing is given. Next to files of both framings, it is compared with \
+     both.\n",
     "\n",
     "For a list of invalid blobs, the digest of the list is printed in place of the content \
      digest.\n",
@@ -189,7 +190,17 @@ fn read_input(
         Some(content) if !args.files => content.to_string(),
         _ => summary.digest.to_string(),
     };
+    let options = &args.inputs.read.header;
+    let mut as_counted = None;
+    if is_database
+        && among.has_counted_file
+        && options.framing.is_none()
+        && !options.cursor.is_given()
+    {
+        as_counted = report_as_counted(&mut input, &summary, out)?;
+    }
     Ok(InputReport {
+        as_counted,
         snapshot: Some((&summary).into()),
         digest,
         epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
@@ -197,6 +208,29 @@ fn read_input(
         contents: hashed.contents,
         ..InputReport::new(source)
     })
+}
+
+/// Reads a checkpoint with a sealed `summary` again, as its node's file. `None` if the summary is
+/// counted already, or has no event cursor.
+fn report_as_counted(
+    input: &mut Input,
+    summary: &Summary,
+    out: &Output,
+) -> Result<Option<Box<InputReport>>> {
+    let header = reframed(&summary.header).filter(|header| header.framing() == Framing::Counted);
+    let counted = out.meter().stage(input.stage(), |progress| {
+        input.summarize_as(header, summary, progress)
+    })?;
+    let Some(counted) = counted else {
+        return Ok(None);
+    };
+
+    Ok(Some(Box::new(InputReport {
+        snapshot: Some((&counted).into()),
+        digest: counted.digest.to_string(),
+        moment: input.moment(),
+        ..InputReport::new(&input.source)
+    })))
 }
 
 /// The digests of one snapshot or database.

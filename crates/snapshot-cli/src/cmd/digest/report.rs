@@ -34,6 +34,9 @@ pub(super) struct InputReport {
     /// out if no comparison needs them.
     #[serde(skip)]
     pub(super) contents: BTreeMap<FormatVersion, ContentDigest>,
+    /// The same checkpoint as a counted file, if it stands among files of both framings.
+    #[serde(skip)]
+    pub(super) as_counted: Option<Box<Self>>,
 }
 
 impl InputReport {

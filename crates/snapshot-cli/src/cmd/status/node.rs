@@ -77,8 +77,8 @@ impl Kept {
 
         // The same bytes are read again if a source uses another number of shards, or if only the
         // file's metadata has changed, as after `chown`.
-        let has_same_bytes =
-            old.record.content == self.record.content && old.record.digests == self.record.digests;
+        let has_same_bytes = old.record.content == self.record.content
+            && old.record.digests.first() == self.record.digests.first();
         if old.stamp == self.stamp || has_same_bytes {
             self.record.blob_ids.extend(old.record.blob_ids);
             self.record.is_comparable = old.record.is_comparable;

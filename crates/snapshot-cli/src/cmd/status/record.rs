@@ -20,7 +20,7 @@ pub(super) struct DigestRecord {
     pub(super) tables: ContentDigest,
     pub(super) version: FormatVersion,
     pub(super) rows: u64,
-    /// The file digest; for the sealed framing, also the digest without the event cursor.
+    /// The file digest; for the sealed framing, also the digests of its other forms.
     pub(super) digests: Vec<Digest>,
     /// The file's SHA-256, which a reference may have in place of the content digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -108,6 +108,7 @@ impl ReadArgs {
         version: impl Fn(&T) -> Option<FormatVersion>,
     ) -> Vec<T> {
         let mut versions = BTreeSet::new();
+        let mut framings = Framings::default();
         let mut queue = Vec::new();
         for (index, source) in sources.iter().enumerate() {
             let labels = read_labels(source.path(), out);
@@ -118,24 +119,31 @@ impl ReadArgs {
                 }
                 _ => None,
             });
+            if let (InputPath::Database(_), Ok(labels)) = (source, &labels)
+                && labels.record.is_none()
+            {
+                framings
+                    .sealed_epochs
+                    .extend(self.header.epoch.or(labels.epoch()));
+            }
             queue.push((matches!(source, InputPath::Database(_)), index, labels));
         }
         queue.sort_by_key(|(is_database, ..)| *is_database);
 
         let mut request = Request::new(self.header, purpose);
         let mut results = BTreeMap::new();
-        let mut file_headers = Vec::new();
         for (is_database, index, labels) in queue {
             request.others = versions.last().copied();
             let input = labels.and_then(|labels| {
-                request.prefers_counted = is_among_counted_files(labels.epoch(), &file_headers);
+                request.prefers_counted = framings.prefer_counted(labels.epoch());
                 Input::open_labeled(&sources[index], labels, &request, &self.open, out)
             });
             if purpose == Purpose::CompareFiles
                 && !is_database
                 && let Ok(input) = &input
+                && let Some(header) = input.header()
             {
-                file_headers.extend(input.header().map(|header| header.base));
+                framings.add_file(&header);
             }
 
             let result = read(
@@ -143,6 +151,7 @@ impl ReadArgs {
                 Among {
                     index,
                     versions: &versions,
+                    has_counted_file: framings.has_counted_file,
                 },
                 out,
             );
@@ -155,12 +164,28 @@ impl ReadArgs {
     }
 }
 
-/// Whether a checkpoint of `epoch` must be counted to be compared with these `files`. A sealed file
-/// of that epoch can be compared with it in the default framing.
-fn is_among_counted_files(epoch: Option<Epoch>, files: &[Header]) -> bool {
-    let is_counted = |file: &Header| file.framing() == Framing::Counted;
-    let is_sealed_in_epoch = |file: &Header| !is_counted(file) && Some(file.epoch()) == epoch;
-    files.iter().any(is_counted) && !files.iter().any(is_sealed_in_epoch)
+/// The framings of the inputs that can have only one.
+#[derive(Default)]
+struct Framings {
+    has_counted_file: bool,
+    /// The epochs of sealed files, and of databases that record no event cursor.
+    sealed_epochs: BTreeSet<Epoch>,
+}
+
+impl Framings {
+    fn add_file(&mut self, header: &Header) {
+        if header.framing() == Framing::Counted {
+            self.has_counted_file = true;
+        } else {
+            self.sealed_epochs.insert(header.epoch());
+        }
+    }
+
+    /// Whether a checkpoint of `epoch` should be counted. That must not end its comparison with a
+    /// sealed input.
+    fn prefer_counted(&self, epoch: Option<Epoch>) -> bool {
+        self.has_counted_file && epoch.is_some_and(|epoch| !self.sealed_epochs.contains(&epoch))
+    }
 }
 
 /// An input's place among the inputs of its command.
@@ -169,4 +194,6 @@ pub(crate) struct Among<'a> {
     pub(crate) index: usize,
     /// The format versions of all inputs, as far as they are known.
     pub(crate) versions: &'a BTreeSet<FormatVersion>,
+    /// Whether file digests are compared, and a file that was opened so far is counted.
+    pub(crate) has_counted_file: bool,
 }

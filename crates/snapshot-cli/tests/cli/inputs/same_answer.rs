@@ -144,6 +144,25 @@ fn same_answer_keeps_a_checkpoint_sealed_where_that_was_asked_for() {
 }
 
 #[test]
+fn same_answer_compares_a_checkpoint_with_files_of_both_framings() {
+    let dir = temp_dir();
+    create_node(dir.path(), "base");
+    create_node(dir.path(), "row");
+    fs::remove_file(dir.path().join("row/checkpoint/BOUNDARY")).expect("removed");
+    for files in [
+        "base/sealed row/counted",
+        "base/counted row/sealed",
+        "base/counted row/checkpoint --epoch 7",
+    ] {
+        command(
+            dir.path(),
+            &format!("digest --files base/checkpoint {files}"),
+        )
+        .refused(1, &["2 or 3"]);
+    }
+}
+
+#[test]
 fn same_answer_warns_only_of_known_cursors() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
@@ -222,6 +241,12 @@ fn same_answer_as_a_real_node_logged() {
         assert_eq!(result["size"], LOGGED_SIZE);
         assert_eq!(result["digest"], LOGGED_DIGEST);
     }
+
+    fs::remove_file(dir.join("snapshot_epoch_7.bin")).expect("removed");
+    fs::write(dir.join("reference"), format!("7 {LOGGED_DIGEST}")).expect("written");
+    let status =
+        json("status --json --snapshot-dir . --reference reference --state s --n-shards 13");
+    assert_eq!(status["status"], "agrees");
 }
 
 #[test]

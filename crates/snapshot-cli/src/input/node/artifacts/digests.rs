@@ -5,7 +5,7 @@
 //! so `status` needs them all.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufWriter, Write as _};
+use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::{panic, thread};
 
@@ -27,7 +27,8 @@ pub(crate) struct Digests {
     pub(crate) content: ContentDigest,
     /// The content digest in version 1, which covers the tables without the marks.
     pub(crate) tables: ContentDigest,
-    /// The file digest; for the sealed framing, also the digest without the event cursor.
+    /// The file digest; for the sealed framing, also the digests without the event cursor and in
+    /// the counted framing.
     pub(crate) files: Vec<Digest>,
     /// By number of shards: the ID of the counted framing, and then the ID of a sealed file.
     pub(crate) blob_ids: BTreeMap<u16, Vec<BlobId>>,
@@ -69,7 +70,9 @@ impl Digests {
                 files.push(without_cursor.digest);
             }
             if summary.map(|summary| summary.header).can_be_counted() {
-                converted_ids = blob_ids_as_counted(&mut input, &summary, shards, out.meter())?;
+                let counted = scan_as_counted(&mut input, &summary, shards, out.meter())?;
+                files.push(counted.summary.digest);
+                converted_ids = counted.own_ids;
             }
         }
 
@@ -88,7 +91,7 @@ impl Digests {
     }
 }
 
-/// The result of the first reading of an artifact.
+/// The result of one reading of an artifact.
 struct Scanned {
     summary: Summary,
     /// The blob IDs of the file as it is. A checkpoint has none.
@@ -137,27 +140,32 @@ fn require_epoch(header: &Header, epoch: Epoch, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The blob IDs that the sealed `input` has when it is converted to the counted framing.
-fn blob_ids_as_counted(
+/// Reads the sealed `input` again, as a file in the counted framing.
+fn scan_as_counted(
     input: &mut Input,
     summary: &Summary,
     shards: &BTreeSet<ShardCount>,
     meter: Meter,
-) -> Result<BlobIds> {
-    if shards.is_empty() {
-        return Ok(BlobIds::new());
-    }
-
+) -> Result<Scanned> {
     // Without options, a conversion yields the other framing.
     let counted = HeaderArgs::default().converted(&summary.header)?;
-    let (file, _) = temporary_file()?;
-    meter.stage(input.stage(), |progress| -> Result<()> {
-        let mut writer = BufWriter::new(&file);
-        input.write_as(&counted, summary.version, summary, &mut writer, progress)?;
-        Ok(writer.flush()?)
-    })?;
+    let mut write = |sink: &mut dyn Write| {
+        meter.stage(input.stage(), |progress| {
+            input.write_as(&counted, summary.version, summary, sink, progress)
+        })
+    };
+    if shards.is_empty() {
+        return Ok(Scanned {
+            summary: write(&mut io::sink())?,
+            own_ids: BlobIds::new(),
+        });
+    }
 
-    encode_for_each(&Blob::of(&input.source, file), shards, meter)
+    let mut writer = BufWriter::new(temporary_file()?.0);
+    let summary = write(&mut writer)?;
+    let file = writer.into_inner().map_err(io::Error::from)?;
+    let own_ids = encode_for_each(&Blob::of(&input.source, file), shards, meter)?;
+    Ok(Scanned { summary, own_ids })
 }
 
 fn blob_ids_of(file: &InputPath, shards: &BTreeSet<ShardCount>, meter: Meter) -> Result<BlobIds> {
