@@ -416,7 +416,7 @@ impl<'a> Recovery<'a> {
         for Warning { problem, action } in warnings {
             match &action {
                 Some(action) if !self.request.prints_next_steps => {
-                    self.reporter.warn(format_args!("{problem}; {action}"))
+                    self.reporter.warn(format_args!("{problem}; {action}"));
                 }
                 _ => self.reporter.warn(problem),
             }

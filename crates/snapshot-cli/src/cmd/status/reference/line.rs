@@ -429,7 +429,7 @@ impl<'a> Layout<'a> {
             let is_candidate = could_be_epoch(self.line, word) && is_plain(self.line, word);
             match parse_epoch(word) {
                 Some(epoch) if is_candidate && (follows_value || self.is_cell(word)) => {
-                    epochs.push(epoch)
+                    epochs.push(epoch);
                 }
                 // `digest` prints this in place of a database's file digest.
                 None if word == "-" => {}
