@@ -419,7 +419,9 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 5] = ["2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4"];
+    const RELEASES: [&str; 6] = [
+        "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1",
+    ];
 
     fn read_json(path: &Path) -> Value {
         serde_json::from_slice(&fs::read(path).expect("read")).expect("JSON")
