@@ -16,9 +16,9 @@ use crate::verbatim::suggested;
 pub(crate) enum Evidence {
     /// The checks of a repair have not run, or have failed for a cause that can be corrected.
     Inconclusive,
-    /// Those checks pass.
+    /// The checks of a repair pass.
     Repairable,
-    /// They pass if the WAL is dropped from its first unreadable record on.
+    /// The checks pass if the WAL is dropped from its first unreadable record on.
     RepairableWithWalCut,
     /// `CURRENT` does not lead to a manifest.
     NoManifestNamed,
