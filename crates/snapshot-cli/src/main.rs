@@ -18,37 +18,26 @@
     )
 )]
 
+mod advice;
 mod args;
 mod cmd;
-mod command_line;
-mod decimal;
 mod error;
-mod event_window;
-mod file_kind;
-mod hint;
 mod input;
 mod interrupt;
-mod mount;
-#[cfg(all(test, feature = "database", feature = "parquet"))]
-mod offered;
 mod output;
-mod peer_location;
 mod peers;
-mod procedure;
 mod recovery;
-mod short_help;
 mod source;
-mod storage_dir;
-mod verbatim;
 
 use std::env;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
+use crate::advice::hint::CommandOptions;
+use crate::advice::verbatim;
 use crate::cmd::Cli;
 use crate::error::{CliError, Exit};
-use crate::hint::CommandOptions;
 use crate::output::Output;
 
 fn main() -> ExitCode {

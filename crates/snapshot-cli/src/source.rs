@@ -14,9 +14,9 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::{ReadError, SnapshotSummary, VerifyError};
 use snapshot_format::{Framing, Versioned};
 
+use crate::advice::file_kind::WrongKind;
+use crate::advice::hint::advice_on_reading;
 use crate::error::{CliError, FailureKind, Result};
-use crate::file_kind::WrongKind;
-use crate::hint::advice_on_reading;
 
 /// The properties of a snapshot that was read or written to its end.
 pub(crate) type Summary = Versioned<SnapshotSummary>;

@@ -20,15 +20,15 @@ use snapshot_trust::{
 };
 use zeroize::Zeroizing;
 
+use crate::advice::file_kind::{FileKind, WrongKind};
+use crate::advice::verbatim::suggested;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
-use crate::file_kind::{FileKind, WrongKind};
 use crate::input::{
     Blob, ExpectArgs, InputPath, Summary, note_unproven, read_if_list, require_whole, shards,
     unusable,
 };
 use crate::output::{DocumentArgs, Output, quoted};
-use crate::short_help::ShortHelp as _;
-use crate::verbatim::suggested;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The signature states that your node wrote exactly this file at this epoch boundary. Attest \

@@ -9,12 +9,12 @@ use serde_json::json;
 use snapshot_format::BlobId;
 use snapshot_trust::{BlobMetadata, RootHash, ShardCount};
 
-use crate::decimal;
+use crate::advice::file_kind::FileKind;
+use crate::args::decimal;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::file_kind::FileKind;
 use crate::input::{Blob, Bytes, InputPath, shards};
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte \

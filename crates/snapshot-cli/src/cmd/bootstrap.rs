@@ -14,12 +14,12 @@ use snapshot_transport::Found;
 
 use super::fetching::FetchingArgs;
 use super::restore::{RecoveryArgs, RestoreResult, describe_wal, preflight_passed};
-use crate::command_line::{self, DATABASE_FLAGS};
+use crate::advice::command_line::{self, DATABASE_FLAGS};
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{PeersFile, Proof};
 use crate::output::{Escaped, Output, bytes};
 use crate::recovery::{self, Mirrors, Outcome, Request, RestoreInput};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \

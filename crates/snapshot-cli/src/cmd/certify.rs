@@ -11,12 +11,12 @@ use clap::{Args, ValueHint};
 use serde_json::{Value, json};
 use snapshot_trust::{JudgeError, Member, Support};
 
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
     InputPath, is_about_list, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
 };
 use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "A certificate shows that storage nodes with more than two thirds of all shards wrote the same \

@@ -15,6 +15,7 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::{BoundaryRecord, Hashing, Progress, Unit};
 use snapshot_format::{Epoch, Framing};
 
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{ByteSize, DatabaseArg, OpenArgs};
 use crate::cmd::split::{ChunkOutput, warn_of_chunks};
 use crate::error::{CliError, Result, with_exit_codes};
@@ -24,7 +25,6 @@ use crate::input::{
 use crate::output::{
     Content, Escaped, OUTPUT_DISK, Output, OutputPath, WriteArgs, WrittenReport, seconds,
 };
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The file is read back and verified before it is renamed into place, so an interrupted run \

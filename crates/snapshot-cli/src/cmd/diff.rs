@@ -15,6 +15,7 @@ use snapshot_tools::row::{AnyChange, AnyRow};
 use snapshot_tools::side::{Side, Sides};
 use snapshot_tools::table::{AnyTable, Tables};
 
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
@@ -24,7 +25,6 @@ use crate::input::{
 use crate::output::{
     Column, Escaped, Output, Prose, SnapshotReport, TextTable, added_sections, counted, joined,
 };
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the \

@@ -16,6 +16,7 @@ use snapshot_format::{FallibleCallback, ObjectId};
 use snapshot_tools::row::AnyRow;
 
 use crate::args::OpenArgs;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::input::select::{FilterArgs, require_tables};
 use crate::input::{Input, InputPath, Summary, warn_of_chunk};
@@ -25,7 +26,6 @@ use crate::output::{
     Columns, Content, Escaped, ForceArg, Output, OutputPath, counted, extension, joined,
     open_stdout,
 };
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",

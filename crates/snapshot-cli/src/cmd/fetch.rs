@@ -16,6 +16,8 @@ use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{Found, fetch};
 
 use super::fetching::FetchingArgs;
+use crate::advice::verbatim::suggested;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Installation, ListReport, Proof, read_list, writing_command_of};
 use crate::interrupt;
@@ -23,8 +25,6 @@ use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotRepo
 use crate::peers::Dispute;
 use crate::recovery::peer_lists::FormerMarks;
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
-use crate::short_help::ShortHelp as _;
-use crate::verbatim::suggested;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority \

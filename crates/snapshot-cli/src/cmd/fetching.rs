@@ -14,6 +14,8 @@ use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{ChainState, FetchOptions, Location, Proof};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
+use crate::advice::peer_location::can_be_peer;
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{ByteSize, threads};
 use crate::error::{CliError, Result};
 use crate::input::{
@@ -21,12 +23,10 @@ use crate::input::{
     parse_expected_blob_id, read_committee, shards, warn_of_low_threshold,
 };
 use crate::output::{Escaped, Meter, Output, Reporter, one_line};
-use crate::peer_location::can_be_peer;
 use crate::peers::ask;
 use crate::recovery::advice::Purpose;
 use crate::recovery::plan::{Authority, PlanOptions};
 use crate::recovery::{ChainSource, Mirrors};
-use crate::short_help::ShortHelp as _;
 
 /// Options for fetching a snapshot. Flatten them last: clap puts the options that follow under the
 /// last heading.

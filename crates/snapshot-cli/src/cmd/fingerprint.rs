@@ -12,6 +12,7 @@ use snapshot_tools::fingerprint::{
 use snapshot_tools::header::reframed;
 use snapshot_tools::table::AnyTable;
 
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table, version_for};
 use crate::input::{
@@ -19,7 +20,6 @@ use crate::input::{
     parse_pasted_blob_id, require_whole,
 };
 use crate::output::Output;
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line of JSON, at most 18 KiB: the header, digests, row counts, and a digest for \

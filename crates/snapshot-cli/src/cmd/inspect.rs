@@ -16,15 +16,15 @@ use snapshot_tools::statistics::{EpochRange, Statistics, TableStatistics};
 use snapshot_tools::table::Tables;
 use snapshot_trust::ShardCount;
 
+use crate::advice::file_kind::{FileKind, WrongKind};
+use crate::advice::hint::blob_id_command;
+use crate::advice::verbatim::suggested;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::file_kind::{FileKind, WrongKind};
-use crate::hint::blob_id_command;
 use crate::input::{
     InputArgs, InputPath, LIST_DIGEST, Proof, Purpose, blob_id, note_unproven, read_if_list, shards,
 };
 use crate::output::{Column, Escaped, Output, SnapshotReport, TextTable, bytes, counted, or_dash};
-use crate::short_help::ShortHelp as _;
-use crate::verbatim::suggested;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The entire input is read and verified. It can also be one chunk of a split snapshot, or a \

@@ -13,6 +13,7 @@ use snapshot_store::{
     Database, InvalidBlobsScanError, Replay, TableView, invalid_blobs, invalid_blobs_of_snapshot,
 };
 
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::node_marks::{self, Gap, not_reached, require_reached};
@@ -20,7 +21,6 @@ use crate::input::{
     Access, Boundary, Input, InputPath, Labels, ListReport, Position, open_families, read_labels,
 };
 use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPath};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \

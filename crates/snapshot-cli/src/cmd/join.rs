@@ -4,10 +4,10 @@ use clap::{Args, ValueHint};
 use snapshot_file::chunks::join_versioned;
 use snapshot_file::{Hashing, decode_file_versioned};
 
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::InputPath;
 use crate::output::{Content, Output, OutputArgs};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Pass all chunks of one snapshot, in any order. They are verified, and nothing is written if a \

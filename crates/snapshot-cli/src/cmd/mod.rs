@@ -26,6 +26,8 @@ mod inspect;
 #[cfg(feature = "database")]
 mod invalid_blobs;
 mod join;
+#[cfg(all(test, feature = "database", feature = "parquet"))]
+mod offered;
 mod prune;
 mod publish;
 mod report;

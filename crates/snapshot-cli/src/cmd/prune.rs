@@ -7,11 +7,11 @@ use serde_json::json;
 use snapshot_transport::{Catalog, Location, Pruned, has_newer_file, prune_all_possible};
 
 use crate::args::positive;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{location, with_store};
 use crate::interrupt;
 use crate::output::{Escaped, Output, joined};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Keeps the newest --keep snapshots, and verifies the newest before it removes any. ",

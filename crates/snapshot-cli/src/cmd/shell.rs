@@ -9,10 +9,10 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use snapshot_file::publish::{AtomicFile, Replace};
 
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::interrupt;
 use crate::output::{Escaped, Output};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const COMPLETIONS_HELP: &str = with_exit_codes!(
     "Examples:\n",

@@ -20,6 +20,7 @@ use snapshot_format::{
 };
 
 use crate::args::ByteSize;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Input, InputArgs, InputPath, Purpose, Summary, require_whole};
 use crate::interrupt;
@@ -27,7 +28,6 @@ use crate::output::{
     Content, Escaped, Output, OutputPath, SnapshotReport, WriteArgs, check_output, counted,
     is_overwritten, warn_of, would_overwrite, written_size,
 };
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "For --output NAME.bin, the chunks are named NAME.chunk-0-of-3.bin and so on. Each chunk is a \

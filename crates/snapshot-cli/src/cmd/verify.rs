@@ -17,6 +17,7 @@ use serde_json::json;
 use snapshot_file::Hashing;
 use snapshot_format::{BlobId, Framing, InvalidBlobs};
 
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{OpenArgs, framing};
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
@@ -24,7 +25,6 @@ use crate::input::{
     TrustArgs, mismatch, note_unproven, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output, SnapshotReport};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "A file is valid if all of it follows the format and it matches its built-in checksum. A \

@@ -22,15 +22,15 @@ use snapshot_store::wal::{Fault, LogKind, WalError};
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 
 use super::{CliError, Exit, FailureKind};
-use crate::file_kind::{FileKind, WrongKind};
-use crate::hint::{
+use crate::advice::file_kind::{FileKind, WrongKind};
+use crate::advice::hint::{
     Advice, OTHER_BLOBS, advice_on_access, advice_on_mode, advice_on_mounting,
     advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
 };
-use crate::mount;
-use crate::procedure::{Evidence, Procedure};
-use crate::storage_dir::has_database;
-use crate::verbatim::suggested;
+use crate::advice::mount;
+use crate::advice::procedure::{Evidence, Procedure};
+use crate::advice::storage_dir::has_database;
+use crate::advice::verbatim::suggested;
 
 /// The advice for a corrupt blob info table.
 const REPAIR: &str = "if this is a copy, copy it again into an empty directory; in a node's own \

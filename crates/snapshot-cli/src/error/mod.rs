@@ -21,9 +21,9 @@ use snapshot_file::{OutputError, ReadBackError, VerifyError};
 #[cfg(feature = "database")]
 pub(crate) use self::database::{advice_on_corruption, evidence_in};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
-use crate::file_kind::{FileKind, WrongKind};
-use crate::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
-use crate::verbatim::suggested;
+use crate::advice::file_kind::{FileKind, WrongKind};
+use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
+use crate::advice::verbatim::suggested;
 
 /// How a command ended, which scripts rely on. When a command has several inputs, the highest code
 /// wins.

@@ -16,10 +16,10 @@ use snapshot_transport::{
 use snapshot_trust::{JudgeError, ShardCount};
 
 use super::{CliError, Exit, FailureKind};
-use crate::hint::{
+use crate::advice::hint::{
     Advice, advice_on_access, advice_on_committee, advice_on_publishing, advice_on_shards,
 };
-use crate::verbatim::suggested;
+use crate::advice::verbatim::suggested;
 
 const WRONG_BYTES: &str = "use other mirrors with --from, and omit those that sent wrong bytes";
 

@@ -9,11 +9,11 @@ use snapshot_transport::Location;
 use super::network::chain::ChainArgs;
 use super::network::peers_file::PeersFile;
 use super::node::config::{NodeConfig, NodeNames};
+use crate::advice::storage_dir::has_database;
+use crate::advice::verbatim::remember_path;
 use crate::args::SNAPSHOTS;
 use crate::error::Result;
 use crate::output::Output;
-use crate::storage_dir::has_database;
-use crate::verbatim::remember_path;
 
 /// A node as the options and its files describe it. Its directories may not exist.
 #[derive(Debug, Default)]

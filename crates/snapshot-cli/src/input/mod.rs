@@ -5,6 +5,7 @@
 
 mod comparison;
 mod database;
+pub(crate) mod event_window;
 mod installation;
 mod network;
 mod node;

@@ -2,7 +2,7 @@
 
 use snapshot_format::{BlobId, ParseIdError};
 
-use crate::decimal;
+use crate::args::decimal;
 
 /// Parses a blob ID in base64, as Walrus prints it, or in decimal, as the chain has it.
 pub(crate) fn parse_pasted_blob_id(text: &str) -> Result<BlobId, ParseIdError> {

@@ -9,9 +9,9 @@ use snapshot_file::compression::{Foreign, is_named_compressed};
 use snapshot_file::filesystem::{is_same_file, real_directory};
 use snapshot_file::publish::{Destination as Kind, PublishError};
 
+use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, Result};
 use crate::source::InputPath;
-use crate::storage_dir::has_database;
 
 /// The content of an output, with which its extension must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

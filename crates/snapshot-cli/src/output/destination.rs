@@ -22,10 +22,10 @@ use snapshot_file::publish::{Destination as Kind, PublishWarning, Replace};
 use snapshot_file::{Progress, Unit, read_back};
 
 use super::checks::{Content, check_output};
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
-use crate::short_help::ShortHelp as _;
 use crate::source::{InputPath, Summary};
 
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use textwrap::core::{Word, display_width};
 use textwrap::wrap_algorithms::wrap_first_fit;
 
 use super::secrets::without_secrets;
-use crate::verbatim;
+use crate::advice::verbatim;
 
 /// The width of a terminal that reports none, as a serial console does.
 const DEFAULT_WIDTH: usize = 80;

@@ -58,10 +58,10 @@ pub(crate) use self::report::{
 pub(crate) use self::reporter::{Notice, Reporter};
 pub(crate) use self::secrets::{hide_secrets_of, without_secrets};
 pub(crate) use self::table::{Column, TextTable};
+use crate::advice::hint::CommandOptions;
+pub(crate) use crate::advice::hint::quoted;
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, FailureKind, Result};
-use crate::hint::CommandOptions;
-pub(crate) use crate::hint::quoted;
 use crate::interrupt::signal_behind;
 
 const ERROR: Style = AnsiColor::Red.on_default().bold();

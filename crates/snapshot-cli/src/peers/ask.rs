@@ -20,9 +20,9 @@ use super::ballot::Address;
 use super::identity::NodeId;
 use super::marks::{ListFailure, Lists};
 use super::voters::{Answer, Peers};
+use crate::advice::mount::resolved;
 use crate::input::{Installation, host_id};
 use crate::interrupt;
-use crate::mount::resolved;
 use crate::output::one_line;
 
 /// How long one peer may take to send its catalog or its list.

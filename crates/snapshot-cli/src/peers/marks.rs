@@ -10,8 +10,8 @@ use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDige
 
 use super::count::{Count, THIS_NODE};
 use super::voters::Peers;
+use crate::advice::verbatim::suggested;
 use crate::output::{Escaped, counted, joined};
-use crate::verbatim::suggested;
 
 /// The number of disputed marks that warnings name.
 const MAX_NAMED: usize = 10;

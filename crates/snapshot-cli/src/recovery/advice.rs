@@ -9,7 +9,7 @@ use snapshot_format::{Epoch, FormatVersion};
 use snapshot_transport::Catalog;
 
 use super::plan::{ChainView, NoPlan, PlanOptions, plan};
-use crate::command_line;
+use crate::advice::command_line;
 use crate::error::{CliError, Exit, FailureKind};
 use crate::input::{WHERE_PEERS_ARE_ADDED, location_options};
 use crate::output::{Escaped, counted, joined};

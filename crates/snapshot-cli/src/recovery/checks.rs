@@ -11,8 +11,8 @@ use snapshot_store::restore::{RestoreReport, RestoreWarning};
 
 use super::warning::Warning;
 use super::{Request, RestoreInput};
+use crate::advice::hint::OTHER_BLOBS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::OTHER_BLOBS;
 use crate::input::Proof;
 
 type Report = Versioned<RestoreReport>;

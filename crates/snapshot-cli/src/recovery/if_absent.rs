@@ -12,7 +12,9 @@ use snapshot_store::{OpenError, WalRecovery};
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
-use crate::command_line::cited;
+use crate::advice::command_line::cited;
+use crate::advice::procedure::{Evidence, Procedure};
+use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, FailureKind, Result, evidence_in};
 use crate::input::history::{
     ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, describe_unknown_pool,
@@ -20,8 +22,6 @@ use crate::input::history::{
 use crate::input::{FilesCondition, NodeDatabase, check_files};
 use crate::interrupt::signal_behind;
 use crate::output::one_line;
-use crate::procedure::{Evidence, Procedure};
-use crate::storage_dir::has_database;
 
 enum Database {
     /// A running node has it open.

@@ -7,7 +7,7 @@ use snapshot_format::{Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBl
 use snapshot_store::restore::{KeptMarks, Plan};
 
 use super::{ListRequest, Reporter, Request, RestoreInput};
-use crate::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
+use crate::advice::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{list_mismatch, read_list};
 use crate::output::Escaped;

@@ -8,10 +8,10 @@ use snapshot_store::restore::{KeptMarks, RestoreWarning};
 use super::list::{Gap, Marks, Remedy};
 use super::warning::Warning;
 use super::{Request, RestoreInput};
-use crate::command_line::{cited, has_any};
+use crate::advice::command_line::{cited, has_any};
+use crate::advice::verbatim::suggested;
 use crate::input::writing_command_of;
 use crate::output::{Escaped, joined};
-use crate::verbatim::suggested;
 
 /// The column family that has the marks.
 pub(super) const AGGREGATE: &str = "aggregate_blob_info";

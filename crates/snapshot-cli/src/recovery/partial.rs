@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
+use crate::advice::hint::advice_on_access;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::advice_on_access;
 
 /// The path of the partial download of `output`.
 pub(super) fn partial(output: &Path) -> PathBuf {

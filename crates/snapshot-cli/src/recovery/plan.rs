@@ -10,7 +10,7 @@ use snapshot_format::{BlobId, Epoch, FormatVersion};
 use snapshot_transport::{Catalog, ChainState, Location, Proof};
 use snapshot_trust::ShardCount;
 
-use crate::event_window::EventWindow;
+use crate::input::event_window::EventWindow;
 use crate::peers::Peers;
 
 /// Whose word proves a snapshot.

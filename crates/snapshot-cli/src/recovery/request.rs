@@ -10,7 +10,7 @@ use snapshot_store::restore::{Action, BlobCounts, Reservation, RestoreOptions, R
 use snapshot_trust::chain::SnapshotState;
 
 use crate::error::CliError;
-use crate::event_window::EventWindow;
+use crate::input::event_window::EventWindow;
 use crate::input::{Proof, RequiredBlob, Signers};
 
 /// The options of `restore` or `bootstrap`, resolved.

@@ -9,12 +9,12 @@ use snapshot_store::restore::{self, Action, Finding, Preflight, RestoreError, Re
 
 use super::Reporter;
 use super::warning::Warning;
+use crate::advice::hint::{advice_on_mounting, chown, quoted_path};
+use crate::advice::mount;
+use crate::advice::verbatim::suggested;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::{advice_on_mounting, chown, quoted_path};
-use crate::mount;
 use crate::output::Escaped;
-use crate::verbatim::suggested;
 
 const ROOT: u32 = 0;
 

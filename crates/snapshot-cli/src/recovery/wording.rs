@@ -8,9 +8,9 @@ use super::Request;
 use super::list::Marks;
 use super::missing_marks;
 use super::warning::Warning;
-use crate::hint::quoted_path;
+use crate::advice::hint::quoted_path;
+use crate::advice::verbatim::suggested;
 use crate::output::{Escaped, counted};
-use crate::verbatim::suggested;
 
 type Report = Versioned<RestoreReport>;
 

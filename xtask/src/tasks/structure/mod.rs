@@ -53,7 +53,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     (
         r#"^(?!\s*//|.*\baws )(.*[ "`'(])?--[a-z]"#,
         "crates/*/src/*.rs :!crates/snapshot-cli :!crates/lab :!crates/test-support",
-        "a library's user has no options; advise in crates/snapshot-cli/src/hint.rs instead",
+        "a library's user has no options; advise in snapshot-cli/src/advice/hint.rs instead",
     ),
     (
         r"^(?!\s*//).*\b(PerObject\w*|StoragePool)Info(V1|::V1|::decode)\b",

@@ -23,6 +23,7 @@ use snapshot_store::TableView as _;
 use self::disk::DatabaseDisk;
 use self::scratch::Scratch;
 use self::steps::{FurtherSteps, LoadStep, Step, ZstdStep};
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
 use crate::input::{Database, HeaderArgs, InputPath, Purpose, Request, read_labels, resolve};
@@ -30,7 +31,6 @@ use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, Prose, SnapshotReport, WriteArgs, bytes,
     check_output, enclosing_database, require_outside,
 };
-use crate::short_help::ShortHelp as _;
 
 /// Space in bytes for the files that RocksDB adds to a database of any size.
 const MARGIN: u64 = 16 << 20;

@@ -6,14 +6,14 @@ use snapshot_file::{Hashing, Unit};
 use snapshot_format::Framing;
 use snapshot_trust::ShardCount;
 
+use crate::advice::hint::{blob_id_command, quoted_path};
+use crate::advice::verbatim::suggested;
 use crate::args::{OpenArgs, SNAPSHOTS};
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::{blob_id_command, quoted_path};
 use crate::input::{
     Blob, Database, InputPath, Labels, Purpose, Request, read_labels, resolve, temporary_file,
 };
 use crate::output::{Escaped, Output};
-use crate::verbatim::suggested;
 
 /// Writes the node's snapshot of the checkpoint `source` to an anonymous temporary file.
 pub(super) fn snapshot_of(

@@ -10,9 +10,9 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_format::{ContentDigest, FormatVersion};
 use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFingerprint};
 
+use crate::advice::file_kind::FileKind;
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{Cause, CliError, FailureKind, Result};
-use crate::file_kind::FileKind;
 use crate::input::{
     Input, InputPath, Moment, Purpose, ReadArgs, describe_different_events, require_whole,
 };

@@ -18,10 +18,10 @@ use snapshot_tools::compare::{Unsaid, VersionedEpoch, compare_versioned};
 use self::inputs::Inputs;
 use self::next::NextCommands;
 use self::report::CompareReport;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{Exit, Result, with_exit_codes};
 use crate::input::{InputPath, ReadArgs, distinct_nodes, note_not_compared};
 use crate::output::Output;
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, \

@@ -21,13 +21,13 @@ use snapshot_tools::header::{HeaderFacts, Origin, reframed};
 
 use self::comparison::{compare_files, compare_lists, compare_rows};
 use self::report::InputReport;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
     Among, ExpectArgs, Input, InputPath, InputsArgs, Purpose, Summary, distinct_nodes,
     read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the content digest, the file digest, the epoch and the path, separated by two \

@@ -10,10 +10,10 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::{BoundaryRecord, RestoreRecord, SnapshotReader};
 use snapshot_format::{Epoch, FormatVersion};
 
+use crate::advice::file_kind::FileKind;
+use crate::advice::hint::advice_on_access;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::file_kind::FileKind;
-use crate::hint::advice_on_access;
 use crate::output::{Column, Escaped, Output, TextTable, or_dash};
 
 #[derive(Serialize)]

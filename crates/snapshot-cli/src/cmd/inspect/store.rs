@@ -9,8 +9,8 @@ use snapshot_transport::{
     Catalog, CatalogEntry, FetchError, Location, ignored_settings, read_catalog,
 };
 
+use crate::advice::file_kind::{FileKind, Link};
 use crate::error::{CliError, FailureKind, Result};
-use crate::file_kind::{FileKind, Link};
 use crate::interrupt::cancellable_progress;
 use crate::output::{Column, Output, TextTable, or_dash};
 

@@ -9,9 +9,9 @@ use snapshot_transport::Location;
 use snapshot_trust::ShardCount;
 
 use crate::args::positive;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::with_exit_codes;
 use crate::input::{CertificateArgs, InputPath, location, shards};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and \

@@ -9,12 +9,12 @@ use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_trust::InvalidBlobsCertificate;
 
 use super::args::PublishArgs;
+use crate::advice::hint::quoted_path;
+use crate::advice::storage_dir::has_database;
+use crate::advice::verbatim::suggested;
 use crate::error::Result;
-use crate::hint::quoted_path;
 use crate::input::{InputPath, Summary, mismatch, read_list, writing_command};
 use crate::output::{Output, require_outside};
-use crate::storage_dir::has_database;
-use crate::verbatim::suggested;
 
 pub(super) struct CertifiedList {
     pub(super) list: InvalidBlobs,

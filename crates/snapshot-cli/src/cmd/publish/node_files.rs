@@ -12,13 +12,13 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 
 use super::plan::{Holdings, SnapshotFile, Writer};
+use crate::advice::procedure::Procedure;
+use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::artifacts::{require_no_backup, restore_record, restored_snapshot};
 use crate::input::{NodeNames, host_id};
 use crate::peers::NodeId;
-use crate::procedure::Procedure;
-use crate::storage_dir::Contents;
 
 /// The holdings of the node with the database `db`, and these `names` in its configuration.
 pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {

@@ -10,9 +10,9 @@ use snapshot_format::{Epoch, Event, VersionedDecoder};
 use snapshot_transport::{Catalog, Files, Location};
 
 use super::plan::{Holdings, SnapshotFile, Writer};
+use crate::advice::hint::quoted_path;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::quoted_path;
 use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY};
 use crate::input::{Boundary, Position, advice_if_behind, artifacts, with_store};
 use crate::output::{Escaped, Output};

@@ -9,12 +9,12 @@ use snapshot_trust::{BlobMetadata, Certificate, ShardCount};
 
 use super::args::PublishArgs;
 use super::list::{CertifiedList, ListAdvice};
+use crate::advice::hint::advice_on_mounting;
+use crate::advice::mount;
+use crate::advice::verbatim::suggested;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::advice_on_mounting;
 use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
-use crate::mount;
 use crate::output::{Escaped, Output, replace_if};
-use crate::verbatim::suggested;
 
 pub(super) struct Publication<'a> {
     args: &'a PublishArgs,

@@ -9,11 +9,11 @@ use snapshot_format::BlobId;
 use snapshot_transport::{Location, Published, Sent};
 
 use super::args::PublishArgs;
+use crate::advice::hint::quoted_path;
+use crate::advice::verbatim::suggested;
 use crate::error::Result;
-use crate::hint::quoted_path;
 use crate::interrupt;
 use crate::output::{Escaped, Output, bytes, joined};
-use crate::verbatim::suggested;
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct LocationReport {

@@ -27,6 +27,7 @@ use snapshot_trust::ShardCount;
 use self::findings::{
     EpochComparison, Findings, InputFindings, PairComparison, SuspiciousRows, paths,
 };
+use crate::args::short_help::ShortHelp as _;
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
@@ -37,7 +38,6 @@ use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput, joined,
     write_prose,
 };
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are \

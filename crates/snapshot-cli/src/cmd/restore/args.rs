@@ -7,12 +7,12 @@ use clap::{Args, ValueHint};
 use snapshot_format::InvalidBlobsDigest;
 use snapshot_store::restore::{RestoreOptions, ToldCursor};
 
+use crate::advice::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{WalMode, threads};
-use crate::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::input::{CursorArgs, Signers};
 use crate::output::Output;
 use crate::recovery::{ListRequest, Request, RestoreInput};
-use crate::short_help::ShortHelp as _;
 
 /// Options that are flattened after these need a heading of their own, or clap puts them under the
 /// last one here.

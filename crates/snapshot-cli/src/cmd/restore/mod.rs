@@ -14,11 +14,11 @@ use snapshot_store::restore::{Finding, RestoreError};
 
 pub(super) use self::args::RecoveryArgs;
 pub(super) use self::report::{RestoreResult, describe_wal, preflight_passed};
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, InputPath, TrustArgs, sha256};
 use crate::output::Output;
 use crate::recovery::{self, RestoreInput};
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is read once and completely verified before anything is installed, so it can \

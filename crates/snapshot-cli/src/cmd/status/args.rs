@@ -6,12 +6,12 @@ use clap::{Args, ValueHint};
 use snapshot_transport::Location;
 use snapshot_trust::ShardCount;
 
+use crate::advice::hint::quoted_path;
+use crate::advice::peer_location::can_be_peer;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result};
-use crate::hint::quoted_path;
 use crate::input::{ChainArgs, Installation, location, location_options, shards};
 use crate::output::{Output, quoted};
-use crate::peer_location::can_be_peer;
-use crate::short_help::ShortHelp as _;
 
 pub(crate) const HELP: &str = "\
 The node can keep running: its directories are only read. The snapshot is compared with the \

@@ -10,11 +10,11 @@ use snapshot_file::lock::{self, LockState};
 pub(super) use self::with_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
 #[cfg(not(feature = "database"))]
 pub(super) use self::without_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
+use crate::advice::storage_dir::{has_database, is_rocksdb_file, names_in};
 use crate::error::Result;
 use crate::input::NodeDatabase;
 use crate::input::artifacts::{changed, stamp_of};
 use crate::output::Output;
-use crate::storage_dir::{has_database, is_rocksdb_file, names_in};
 
 /// The node's database, which is opened at most once: that reads a WAL of up to 10 GiB.
 pub(super) struct LazyDatabase {

@@ -12,11 +12,11 @@ use super::record::Diff;
 use super::repair::{Repair, Repairs, bootstrap_command};
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
-use crate::command_line::{blanks_in, cited};
+use crate::advice::command_line::{blanks_in, cited};
+use crate::advice::peer_location::can_be_peer;
+use crate::advice::procedure::Procedure;
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{Commands, Escaped, Output, counted, write_prose};
-use crate::peer_location::can_be_peer;
-use crate::procedure::Procedure;
 use crate::recovery::plan::ChainView;
 
 /// How long the download of the other snapshot may take.

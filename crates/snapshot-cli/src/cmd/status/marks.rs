@@ -14,12 +14,12 @@ use super::facts::{Facts, MarkFacts};
 use super::kept_marks::own_marks;
 use super::lookups::ListCache;
 use super::node::Node;
+use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, Result};
 use crate::input::Boundary;
 use crate::interrupt::signal_behind;
 use crate::output::{Escaped, Output, joined, one_line};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
-use crate::storage_dir::has_database;
 
 /// Counts the marks of the node's `epoch`, and warns of disputes. Returns `None` if there is
 /// nothing to compare, or if the node's marks cannot be read.

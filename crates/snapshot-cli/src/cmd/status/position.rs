@@ -11,15 +11,15 @@ use super::args::StatusArgs;
 use super::facts::DatabaseState;
 use super::node::{Kept, Node};
 use super::state_dir::StateDir;
+use crate::advice::mount::resolved;
+use crate::advice::procedure::Procedure;
+use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE};
 use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
 use crate::interrupt::signal_behind;
-use crate::mount::resolved;
 use crate::output::{Output, one_line};
-use crate::procedure::Procedure;
-use crate::storage_dir::Contents;
 
 /// Compares the database with the node's newest snapshot, and warns unless it has reached that.
 pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {

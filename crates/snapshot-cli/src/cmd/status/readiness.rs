@@ -8,8 +8,8 @@ use snapshot_transport::Location;
 
 use super::facts::Facts;
 use super::lookups::{Delivery, Lookups};
+use crate::advice::peer_location::can_be_peer;
 use crate::output::Escaped;
-use crate::peer_location::can_be_peer;
 use crate::peers::PeerLists;
 use crate::recovery::advice;
 use crate::recovery::plan::{PlanOptions, PlannedSnapshot, plan};

@@ -15,9 +15,9 @@ use self::choice::Epochs;
 pub(super) use self::claims::Ambiguous;
 pub(super) use self::line::Value;
 use self::line::{Line, Problem, classify};
+use crate::advice::file_kind::{FileKind, WrongKind, read_limited};
+use crate::advice::hint::advice_on_access;
 use crate::error::{CliError, FailureKind};
-use crate::file_kind::{FileKind, WrongKind, read_limited};
-use crate::hint::advice_on_access;
 use crate::output::Escaped;
 
 /// The maximum size in bytes: enough for 100 nodes and 2,000 epochs.

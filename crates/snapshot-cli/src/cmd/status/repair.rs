@@ -16,8 +16,8 @@ use super::args::StatusArgs;
 use super::facts::{Facts, Rows};
 use super::lookups::{Delivery, Lookups};
 use super::record::DigestRecord;
+use crate::advice::peer_location::can_be_peer;
 use crate::input::{HEADER_VARIABLE, location_options};
-use crate::peer_location::can_be_peer;
 use crate::peers::Peers;
 use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, plan};
 

@@ -14,8 +14,8 @@ use snapshot_file::filesystem::{create_dirs, require_writable_dir};
 use snapshot_file::publish::Replace;
 use snapshot_format::{Epoch, FormatVersion};
 
+use crate::advice::hint::chown;
 use crate::error::{CliError, Result};
-use crate::hint::chown;
 use crate::output::{ForceArg, Output, OutputPath};
 
 pub(super) const STATE_FILE: &str = "status.json";

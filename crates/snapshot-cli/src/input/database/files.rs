@@ -8,11 +8,11 @@ use snapshot_file::BoundaryRecord;
 use snapshot_store::restore::{Condition, Inspection, RestoreError, unfinished_wipe};
 use snapshot_store::{OpenError, OpenWarning};
 
+use crate::advice::file_kind::{FileKind, WrongKind};
+use crate::advice::procedure::Procedure;
+use crate::advice::storage_dir::Contents;
 use crate::error::{Result, advice_on_corruption};
-use crate::file_kind::{FileKind, WrongKind};
 use crate::output::{Meter, one_line};
-use crate::procedure::Procedure;
-use crate::storage_dir::Contents;
 
 /// The state of a database's files, as `--json` names it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]

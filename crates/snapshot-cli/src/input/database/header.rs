@@ -7,10 +7,10 @@ use snapshot_format::{
     SealedHeader, TransactionDigest,
 };
 
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{format_version, framing};
 use crate::error::{CliError, Result};
 use crate::input::parse_blob_id;
-use crate::short_help::ShortHelp as _;
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Header options")]

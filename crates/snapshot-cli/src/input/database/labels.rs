@@ -6,10 +6,10 @@ use std::path::Path;
 use snapshot_file::BoundaryRecord;
 use snapshot_file::labels::Labels;
 
+use crate::advice::hint::advice_on_access;
+use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::advice_on_access;
 use crate::output::{Escaped, Output, one_line};
-use crate::storage_dir::has_database;
 
 /// A corrupt `BOUNDARY` file causes a warning. Fails if the file may be intact, but cannot be read
 /// or is newer than this release.

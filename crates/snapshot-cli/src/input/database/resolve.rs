@@ -12,8 +12,8 @@ use snapshot_format::{FormatVersion, Framing, Header, SectionId};
 
 use super::header::{CursorArgs, HeaderArgs};
 use super::moment::Moment;
+use crate::advice::hint::Advice;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::Advice;
 use crate::output::{Escaped, added_sections, joined};
 
 /// The source of an epoch, an event cursor or a format version.

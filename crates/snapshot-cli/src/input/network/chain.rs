@@ -17,11 +17,11 @@ use snapshot_trust::Network;
 use snapshot_trust::chain::SnapshotState;
 
 use super::peers_file::PeersFile;
+use crate::advice::hint::{Advice, quoted_path};
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, FailureKind, Result};
-use crate::hint::{Advice, quoted_path};
 use crate::input::node::config::NodeConfig;
 use crate::output::{Output, quoted};
-use crate::short_help::ShortHelp as _;
 
 /// The node's configuration in the official installation.
 const DEFAULT_CONFIG: &str = "/opt/walrus/config/walrus-node.yaml";

@@ -12,11 +12,11 @@ use snapshot_transport::Location;
 use snapshot_trust::plain_text;
 
 use super::transport::is_list_of_locations;
+use crate::advice::file_kind::read_limited;
+use crate::advice::hint::quoted_path;
+use crate::advice::verbatim::suggested;
 use crate::error::{Cause, CliError, FailureKind, Result};
-use crate::file_kind::read_limited;
-use crate::hint::quoted_path;
 use crate::output::{Escaped, Output, counted, hide_secrets_of};
-use crate::verbatim::suggested;
 
 const NAME: &str = "blob-snapshot-peers";
 

@@ -16,11 +16,11 @@ use snapshot_file::{BoundaryRecord, RestoreRecord};
 use snapshot_format::{Epoch, FormatVersion};
 
 pub(crate) use self::digests::Digests;
+use crate::advice::storage_dir::{Contents, has_database};
 use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Input, InputPath, Request};
 use crate::output::Output;
-use crate::storage_dir::{Contents, has_database};
 
 /// The finished artifacts in `dir`. A snapshot replaces the checkpoint of its epoch.
 ///

@@ -15,9 +15,9 @@ use snapshot_trust::{Network, plain_text};
 
 use self::container::MovedFile;
 use self::yaml::{Document, YamlError};
+use crate::advice::file_kind::{FileKind, read_limited};
+use crate::advice::hint::{Advice, account};
 use crate::error::{CliError, FailureKind, Result};
-use crate::file_kind::{FileKind, read_limited};
-use crate::hint::{Advice, account};
 use crate::output::{Escaped, Output};
 
 /// The longest file that is read, in bytes. A real one has about 10 KiB.

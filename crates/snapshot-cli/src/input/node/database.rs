@@ -5,7 +5,7 @@ use std::path::Path;
 
 use snapshot_file::position::Position;
 
-use crate::procedure::Procedure;
+use crate::advice::procedure::Procedure;
 
 /// The advice for a database `db` that is behind a snapshot of its own node.
 pub(crate) fn advice_if_behind(db: &Path) -> String {
@@ -37,12 +37,12 @@ mod with_rocksdb {
     use snapshot_store::{OpenError, OpenWarning, Opener, WalRecovery};
 
     use super::NodeDatabase;
+    use crate::advice::procedure::Procedure;
     use crate::error::{CliError, Result};
     use crate::input::database::opened::{TORN_TAIL_IS_IGNORED, open_running};
     use crate::input::history::describe_unknown_pool;
     use crate::interrupt::clean_up_on_signals;
     use crate::output::{Escaped, Meter, OUTPUT_DISK, Output};
-    use crate::procedure::Procedure;
 
     impl NodeDatabase {
         /// Reads the WAL as far as the node reads it after a crash, and prints the warnings.

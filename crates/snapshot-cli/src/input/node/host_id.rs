@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::mount::resolved;
+use crate::advice::mount::resolved;
 
 /// The ID of the database `db` on this host. It is public, so it is a hash.
 ///

@@ -10,9 +10,9 @@ use snapshot_store::restore::lacks_marks;
 use snapshot_store::{Database, all_invalid_blobs};
 
 use super::database::NodeDatabase;
+use crate::advice::procedure::Procedure;
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::Output;
-use crate::procedure::Procedure;
 
 /// The marks that a node has for one epoch's snapshot.
 pub(crate) struct NodeMarks {

@@ -10,10 +10,10 @@ use snapshot_format::{
     InvalidBlobsDigest, ParseIdError,
 };
 
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result};
 use crate::input::{Input, InputPath, Proof, Summary, sha256};
 use crate::output::Output;
-use crate::short_help::ShortHelp as _;
 
 /// The digests and the epoch that each input must have.
 #[derive(Clone, Copy, Debug, Default)]

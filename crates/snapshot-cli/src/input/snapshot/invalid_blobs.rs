@@ -11,9 +11,9 @@ use snapshot_file::{ReadError, VerifyError};
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 
 use super::opened::open_file;
+use crate::advice::file_kind::{FileKind, read_limited};
+use crate::advice::hint::quoted_path;
 use crate::error::{CliError, Result};
-use crate::file_kind::{FileKind, read_limited};
-use crate::hint::quoted_path;
 use crate::input::{InputPath, LIST_DIGEST};
 use crate::output::counted;
 

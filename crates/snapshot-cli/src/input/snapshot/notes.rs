@@ -3,8 +3,8 @@
 use snapshot_file::filesystem::is_same_file;
 use snapshot_format::{Framing, Header};
 
+use crate::advice::hint::Advice;
 use crate::error::{CliError, Result};
-use crate::hint::Advice;
 use crate::output::{Escaped, Output, one_line};
 use crate::source::{InputPath, Proof};
 

@@ -6,11 +6,11 @@ use clap::{Args, ValueEnum as _, ValueHint};
 use snapshot_format::{Epoch, FormatVersion, Framing, Header};
 
 use super::opened::{Input, version_of_file};
+use crate::args::short_help::ShortHelp as _;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
 use crate::input::{HeaderArgs, InputPath, Purpose, Request, read_labels};
 use crate::output::Output;
-use crate::short_help::ShortHelp as _;
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
 #[derive(Debug, Args)]

@@ -15,10 +15,10 @@ use snapshot_trust::{
 use super::claim::{RequiredBlob, list_mismatch, shards_of};
 use super::documents::{OF_LIST, OF_SNAPSHOT, read_document, unusable};
 use super::signatures::{judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
+use crate::advice::file_kind::FileKind;
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Exit, Result};
-use crate::file_kind::FileKind;
 use crate::output::Output;
-use crate::short_help::ShortHelp as _;
 
 /// Certificates that are published with a snapshot. Flatten these options last, as [`TrustArgs`].
 #[derive(Debug, Args)]

@@ -8,12 +8,12 @@ use snapshot_trust::chain::SnapshotState;
 use snapshot_trust::{BlobMetadata, InvalidBlobsStatement, ShardCount, Statement};
 
 use super::documents::unusable;
+use crate::advice::hint::advice_on_shards;
+use crate::advice::verbatim::suggested;
 use crate::error::{CliError, Result};
-use crate::event_window::EventWindow;
-use crate::hint::advice_on_shards;
+use crate::input::event_window::EventWindow;
 use crate::input::{LIST_DIGEST, Summary, list_for_snapshot, mismatch, snapshot_for_list};
 use crate::output::joined;
-use crate::verbatim::suggested;
 
 /// The properties that an expected blob ID, a certificate or the chain requires. Only the right
 /// file has them.

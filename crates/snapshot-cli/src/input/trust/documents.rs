@@ -8,8 +8,8 @@ use snapshot_trust::{
     Certificate, CertificateError, Committee, InvalidBlobsCertificate, MAX_DOCUMENT, Network,
 };
 
+use crate::advice::file_kind::{FileKind, read_limited};
 use crate::error::{Cause, CliError, FailureKind, Result};
-use crate::file_kind::{FileKind, read_limited};
 
 /// One of the two kinds of certificate files, which parses to a `C`.
 pub(super) struct CertificateKind<C> {

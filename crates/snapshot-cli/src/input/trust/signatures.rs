@@ -11,10 +11,10 @@ use snapshot_trust::{
 
 use super::claim::list_mismatch;
 use super::documents::{CertificateKind, OF_LIST, OF_SNAPSHOT, read_committee};
+use crate::advice::hint::advice_on_committee;
+use crate::advice::verbatim::suggested;
 use crate::error::{CliError, Exit, FailureKind, Result};
-use crate::hint::advice_on_committee;
 use crate::output::{Output, counted};
-use crate::verbatim::suggested;
 
 /// Counts who of the `committee` signed the certificates of a snapshot at `paths`. Attestations are
 /// certificates with one signature. A `threshold` replaces the quorum.

@@ -9,10 +9,10 @@ use snapshot_trust::ShardCount;
 use super::claim::{ChainClaim, RequiredBlob, shards_of};
 use super::documents::is_about_list;
 use super::signatures::{Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
+use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result};
 use crate::input::{Proof, parse_decimal_blob_id, parse_expected_blob_id, shards};
 use crate::output::{Escaped, Output};
-use crate::short_help::ShortHelp as _;
 
 /// Options that prove that a file is the right one. Flatten them last: clap puts the options that
 /// follow under this heading.
@@ -112,7 +112,7 @@ impl TrustArgs {
             claim.shards = state.shards;
             claim.chain = Some(ChainClaim {
                 snapshots,
-                window: crate::event_window::EventWindow::of(&state),
+                window: crate::input::event_window::EventWindow::of(&state),
                 options: self.chain.as_options(),
             });
             return Ok(Some(claim));

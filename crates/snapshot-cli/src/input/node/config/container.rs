@@ -12,8 +12,8 @@ use snapshot_file::RestoreRecord;
 use snapshot_file::filesystem::{is_mount_point, is_same_file};
 
 use super::yaml::Document;
-use crate::mount::resolved;
-use crate::storage_dir::has_database;
+use crate::advice::mount::resolved;
+use crate::advice::storage_dir::has_database;
 
 /// The settings that name files without which the node does not start.
 const REQUIRED_FILES: [[&str; 2]; 3] = [

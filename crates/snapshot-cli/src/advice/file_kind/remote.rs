@@ -8,9 +8,9 @@ use snapshot_file::compression::{Foreign, is_named_compressed};
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 
-use crate::command_line::{cited, shown};
-use crate::hint::{quoted_path, unused_path};
-use crate::verbatim::suggested;
+use crate::advice::command_line::{cited, shown};
+use crate::advice::hint::{quoted_path, unused_path};
+use crate::advice::verbatim::suggested;
 
 /// The file that makes a directory a store. A build without the transport recognizes it too.
 pub(super) const CATALOG: &str = "catalog.json";
@@ -123,5 +123,5 @@ pub(super) fn advice_on_store(store: &Path, epoch: Option<Epoch>) -> String {
 
 fn can_be_peer(store: &Path) -> bool {
     let location = store.to_string_lossy().parse();
-    location.is_ok_and(|location| crate::peer_location::can_be_peer(&location))
+    location.is_ok_and(|location| crate::advice::peer_location::can_be_peer(&location))
 }

@@ -15,8 +15,8 @@ use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError, os};
 use snapshot_trust::{Difference, ShardCount};
 
-use crate::mount;
-use crate::verbatim::suggested;
+use crate::advice::mount;
+use crate::advice::verbatim::suggested;
 
 /// The advice for a snapshot that may be from another network.
 #[cfg(feature = "database")]

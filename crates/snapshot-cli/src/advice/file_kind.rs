@@ -22,9 +22,9 @@ use snapshot_trust::plain_text;
 use zeroize::Zeroizing;
 
 pub(crate) use self::remote::Link;
-use crate::hint::{Advice, decompress, quoted_path};
-use crate::storage_dir::has_database;
-use crate::verbatim::suggested;
+use crate::advice::hint::{Advice, decompress, quoted_path};
+use crate::advice::storage_dir::has_database;
+use crate::advice::verbatim::suggested;
 
 /// The number of bytes that are examined. A node's configuration has about 10 KiB.
 const PREFIX_LEN: usize = 64 << 10;

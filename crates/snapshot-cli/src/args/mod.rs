@@ -1,5 +1,8 @@
 //! Options that several commands share. The options of a single command are in its file.
 
+pub(crate) mod decimal;
+pub(crate) mod short_help;
+
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -8,7 +11,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ColorChoice, ValueEnum};
 use snapshot_format::{FormatVersion, Framing, ParseIdError};
 
-use crate::short_help::ShortHelp as _;
+use crate::args::short_help::ShortHelp as _;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Output options", next_display_order = 900)]

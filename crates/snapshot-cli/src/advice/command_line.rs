@@ -4,8 +4,8 @@ use std::env;
 
 use snapshot_format::BlobId;
 
-use crate::hint::quoted;
-use crate::verbatim::suggested;
+use crate::advice::hint::quoted;
+use crate::advice::verbatim::suggested;
 
 /// The flags that say what happens to an existing database.
 pub(crate) const DATABASE_FLAGS: [&str; 5] = [

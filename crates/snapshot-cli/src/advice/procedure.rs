@@ -7,9 +7,9 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
-use crate::hint::quoted_path;
-use crate::storage_dir::{Contents, may_have_manifest};
-use crate::verbatim::suggested;
+use crate::advice::hint::quoted_path;
+use crate::advice::storage_dir::{Contents, may_have_manifest};
+use crate::advice::verbatim::suggested;
 
 /// What a command has already learned about the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,10 @@
+//! What to tell the operator to do, and the facts about this machine that the advice depends on.
+
+pub(crate) mod command_line;
+pub(crate) mod file_kind;
+pub(crate) mod hint;
+pub(crate) mod mount;
+pub(crate) mod peer_location;
+pub(crate) mod procedure;
+pub(crate) mod storage_dir;
+pub(crate) mod verbatim;
