@@ -14,9 +14,6 @@ use textwrap::wrap_algorithms::wrap_first_fit;
 use super::secrets::without_secrets;
 use crate::advice::verbatim;
 
-/// The width of a terminal that reports none, as a serial console does.
-const DEFAULT_WIDTH: usize = 80;
-
 /// Only a suggested command has this indent and a blank line before it.
 const COMMAND_INDENT: &str = "    ";
 
@@ -26,7 +23,8 @@ const ITEM_INDENT: usize = 6;
 /// The longest label, such as `warning: `, after which continuation lines are aligned.
 const MAX_LABEL_WIDTH: usize = 9;
 
-/// The number of columns of `stream`; `None` if it is not a terminal.
+/// The number of columns of `stream`; `None` if it gets the layout of a pipe. So does a terminal
+/// without a size, through which an unattended job such as `ssh -tt` reads the output.
 pub(super) fn terminal_width(stream: impl IsTerminal + AsFd) -> Option<usize> {
     if !stream.is_terminal() {
         return None;
@@ -35,11 +33,12 @@ pub(super) fn terminal_width(stream: impl IsTerminal + AsFd) -> Option<usize> {
         return Some(width.into());
     }
     let columns = env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
-    Some(
-        columns
-            .filter(|columns| *columns > 0)
-            .unwrap_or(DEFAULT_WIDTH),
-    )
+    columns.filter(|columns| *columns > 0)
+}
+
+/// Whether standard output is a *screen*: a terminal that has a size.
+pub(crate) fn is_screen() -> bool {
+    terminal_width(io::stdout()).is_some()
 }
 
 /// Sentences in a result on standard output. All other lines of a result are data, and are never
@@ -64,7 +63,7 @@ pub(crate) struct Commands<'a>(pub(crate) &'a [String]);
 
 impl Display for Commands<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if !io::stdout().is_terminal() {
+        if !is_screen() {
             return writeln!(f, "  {}", self.0.join("\n  "));
         }
 

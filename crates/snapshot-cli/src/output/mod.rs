@@ -46,7 +46,7 @@ pub(crate) use self::destination::{
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
 use self::help::lay_out_help;
-pub(crate) use self::layout::{Commands, Prose, write_prose};
+pub(crate) use self::layout::{Commands, Prose, is_screen, write_prose};
 use self::layout::{lay_out_message, terminal_width};
 #[cfg(feature = "parquet")]
 pub(crate) use self::parquet::ParquetWriter;

@@ -1,10 +1,11 @@
-//! Control sequences on a pseudoterminal.
+//! Control sequences and layout on a pseudoterminal that has no size.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use crate::prune::of_epoch;
+use crate::report::variant;
 use crate::support::{cleaned, command, run, temp_dir};
 
 /// Runs the binary with the words of `line` on a terminal of the type `term`, as in a CI job.
@@ -32,5 +33,26 @@ fn dumb_terminal_gets_no_control_sequence() {
             let shown = on_terminal(dir, term, line);
             assert_eq!(shown.contains('\x1b'), has_sequences, "{term}: {shown}");
         }
+    }
+}
+
+#[test]
+fn terminal_without_size_gets_the_layout_of_a_pipe() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::create_dir(dir.join("store")).expect("created");
+    of_epoch(dir, 11);
+    fs::write(dir.join("wrong.bin"), variant(11, Some(7))).expect("written");
+    command(dir, "publish 11.bin --to store --n-shards 10").exits(0);
+
+    for line in [
+        "inspect store",
+        "compare 11.bin wrong.bin",
+        "bootstrap --db db --peer store --peer gone",
+        "status --help",
+    ] {
+        let piped = command(dir, line);
+        let shown = on_terminal(dir, "dumb", line).replace('\r', "");
+        assert_eq!(shown, format!("{}{}", piped.stderr, piped.text()));
     }
 }
