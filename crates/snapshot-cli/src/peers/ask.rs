@@ -38,7 +38,7 @@ pub(crate) fn time_limit(timeout: Option<Duration>) -> Duration {
 }
 
 /// Asks the peers of `node` for their catalogs, and gives each one the time `limit`. The node's own
-/// stores are left out. Also returns warnings about stores that do not count separately.
+/// stores get no vote. Also returns warnings about stores that do not count separately.
 pub(crate) fn catalogs(
     node: &Installation,
     chain_epoch: Option<Epoch>,
@@ -144,7 +144,7 @@ pub(crate) fn transfer_from(mirrors: Vec<Location>) -> FetchOptions {
 pub(crate) fn lists(peers: &Peers, epoch: Epoch, options: &FetchOptions) -> Lists {
     let download = |digest: &InvalidBlobsDigest| {
         let mut options = options.clone();
-        let holders = peers.locations(|catalog| catalog.invalid_blobs(epoch) == Some(*digest));
+        let holders = peers.mirrors(|catalog| catalog.invalid_blobs(epoch) == Some(*digest));
         options.sources.extend(holders);
         options.timeout = Some(options.timeout.unwrap_or(TIME_LIMIT).min(TIME_LIMIT));
 

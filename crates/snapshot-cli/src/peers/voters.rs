@@ -6,7 +6,7 @@
 //! | rule | where |
 //! | --- | --- |
 //! | An epoch that the chain has not reached is ignored. | [`Peers::new`] |
-//! | This node's own store is not a peer. | [`Peers::new`] |
+//! | This node's own store is not a peer, but only a mirror. | [`Peers::new`] |
 //! | A store that fails is a voter without a vote, or has its last ballot. | [`Peers::recalling`] |
 //! | Stores that claim one node are one voter only where they answer alike. | [`Peers::count`] |
 
@@ -50,6 +50,8 @@ pub(crate) enum Absence {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peers {
     stores: Vec<PeerStore>,
+    /// The named stores of this node itself, which have no vote.
+    own_stores: Vec<Answer>,
 }
 
 #[derive(Clone, Debug)]
@@ -67,6 +69,7 @@ impl Peers {
         own: Option<&NodeId>,
     ) -> (Self, Vec<String>) {
         let mut stores: Vec<PeerStore> = Vec::new();
+        let mut own_stores = Vec::new();
         let mut warnings = Vec::new();
         for mut answer in answers {
             let name = answer.location.to_string();
@@ -88,6 +91,7 @@ impl Peers {
                     "{name} is this node's own store, so it is not a peer: remove it from your \
                      peers, because a store that is lost with the node counts against a recovery"
                 ));
+                own_stores.push(answer);
                 continue;
             }
             ballot
@@ -106,7 +110,7 @@ impl Peers {
             );
             stores.push(store);
         }
-        (Self { stores }, warnings)
+        (Self { stores, own_stores }, warnings)
     }
 
     /// The peers of a run that cannot read the peers file: every store of the `last` run fails.
@@ -158,6 +162,11 @@ impl Peers {
         peers
     }
 
+    pub(crate) fn without_own_stores(mut self) -> Self {
+        self.own_stores.clear();
+        self
+    }
+
     pub(crate) const fn is_empty(&self) -> bool {
         self.stores.is_empty()
     }
@@ -175,10 +184,13 @@ impl Peers {
 
     /// The stores whose catalogs pass `test`.
     pub(crate) fn locations(&self, test: impl Fn(&Catalog) -> bool) -> Vec<Location> {
-        self.answers()
-            .filter(|answer| answer.catalog.as_ref().is_ok_and(&test))
-            .map(|answer| answer.location.clone())
-            .collect()
+        locations_among(self.answers(), test)
+    }
+
+    /// As [`Self::locations`], followed by this node's own stores: any store may deliver bytes that
+    /// something else proves.
+    pub(crate) fn mirrors(&self, test: impl Fn(&Catalog) -> bool) -> Vec<Location> {
+        locations_among(self.answers().chain(&self.own_stores), test)
     }
 
     /// Whether the store with this `name` was named, and cannot be read in this run.
@@ -285,6 +297,16 @@ impl Peers {
         let late_peers_win_alone = can_win(None);
         late_peers_win_alone || count.values().any(|listed| can_win(Some(*listed)))
     }
+}
+
+fn locations_among<'a>(
+    answers: impl Iterator<Item = &'a Answer>,
+    test: impl Fn(&Catalog) -> bool,
+) -> Vec<Location> {
+    answers
+        .filter(|answer| answer.catalog.as_ref().is_ok_and(&test))
+        .map(|answer| answer.location.clone())
+        .collect()
 }
 
 /// Returns the highest epoch that was removed.

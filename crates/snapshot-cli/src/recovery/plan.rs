@@ -127,7 +127,7 @@ pub(crate) struct RecoveryPlan {
     pub(super) postponed: Option<Epoch>,
     /// The mirrors that are not peers.
     pub(super) mirrors: Vec<Location>,
-    /// The peers that may have one of the snapshots.
+    /// The named stores that may have one of the snapshots.
     pub(super) holders: Vec<Location>,
 }
 
@@ -149,15 +149,16 @@ pub(crate) fn plan(
     version_of: impl FnOnce(&PlannedSnapshot, Vec<Location>) -> Option<FormatVersion>,
 ) -> Result<RecoveryPlan, NoPlan> {
     let mut snapshots = vouched_for(peers, chain, options)?;
-    let holders = match options.authority {
-        Authority::Given(_) => peers.locations(|_| true),
-        _ => peers.locations(|catalog| snapshots.iter().any(|snapshot| snapshot.is_in(catalog))),
+    let may_hold = |catalog: &Catalog| match options.authority {
+        Authority::Given(_) => true,
+        _ => snapshots.iter().any(|snapshot| snapshot.is_in(catalog)),
     };
+    let holders = peers.mirrors(may_hold);
 
     // The network's aggregator is the default mirror, unless only peers can have the snapshots.
     let mut mirrors = options.from.clone();
     let is_on_walrus = snapshots.iter().any(|snapshot| snapshot.is_certified);
-    if mirrors.is_empty() && (is_on_walrus || holders.is_empty()) {
+    if mirrors.is_empty() && (is_on_walrus || peers.locations(may_hold).is_empty()) {
         mirrors.extend(chain.aggregator.clone());
     }
     if mirrors.is_empty() && holders.is_empty() {
@@ -166,7 +167,7 @@ pub(crate) fn plan(
     let mirrors_of = |snapshot: &PlannedSnapshot| {
         [
             mirrors.clone(),
-            peers.locations(|catalog| snapshot.is_in(catalog)),
+            peers.mirrors(|catalog| snapshot.is_in(catalog)),
         ]
         .concat()
     };

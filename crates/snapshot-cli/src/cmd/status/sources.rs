@@ -83,7 +83,8 @@ impl Sources {
             self.errors
                 .push(error.context(format!("cannot use the peer {peer}")));
         }
-        facts.peers = peers;
+        // No promise of a recovery may rest on a store that can be lost with the node.
+        facts.peers = peers.without_own_stores();
         facts.peers_file.clone_from(&node.peers_file);
     }
 

@@ -51,7 +51,7 @@ impl Mirrors {
         if expected.is_some() {
             let holders = self
                 .peers
-                .locations(|catalog| catalog.invalid_blobs(epoch) == expected);
+                .mirrors(|catalog| catalog.invalid_blobs(epoch) == expected);
             options.sources.extend(holders);
         } else if has_peer_lists {
             interrupt::clean_up_on_signals();

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::scripted::{Scripted, file, with_header};
+use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::stand_in::StandIn;
 use crate::support::{Outcome, TempDir, blob_snapshot, command, fixture, run, temp_dir};
 
@@ -425,4 +426,43 @@ fn bootstrap_compares_the_first_available_event_with_a_given_cursor() {
     };
     with_first(99).exits(0);
     assert_ne!(with_first(100).code, Some(0));
+}
+
+#[test]
+fn own_store_is_a_mirror_for_proven_bytes() {
+    let host = Host::new(1);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    host.run("publish --config node.yaml --to store").exits(0);
+    let listed = &host.run("inspect store --json").json()["snapshots"][0];
+    let [blob_id, list] = ["blob_id", "invalid_blobs"].map(|key| listed[key].as_str().expect(key));
+    let fetch = |options: &str| {
+        let line = format!("fetch --config node.yaml --peer store -o new.bin --force {options}");
+        command(&host.path(""), &line).exits(0).text()
+    };
+    let has_list = |result: String| result.contains("wrote new.invalid-blobs");
+
+    // A private network has no aggregator.
+    let system = format!("0x{:064}", 7);
+    let certified = [json!({ "epoch": 6, "blob_id": blob_id, "end_epoch": 59 })];
+    let chain = StandIn::start(
+        &host.path(""),
+        json!({ "system_object": system, "epoch": 6, "shards": [10], "certified": certified }),
+    );
+    for proof in [
+        format!(
+            "--certified --system-object {system} --sui-rpc {}",
+            chain.url
+        ),
+        format!("--expect-blob-id={blob_id} --n-shards 10"),
+    ] {
+        assert!(!has_list(fetch(&proof)), "nothing proves the list");
+        assert!(has_list(fetch(&format!(
+            "{proof} --expect-invalid-blobs {list}"
+        ))));
+    }
+
+    // The peer still votes, but has lost its files.
+    fs::remove_dir_all(host.path("peer/6")).expect("removed");
+    assert!(has_list(fetch("--peer peer")));
 }
