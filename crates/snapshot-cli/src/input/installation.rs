@@ -9,7 +9,7 @@ use snapshot_transport::Location;
 use super::network::chain::ChainArgs;
 use super::network::peers_file::PeersFile;
 use super::node::config::{NodeConfig, NodeNames};
-use crate::advice::storage_dir::has_database;
+use crate::advice::storage_dir::{Contents, has_database};
 use crate::advice::verbatim::remember_path;
 use crate::args::SNAPSHOTS;
 use crate::error::Result;
@@ -42,6 +42,18 @@ impl Installation {
             has_container_warning,
             ..Self::new(chain, db)?
         })
+    }
+
+    /// The same node, with the database above its snapshots if the storage path only links to them.
+    pub(crate) fn with_linked_database(mut self) -> Self {
+        if !Contents::of(&self.db).is_of_node()
+            && let Ok(above) = self.snapshots.join("..").canonicalize()
+            && Contents::of(&above).is_database()
+        {
+            remember_path(&above);
+            self.db = above;
+        }
+        self
     }
 
     /// The node with these `snapshots`. They may be copies, so no configuration is assumed.

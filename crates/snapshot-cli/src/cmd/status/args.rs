@@ -91,7 +91,7 @@ impl StatusArgs {
     pub(super) fn resolve(&mut self, out: &mut Output) -> Result<Option<CliError>> {
         self.installation = match &self.snapshot_dir {
             Some(dir) => Installation::of_snapshots(&self.chain, dir)?,
-            None => Installation::of_config(&self.chain, out)?,
+            None => Installation::of_config(&self.chain, out)?.with_linked_database(),
         };
         Ok(self.installation.read_peers(&self.peer, out).err())
     }
@@ -111,7 +111,8 @@ impl StatusArgs {
     pub(super) fn db_option(&self) -> String {
         let node = &self.installation;
         let is_storage_path = self.snapshot_dir.is_none();
-        if is_storage_path && node.chain.config_option().is_some() {
+        let is_linked = node.snapshots.parent() != Some(&node.db);
+        if is_storage_path && !is_linked && node.chain.config_option().is_some() {
             String::new()
         } else if is_storage_path || node.has_database() {
             format!(" --db {}", quoted_path(&node.db))

@@ -127,10 +127,15 @@ fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseSt
 fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> DatabaseState {
     // A directory that `--snapshot-dir` names need not be inside a database.
     let is_storage_path = args.snapshot_dir.is_none();
-    let above = parent(&args.installation.snapshots);
-    let has_usual_name = args.installation.snapshots.ends_with(SNAPSHOTS);
+    let snapshots = &args.installation.snapshots;
+    let above = if is_storage_path {
+        &node.db
+    } else {
+        parent(snapshots)
+    };
+    let has_usual_name = snapshots.ends_with(SNAPSHOTS);
     let was_read_here = node.kept.values().any(|kept| match &kept.database {
-        Some(db) => is_same_file(db, above) || is_same_file(db, &node.db),
+        Some(db) => is_same_file(db, above) || is_same_file(db, &snapshots.join("..")),
         None => has_usual_name && kept.reached_in.is_some(),
     });
 

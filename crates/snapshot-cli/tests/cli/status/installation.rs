@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::Node;
 use crate::outputs::unwritable::set_mode;
+use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::{Outcome, cleaned, run, unpack};
 
 const CONFIG: &str = "--config /opt/walrus/config/walrus-node.yaml";
@@ -90,5 +91,34 @@ fn installation_has_one_identity_however_it_is_named() {
             let warning = "/opt/own is this node's own store, so it is not a peer: remove it";
             assert!(stderr.contains(warning), "{line}: {stderr}");
         }
+    }
+}
+
+#[test]
+fn status_judges_the_database_above_linked_snapshots() {
+    for (database, code) in [("healthy", 0), ("behind", 1)] {
+        let host = Host::new(2);
+        host.unpack(database, "db");
+        host.copy_snapshot_to(SNAPSHOT);
+        fs::rename(host.path("db"), host.path("real")).expect("moved");
+        fs::create_dir(host.path("db")).expect("created");
+        let snapshots = host.path("real/blob_info_snapshots");
+        std::os::unix::fs::symlink(&snapshots, host.path(host.snapshots)).expect("linked");
+        let status =
+            || host.run("status --config node.yaml --peer peer --state state --n-shards 10");
+
+        assert_eq!(status().exits(code).stderr.is_empty(), code == 0);
+
+        fs::rename(host.path("real/CURRENT"), host.path("CURRENT")).expect("moved");
+        assert!(status().exits(1).text().contains("has no file CURRENT"));
+        fs::rename(host.path("CURRENT"), host.path("real/CURRENT")).expect("moved");
+
+        // The configuration alone would send the repair to the directory with the link.
+        fs::remove_file(host.path(SNAPSHOT)).expect("removed");
+        let advice = status().exits(1).text();
+        assert!(
+            advice.contains(&format!("--db {}real ", host.prefix())),
+            "{advice}"
+        );
     }
 }
