@@ -552,3 +552,36 @@ fn status_prints_no_repair_after_a_failed_download() {
     let report = node.is("differs", "--peer b --peer c --no-diff");
     assert_ne!(report["repair"], json!([]), "{report}");
 }
+
+#[cfg(feature = "database")]
+#[test]
+fn status_accepts_the_logged_digest_of_a_checkpoint_with_the_state_of_release_0_8() {
+    use crate::support::real_node::{CHECKPOINT, Host};
+
+    let host = Host::without_peer(1);
+    host.unpack("healthy", CHECKPOINT);
+    host.write_boundary(CHECKPOINT, 1);
+    host.copy_snapshot_to("node.bin");
+    let logged = host.run("digest --files node.bin").text();
+    fs::write(host.path("reference"), format!("6 {}", &logged[..16])).expect("written");
+    let line = "status --config node.yaml --reference reference --state state --n-shards 10";
+    let forget_logged_digest = || {
+        let path = host.path("state/status.json");
+        let state = fs::read_to_string(&path).expect("read");
+        let older = state.replace(&format!(",\"{}\"]", &logged[..16]), "]");
+        assert_ne!(older, state);
+        fs::write(path, older).expect("written");
+    };
+    host.run(line).exits(0);
+
+    forget_logged_digest();
+    assert!(host.run(line).exits(0).text().contains("agrees"));
+
+    // After the next boundary, the digest cannot be derived, which shows no difference.
+    forget_logged_digest();
+    fs::remove_dir_all(host.path(CHECKPOINT)).expect("removed");
+    let mut next = fs::read(host.path("node.bin")).expect("read");
+    next[9] = 7;
+    fs::write(host.path(host.snapshots).join("snapshot_epoch_7.bin"), next).expect("written");
+    host.run(line).refused(3, &["cannot compare epoch 6"]);
+}
