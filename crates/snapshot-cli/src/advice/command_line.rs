@@ -1,11 +1,20 @@
 //! Repeats the running command line in advice.
 
 use std::env;
+use std::path::Path;
 
+use rustix::process::geteuid;
 use snapshot_format::BlobId;
 
-use crate::advice::hint::quoted;
+use crate::advice::hint::{account, quoted};
 use crate::advice::verbatim::suggested;
+
+/// The variable with a provider's headers, one per line. An option would show the token in the
+/// process list.
+pub(crate) const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
+
+/// The node's user in the official installation.
+const NODE_USER: &str = "walrus";
 
 /// The flags that say what happens to an existing database.
 pub(crate) const DATABASE_FLAGS: [&str; 5] = [
@@ -65,13 +74,53 @@ pub(crate) fn blanks_in(command: &str) -> Option<String> {
     (!steps.is_empty()).then(|| format!("replace {}", steps.join(", and ")))
 }
 
+/// The start of a command that runs this program as the node's user.
+pub(crate) fn as_node_user() -> String {
+    with_sudo(NODE_USER)
+}
+
+/// The start of a command with which the reader runs this program as its present user. Another user
+/// could not write to the database, or would leave files there that the node cannot open.
+pub(crate) fn as_this_user() -> String {
+    let uid = geteuid().as_raw();
+    let user = account(uid).map_or_else(|| format!("#{uid}"), |account| account.name);
+    // systemd sets this variable. The operator reads the journal in another user's shell.
+    let is_service_of_node = user == NODE_USER && env::var_os("INVOCATION_ID").is_some();
+    if is_service_of_node || is_started_by_sudo() {
+        return with_sudo(&user);
+    }
+    "blob-snapshot".to_owned()
+}
+
+/// False in a shell that sudo has started: its user needs no sudo, and may not be allowed to use it.
+fn is_started_by_sudo() -> bool {
+    let Some(command) = env::var_os("SUDO_COMMAND") else {
+        return false;
+    };
+    let program = env::args_os().next().unwrap_or_default();
+    let is_program = |word| Path::new(word).file_name() == Path::new(&program).file_name();
+    let command = command.to_string_lossy();
+    command.split(' ').any(is_program)
+}
+
+fn with_sudo(user: &str) -> String {
+    let mut command = "sudo".to_owned();
+    if env::var_os(HEADER_VARIABLE).is_some() {
+        command += &format!(" --preserve-env={HEADER_VARIABLE}");
+    }
+    if user != "root" {
+        command += &format!(" -u {}", quoted(user));
+    }
+    command + " blob-snapshot"
+}
+
 /// This command line without the `flags`, and without the `options` and their values. A URL that
 /// may contain a secret is left to fill in.
 pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
     let mut words = env::args_os()
         .skip(1)
         .map(|word| word.to_string_lossy().into_owned());
-    let mut line = vec!["blob-snapshot".to_owned()];
+    let mut line = vec![as_this_user()];
     let mut last_option = String::new();
 
     while let Some(word) = words.next() {

@@ -5,7 +5,6 @@
 //! the goal is printed. Every candidate uses all peers, so that `bootstrap` counts again, and
 //! excludes older epochs, which might win after a peer has gone down.
 
-use std::env;
 use std::path::Path;
 
 use snapshot_format::{BlobId, Epoch};
@@ -16,8 +15,9 @@ use super::args::StatusArgs;
 use super::facts::{Facts, Rows};
 use super::lookups::{Delivery, Lookups};
 use super::record::DigestRecord;
+use crate::advice::command_line::as_node_user;
 use crate::advice::peer_location::can_be_peer;
-use crate::input::{HEADER_VARIABLE, location_options};
+use crate::input::location_options;
 use crate::peers::Peers;
 use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, plan};
 
@@ -234,13 +234,6 @@ pub(super) fn bootstrap_command(args: &StatusArgs, options: &str) -> String {
 /// The placeholder for a mirror that the operator must name.
 fn mirror_to_fill_in() -> Location {
     Location::Directory("MIRROR".into())
-}
-
-fn as_node_user() -> String {
-    if env::var_os(HEADER_VARIABLE).is_some() {
-        return format!("sudo --preserve-env={HEADER_VARIABLE} -u walrus blob-snapshot");
-    }
-    "sudo -u walrus blob-snapshot".to_owned()
 }
 
 /// The command that updates the verdict after the repair.

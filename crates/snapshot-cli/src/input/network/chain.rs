@@ -17,6 +17,7 @@ use snapshot_trust::Network;
 use snapshot_trust::chain::SnapshotState;
 
 use super::peers_file::PeersFile;
+use crate::advice::command_line::HEADER_VARIABLE;
 use crate::advice::hint::{Advice, quoted_path};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, FailureKind, Result};
@@ -25,10 +26,6 @@ use crate::output::{Output, quoted};
 
 /// The node's configuration in the official installation.
 const DEFAULT_CONFIG: &str = "/opt/walrus/config/walrus-node.yaml";
-
-/// The variable with a provider's headers, one per line. An option would show the token in the
-/// process list.
-pub(crate) const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
 
 const HEADING: &str = "Chain options";
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde_json::json;
 
+use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::scripted::{Scripted, file, with_header};
 use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::stand_in::StandIn;
@@ -465,4 +466,22 @@ fn own_store_is_a_mirror_for_proven_bytes() {
     // The peer still votes, but has lost its files.
     fs::remove_dir_all(host.path("peer/6")).expect("removed");
     assert!(has_list(fetch("--peer peer")));
+}
+
+#[test]
+fn repeated_command_has_sudo_only_if_this_one_had() {
+    let host = Host::new(2);
+    let dir = &host.path("");
+    set_mode(dir, 0o777);
+    let mut bootstrap = as_nobody(dir);
+    bootstrap.args("bootstrap --db db --peer peer --peer gone".split(' '));
+    bootstrap.current_dir(dir).env_remove("INVOCATION_ID");
+
+    for (started, advice) in [
+        ("/usr/bin/blob-snapshot bootstrap", "`sudo -u "),
+        ("/usr/bin/nice blob-snapshot bootstrap", "`sudo -u "),
+        ("/bin/bash", "`blob-snapshot bootstrap"),
+    ] {
+        run(bootstrap.env("SUDO_COMMAND", started)).refused(1, &[advice]);
+    }
 }
