@@ -1,5 +1,5 @@
-//! Measures how long a node's events wait at an epoch boundary, with the hook and with the node's
-//! own writer, and how much memory the hook adds.
+//! Measures how long a node waits for its file at an epoch boundary, with the hook and with the
+//! baseline, and how much memory the hook adds. The node's wait for its encoder is not measured.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,12 +13,13 @@ use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_format::{CountedHeader, FormatVersion};
 
-use crate::bench::measure::{Usage, in_rounds, time};
+use crate::bench::measure::{Samples, Usage, in_rounds, time};
 use crate::bench::node::{BenchNode, SHARDS, STORAGE, VALUE};
 use crate::bench::report::Row;
 use crate::bench::report::Unit::{Mib, Millis};
 use crate::bench::tasks::Task;
-use crate::bench::{Bench, baseline, machine, remove};
+use crate::bench::{Bench, baseline, database_plan, machine, remove};
+use crate::node::bench_db::add_operands;
 use crate::node::families::of_shard;
 
 /// Bytes of slivers in the memtables of a busy node, for each of `--rows`: 256 MB by default.
@@ -26,6 +27,9 @@ const UNFLUSHED_PER_ROW: u64 = 128;
 
 /// The client of a busy node writes one sliver in this time, which is 25 MiB/s.
 const WRITE_INTERVAL: Duration = Duration::from_micros(2500);
+
+/// In the case with unmerged rows, one row in this many has a merge operand.
+const ROWS_PER_OPERAND: usize = 10;
 
 /// Released nodes write this version.
 const VERSION: FormatVersion = FormatVersion::V1;
@@ -63,13 +67,31 @@ impl Bench {
             let row = Row::new(format!("memory that mode {mode} adds"), added, Mib);
             table.push(row.target(64.0));
         }
+
+        table.push(self.pause_with_operands()?);
         Ok(table)
     }
 
-    /// Compares all sides on one node, which is busy if it has a `client`.
-    fn pauses(&self, node: &BenchNode, client: Option<&Client<'_>>) -> Result<Vec<Row>> {
+    /// Compacted tables are the hook's best case, because both sides pay the same for a merge.
+    fn pause_with_operands(&self) -> Result<Row> {
+        let node = BenchNode::new(self.rows, false)?;
+        add_operands(&node.tables, &database_plan(self.rows), ROWS_PER_OPERAND)?;
+
+        let sides = [Side::Baseline, Side::Handler(Mode::Live)];
+        let samples = self.sample_pauses(&node, None, &sides)?;
+        let what = "10% unmerged: live in the handler vs baseline";
+        Ok(Row::as_long(what, &samples[1], &samples[0]))
+    }
+
+    /// Measures `sides` in alternation, and fails unless they write the same file.
+    fn sample_pauses(
+        &self,
+        node: &BenchNode,
+        client: Option<&Client<'_>>,
+        sides: &[Side],
+    ) -> Result<Vec<Samples>> {
         let mut digests = BTreeSet::new();
-        let samples = in_rounds(SIDES.len(), self.runs, |side| {
+        let samples = in_rounds(sides.len(), self.runs, |side| {
             remove(STORAGE.as_ref())?;
             fs::create_dir(STORAGE)?;
             if let Some(client) = client {
@@ -78,7 +100,7 @@ impl Bench {
             machine::sync()?;
             warm_tables(node)?;
 
-            let pass = || pass_boundary(node, SIDES[side]);
+            let pass = || pass_boundary(node, sides[side]);
             let (pause, digest) = match client {
                 Some(client) => client.writing_during(pass)?,
                 None => pass()?,
@@ -87,17 +109,26 @@ impl Bench {
             Ok(pause)
         })?;
         ensure!(digests.len() == 1, "the writers disagree: {digests:x?}");
+        Ok(samples)
+    }
+
+    /// Compares all sides on one node, which is busy if it has a `client`.
+    fn pauses(&self, node: &BenchNode, client: Option<&Client<'_>>) -> Result<Vec<Row>> {
+        let samples = self.sample_pauses(node, client, &SIDES)?;
 
         let load = if client.is_some() { "busy" } else { "idle" };
         let against_baseline = |side: usize, what: &str| {
             let what = format!("{load}: {what} vs baseline");
             Row::as_long(what, &samples[side], &samples[0])
         };
+        let in_handler = against_baseline(1, "live in the handler");
+        let in_handler = match client {
+            Some(_) => in_handler.target(0.5).stretch(1.0 / 3.0),
+            None => in_handler.target(0.22),
+        };
         let in_task = samples[2].seconds() * 1e3;
         Ok(vec![
-            against_baseline(1, "live in the handler")
-                .target(0.5)
-                .stretch(1.0 / 3.0),
+            in_handler,
             Row::new(format!("{load}: live in a task"), in_task, Millis).target(1.0),
             against_baseline(3, "snapshot in the handler"),
             against_baseline(4, "snapshot in a task"),

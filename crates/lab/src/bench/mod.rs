@@ -37,7 +37,7 @@ use crate::remove;
 /// A part of the table. The steps up to `Live` run by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 enum Step {
-    /// How long events wait at an epoch boundary, against the baseline; the hook's memory
+    /// How long a node waits for its file at a boundary, against the baseline; the hook's memory
     Boundary,
     /// The time and memory of the main commands
     Commands,
@@ -205,6 +205,10 @@ fn measure(input: &str, task: &Task) -> Result<Usage> {
 /// Creates a database in the directory `dir`, which replaces an earlier one.
 fn new_database(dir: &str, rows: u64) -> Result<String> {
     remove(dir.as_ref())?;
-    let made = make_bench_db(dir.as_ref(), &BenchPlan::new(rows.max(1), 5))?;
+    let made = make_bench_db(dir.as_ref(), &database_plan(rows))?;
     Ok(made.database.display().to_string())
+}
+
+fn database_plan(rows: u64) -> BenchPlan {
+    BenchPlan::new(rows.max(1), 5)
 }

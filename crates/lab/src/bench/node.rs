@@ -72,7 +72,7 @@ impl BenchNode {
     pub(super) fn new(rows: u64, auto_compaction: bool) -> Result<Self> {
         let tuning = Tuning {
             auto_compaction,
-            ..Tuning::default()
+            ..Tuning::default().reading_like_a_node()
         };
         let database = new_database("./scratch", rows)?;
         let tables = Tables::open_with(database.as_ref(), tuning, (0..SHARDS).collect())?;

@@ -203,11 +203,7 @@ pub(super) fn create_snapshot(
 /// The peak memory that all of the hook's work for one boundary adds to a node on `db`.
 fn hook_memory(db: &Path, mode: Mode) -> Result<Usage> {
     let mib = |label| anyhow::Ok(machine::proc_value("/proc/self/status", label)? / 1024.0);
-    let tuning = Tuning {
-        auto_compaction: false,
-        ..Tuning::default()
-    };
-    let tables = Tables::open(db, tuning)?;
+    let tables = Tables::open(db, Tuning::uncompacted().reading_like_a_node())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()?;

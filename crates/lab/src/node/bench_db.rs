@@ -242,6 +242,21 @@ fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     })
 }
 
+/// Gives one row in `interval` of `per_object_blob_info` a merge operand in a new table file, which
+/// each scan must apply. The operand extends an object to its present end, so no row changes.
+pub(crate) fn add_operands(tables: &Tables, plan: &BenchPlan, interval: usize) -> Result<()> {
+    let table = Table::PerObjectBlobInfo;
+    let family = tables.family(table.name())?;
+    for number in (0..plan.rows).step_by(interval) {
+        let (object, event, _) = plan.row(table, number);
+        let (_, operand) = object.own_operand(ChangeType::Extend, event);
+        tables
+            .database()
+            .merge_cf(&family, object.object_id, operand)?;
+    }
+    tables.flush([table.name()])
+}
+
 /// Adds active shards to the closed database in `path`, which has none, and spreads `files` table
 /// files over their sliver families. Each file holds one small sliver, since no command reads
 /// slivers.

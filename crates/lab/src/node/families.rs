@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use node_tables::{ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
 use rocksdb::{
-    BlockBasedOptions, ColumnFamilyDescriptor, DBCompressionType, IteratorMode, Options,
+    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, IteratorMode, Options,
 };
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::{Db, options};
@@ -61,10 +61,14 @@ pub struct Tuning {
     pub block_bytes: usize,
     /// Whether old logs go to `archive/` in the database's directory for two days, as a node's do.
     pub archive_logs: bool,
+    /// Whether RocksDB counts its operations, which slows down each merge.
+    pub statistics: bool,
+    /// The size of each column family's block cache; `None` is RocksDB's default.
+    pub block_cache_bytes: Option<usize>,
 }
 
 impl Default for Tuning {
-    /// The settings of a real node, except that old WAL files are not archived.
+    /// The settings with which a real node writes its tables. Old WAL files are not archived.
     fn default() -> Self {
         Self {
             write_buffer_bytes: 64 << 20,
@@ -72,6 +76,8 @@ impl Default for Tuning {
             compression: DBCompressionType::Snappy,
             block_bytes: 64 << 10,
             archive_logs: false,
+            statistics: false,
+            block_cache_bytes: None,
         }
     }
 }
@@ -85,16 +91,36 @@ impl Tuning {
         }
     }
 
+    /// Adds the settings that decide how fast a real node reads its blob info tables.
+    pub(crate) const fn reading_like_a_node(self) -> Self {
+        Self {
+            statistics: true,
+            block_cache_bytes: Some(512 << 20),
+            ..self
+        }
+    }
+
     fn apply(self, mut options: Options) -> Options {
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_disable_auto_compactions(!self.auto_compaction);
         options.set_compression_type(self.compression);
-        if self.block_bytes != Self::default().block_bytes {
-            let mut blocks = BlockBasedOptions::default();
-            blocks.set_block_size(self.block_bytes);
-            options.set_block_based_table_factory(&blocks);
+        if self.block_bytes != Self::default().block_bytes || self.block_cache_bytes.is_some() {
+            options.set_block_based_table_factory(&self.block_options());
         }
         options
+    }
+
+    fn block_options(self) -> BlockBasedOptions {
+        let mut blocks = BlockBasedOptions::default();
+        blocks.set_block_size(self.block_bytes);
+        if let Some(bytes) = self.block_cache_bytes {
+            // A node also keeps its indexes and Bloom filters in that cache.
+            blocks.set_block_cache(&Cache::new_lru_cache(bytes));
+            blocks.set_bloom_filter(10.0, false);
+            blocks.set_cache_index_and_filter_blocks(true);
+            blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+        }
+        blocks
     }
 }
 

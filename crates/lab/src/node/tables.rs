@@ -14,6 +14,7 @@ use node_tables::{
     ColumnFamily, EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY,
     NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus, StoredEventCursor,
 };
+use rocksdb::statistics::StatsLevel;
 use rocksdb::{
     BottommostLevelCompaction, BoundColumnFamily, CompactOptions, DBWithThreadMode, FlushOptions,
     MultiThreaded, Options, ReadOptions, WriteBatch,
@@ -66,6 +67,10 @@ impl Tables {
         options.set_stats_dump_period_sec(0);
         if tuning.archive_logs {
             options.set_wal_ttl_seconds(2 * 24 * 60 * 60);
+        }
+        if tuning.statistics {
+            options.enable_statistics();
+            options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
         }
         let families = families::descriptors(tuning, &shards, &failures);
         let mut tables = Self {

@@ -229,6 +229,7 @@ impl NodePlan {
                 compression: pick(rng, &compression),
                 block_bytes: pick(rng, &[1 << 10, 4 << 10, 64 << 10]),
                 archive_logs: true,
+                ..Tuning::default()
             },
             // The injector would mistake the thread of `prepare` for the boundary's thread, and a
             // seed cannot reproduce its timing.

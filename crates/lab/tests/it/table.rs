@@ -46,7 +46,7 @@ fn names(rows: &[Value]) -> Vec<&str> {
 
 /// The rows of the default run, with their targets.
 const HEADLINE: &[(&str, Option<f64>)] = &[
-    ("idle: live in the handler vs baseline", Some(0.5)),
+    ("idle: live in the handler vs baseline", Some(0.22)),
     ("idle: live in a task", Some(1.0)),
     ("idle: snapshot in the handler vs baseline", None),
     ("idle: snapshot in a task vs baseline", None),
@@ -56,6 +56,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("busy: snapshot in a task vs baseline", None),
     ("memory that mode live adds", Some(64.0)),
     ("memory that mode snapshot adds", Some(64.0)),
+    ("10% unmerged: live in the handler vs baseline", None),
     ("create", None),
     ("verify", None),
     ("diff", None),
@@ -100,7 +101,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
 #[test]
 fn bench_default_prints_the_headline_rows() {
     let (steps, expected) = sweep::size(
-        (["--only=create", "--only=verify"], &HEADLINE[15..18]),
+        (["--only=create", "--only=verify"], &HEADLINE[16..19]),
         (["--all", "--growth"], HEADLINE),
     );
     let rows = bench(&[["--rows", "2000"], steps].concat());
@@ -146,7 +147,7 @@ fn assert_has_the_other_rows(rows: &[Value]) {
 #[test]
 fn bench_boundary_compares_the_hook_with_the_baseline() {
     let rows = bench(&["--rows", "2000", "--only", "boundary"]);
-    let expected: Vec<&str> = HEADLINE[..10].iter().map(|(name, _)| *name).collect();
+    let expected: Vec<&str> = HEADLINE[..11].iter().map(|(name, _)| *name).collect();
     assert_eq!(names(&rows), expected);
 }
 

@@ -16,6 +16,7 @@ fn busy() -> NodeConfig {
             compression: DBCompressionType::Lz4,
             block_bytes: 4 << 10,
             archive_logs: true,
+            ..Tuning::default()
         },
         phase_two_delay: 3,
         ..NodeConfig::default()
