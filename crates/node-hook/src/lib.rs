@@ -103,8 +103,9 @@
 //! # Keep checkpoints
 //!
 //! With `settings.mode = Mode::Checkpoint`, the hook keeps a RocksDB checkpoint of the latest
-//! boundary for `blob-snapshot`, and the node's own writer writes every file. So `write_snapshot`
-//! always returns an error, and the handler above needs no change. The error says what happened:
+//! boundary for `blob-snapshot`, in `<storage path>/blob_info_snapshots/checkpoint_epoch_<N>`. The
+//! node's own writer writes every file. So `write_snapshot` always returns an error, and the
+//! handler above needs no change. The error says what happened:
 //!
 //! ```
 //! use node_hook::{EpochBoundary, FormatVersion, SnapshotFileError, SnapshotHook};

@@ -1,5 +1,6 @@
 //! The node's own snapshot writer, with the hook in front of it.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use super::{EventStreamCursor, Result, StorageNodeInner};
 
 type Epoch = u32;
 
-pub(super) fn snapshot_file_path(storage_path: &Path, epoch: Epoch) -> PathBuf {
+fn snapshot_file_path(storage_path: &Path, epoch: Epoch) -> PathBuf {
     storage_path.join(format!("blob_info_snapshots/snapshot_epoch_{epoch}.bin"))
 }
 
@@ -27,6 +28,21 @@ pub(super) async fn write_snapshot_file(
     let path = snapshot_file_path(&node.storage_path, epoch);
     std::fs::create_dir_all(path.parent().ok_or("no directory")?)?;
     Ok(std::fs::write(path, encode(node, epoch, event_cursor)?)?)
+}
+
+/// Reads the file and votes. A hash stands in for the node's erasure coding.
+pub(super) async fn publish_snapshot_after_epoch_change(
+    node: &Arc<StorageNodeInner>,
+    epoch: Epoch,
+) {
+    let path = snapshot_file_path(&node.storage_path, epoch);
+    let encoding = tokio::task::spawn_blocking(|| {
+        let file = std::fs::read(path).ok()?;
+        Some(BuildHasherDefault::<DefaultHasher>::default().hash_one(file))
+    });
+    if let Ok(Some(blob_id)) = encoding.await {
+        node.votes.lock().expect("no panic").push((epoch, blob_id));
+    }
 }
 
 /// Encodes a counted file of version 1 (`docs/format.md`). This node has only storage pools.

@@ -17,25 +17,16 @@ pub mod rocks {
     pub use crate::node::RocksDB;
 }
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use self::blob_info_snapshot_writer::{snapshot_file_path, write_snapshot_file};
+use tokio::task::JoinHandle;
+
+use self::blob_info_snapshot_writer::{publish_snapshot_after_epoch_change, write_snapshot_file};
 use self::node::{
     BlobInfoSnapshotWriterConfig, Digest, EventID, EventStreamCursor, NodeMetricSet, Registry,
     Result, RocksDB, Storage, StorageNodeConfig, StorageNodeInner, consistency_check, storage,
 };
-
-impl StorageNodeInner {
-    /// Reads the file and votes. A hash stands in for the node's erasure coding.
-    fn publish(&self, epoch: u32) {
-        if let Ok(file) = std::fs::read(snapshot_file_path(&self.storage_path, epoch)) {
-            let blob_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(file);
-            self.votes.lock().expect("no panic").push((epoch, blob_id));
-        }
-    }
-}
 
 struct StorageNode {
     inner: Arc<StorageNodeInner>,
@@ -60,14 +51,37 @@ impl StorageNode {
     /// Handles `EpochChangeStart`, after earlier events and phase 1 of garbage collection.
     async fn wait_in_handler(&self, epoch: u32, cursor: EventStreamCursor) {
         match write_snapshot_file(&self.inner, epoch, cursor).await {
-            Ok(()) => self.inner.publish(epoch),
+            Ok(()) => publish_snapshot_after_epoch_change(&self.inner, epoch).await,
             Err(_) => self.inner.metrics.blob_info_snapshot_error_total.inc(),
         }
     }
 
+    /// The same, but event processing waits only for the file. Returns the task that encodes it.
+    async fn encode_in_task(
+        &self,
+        epoch: u32,
+        cursor: EventStreamCursor,
+    ) -> Option<JoinHandle<()>> {
+        if write_snapshot_file(&self.inner, epoch, cursor)
+            .await
+            .is_err()
+        {
+            self.inner.metrics.blob_info_snapshot_error_total.inc();
+            return None;
+        }
+
+        // hook
+        let node = self.inner.clone();
+        let publication = tokio::spawn(async move {
+            blob_info_snapshot_writer::publish_snapshot_after_epoch_change(&node, epoch).await;
+        });
+        // end
+        Some(publication)
+    }
+
     /// The same, but event processing waits only for the capture.
     #[cfg(all(target_os = "linux", not(msim)))]
-    async fn wait_in_task(&self, epoch: u32, cursor: EventStreamCursor) -> Result<()> {
+    async fn wait_in_task(&self, epoch: u32, cursor: EventStreamCursor) -> Result<JoinHandle<()>> {
         let hook = self.inner.snapshot_hook.as_ref().ok_or("no hook")?;
         let event_id = cursor.event_id.ok_or("no event")?;
         let boundary = node_hook::EpochBoundary {
@@ -89,11 +103,10 @@ impl StorageNode {
         let node = Arc::clone(&self.inner);
         let publication = tokio::spawn(async move {
             if file.await.is_ok() {
-                node.publish(epoch);
+                publish_snapshot_after_epoch_change(&node, epoch).await;
             }
         });
-        // A real node awaits the task only at its next boundary.
-        Ok(publication.await?)
+        Ok(publication)
     }
 
     async fn shut_down(&self) {
@@ -111,6 +124,8 @@ enum Way {
     /// The hook is disabled.
     OwnWriter,
     Handler,
+    /// The handler waits for the file, and a task encodes it.
+    EncodingInTask,
     #[cfg(all(target_os = "linux", not(msim)))]
     Task,
 }
@@ -125,11 +140,17 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
     };
     let registry = Registry::default();
     let node = StorageNode::new(&config, Storage::new(db), &registry)?;
+    let mut publication: Option<JoinHandle<()>> = None;
     for epoch in 1..=4 {
         let index = u64::from(epoch) * 100;
         // In the last epoch, the node writes a row that the hook does not know.
         let variant = if epoch == 4 { 127 } else { 0 };
         node.inner.storage.handle_event(epoch, variant, index - 1)?;
+
+        // This boundary removes the previous file, so the task that reads it must have ended.
+        if let Some(previous) = publication.take() {
+            previous.await?;
+        }
 
         let cursor = EventStreamCursor {
             event_id: Some(EventID {
@@ -140,15 +161,22 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
         };
         match way {
             Way::OwnWriter | Way::Handler => node.wait_in_handler(epoch.into(), cursor).await,
+            Way::EncodingInTask => publication = node.encode_in_task(epoch.into(), cursor).await,
             #[cfg(all(target_os = "linux", not(msim)))]
-            Way::Task => node.wait_in_task(epoch.into(), cursor).await?,
+            Way::Task => publication = Some(node.wait_in_task(epoch.into(), cursor).await?),
         }
+    }
+
+    // No boundary is replayed for this task, so aborting it would cost the last vote.
+    if let Some(last) = publication {
+        last.await?;
     }
     node.shut_down().await;
 
     // Only the patch's code sets this gauge here, so it shows that the hook wrote files.
     let has_hook_files = node.inner.metrics.blob_info_snapshot_size_bytes.get() > 0;
-    if cfg!(all(target_os = "linux", not(msim))) && has_hook_files != (way == Way::Handler) {
+    let has_hook_in_handler = matches!(way, Way::Handler | Way::EncodingInTask);
+    if cfg!(all(target_os = "linux", not(msim))) && has_hook_files != has_hook_in_handler {
         return Err(format!("{way:?}: the wrong writer has run").into());
     }
     let votes = node.inner.votes.lock().expect("no panic").clone();
@@ -168,6 +196,13 @@ async fn main() -> Result<()> {
         return Err(
             "the node that waits in its handler missed a vote, or voted differently".into(),
         );
+    }
+
+    let path = dir.path().join("encoding-in-task");
+    let votes = run(&path, RocksDB::open_optimistic(&path)?, Way::EncodingInTask).await?;
+    // Its own writer steps in when the hook fails, so it also votes in the last epoch.
+    if votes != expected {
+        return Err("the node that encodes in a task missed a vote, or voted differently".into());
     }
 
     #[cfg(all(target_os = "linux", not(msim)))]

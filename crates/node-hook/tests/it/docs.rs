@@ -41,7 +41,7 @@ fn the_code_in_the_docs_is_that_of_the_example() {
         "crates/node-hook/tests/it/node_types.rs",
     ];
     let example = blocks(&sources.map(file).concat(), "// hook", "// end");
-    assert_eq!(example.len(), 8, "{example:?}");
+    assert_eq!(example.len(), 9, "{example:?}");
     assert_eq!(
         blocks(&file("docs/lifecycle.md"), "```rust", "```"),
         example
