@@ -37,18 +37,30 @@ fn manual_readme_quotes_the_measured_times() {
         format!(" {number} s")
     };
 
-    for (quoted, measured) in [
-        ("| `create`", "| `create`"),
-        ("| the hook", "| **`live`**"),
-        ("| the hook", "| the baseline"),
-        ("| `bootstrap`", "| `bootstrap`"),
-    ] {
-        let row = readme.lines().find(|line| line.starts_with(quoted));
-        let expected = time(measured);
-        assert!(
-            row.expect(quoted).contains(&expected),
-            "{quoted}:{expected}"
-        );
+    let create = format!("writes a snapshot in{}", time("| `create`"));
+    assert!(readme.contains(&create), "{create}");
+    let bootstrap = format!("from local files in{}", time("| `bootstrap`"));
+    assert!(readme.contains(&bootstrap), "{bootstrap}");
+}
+
+#[test]
+fn manual_quotes_the_ratios_beside_walrus() {
+    fn bold_numbers(text: &str) -> Vec<&str> {
+        let bold = text.split("**").skip(1).step_by(2);
+        bold.filter(|text| text.parse::<f64>().is_ok()).collect()
+    }
+    let performance = read("docs/performance.md");
+    let row = performance
+        .lines()
+        .find(|line| line.starts_with("| the hook"));
+    let measured = bold_numbers(row.expect("the hook's row"));
+    assert_eq!(measured.len(), 3, "{measured:?}");
+
+    assert_eq!(bold_numbers(&read("README.md")), measured);
+    let guide = read("docs/lifecycle.md");
+    let (introduction, _) = guide.split_once("\n## ").expect("a section");
+    for ratio in measured {
+        assert!(introduction.contains(ratio), "{ratio}");
     }
 }
 
