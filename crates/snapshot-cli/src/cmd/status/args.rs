@@ -34,7 +34,12 @@ Exit codes:
   2  invalid command line
   3  unchecked: nothing to compare with, or something cannot be read";
 
+/// Unlike other commands, `status` needs the configuration even if options name the chain.
+const CONFIG_HELP: &str = "The node's walrus-node.yaml, which names the storage path, the network \
+    and its full nodes [default without --snapshot-dir: /opt/walrus/config/walrus-node.yaml]";
+
 #[derive(Debug, Args)]
+#[command(mut_arg("config", |config| config.long_help(CONFIG_HELP)))]
 pub(crate) struct StatusArgs {
     /// Directory of the node's snapshots or checkpoints [default: blob_info_snapshots in the
     /// storage path]
