@@ -190,7 +190,11 @@ impl Peers {
     /// As [`Self::locations`], followed by this node's own stores: any store may deliver bytes that
     /// something else proves.
     pub(crate) fn mirrors(&self, test: impl Fn(&Catalog) -> bool) -> Vec<Location> {
-        locations_among(self.answers().chain(&self.own_stores), test)
+        [self.locations(&test), self.own_locations(test)].concat()
+    }
+
+    pub(crate) fn own_locations(&self, test: impl Fn(&Catalog) -> bool) -> Vec<Location> {
+        locations_among(self.own_stores.iter(), test)
     }
 
     /// Whether the store with this `name` was named, and cannot be read in this run.
@@ -270,7 +274,6 @@ impl Peers {
     }
 
     /// The names of the peers whose catalogs cannot be read.
-    #[cfg(feature = "database")]
     pub(crate) fn unreachable(&self) -> Vec<String> {
         let silent = self
             .stores

@@ -149,18 +149,25 @@ pub(crate) fn plan(
     version_of: impl FnOnce(&PlannedSnapshot, Vec<Location>) -> Option<FormatVersion>,
 ) -> Result<RecoveryPlan, NoPlan> {
     let mut snapshots = vouched_for(peers, chain, options)?;
-    let may_hold = |catalog: &Catalog| match options.authority {
+    let is_listed = |catalog: &Catalog| match &options.authority {
+        Authority::Given(Proof::BlobId { blob_id, .. }) => {
+            catalog.entries().any(|entry| entry.blob_id == *blob_id)
+        }
         Authority::Given(_) => true,
         _ => snapshots.iter().any(|snapshot| snapshot.is_in(catalog)),
     };
-    let holders = peers.mirrors(may_hold);
+    let mut holders = match options.authority {
+        Authority::Given(_) => peers.locations(|_| true),
+        _ => peers.locations(is_listed),
+    };
 
     // The network's aggregator is the default mirror, unless only peers can have the snapshots.
     let mut mirrors = options.from.clone();
     let is_on_walrus = snapshots.iter().any(|snapshot| snapshot.is_certified);
-    if mirrors.is_empty() && (is_on_walrus || peers.locations(may_hold).is_empty()) {
+    if mirrors.is_empty() && (is_on_walrus || holders.is_empty()) {
         mirrors.extend(chain.aggregator.clone());
     }
+    holders.extend(peers.own_locations(is_listed));
     if mirrors.is_empty() && holders.is_empty() {
         return Err(NoPlan::NoMirror);
     }

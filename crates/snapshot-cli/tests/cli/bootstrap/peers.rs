@@ -339,6 +339,11 @@ fn peers_count_once_for_each_node_and_never_for_the_own_node() {
     for name in ["bootstrap", "fetch -o new.bin"] {
         command(path, &format!("{name} --config node.yaml --peer one")).refused(2, &["own store"]);
     }
+
+    // The own store is not asked for a snapshot that it does not list.
+    let id = &command(path, "blob-id good.bin --n-shards 10").text()[..43];
+    let line = format!("fetch --config node.yaml --peer one -o new.bin --expect-blob-id={id}");
+    command(path, &line).refused(2, &["no mirror"]);
 }
 
 #[test]
