@@ -26,7 +26,10 @@ pub(crate) const OTHER_BLOBS: &str = "check that the snapshot and the database b
 /// The steps that the operator can take, in order. A text converts to one step that applies to
 /// every command.
 #[derive(Debug, Default)]
-pub(crate) struct Advice(Vec<AdviceStep>);
+pub(crate) struct Advice {
+    steps: Vec<AdviceStep>,
+    pub(crate) on_screen: Option<Box<ScreenText>>,
+}
 
 #[derive(Debug)]
 struct AdviceStep {
@@ -38,28 +41,53 @@ struct AdviceStep {
 impl Advice {
     /// A step that is printed only by commands that have `--option`.
     pub(crate) fn with(option: &'static str, text: impl Into<String>) -> Self {
-        Self(vec![AdviceStep {
-            text: text.into(),
-            option: Some(option),
-        }])
+        Self::of_step(text.into(), Some(option))
+    }
+
+    fn of_step(text: String, option: Option<&'static str>) -> Self {
+        Self {
+            steps: vec![AdviceStep { text, option }],
+            on_screen: None,
+        }
     }
 
     pub(crate) fn and(mut self, next: impl Into<Self>) -> Self {
-        self.0.extend(next.into().0);
+        self.steps.extend(next.into().steps);
         self
     }
 
     /// Removes the steps about `--option`, where the command has it but it would change nothing.
     #[cfg(feature = "database")]
     pub(crate) fn omit(&mut self, option: &str) {
-        self.0.retain(|step| step.option != Some(option));
+        self.steps.retain(|step| step.option != Some(option));
     }
 }
 
 impl<T: Into<String>> From<T> for Advice {
     fn from(text: T) -> Self {
-        let text = text.into();
-        Self(vec![AdviceStep { text, option: None }])
+        Self::of_step(text.into(), None)
+    }
+}
+
+/// What a screen shows in place of an error's message and hint, if those are hard to read there.
+#[derive(Debug)]
+pub(crate) struct ScreenText {
+    pub(crate) message: String,
+    pub(crate) steps: RankedSteps,
+}
+
+/// Alternative ways out, of which the operator should take the first one that works.
+#[derive(Debug, Default)]
+pub(crate) struct RankedSteps {
+    pub(crate) safe: Vec<String>,
+    /// A step that can make the node wrong. Its text starts with its condition.
+    pub(crate) last_resort: Option<String>,
+}
+
+impl RankedSteps {
+    pub(crate) fn into_line(mut self) -> String {
+        self.safe.extend(self.last_resort);
+        self.safe.join("; ")
     }
 }
 
@@ -81,7 +109,7 @@ impl CommandOptions {
     /// The steps of `advice` that the command can follow, as one line.
     pub(crate) fn hint(&self, advice: &Advice) -> Option<String> {
         let mut texts: Vec<&str> = advice
-            .0
+            .steps
             .iter()
             .filter(|step| !step.text.is_empty() && self.can_follow(step))
             .map(|step| step.text.as_str())

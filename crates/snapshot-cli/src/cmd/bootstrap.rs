@@ -133,6 +133,7 @@ fn print_outcome(
 
     let Some(mut restore) = RestoreResult::new(request, outcome, out) else {
         // This is a dry run, which did not download the snapshot.
+        out.gap();
         if is_proven_by_peers {
             out.sentence(format_args!(
                 "the blob ID is listed by {}",
@@ -200,7 +201,7 @@ fn print_plan(
             "the real run also checks, before it changes anything: every byte of the download, the \
              consistency of its rows{blobs}"
         ))?;
-        out.sentence(preflight_passed(out.warning_count()))?;
+        out.line(preflight_passed(out.warning_count()))?;
     } else {
         out.sentence(format_args!(
             "{shown} already has a database, which would not be changed: without --replace-tables, \

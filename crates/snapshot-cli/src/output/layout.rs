@@ -98,6 +98,12 @@ pub(super) fn lay_out_message(message: &str, width: usize) -> String {
     text
 }
 
+/// Whether a laid-out `line` is a suggested command.
+pub(super) fn is_command(line: &str) -> bool {
+    line.strip_prefix(COMMAND_INDENT)
+        .is_some_and(|rest| !rest.starts_with(' '))
+}
+
 /// The indent of the lines that continue `line`.
 pub(super) fn hanging_indent(line: &str) -> usize {
     let line = anstream::adapter::strip_str(line).to_string();

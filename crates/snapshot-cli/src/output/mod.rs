@@ -8,6 +8,7 @@
 mod checks;
 mod columns;
 mod destination;
+mod emphasis;
 mod escape;
 mod help;
 mod layout;
@@ -19,7 +20,7 @@ mod reporter;
 mod secrets;
 mod table;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -43,6 +44,7 @@ pub(crate) use self::destination::{
     DocumentArgs, DocumentReport, ForceArg, OutputArgs, OutputPath, WriteArgs, open_stdout,
     replace_if, warn_of,
 };
+pub(crate) use self::emphasis::{DiffLine, Emphasized, Gap, Tone};
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
 use self::help::lay_out_help;
@@ -58,8 +60,8 @@ pub(crate) use self::report::{
 pub(crate) use self::reporter::{Notice, Reporter};
 pub(crate) use self::secrets::{hide_secrets_of, without_secrets};
 pub(crate) use self::table::{Column, TextTable};
-use crate::advice::hint::CommandOptions;
 pub(crate) use crate::advice::hint::quoted;
+use crate::advice::hint::{CommandOptions, RankedSteps};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::interrupt::signal_behind;
@@ -106,6 +108,10 @@ pub(crate) struct Output {
     interrupted: Option<String>,
     /// The options of the current command, as hints only mention these.
     options: CommandOptions,
+    /// This is looked up once, because a result can have millions of lines.
+    has_results_on_screen: bool,
+    /// Whether the last line on the screen has text, so that a blank line may follow.
+    is_after_text: Cell<bool>,
 }
 
 impl Output {
@@ -114,6 +120,7 @@ impl Output {
         Self {
             is_json: args.json,
             quiet: args.quiet,
+            has_results_on_screen: !args.json && is_screen(),
             options,
             ..Self::default()
         }
@@ -143,6 +150,18 @@ impl Output {
             Meter::Bar
         } else {
             Meter::Hidden
+        }
+    }
+
+    /// Whether one person reads both the result and the messages, which may then refer to each other.
+    pub(crate) fn is_one_screen(&self) -> bool {
+        self.has_results_on_screen && terminal_width(io::stderr()).is_some()
+    }
+
+    /// A [`Gap`] before the next message.
+    pub(crate) fn gap(&self) {
+        if !self.is_json && terminal_width(io::stderr()).is_some() {
+            self.stderr(&"");
         }
     }
 
@@ -374,9 +393,36 @@ impl Output {
             return;
         }
 
+        if let Some(on_screen) = &error.advice.on_screen
+            && let Some(width) = terminal_width(io::stderr())
+        {
+            self.gap();
+            self.labeled(ERROR, "error", &on_screen.message);
+            self.ranked_steps(&on_screen.steps, width);
+            return;
+        }
+
         self.labeled(ERROR, "error", &message);
         if let Some(hint) = hint {
             self.labeled(NOTE, "  hint", &hint);
+        }
+    }
+
+    /// Prints each step as a paragraph.
+    fn ranked_steps(&self, steps: &RankedSteps, width: usize) {
+        let paragraph =
+            |label, step| lay_out_message(&format!("{label}: {}", Escaped(step)), width);
+        for (index, step) in steps.safe.iter().enumerate() {
+            self.gap();
+            if index == 0 {
+                self.stderr(&Tone::NextStep.paint(&paragraph("hint", step)));
+            } else {
+                self.labeled(NOTE, "hint", step);
+            }
+        }
+        if let Some(step) = &steps.last_resort {
+            self.gap();
+            self.stderr(&Tone::Caution.paint(&paragraph("caution", step)));
         }
     }
 
@@ -388,6 +434,9 @@ impl Output {
         }
         if !text.ends_with('\n') {
             text.push('\n');
+        }
+        if self.has_results_on_screen && !self.results_to_stderr {
+            text = self.without_spare_gaps(&text);
         }
 
         let (stream, printed) = if self.results_to_stderr {
@@ -425,8 +474,24 @@ impl Output {
     /// Prints a line on standard error. A failure to do so is ignored: it could only be reported
     /// there.
     fn stderr(&self, text: &dyn Display) {
-        let text = without_secrets(text.to_string());
-        let _ = writeln!(anstream::stderr().lock(), "{text}");
+        let mut text = without_secrets(format!("{text}\n"));
+        if terminal_width(io::stderr()).is_some() {
+            text = self.without_spare_gaps(&text);
+        }
+        let _ = anstream::stderr().write_all(text.as_bytes());
+    }
+
+    /// The next `text` on the screen, with blank lines only after lines that have text.
+    fn without_spare_gaps(&self, text: &str) -> String {
+        let mut shown = String::new();
+        for line in text.split_inclusive('\n') {
+            let has_text = line != "\n";
+            if has_text || self.is_after_text.get() {
+                shown += line;
+            }
+            self.is_after_text.set(has_text);
+        }
+        shown
     }
 }
 
@@ -495,6 +560,20 @@ pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
 pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
     let texts: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     texts.join(separator)
+}
+
+/// Each distinct answer among `answers`, with the names of all who gave it, in their order.
+pub(crate) fn by_answer<N, A: PartialEq>(
+    answers: impl IntoIterator<Item = (N, A)>,
+) -> Vec<(Vec<N>, A)> {
+    let mut groups: Vec<(Vec<N>, A)> = Vec::new();
+    for (name, answer) in answers {
+        match groups.iter_mut().find(|(_, known)| *known == answer) {
+            Some((names, _)) => names.push(name),
+            None => groups.push((vec![name], answer)),
+        }
+    }
+    groups
 }
 
 /// A number with its noun, such as `1 row` or `2 rows`.

@@ -74,12 +74,23 @@ impl TextTable {
         self.block(&all, &widths, self.piped_gap)
     }
 
-    fn for_terminal(&self, width: usize) -> String {
+    /// Whether the table is shown as one block.
+    pub(crate) fn fits(&self) -> bool {
+        let widths = self.narrow_widths();
+        let needed = widths.iter().sum::<usize>() + GAP.len() * widths.len().saturating_sub(1);
+        terminal_width(io::stdout()).is_none_or(|width| needed <= width)
+    }
+
+    fn narrow_widths(&self) -> Vec<usize> {
         let widest_cell = |column: usize| {
             let cells = self.rows.iter().map(|row| display_width(&row[column]));
             cells.max().unwrap_or_default()
         };
-        let widths: Vec<usize> = (0..self.columns.len()).map(widest_cell).collect();
+        (0..self.columns.len()).map(widest_cell).collect()
+    }
+
+    fn for_terminal(&self, width: usize) -> String {
+        let widths = self.narrow_widths();
 
         // Each block repeats the first column.
         let mut blocks = Vec::new();

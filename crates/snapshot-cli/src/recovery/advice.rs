@@ -10,9 +10,10 @@ use snapshot_transport::Catalog;
 
 use super::plan::{ChainView, NoPlan, PlanOptions, plan};
 use crate::advice::command_line;
+use crate::advice::hint::{RankedSteps, ScreenText};
 use crate::error::{CliError, Exit, FailureKind};
 use crate::input::{WHERE_PEERS_ARE_ADDED, location_options};
-use crate::output::{Escaped, counted, joined};
+use crate::output::{Escaped, by_answer, counted, joined};
 use crate::peers::{Absence, Peers};
 
 /// The number of epochs that are shown for each peer.
@@ -43,14 +44,7 @@ pub(super) fn error(
             "no mirror was given: pass --from; only Mainnet and Testnet have a public aggregator",
         ),
         NoPlan::NotCertified => not_certified(chain),
-        // If no peer has answered, nothing was checked.
-        NoPlan::NoWinner if peers.answers().all(|answer| answer.catalog.is_err()) => no_winner(
-            peers,
-        )
-        .advise("no peer can be read: correct the cause and try again, or ask their operators"),
-        NoPlan::NoWinner => no_winner(peers)
-            .exiting(Exit::CheckFailed)
-            .advise(steps(peers, chain, options, purpose).join("; ")),
+        NoPlan::NoWinner => no_winner(peers, chain, options, purpose),
     }
 }
 
@@ -70,17 +64,48 @@ fn not_certified(chain: &ChainView) -> CliError {
     )
 }
 
-fn no_winner(peers: &Peers) -> CliError {
+fn no_winner(
+    peers: &Peers,
+    chain: &ChainView,
+    options: &PlanOptions,
+    purpose: Purpose,
+) -> CliError {
+    let answers = || {
+        peers.answers().map(|answer| {
+            let has = match &answer.catalog {
+                Ok(catalog) => newest_snapshots(catalog),
+                Err(cause) => cause.clone(),
+            };
+            (Escaped(&answer.location).to_string(), has)
+        })
+    };
+    let mut error = CliError::new(FailureKind::Transport, list_answers(answers()))
+        .advise(steps(peers, chain, options, purpose, on_unreachable(peers)).into_line());
+    // If no peer has answered, nothing was checked.
+    if peers.answers().any(|answer| answer.catalog.is_ok()) {
+        error = error.exiting(Exit::CheckFailed);
+    }
+
+    // A screen sets commands apart, and the last resort must not be the only one.
+    let retry = format!(
+        "first ask the operator of each peer that cannot be read, and try again with {}",
+        command_line::cited(&command_line::without(&[], &[]))
+    );
+    let groups = by_answer(answers()).into_iter();
+    error.advice.on_screen = Some(Box::new(ScreenText {
+        message: list_answers(groups.map(|(names, has)| (names.join(", "), has))),
+        steps: steps(peers, chain, options, purpose, retry),
+    }));
+    error
+}
+
+fn list_answers(answers: impl Iterator<Item = (String, String)>) -> String {
     let mut message =
         "no requested epoch has a snapshot that more than half of the peers list:".to_owned();
-    for answer in peers.answers() {
-        let has = match &answer.catalog {
-            Ok(catalog) => newest_snapshots(catalog),
-            Err(cause) => cause.clone(),
-        };
-        message += &format!("\n  - {}: {has}", Escaped(&answer.location));
+    for (names, has) in answers {
+        message += &format!("\n  - {names}: {has}");
     }
-    CliError::new(FailureKind::Transport, message)
+    message
 }
 
 fn newest_snapshots(catalog: &Catalog) -> String {
@@ -92,8 +117,23 @@ fn newest_snapshots(catalog: &Catalog) -> String {
     joined(described, ", ")
 }
 
-/// What the operator can do, the safest step first.
-fn steps(peers: &Peers, chain: &ChainView, options: &PlanOptions, purpose: Purpose) -> Vec<String> {
+/// What the operator can do, the safest step first. `retry` is the step if a peer cannot be read.
+fn steps(
+    peers: &Peers,
+    chain: &ChainView,
+    options: &PlanOptions,
+    purpose: Purpose,
+    retry: String,
+) -> RankedSteps {
+    let without_risk = |safe| RankedSteps {
+        safe,
+        last_resort: None,
+    };
+    if peers.answers().all(|answer| answer.catalog.is_err()) {
+        let step = "no peer can be read: correct the cause and try again, or ask their operators";
+        return without_risk(vec![step.to_owned()]);
+    }
+
     let newest_listed = peers
         .epochs()
         .into_iter()
@@ -101,16 +141,16 @@ fn steps(peers: &Peers, chain: &ChainView, options: &PlanOptions, purpose: Purpo
     if let Some(newest) = newest_listed
         && chain.expired.contains(&newest)
     {
-        return vec![format!(
+        return without_risk(vec![format!(
             "the certified snapshot of epoch {newest} has expired, so the peers' copies do not \
              count: choose a newer epoch"
-        )];
+        )]);
     }
 
     // The epoch that the operator wants, as well as it is known.
     let known = chain.epoch.max(newest_listed).max(options.min_epoch);
     let wanted = options.epoch.or(known).unwrap_or(Epoch(0));
-    let mut steps = on_absent_peers(peers, wanted);
+    let mut steps = absence_steps(peers, wanted, retry);
     match newest_listed {
         None => steps.push("no peer lists a requested epoch: choose another epoch".to_owned()),
         Some(newest) if disagree(peers, newest) => {
@@ -134,32 +174,45 @@ fn steps(peers: &Peers, chain: &ChainView, options: &PlanOptions, purpose: Purpo
                     .to_owned(),
             );
         }
-        (Purpose::LostDisk, Some(newest)) => steps.push(last_resort(peers, chain, options, newest)),
+        (Purpose::LostDisk, Some(newest)) => {
+            return RankedSteps {
+                safe: steps,
+                last_resort: Some(last_resort(peers, chain, options, newest)),
+            };
+        }
         (Purpose::LostDisk, None) => {}
     }
-    steps
+    without_risk(steps)
 }
 
 /// What to do about the peers without a vote in `epoch`.
 pub(crate) fn on_absent_peers(peers: &Peers, epoch: Epoch) -> Vec<String> {
-    let mut unreachable = Vec::new();
+    absence_steps(peers, epoch, on_unreachable(peers))
+}
+
+fn on_unreachable(peers: &Peers) -> String {
+    format!(
+        "first try again, or ask the operator of {}, which has not answered",
+        Escaped(joined(peers.unreachable(), ", and of "))
+    )
+}
+
+fn absence_steps(peers: &Peers, epoch: Epoch, retry: String) -> Vec<String> {
+    let mut is_any_unreachable = false;
     let mut late = Vec::new();
     let mut others = Vec::new();
     for (name, absence) in peers.absent(epoch) {
         let name = Escaped(name);
         match absence {
-            Absence::Unreachable => unreachable.push(name),
+            Absence::Unreachable => is_any_unreachable = true,
             Absence::Late => late.push(name),
             _ => others.push(format!("{name} {absence}: ask its operator")),
         }
     }
 
     let mut steps = Vec::new();
-    if !unreachable.is_empty() {
-        steps.push(format!(
-            "first try again, or ask the operator of {}, which has not answered",
-            joined(unreachable, ", and of ")
-        ));
+    if is_any_unreachable {
+        steps.push(retry);
     }
     if !late.is_empty() {
         steps.push(format!(

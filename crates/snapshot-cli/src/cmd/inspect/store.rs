@@ -12,7 +12,7 @@ use snapshot_transport::{
 use crate::advice::file_kind::{FileKind, Link};
 use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt::cancellable_progress;
-use crate::output::{Column, Output, TextTable, or_dash};
+use crate::output::{Column, Output, TextTable, or_dash, write_prose};
 
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "store")]
@@ -108,7 +108,6 @@ impl Display for StoreListing {
             return writeln!(f, "it lists no snapshot");
         }
 
-        let yes_or_no = |is_listed| if is_listed { "yes" } else { "no" };
         let mut text = TextTable::new(
             "  ",
             &[
@@ -132,6 +131,32 @@ impl Display for StoreListing {
                 &yes_or_no(snapshot.certificate),
             ]);
         }
-        text.fmt(f)
+        if text.fits() {
+            return text.fmt(f);
+        }
+        self.snapshots
+            .iter()
+            .try_for_each(|snapshot| snapshot.fmt(f))
     }
+}
+
+/// The entry for a screen that is too narrow for the table.
+impl Display for ListedSnapshot {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(f, "epoch {}: blob ID {}", self.epoch, self.blob_id)?;
+        let version = self.version.map(|version| format!("version {version}, "));
+        write_prose!(
+            f,
+            "  {}{} bytes, {} shards, list: {}, certificate: {}",
+            version.unwrap_or_default(),
+            self.size,
+            self.n_shards,
+            yes_or_no(self.invalid_blobs.is_some()),
+            yes_or_no(self.certificate)
+        )
+    }
+}
+
+const fn yes_or_no(is_listed: bool) -> &'static str {
+    if is_listed { "yes" } else { "no" }
 }

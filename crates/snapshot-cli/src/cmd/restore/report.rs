@@ -13,7 +13,8 @@ use snapshot_store::restore::{
 
 use crate::input::Proof;
 use crate::output::{
-    Escaped, Output, SnapshotReport, bytes, counted, joined, seconds, write_prose,
+    Emphasized, Escaped, Gap, Output, SnapshotReport, Tone, bytes, counted, is_screen, joined,
+    seconds, write_prose,
 };
 use crate::recovery::{Outcome, Request, Times, Wal};
 
@@ -96,13 +97,17 @@ struct Restored {
 
 /// The last line of a dry run that succeeds.
 pub(crate) fn preflight_passed(warnings: usize) -> String {
-    match warnings {
-        0 => "preflight passed".to_owned(),
-        _ => format!(
-            "preflight passed with {}",
-            counted(warnings as u64, "warning")
-        ),
+    preflight_passed_but(warnings, "")
+}
+
+fn preflight_passed_but(warnings: usize, reservation: &str) -> String {
+    let mut line = "preflight passed".to_owned();
+    if warnings > 0 {
+        line += &format!(" with {}", counted(warnings as u64, "warning"));
     }
+    let is_clean = warnings == 0 && reservation.is_empty();
+    let tone = if is_clean { Tone::Good } else { Tone::Caution };
+    format!("{Gap}{}", Emphasized(tone, line + reservation))
 }
 
 /// The line of a dry run about the time and space that a large WAL takes.
@@ -246,6 +251,15 @@ impl RestoreResult {
         self.proof = format!("{} {peers}", self.proof);
     }
 
+    /// Tables are a good result only if the node can start on them without a further step.
+    const fn tone(&self) -> Tone {
+        if self.has_cursor && self.next_steps.is_empty() {
+            Tone::Good
+        } else {
+            Tone::Caution
+        }
+    }
+
     fn write_snapshot(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.snapshot.one_line())?;
         write_prose!(f, "{}", self.proof)?;
@@ -282,13 +296,14 @@ impl RestoreResult {
         }
 
         if !self.findings.is_empty() {
-            return f.write_str("preflight failed");
+            return write!(f, "{Gap}{}", Emphasized(Tone::Bad, "preflight failed"));
         }
-        f.write_str(&preflight_passed(self.warnings))?;
-        if !self.has_cursor {
-            f.write_str(", but no node can resume from the result")?;
-        }
-        Ok(())
+        let reservation = if self.has_cursor {
+            ""
+        } else {
+            ", but no node can resume from the result"
+        };
+        f.write_str(&preflight_passed_but(self.warnings, reservation))
     }
 
     /// Writes that a real run would make this `change`, and the space and time that it needs.
@@ -324,12 +339,17 @@ impl RestoreResult {
         let snapshot = &self.snapshot;
         let times = &self.seconds;
         let total = times.preflight + times.build + times.aggregate + times.install;
-        write_prose!(
-            f,
-            "restored {} in {}: epoch {}, format version {}, {}, {}",
+        let result = format!(
+            "restored {} in {}: epoch {}",
             Escaped(&self.db),
             seconds(total),
-            snapshot.epoch,
+            snapshot.epoch
+        );
+        let separator = if is_screen() { "\n\n" } else { ", " };
+        writeln!(
+            f,
+            "{}{separator}format version {}, {}, {}",
+            Emphasized(self.tone(), result),
             snapshot.version,
             counted(snapshot.rows, "row"),
             counted(restored.blobs.invalid, "invalid blob"),
@@ -368,11 +388,9 @@ impl RestoreResult {
     fn write_unchanged(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.write_snapshot(f)?;
         self.write_earlier_database(f)?;
-        write_prose!(
-            f,
-            "{} already has exactly these tables; no table was changed",
-            Escaped(&self.db)
-        )?;
+        let db = Escaped(&self.db);
+        let result = format!("{db} already has exactly these tables; no table was changed");
+        writeln!(f, "{Gap}{}", Emphasized(self.tone(), result))?;
 
         // An earlier run may have installed the tables, and died before it printed these steps.
         self.write_next(f)
@@ -404,22 +422,24 @@ impl RestoreResult {
             .iter()
             .map(String::as_str)
             .chain([last_step]);
-        write_prose!(f, "next: {}", joined(steps, "; then "))
+        let separator = if is_screen() { "\n\nthen: " } else { "; then " };
+        let next = format!("next: {}", joined(steps, separator));
+        writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, next))
     }
 }
 
 impl Display for RestoreResult {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        Gap.fmt(f)?;
         if self.dry_run {
             self.write_plan(f)
         } else if let Some(restored) = &self.restored {
             self.write_restored(restored, f)
         } else if let Some(failure) = self.findings.first() {
-            write_prose!(
-                f,
-                "{failure}\nnext: choose another snapshot with --epoch or another blob ID, or \
-                 install this one anyway with `fetch` and `restore`"
-            )
+            let next = "next: choose another snapshot with --epoch or another blob ID, or install \
+                        this one anyway with `fetch` and `restore`";
+            writeln!(f, "{}", Emphasized(Tone::Bad, failure))?;
+            writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, next))
         } else {
             self.write_unchanged(f)
         }

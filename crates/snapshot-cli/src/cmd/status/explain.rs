@@ -16,7 +16,9 @@ use crate::advice::command_line::{blanks_in, cited};
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
 use crate::input::WHERE_PEERS_ARE_ADDED;
-use crate::output::{Commands, Escaped, Output, counted, write_prose};
+use crate::output::{
+    Commands, DiffLine, Emphasized, Escaped, Gap, Output, Tone, counted, is_screen, write_prose,
+};
 use crate::recovery::plan::ChainView;
 
 /// How long the download of the other snapshot may take.
@@ -54,6 +56,9 @@ pub(super) struct Explanation {
     missing_marks: Vec<BlobId>,
     advice: Option<String>,
     repair: Vec<String>,
+    /// The number of peers on whose word the repair rests.
+    #[serde(skip)]
+    witnesses: Option<usize>,
 }
 
 impl Explanation {
@@ -160,6 +165,7 @@ impl Explanation {
     /// must do before running them.
     fn offer(&mut self, repair: &Repair, introduction: &str, check: &Check<'_>, out: &mut Output) {
         self.advice = Some(format!("{}{introduction}", caution(repair.witnesses)));
+        self.witnesses = repair.witnesses;
         self.repair = repair.commands(check.args);
         if let Some(blanks) = blanks_in(&self.repair.join(" ")) {
             out.warn(format_args!("before you run the repair, {blanks}"));
@@ -175,6 +181,24 @@ impl Explanation {
             ));
         }
         warn_of_earlier_database(check, out);
+    }
+
+    /// On a screen, the condition of a repair is a paragraph of its own.
+    fn write_advice(&self, mut advice: &str, f: &mut Formatter<'_>) -> fmt::Result {
+        let caution = caution(self.witnesses);
+        if is_screen()
+            && let Some(witnesses) = self.witnesses
+            && let Some(introduction) = advice.strip_prefix(&caution)
+        {
+            let condition = caution.trim_end_matches("; ");
+            if witnesses < ENOUGH_OPERATORS {
+                writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, condition))?;
+            } else {
+                write_prose!(f, "{Gap}{condition}")?;
+            }
+            advice = introduction;
+        }
+        writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, advice))
     }
 }
 
@@ -279,19 +303,22 @@ fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) {
 
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.diff.is_some() || !self.missing_marks.is_empty() {
+            Gap.fmt(f)?;
+        }
         for line in self.diff.iter().flat_map(|diff| &diff.lines) {
             // The state of `status` stores rows and causes as one list of lines.
-            if line.starts_with("likely cause") {
-                write_prose!(f, "{}", Escaped(line))?;
+            if line.starts_with("likely cause") || line.starts_with("cause unknown") {
+                write_prose!(f, "{Gap}{}", Escaped(line))?;
             } else {
-                writeln!(f, "{}", Escaped(line))?;
+                writeln!(f, "{}", DiffLine(Escaped(line)))?;
             }
         }
         for blob_id in self.missing_marks.iter().take(MAX_MARKS) {
             writeln!(f, "no mark for the invalid blob {blob_id}")?;
         }
         if let Some(advice) = &self.advice {
-            write_prose!(f, "{advice}")?;
+            self.write_advice(advice, f)?;
         }
         if self.repair.is_empty() {
             return Ok(());

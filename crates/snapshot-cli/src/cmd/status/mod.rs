@@ -15,6 +15,7 @@
 //! | mark | the note in a node's database that a blob is invalid |
 //! | list | a file with all marks of a node, which snapshots of format version 1 do not have |
 
+mod absent;
 mod args;
 mod database;
 mod explain;
@@ -97,8 +98,14 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     let mut written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
 
     let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
-    warn_of_risks(&check, &verdict, &readiness, out);
-    out.line(&report)?;
+    // These risks do not change the verdict, but will matter later.
+    if let Readiness::NotRecoverable(warning) = &readiness {
+        out.warn(report.absent.omitted_from(warning));
+    }
+    if !check.node.database.is_withheld && database::lacks_marks(&check.node.db) {
+        explain::warn_of_missing_list(&check, &verdict, out);
+    }
+    report.print(out)?;
 
     if verdict.status == Status::Agrees
         && let Ok(download) = check.node.state_dir.file(DOWNLOAD)
@@ -178,18 +185,9 @@ fn report_without_node(
 ) -> Result<()> {
     let written = write_metrics(textfile, verdict.status, &Gauges::default(), out);
     let report = Report::new(&Facts::default(), verdict, None, errors, out);
-    out.result(&report)?;
+    report.print(out)?;
+    out.json_result(&report)?;
     written
-}
-
-/// Warns of what does not change the verdict, but will matter later.
-fn warn_of_risks(check: &Check<'_>, verdict: &Verdict, readiness: &Readiness, out: &mut Output) {
-    if let Readiness::NotRecoverable(warning) = readiness {
-        out.warn(warning);
-    }
-    if !check.node.database.is_withheld && database::lacks_marks(&check.node.db) {
-        explain::warn_of_missing_list(check, verdict, out);
-    }
 }
 
 fn write_metrics(

@@ -1,20 +1,25 @@
 //! The result of `status`, as text and JSON.
 //!
 //! Building the [`Report`] also sets the exit code, and prints the errors and warnings that go with
-//! the verdict, so that they come before the result.
+//! the verdict, so that they come before the result. On a screen, the errors of an unchecked node
+//! follow it instead, because they are its evidence and its next step.
 
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion};
 
+use super::absent::{AbsentPeers, listed, merge_unusable_peers};
 use super::explain::Explanation;
 use super::facts::{ChainFacts, DatabaseState, Facts, Reference, Rows};
 use super::node::Node;
 use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
-use crate::error::{CliError, Exit, FailureKind};
-use crate::output::{Escaped, Output, added_sections, grouped_rows, joined, one_line};
+use crate::error::{CliError, Exit, FailureKind, Result};
+use crate::output::{
+    Emphasized, Escaped, Gap, Output, Tone, added_sections, by_answer, grouped_rows, is_screen,
+    joined, one_line, write_prose,
+};
 use crate::peers::{ADVICE_IF_NEWER, Dispute};
 
 #[derive(Serialize)]
@@ -22,6 +27,9 @@ pub(super) struct Report {
     status: Status,
     #[serde(skip)]
     reason: String,
+    /// The epoch that the first line is about.
+    #[serde(skip)]
+    shown_epoch: Option<Epoch>,
     epoch: Option<Epoch>,
     node: Option<NodeReport>,
     chain: Option<ChainFacts>,
@@ -33,6 +41,11 @@ pub(super) struct Report {
     pub(super) explanation: Explanation,
     disputed_marks: Vec<Dispute>,
     problems: Vec<String>,
+    /// Empty unless the result and the messages share a screen.
+    #[serde(skip)]
+    pub(super) absent: AbsentPeers,
+    #[serde(skip)]
+    errors_below: Vec<CliError>,
 }
 
 #[derive(Serialize)]
@@ -67,8 +80,28 @@ impl Report {
             Status::Differs | Status::Behind => Exit::CheckFailed,
             Status::Unchecked => Exit::Unusable,
         };
-        errors.extend(why_unchecked(facts, verdict));
-        let problems = print_problems(errors, status, out);
+
+        let shown_epoch = match status {
+            Status::Differs => verdict.compared,
+            _ => facts.epoch,
+        };
+        let mut absent = AbsentPeers::default();
+        if out.is_one_screen() {
+            errors = merge_unusable_peers(errors);
+            if let Some(epoch) = shown_epoch {
+                absent = AbsentPeers::new(facts, epoch);
+            }
+        }
+
+        let reason = absent.omitted_from(&Escaped(&verdict.reason).to_string());
+        errors.extend(why_unchecked(facts, status, &reason));
+        let problems = errors.iter().map(|error| one_line(error)).collect();
+        let mut errors_below = Vec::new();
+        if status == Status::Unchecked && out.is_one_screen() {
+            errors_below = errors;
+        } else {
+            print_problems(errors, status, out);
+        }
 
         let record_of = |epoch| node?.record(epoch);
         let mut comparisons = Vec::new();
@@ -98,7 +131,8 @@ impl Report {
 
         Self {
             status,
-            reason: verdict.reason.clone(),
+            reason,
+            shown_epoch,
             epoch: facts.epoch,
             node,
             chain,
@@ -112,21 +146,65 @@ impl Report {
                 .flat_map(|marks| marks.count.disputed.clone())
                 .collect(),
             problems,
+            absent,
+            errors_below,
         }
     }
 
-    /// The epoch that the first line is about.
-    fn shown_epoch(&self) -> Option<Epoch> {
-        match self.status {
-            Status::Differs => self.compared_epoch,
-            _ => self.epoch,
+    /// Prints the verdict and its evidence as text.
+    pub(super) fn print(&self, out: &mut Output) -> Result<()> {
+        out.line(self)?;
+        for error in &self.errors_below {
+            out.gap();
+            out.error(error);
         }
+        Ok(())
+    }
+
+    fn headline(&self) -> Emphasized<String> {
+        let epoch = match (self.shown_epoch, &self.chain) {
+            (Some(epoch), Some(chain)) => format!("epoch {epoch} ({}): ", chain.network),
+            (Some(epoch), None) => format!("epoch {epoch}: "),
+            (None, _) => String::new(),
+        };
+        let predicate = match self.status {
+            Status::Unchecked => "is unchecked",
+            _ => &self.reason,
+        };
+        let tone = match self.status {
+            Status::Agrees => Tone::Good,
+            Status::Pending | Status::Unchecked => Tone::Caution,
+            Status::Differs | Status::Behind => Tone::Bad,
+        };
+        Emphasized(tone, format!("{epoch}this node {predicate}"))
+    }
+
+    /// Writes what the sources have that the node does not.
+    fn write_other_values(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let others = self.comparisons.iter().filter(|other| !other.equal);
+        let answers = others.map(|other| {
+            let source = Escaped(&other.source).to_string();
+            (source, format!("{} {}", other.kind, other.value))
+        });
+        let groups = if is_screen() {
+            by_answer(answers)
+        } else {
+            answers
+                .map(|(source, value)| (vec![source], value))
+                .collect()
+        };
+
+        for (sources, value) in groups {
+            let verb = if sources.len() == 1 { "has" } else { "have" };
+            write_prose!(f, "{} {verb} the {value}", listed(&sources))?;
+        }
+        Ok(())
     }
 }
 
 /// The error of a node that is unchecked although its own snapshot was read.
-pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError> {
-    if verdict.status != Status::Unchecked || verdict.reason.is_empty() {
+pub(super) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Option<CliError> {
+    if status != Status::Unchecked || reason.is_empty() {
         return None;
     }
     // That file's own error has the cause and the fix.
@@ -187,23 +265,19 @@ pub(super) fn why_unchecked(facts: &Facts, verdict: &Verdict) -> Option<CliError
              published this epoch",
         )
     };
-    let message = format!("{problem}: {}", Escaped(&verdict.reason));
+    let message = format!("{problem}: {}", Escaped(reason));
     Some(CliError::new(FailureKind::Trust, message).advise(advice))
 }
 
-/// Prints the `errors`, which are only warnings if there is a verdict, and returns their texts.
-fn print_problems(errors: Vec<CliError>, status: Status, out: &mut Output) -> Vec<String> {
-    let mut problems = Vec::new();
+/// Prints the `errors`, which are only warnings if there is a verdict.
+fn print_problems(errors: Vec<CliError>, status: Status, out: &mut Output) {
     for error in errors {
-        let problem = one_line(&error);
         if status == Status::Unchecked {
             out.error(&error.exiting(Exit::Unusable));
         } else {
-            out.warn_with_hint(&problem, &error);
+            out.warn_with_hint(&one_line(&error), &error);
         }
-        problems.push(problem);
     }
-    problems
 }
 
 /// Lists the claims that decided about `epoch`, and warns of those that need attention.
@@ -316,19 +390,11 @@ fn weigh_own_blob_id(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match (self.shown_epoch(), &self.chain) {
-            (Some(epoch), Some(chain)) => write!(f, "epoch {epoch} ({}): ", chain.network)?,
-            (Some(epoch), None) => write!(f, "epoch {epoch}: ")?,
-            (None, _) => {}
-        }
-        match self.status {
-            Status::Unchecked => writeln!(f, "this node is unchecked")?,
-            _ => writeln!(f, "this node {}", Escaped(&self.reason))?,
-        }
+        write!(f, "{Gap}{}\n{Gap}", self.headline())?;
 
         let own = self.node.as_ref().and_then(|node| node.blob_id);
         if let Some(node) = &self.node
-            && self.shown_epoch() == self.epoch
+            && self.shown_epoch == self.epoch
         {
             let id = own.map_or("unknown".to_owned(), |id| id.to_string());
             let rows = grouped_rows(node.rows);
@@ -338,11 +404,8 @@ impl Display for Report {
             write_vote(chain, own, f)?;
         }
 
-        for other in self.comparisons.iter().filter(|other| !other.equal) {
-            let source = Escaped(&other.source);
-            writeln!(f, "{source} has the {} {}", other.kind, other.value)?;
-        }
-        Ok(())
+        self.write_other_values(f)?;
+        self.absent.fmt(f)
     }
 }
 

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use snapshot_transport::{Chain, ChainState};
 
+use super::absent::unusable_peer;
 use super::args::StatusArgs;
 use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::reference::{self, Ambiguous, Value};
-use crate::error::{CliError, FailureKind, Result};
+use crate::error::{CliError, Result};
 use crate::input::{Endpoint, Installation};
 use crate::output::{Escaped, Output};
 use crate::peers::ask;
@@ -79,9 +80,7 @@ impl Sources {
                 }
                 Ok(_) => continue,
             };
-            let error = CliError::new(FailureKind::Transport, cause);
-            self.errors
-                .push(error.context(format!("cannot use the peer {peer}")));
+            self.errors.push(unusable_peer(peer, cause));
         }
         // No promise of a recovery may rest on a store that can be lost with the node.
         facts.peers = peers.without_own_stores();

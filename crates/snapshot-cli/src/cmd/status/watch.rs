@@ -129,7 +129,7 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
     // A reference or a peer may omit an epoch. A chain that has no answer is an error.
     let has_only_chain = check.args.installation.peers.is_empty() && check.args.reference.is_none();
     if has_only_chain {
-        errors.extend(why_unchecked(&check.facts, &verdict));
+        errors.extend(why_unchecked(&check.facts, verdict.status, &verdict.reason));
     }
 
     if let Some(epoch) = verdict.compared {

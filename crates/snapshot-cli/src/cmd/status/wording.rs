@@ -202,7 +202,7 @@ fn missing_answers(facts: &Facts, epoch: Epoch) -> Option<String> {
 }
 
 /// A sentence for each peer that has no vote in `epoch`.
-fn absences(facts: &Facts, epoch: Epoch) -> Vec<String> {
+pub(super) fn absences(facts: &Facts, epoch: Epoch) -> Vec<String> {
     let absent = facts.peers.absent(epoch).into_iter();
     absent
         .map(|(name, absence)| format!("{name} {absence}"))

@@ -1,61 +1,16 @@
 //! What an operator sees in a terminal: the demo's commands, both recovery procedures, and the
 //! likeliest mistakes.
 
+mod session;
+
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
-use crate::outputs::unwritable::as_nobody;
+use snapshot_format::InvalidBlobs;
+
+use self::session::Session;
 use crate::support::real_node::real_fixture;
-use crate::support::{TempDir, cleaned, command, fixture, run};
-
-const WIDTHS: [usize; 2] = [80, 120];
-
-/// The directory that the screens show. The real one has a name of the same length, so that the
-/// lines break at the same words.
-const HOME: &str = "/opt/walrus";
-
-/// Runs a shell script on a pseudoterminal, and masks the figures that differ between runs.
-const TERMINAL: &str = r#"
-import os, pty, re, sys
-pid, terminal = pty.fork()
-if pid == 0:
-    os.execvp("sh", ["sh", "-ec", *sys.argv[1:]])
-shown = b""
-try:
-    while part := os.read(terminal, 4096):
-        shown += part
-except OSError:
-    pass
-text = shown.decode().replace("\r", "")
-text = re.sub(r"\d+\.\d+(\s+s)\b", r"0.000\1", text)
-text = re.sub(r"needed,\s+[\d.]+\s+\w+\s+free", "needed,\n  [space] free", text)
-print(text, end="")
-sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
-"#;
-
-/// `show` prints a command and its output. `quietly` prepares the next screen.
-const FUNCTIONS: &str = r#"
-show() { echo "$ blob-snapshot $*"; $AS_USER "$PROGRAM" "$@" || echo "[exit code $?]"; echo; }
-quietly() { $AS_USER "$PROGRAM" "$@" > /dev/null 2>&1; }
-[ -z "$AS_USER" ] || chown -R 65534:65534 .
-"#;
-
-/// A directory with a node's configuration and the snapshot `s.bin` of epoch 6.
-fn host() -> TempDir {
-    let dir = tempfile::Builder::new()
-        .prefix("")
-        .rand_bytes(HOME.len() - "/tmp/".len())
-        .tempdir_in("/tmp")
-        .expect("a directory");
-    let config = format!(
-        "storage_path: {}/db\npublic_host: node\n",
-        dir.path().display()
-    );
-    fs::write(dir.path().join("node.yaml"), config).expect("written");
-    fs::copy(real_fixture("snapshot.bin"), dir.path().join("s.bin")).expect("copied");
-    dir
-}
+use crate::support::{command, fixture};
 
 fn unpack_database(name: &str, to: &Path) {
     let unpacked = to.with_extension("unpacked");
@@ -67,33 +22,14 @@ fn unpack_database(name: &str, to: &Path) {
     fs::rename(entry.expect("an entry").path(), to).expect("moved");
 }
 
-/// Runs `script` in a terminal of `width` columns. Root gets other warnings, so it runs the
-/// commands as another user.
-fn screen(dir: &Path, width: usize, script: &str) -> String {
-    let user = as_nobody(dir);
-    let words = [user.get_program()].into_iter().chain(user.get_args());
-    let mut words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
-    let program = PathBuf::from(&*words.pop().expect("the program"));
-
-    let mut python = cleaned(Command::new("python3"));
-    python
-        .args([
-            "-c",
-            TERMINAL,
-            &format!("stty cols {width} rows 24{FUNCTIONS}{script}"),
-        ])
-        .env("PROGRAM", program)
-        .env("STATE_DIRECTORY", dir.join("state"))
-        .envs([("AS_USER", words.join(" ").as_str()), ("TERM", "dumb")]);
-    let shown = run(python.current_dir(dir)).exits(0).text();
-    shown.replace(&*dir.to_string_lossy(), HOME)
-}
-
-fn assert_screens(name: &str, prepare: impl Fn(&Path), script: &str) {
-    for width in WIDTHS {
-        let dir = host();
-        prepare(dir.path());
-        insta::assert_snapshot!(format!("{name}_{width}"), screen(dir.path(), width, script));
+/// Plays a session twice. The wide terminal also shows the styles.
+fn assert_screens(name: &str, play: impl Fn(&mut Session)) {
+    for (width, mut session) in [
+        (80, Session::new(80)),
+        (120, Session::new(120).with_styles()),
+    ] {
+        play(&mut session);
+        insta::assert_snapshot!(format!("{name}_{width}"), session.transcript());
     }
 }
 
@@ -110,81 +46,164 @@ fn lose_first_row(from: &Path, to: &Path) {
 
 #[test]
 fn screens_of_checkpoints() {
-    let prepare = |dir: &Path| {
+    assert_screens("checkpoints", |session| {
+        let dir = session.dir();
         test_support::unpack(
             &fixture("../private-network/checkpoint-mode-boundary.tar.zst"),
             dir,
         );
         lose_first_row(&dir.join("snapshot_epoch_7.bin"), &dir.join("wrong.bin"));
-    };
-    let script = "
-        show blob-id checkpoint_epoch_7 wrong.bin --n-shards 13
-        show compare checkpoint_epoch_7 snapshot_epoch_7.bin wrong.bin
-        show diff checkpoint_epoch_7 wrong.bin
-        show create checkpoint_epoch_7 --framing counted --output node.bin
-        show inspect checkpoint_epoch_7";
-    assert_screens("checkpoints", prepare, script);
+
+        session.show("blob-id checkpoint_epoch_7 wrong.bin --n-shards 13");
+        session.show("compare checkpoint_epoch_7 snapshot_epoch_7.bin");
+        session.show("compare checkpoint_epoch_7 snapshot_epoch_7.bin wrong.bin");
+        session.show_suggested();
+        session.show("create checkpoint_epoch_7 --framing counted --output node.bin");
+        session.show("inspect checkpoint_epoch_7");
+    });
+}
+
+const STATUS: &str = "status --config node.yaml --n-shards 10";
+
+/// Creates a healthy node whose peers, `store-b` and `store-c`, have its snapshot.
+fn set_up_node(session: &Session) {
+    unpack_database("healthy", &session.dir().join("db"));
+    session.quietly(
+        "mkdir store-a store-b store-c db/blob_info_snapshots
+        cp s.bin db/blob_info_snapshots/snapshot_epoch_6.bin
+        printf 'store-b\nstore-c\n' > blob-snapshot-peers
+        chmod 644 blob-snapshot-peers",
+    );
+    session.quietly(
+        "blob-snapshot invalid-blobs db --all -o list
+        blob-snapshot publish s.bin --invalid-blobs list --to store-b --to store-c --n-shards 10",
+    );
 }
 
 #[test]
 fn screens_of_both_recoveries() {
-    let prepare = |dir: &Path| {
-        unpack_database("healthy", &dir.join("db"));
-        for name in ["store-a", "store-b", "store-c", "db/blob_info_snapshots"] {
-            fs::create_dir(dir.join(name)).expect("created");
-        }
+    assert_screens("recoveries", |session| {
+        set_up_node(session);
+        let dir = session.dir();
         lose_first_row(&dir.join("s.bin"), &dir.join("wrong.bin"));
-    };
-    let script = "
-        printf 'store-b\nstore-c\n' > blob-snapshot-peers
-        chmod 644 blob-snapshot-peers
-        quietly invalid-blobs db --all -o list
-        quietly publish s.bin --invalid-blobs list --to store-b --to store-c --n-shards 10
-        quietly restore wrong.bin --db db --replace-tables
-        rm db/TABLES_ORIGIN db/blob_info_snapshots/*
-        cp -p wrong.bin db/blob_info_snapshots/snapshot_epoch_6.bin
+        session.quietly(
+            "blob-snapshot restore wrong.bin --db db --replace-tables
+            rm db/TABLES_ORIGIN db/blob_info_snapshots/*
+            cp wrong.bin db/blob_info_snapshots/snapshot_epoch_6.bin",
+        );
 
-        show status --config node.yaml --n-shards 10
-        show bootstrap --config node.yaml --replace-tables --keep-old --dry-run
-        show bootstrap --config node.yaml --replace-tables --keep-old
-        show publish --config node.yaml --to store-a --n-shards 10
-        show inspect store-a
+        session.show("bootstrap --config node.yaml --replace-tables --keep-old --dry-run");
+        session.show(STATUS);
+        session.show_suggested();
+        session.show("publish --config node.yaml --to store-a --n-shards 10");
+        session.show("inspect store-a");
 
-        rm -r db/* db.old
-        show status --config node.yaml --n-shards 10
-        show bootstrap --config node.yaml
+        session.quietly("rm -r db/* db.old");
+        session.show(STATUS);
+        session.show_suggested();
 
-        rm db/TABLES_ORIGIN db/blob_info_snapshots/*
-        show status --config node.yaml --n-shards 10";
-    assert_screens("recoveries", prepare, script);
+        session.quietly("rm db/TABLES_ORIGIN db/blob_info_snapshots/*");
+        session.show(STATUS);
+        session.follow(&[], 0);
+    });
+}
+
+#[test]
+fn screens_of_absent_peers() {
+    assert_screens("peers", |session| {
+        set_up_node(session);
+        session.show(STATUS);
+        session.show(&format!("{STATUS} --peer down-d --peer down-e"));
+
+        // The header's epoch starts at byte 9.
+        let mut next = fs::read(session.dir().join("s.bin")).expect("read");
+        next[9] = 7;
+        fs::create_dir(session.dir().join("copies")).expect("created");
+        fs::write(session.dir().join("copies/snapshot_epoch_7.bin"), next).expect("written");
+        session.show("status --snapshot-dir copies --n-shards 10 --peer store-b --peer store-c");
+
+        session.quietly("rm -r db/*");
+        session.show("bootstrap --config node.yaml --peer store-b --peer down-d --peer down-e");
+        // The safe step works once a peer is back, and the last resort works without it.
+        session.quietly("mv store-c down-d");
+        session.follow(&[], 0);
+        session.quietly("rm -r db/* down-d");
+        session.follow(&[], 0);
+    });
 }
 
 #[test]
 fn screens_of_likely_mistakes() {
-    let prepare = |dir: &Path| {
-        unpack_database("behind", &dir.join("stopped"));
-        let snapshot = fs::read(dir.join("s.bin")).expect("read");
-        fs::write(dir.join("cut.bin"), &snapshot[..999]).expect("written");
-        fs::create_dir(dir.join("copies")).expect("created");
-        fs::write(dir.join("copies/snapshot_epoch_6.bin"), snapshot).expect("written");
+    assert_screens("mistakes", |session| {
+        unpack_database("behind", &session.dir().join("stopped"));
+        unpack_database("healthy", &session.dir().join("healthy"));
+        session.quietly(
+            "head -c 999 s.bin > cut.bin
+            mkdir copies
+            cp s.bin snapshot_epoch_6.bin
+            cp s.bin copies/snapshot_epoch_6.bin",
+        );
+        let of_healthy_node = [("/path/to/db", "healthy")];
+
+        session.show("restore s.bin --db new");
+        session.follow(&of_healthy_node, 0);
+        let list = "snapshot_epoch_6.invalid-blobs";
+        let bytes = fs::read(session.dir().join(list)).expect("read");
+        let digest = InvalidBlobs::decode(&bytes).expect("a list").digest();
+        session.follow(&[("LIST", list), ("DIGEST", &digest.to_string())], 0);
+
+        session.show("restore s.bin --db stopped");
+        session.show("verify cut.bin");
+        session.show("verify stopped");
+        session.follow(&[], 0);
+        session.follow(&[], 0);
+        session.show("verify s.bin --expect-content 12");
+
+        session.show("blob-id stopped");
+        let transaction = "1".repeat(32);
+        session.follow(
+            &[
+                ("EPOCH", "4"),
+                ("TX", &transaction),
+                ("SEQ", "0"),
+                ("NEXT", "156"),
+            ],
+            0,
+        );
+
+        session.show("digest stopped s.bin");
+        session.show("status --snapshot-dir copies --n-shards 10");
+        session.show("bootstrap --config node.yaml");
+        session.show("publish s.bin --to 'a disk that is not mounted/my store' --n-shards 10");
+        session.follow(&of_healthy_node, 0);
+    });
+}
+
+#[test]
+fn screens_have_styles_unless_no_color_is_set() {
+    let session = Session::new(80);
+    set_up_node(&session);
+    let status = |variable: &str, rest: &str| {
+        session.quietly(&format!(
+            "TERM=xterm {variable} blob-snapshot -q {STATUS} {rest}"
+        ))
     };
-    let script = "
-        show restore s.bin --db new
-        show restore s.bin --db stopped
-        show verify cut.bin
-        show verify stopped
-        show verify s.bin --expect-content 12
-        show blob-id stopped
-        show digest stopped s.bin
-        show status --snapshot-dir copies --n-shards 10
-        show bootstrap --config node.yaml
-        show publish s.bin --to 'a disk that is not mounted/my store' --n-shards 10";
-    assert_screens("mistakes", prepare, script);
+
+    let verdict = "epoch 6: this node agrees with both peers";
+    assert!(status("", "").starts_with(&format!("<bold><green>{verdict}</>\n\n")));
+    assert!(status("NO_COLOR=1", "").starts_with(&format!("{verdict}\n\n")));
+    assert!(status("", "--color always | cat").starts_with(&format!("{verdict}\nblob ID")));
+
+    let unchecked = "--peer down-d --peer down-e --json";
+    assert_eq!(
+        status("", &format!("{unchecked} || true")),
+        status("", &format!("{unchecked} 2>&1 | cat || true"))
+    );
 }
 
 #[test]
 fn screens_of_help_fit_and_keep_their_examples() {
-    let dir = host();
+    let session = Session::new(60);
     for line in [
         "--help",
         "-h",
@@ -192,8 +211,8 @@ fn screens_of_help_fit_and_keep_their_examples() {
         "blob-id --help",
         "bootstrap -h",
     ] {
-        let shown = screen(dir.path(), 60, &format!("show {line}"));
-        let piped = command(dir.path(), line).exits(0).text();
+        let shown = session.quietly(&format!("blob-snapshot {line}"));
+        let piped = command(session.dir(), line).exits(0).text();
 
         let is_example = |line: &&str| line.starts_with("  blob-snapshot ");
         assert!(
@@ -209,21 +228,21 @@ fn screens_of_help_fit_and_keep_their_examples() {
                 .all(|line| line.len() <= 60 || is_example(&line)),
             "{shown}"
         );
-        let words = shown.lines().skip(1).flat_map(str::split_whitespace);
+        let words = shown.split_whitespace();
         assert!(words.eq(piped.split_whitespace()), "{shown}");
     }
 }
 
 #[test]
 fn screens_leave_pipes_and_json_on_one_line() {
-    let dir = host();
+    let session = Session::new(30);
     let script = "
         export COLUMNS=30
-        show verify missing 2> piped > /dev/null
-        show verify missing --json";
-    let shown = screen(dir.path(), 30, script);
+        ! blob-snapshot verify missing 2> piped > /dev/null
+        ! blob-snapshot verify missing --json";
+    let shown = session.quietly(script);
 
-    let piped = fs::read_to_string(dir.path().join("piped")).expect("read");
+    let piped = fs::read_to_string(session.dir().join("piped")).expect("read");
     assert_eq!(piped.lines().count(), 2, "an error and its hint: {piped}");
     let is_json = |line: &&str| serde_json::from_str::<serde_json::Value>(line).is_ok();
     assert_eq!(shown.lines().filter(is_json).count(), 2, "{shown}");
