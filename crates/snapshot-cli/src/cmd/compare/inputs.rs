@@ -3,20 +3,17 @@
 //! An input is either a *document*, which is a fingerprint that `fingerprint` printed, or a
 //! snapshot or database, whose fingerprint is taken here.
 
-use std::path::Path;
-
 use serde::Serialize;
-use snapshot_file::filesystem::is_same_file;
 use snapshot_format::{ContentDigest, FormatVersion};
 use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFingerprint};
 
-use crate::advice::file_kind::FileKind;
+use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::input::{
     Input, InputPath, Moment, Purpose, ReadArgs, describe_different_events, require_whole,
 };
-use crate::output::{Escaped, Output, UnreadableInput};
+use crate::output::{Output, UnreadableInput};
 
 #[derive(Default)]
 pub(super) struct Inputs {
@@ -43,6 +40,9 @@ pub(super) struct InputReport {
     /// machine.
     #[serde(skip)]
     pub(super) is_document: bool,
+    /// Whether a document was left out because it may be this input's own fingerprint.
+    #[serde(skip)]
+    pub(super) may_be_two_nodes: bool,
 }
 
 fn is_version_1(version: &FormatVersion) -> bool {
@@ -102,46 +102,9 @@ impl Inputs {
             content: fingerprint.content,
             version: fingerprint.version(),
             is_document,
+            may_be_two_nodes: false,
         });
         self.fingerprints.push(fingerprint);
-    }
-
-    /// Removes each document that was taken of another input, so that no node votes twice.
-    pub(super) fn remove_duplicate_fingerprints(&mut self, out: &mut Output) {
-        // Going backwards keeps the remaining indices valid.
-        for index in (0..self.reports.len()).rev() {
-            let input = &self.reports[index];
-            let snapshot = self
-                .reports
-                .iter()
-                .find(|other| input.is_fingerprint_of(other));
-            let Some(snapshot) = snapshot else {
-                continue;
-            };
-
-            out.warn(format_args!(
-                "{} has the path and rows of {}, so both count as one node; if it is from another \
-                 node, pass a copy of your snapshot with another name",
-                Escaped(&input.path),
-                Escaped(&snapshot.path)
-            ));
-            self.reports.remove(index);
-            self.fingerprints.remove(index);
-        }
-    }
-}
-
-impl InputReport {
-    /// Whether this input is a document that names the snapshot `other`, and has its rows.
-    fn is_fingerprint_of(&self, other: &Self) -> bool {
-        if !self.is_document || other.is_document || self.content != other.content {
-            return false;
-        }
-
-        // A relative path may start in the current directory, or in the document's directory.
-        let next_to_document = Path::new(&self.path).with_file_name(&self.of);
-        let snapshot = Path::new(&other.path);
-        is_same_file(Path::new(&self.of), snapshot) || is_same_file(&next_to_document, snapshot)
     }
 }
 
@@ -160,16 +123,16 @@ impl OpenedInput {
 
         let name = input.source.name();
         let path = input.source.path().to_path_buf();
-        let unusable = |cause: Cause| {
+        let unusable = |cause: Cause, found| {
             CliError::new(FailureKind::Fingerprint, cause)
                 .context(&name)
-                .expecting(&path, FileKind::Fingerprint)
+                .or_wrong_kind(WrongKind::new(&path, found, FileKind::Fingerprint))
         };
         let text = input
             .text(MAX_DOCUMENT, FileKind::Fingerprint)
-            .map_err(|error| unusable(error.into()))?;
-        let document =
-            VersionedFingerprint::parse(&text).map_err(|error| unusable(error.into()))?;
+            .map_err(|error| unusable(error.into(), FileKind::of(&path)))?;
+        let document = VersionedFingerprint::parse(&text)
+            .map_err(|error| unusable(error.into(), FileKind::of_bytes(&text)))?;
         Ok(Self::Document(Box::new(document)))
     }
 

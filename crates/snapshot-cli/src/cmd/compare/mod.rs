@@ -4,10 +4,11 @@
 //! A *fingerprint* is a small JSON document with a digest for each range of keys.
 //!
 //! 1. `inputs` reads the given fingerprints, and takes a fingerprint of each other input.
-//! 2. `snapshot_tools::compare` finds the differences.
+//! 2. `snapshot_tools::compare` finds the differences. `duplicates` lets no node vote twice.
 //! 3. `next` suggests the commands that narrow the differences down.
 //! 4. `report` prints the differences and the commands.
 
+mod duplicates;
 mod inputs;
 mod next;
 mod report;
@@ -15,6 +16,7 @@ mod report;
 use clap::{Args, ValueHint};
 use snapshot_tools::compare::{Unsaid, VersionedEpoch, compare_versioned};
 
+use self::duplicates::{remove_own_fingerprints, withdraw_doubtful_majorities};
 use self::inputs::Inputs;
 use self::next::NextCommands;
 use self::report::CompareReport;
@@ -61,9 +63,12 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     args.read.check(&args.sources, out)?;
     let sources = distinct_nodes(&args.sources, out);
     let mut inputs = Inputs::read(&sources, &args.read, args.chunk, out);
-    inputs.remove_duplicate_fingerprints(out);
+    remove_own_fingerprints(&mut inputs, out);
 
-    let epochs = compare_versioned(&inputs.fingerprints);
+    let mut epochs = compare_versioned(&inputs.fingerprints);
+    for epoch in &mut epochs {
+        withdraw_doubtful_majorities(epoch, &inputs.reports);
+    }
     for Unsaid { input, fields } in epochs.iter().flat_map(|epoch| &epoch.unsaid) {
         note_not_compared(&inputs.reports[*input].path, fields, out);
     }

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 
 use snapshot_format::{Epoch, PerObjectBlobInfo, Record};
 
@@ -122,4 +123,59 @@ fn compare_counts_snapshot_and_its_fingerprint_once() {
         .exits(1)
         .text();
     assert!(text.contains("2 of 3 inputs"), "{text}");
+}
+
+/// Gives `own.bin` the bytes of `file`, and returns its fingerprint.
+fn fingerprint_at_common_path(dir: &Path, file: &str) -> Vec<u8> {
+    fs::copy(dir.join(file), dir.join("own.bin")).expect("copied");
+    command(dir, "fingerprint own.bin").exits(0).stdout
+}
+
+#[test]
+fn compare_finds_no_false_majority_in_a_fleet_with_one_path() {
+    let dir = nodes();
+    let dir = dir.path();
+    let other = fingerprint_at_common_path(dir, "bad.bin");
+    let own = fingerprint_at_common_path(dir, "a.bin");
+
+    for size in 3..=6 {
+        for with_us in 1..=size {
+            let mut line = "compare --json own.bin".to_owned();
+            for node in 1..size {
+                let document = if node < with_us { &own } else { &other };
+                fs::write(dir.join(format!("{node}.json")), document).expect("written");
+                line += &format!(" {node}.json");
+            }
+            let against_us = size - with_us;
+            let result = command(dir, &line).exits(i32::from(against_us > 0)).json();
+
+            // One of the fingerprints with our rows may be our own.
+            let certainly_with_us = (with_us - 1).max(1);
+            let we_win = certainly_with_us > against_us;
+            let they_win = against_us > with_us;
+            let vote = &result["epochs"][0];
+            let context = format!("{with_us} of {size}: {result}");
+            let counted = result["inputs"].as_array().map(Vec::len);
+            assert_eq!(counted, Some(certainly_with_us + against_us), "{context}");
+            assert_eq!(vote["has_majority"], we_win || they_win, "{context}");
+            if we_win || they_win {
+                assert_eq!(vote["groups"][0]["members"][0] == 0, we_win, "{context}");
+            }
+        }
+    }
+}
+
+#[test]
+fn compare_counts_a_fingerprint_with_our_path_and_rows_but_another_cursor() {
+    let dir = nodes();
+    let dir = dir.path();
+    for index in [5, 6] {
+        let line = format!("convert a.bin --framing sealed --next-event-index {index} -o {index}");
+        command(dir, &line).exits(0);
+    }
+    fs::write(dir.join("other.json"), fingerprint_at_common_path(dir, "5")).expect("written");
+    fs::rename(dir.join("6"), dir.join("own.bin")).expect("renamed");
+
+    let text = command(dir, "compare own.bin other.json").exits(1).text();
+    assert!(text.contains("header: next event index"), "{text}");
 }
