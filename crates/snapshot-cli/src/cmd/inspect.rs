@@ -22,7 +22,8 @@ use crate::advice::verbatim::suggested;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
-    InputArgs, InputPath, LIST_DIGEST, Proof, Purpose, blob_id, note_unproven, read_if_list, shards,
+    InputArgs, InputPath, LIST_DIGEST, Proof, Purpose, WITHOUT_CURSOR, blob_id, note_unproven,
+    read_if_list, read_labels, shards,
 };
 use crate::output::{Column, Escaped, Output, SnapshotReport, TextTable, bytes, counted, or_dash};
 
@@ -88,13 +89,16 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     }
 
     if args.blob_id && matches!(source, InputPath::Database(_)) {
-        let command = blob_id_command(source.path(), args.n_shards);
+        let advice = if read_labels(source.path(), out).is_ok_and(|labels| labels.record.is_some())
+        {
+            let command = suggested(&blob_id_command(source.path(), args.n_shards));
+            format!("for the ID that a checkpoint's node votes for, run {command}")
+        } else {
+            WITHOUT_CURSOR.to_owned()
+        };
         return Err(
             CliError::usage("--blob-id needs a snapshot file, not a database")
-                .advise(format!(
-                    "for the ID that a checkpoint's node votes for, run {}",
-                    suggested(&command)
-                ))
+                .advise(advice)
                 .or_wrong_kind(WrongKind::of_location(source.path(), FileKind::Snapshot)),
         );
     }

@@ -20,7 +20,7 @@ pub(crate) use self::comparison::causes::{CauseReport, Causes, Others, describe_
 pub(crate) use self::comparison::row_diff::{DiffEvent, diff_rows, not_comparable};
 #[cfg(feature = "database")]
 pub(crate) use self::database::files::{FilesCondition, check_files};
-pub(crate) use self::database::header::{CursorArgs, HeaderArgs};
+pub(crate) use self::database::header::{CursorArgs, HeaderArgs, WITHOUT_CURSOR};
 pub(crate) use self::database::history;
 pub(crate) use self::database::labels::read_labels;
 pub(crate) use self::database::moment::{Moment, describe_different_events};

@@ -144,12 +144,11 @@ fn files_are_compared_where_it_is_asked_for() {
         outcome.text(),
         format!("{sealed}  s.bin\n{counted}  c.bin\n{sealed}  checkpoint_epoch_11\n")
     );
+    assert_eq!(outcome.stderr, "");
     // What was not compared is said, however quiet it is to be.
-    assert!(
-        outcome.stderr.contains("same framing and epoch"),
-        "{}",
-        outcome.stderr
-    );
+    let outcome = files(&["c.bin", "checkpoint_epoch_11", "--epoch=12", "--quiet"]).exits(0);
+    let warning = "same epoch are compared, so nothing is compared with c.bin";
+    assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);
 
     let cursor = cursor();
     let mut args = vec!["checkpoint_epoch_11", "c.bin", "--framing", "counted"];
@@ -163,6 +162,8 @@ fn files_are_compared_where_it_is_asked_for() {
     files(&args).refused(1, &["in their headers"]);
     digest_in(dir.path(), &args).exits(0);
     files(&["s.bin", "--expect-content", &content_digest()]).exits(2);
+    files(&["s.bin", "--expect-digest", &content_digest()]).exits(0);
+    files(&["s.bin", "--expect-digest", &"ab".repeat(32)]).refused(1, &["content digest is"]);
 }
 
 #[cfg(feature = "database")]

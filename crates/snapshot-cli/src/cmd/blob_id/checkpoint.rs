@@ -11,7 +11,8 @@ use crate::advice::verbatim::suggested;
 use crate::args::{OpenArgs, SNAPSHOTS};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{
-    Blob, Database, InputPath, Labels, Purpose, Request, read_labels, resolve, temporary_file,
+    Blob, Database, InputPath, Labels, Purpose, Request, WITHOUT_CURSOR, read_labels, resolve,
+    temporary_file,
 };
 use crate::output::{Escaped, Output};
 
@@ -71,8 +72,8 @@ fn unknown_cursor(path: &Path, labels: &Labels, shards: ShardCount) -> CliError 
         Escaped(path.display())
     );
     CliError::new(FailureKind::Snapshot, message).advise(format!(
-        "pass the checkpoint or file in the node's {SNAPSHOTS}; or `inspect` any node's snapshot \
-         of that epoch for its event (TX:SEQ) and next event (NEXT), and run {}",
+        "{WITHOUT_CURSOR}; for the blob ID, pass the file in the node's {SNAPSHOTS}, or `inspect` \
+         any node's snapshot of that epoch for its event (TX:SEQ) and next event (NEXT), and run {}",
         suggested(&command)
     ))
 }

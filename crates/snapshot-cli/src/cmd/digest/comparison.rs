@@ -66,7 +66,10 @@ pub(super) fn compare_rows(inputs: &[&InputReport], out: &mut Output) -> Vec<Cli
 
 /// Says that snapshots with the `same_rows` have different event cursors; `None` if the known
 /// cursors are equal.
-fn describe_different_cursors(same_rows: &[&InputReport], epoch: Option<Epoch>) -> Option<String> {
+pub(super) fn describe_different_cursors(
+    same_rows: &[&InputReport],
+    epoch: Option<Epoch>,
+) -> Option<String> {
     for field in [HeaderField::EventId, HeaderField::NextEventIndex] {
         let known = same_rows
             .iter()
@@ -92,7 +95,7 @@ fn describe_different_cursors(same_rows: &[&InputReport], epoch: Option<Epoch>) 
 
 /// Calls `compare` for each group of `inputs` that are at the same event. Several groups are an
 /// error too, which comes first, unless all digests are equal.
-fn compare_at_same_event(
+pub(super) fn compare_at_same_event(
     inputs: &[&InputReport],
     compare: impl Fn(&[&InputReport]) -> Option<CliError>,
 ) -> Vec<CliError> {
@@ -100,13 +103,24 @@ fn compare_at_same_event(
         return Vec::new();
     }
 
+    let mut differences = Vec::new();
+    differences.extend(describe_events(inputs).map(CliError::unexpected));
+    for group in group_by_event(inputs) {
+        differences.extend(compare(&group));
+    }
+    differences
+}
+
+/// Says at which events the `inputs` are; `None` unless they are at different events.
+pub(super) fn describe_events(inputs: &[&InputReport]) -> Option<String> {
     let moments: Vec<_> = inputs
         .iter()
         .map(|input| (input.path.clone(), input.moment))
         .collect();
-    let mut differences = Vec::new();
-    differences.extend(describe_different_events(&moments).map(CliError::unexpected));
+    describe_different_events(&moments)
+}
 
+pub(super) fn group_by_event<'a>(inputs: &[&'a InputReport]) -> Vec<Vec<&'a InputReport>> {
     let mut groups: Vec<Vec<&InputReport>> = Vec::new();
     for &input in inputs {
         let is_apart = |other: &&InputReport| input.moment.is_apart_from(other.moment);
@@ -115,8 +129,7 @@ fn compare_at_same_event(
             None => groups.push(vec![input]),
         }
     }
-    differences.extend(groups.iter().filter_map(|group| compare(group)));
-    differences
+    groups
 }
 
 /// Checks that all snapshots whose epoch is known have the same epoch.
@@ -132,7 +145,10 @@ fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
 
 /// Checks that snapshots of one epoch have the same format version. If not, the error says whether
 /// the tables that both versions have are equal.
-fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
+pub(super) fn compare_versions(
+    snapshots: &[&InputReport],
+    epoch: Option<Epoch>,
+) -> Option<CliError> {
     // Each version but the newest is shared by the snapshots that have it or a newer one.
     let mut shared: BTreeSet<_> = snapshots
         .iter()
@@ -162,7 +178,10 @@ fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<
 }
 
 /// Checks that snapshots of one epoch, chunk and format version have the same rows.
-fn compare_contents(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
+pub(super) fn compare_contents(
+    snapshots: &[&InputReport],
+    epoch: Option<Epoch>,
+) -> Option<CliError> {
     let epoch = of_epoch(epoch);
     let counts =
         differing_counts(snapshots).unwrap_or_else(|| "the same number in each table".to_owned());
@@ -170,73 +189,9 @@ fn compare_contents(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<
     compare_digests(snapshots, &headline)
 }
 
-/// Compares the snapshots among `inputs` by their file digests, which can be equal only within one
-/// framing, epoch and chunk.
-pub(super) fn compare_files(inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
-    let mut files = snapshots(inputs);
-    files.extend(
-        inputs
-            .iter()
-            .filter_map(|input| input.as_counted.as_deref()),
-    );
-    let groups = by_key(files, |input| {
-        let snapshot = input.snapshot?;
-        Some((snapshot.framing, snapshot.epoch, snapshot.header.chunk()))
-    });
-    if groups.len() > 1 {
-        let alone = groups.iter().filter(|group| group.members.len() == 1);
-        let names = joined(alone.map(|group| Escaped(&group.members[0].path)), ", ");
-        let mut warning = "only files of the same framing and epoch are compared".to_owned();
-        if !names.is_empty() {
-            warning += &format!(", so nothing is compared with {names}");
-        }
-        out.warn(warning);
-    }
-
-    let mut differences = Vec::new();
-    for group in groups {
-        let Some((framing, epoch, _chunk)) = group.key else {
-            continue;
-        };
-        differences.extend(compare_at_same_event(&group.members, |files| {
-            let how = how_files_differ(files);
-            let headline = format!("{framing} snapshots of epoch {epoch} differ {how}");
-            compare_digests(files, &headline)
-        }));
-    }
-    differences
-}
-
-/// The first explanation that fits `files`, if their file digests differ.
-fn how_files_differ(files: &[&InputReport]) -> String {
-    let versions = by_key(files, |file| file.version());
-    if versions.len() > 1 {
-        return "in their format versions: omit --files to compare their common tables".to_owned();
-    }
-
-    if let Some(counts) = differing_counts(files) {
-        return format!("in the number of rows ({counts})");
-    }
-
-    let fields = files
-        .iter()
-        .filter_map(|file| file.snapshot)
-        .flat_map(|snapshot| snapshot.versioned_header().fields());
-    let mut differing = by_key(fields, |(name, _)| *name);
-    differing.retain(|field| by_key(&field.members, |(_, value)| value).len() > 1);
-    if !differing.is_empty() {
-        let names = joined(differing.iter().map(|field| field.key), ", ");
-        return format!(
-            "in their headers ({names}), and possibly in their rows: omit --files to compare rows"
-        );
-    }
-
-    "in the values of their rows".to_owned()
-}
-
 /// The tables whose numbers of rows differ, as in "storage_pool_info: 7 or 8"; `None` if there is
 /// no such table.
-fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
+pub(super) fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
     let counts = inputs
         .iter()
         .filter_map(|input| input.snapshot.as_ref())
@@ -256,7 +211,7 @@ fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
     Some(differing.join("; "))
 }
 
-fn compare_digests(inputs: &[&InputReport], headline: &str) -> Option<CliError> {
+pub(super) fn compare_digests(inputs: &[&InputReport], headline: &str) -> Option<CliError> {
     disagreement(inputs, |input| input.digest.clone(), headline)
 }
 
@@ -282,7 +237,7 @@ fn disagreement(
 }
 
 /// The inputs that are snapshots or databases, and could be read.
-fn snapshots<'a>(inputs: &[&'a InputReport]) -> Vec<&'a InputReport> {
+pub(super) fn snapshots<'a>(inputs: &[&'a InputReport]) -> Vec<&'a InputReport> {
     inputs
         .iter()
         .copied()
@@ -291,6 +246,6 @@ fn snapshots<'a>(inputs: &[&'a InputReport]) -> Vec<&'a InputReport> {
 }
 
 /// The words " of epoch 11", or nothing if the epoch is unknown.
-fn of_epoch(epoch: Option<Epoch>) -> String {
+pub(super) fn of_epoch(epoch: Option<Epoch>) -> String {
     epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch}"))
 }

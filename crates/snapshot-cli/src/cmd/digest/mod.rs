@@ -4,11 +4,12 @@
 //! snapshot, a database or a list of invalid blobs.
 //!
 //! 1. Each input is read, and its line is printed. An unreadable input does not stop the others.
-//! 2. `comparison` compares the inputs with each other.
+//! 2. `comparison` compares the inputs with each other, or `files` does with `--files`.
 //! 3. The differences are printed: first those from the `--expect-*` options, then those between
 //!    the inputs.
 
 mod comparison;
+mod files;
 mod report;
 
 use std::collections::BTreeMap;
@@ -16,10 +17,12 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::json;
 use snapshot_file::Hashing;
-use snapshot_format::{ContentDigest, ContentHasher, FormatVersion, Framing};
+use snapshot_format::{ContentDigest, ContentHasher, EventCursor, FormatVersion, Framing};
+use snapshot_tools::groups::by_key;
 use snapshot_tools::header::{HeaderFacts, Origin, reframed};
 
-use self::comparison::{compare_files, compare_lists, compare_rows};
+use self::comparison::{compare_lists, compare_rows};
+use self::files::compare_files;
 use self::report::InputReport;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
@@ -43,12 +46,13 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "compared with. Inputs of different versions never agree, but their common tables are \
      compared.\n",
     "\n",
-    "With --files, each line is a file digest and the path, and only files of the same framing and \
+    "With --files, each line is a file digest and the path, and only files of the same \
      epoch are ",
     "compared. For a database, that is the file that `create` would write with the same options. \
      Next to counted files, which nodes write, a checkpoint that records its event cursor is \
      counted too, unless --framing is given. Next to files of both framings, it is compared with \
-     both.\n",
+     both. If the framings differ, or a checkpoint records no event cursor, the rows are compared \
+     instead of the bytes.\n",
     "\n",
     "For a list of invalid blobs, the digest of the list is printed in place of the content \
      digest.\n",
@@ -115,13 +119,14 @@ fn read_all(
     } else {
         Purpose::CompareRows
     };
+    let hashing = needed_digests(args);
     let mut reports = Vec::new();
     // The reports that wait for an earlier argument to be read, by their position.
     let mut waiting = BTreeMap::new();
 
     let read = |input: Result<Input>, among: Among<'_>, out: &mut Output| -> Result<_> {
         let report = input
-            .and_then(|input| read_input(args, input, among, differences, out))
+            .and_then(|input| read_input(args, input, among, hashing, differences, out))
             .unwrap_or_else(|error| InputReport::failed(&sources[among.index], out.failed(&error)));
         let version = report.version();
         waiting.insert(among.index, report);
@@ -141,11 +146,32 @@ fn read_all(
     Ok(reports)
 }
 
+/// The content digest takes time, so `--files` omits it if the bytes are certain to decide. That must
+/// be known in advance, because a stream cannot be read again.
+fn needed_digests(args: &DigestArgs) -> Hashing {
+    if !args.files || args.expect.expect_content.is_some() {
+        return Hashing::FileAndContent;
+    }
+
+    let sources = &args.inputs.sources;
+    let are_files = sources
+        .iter()
+        .all(|source| matches!(source, InputPath::File(_)));
+    let have_one_framing =
+        are_files && by_key(sources, |file| Input::file(file.path()).framing).len() == 1;
+    if sources.len() == 1 || have_one_framing {
+        Hashing::File
+    } else {
+        Hashing::FileAndContent
+    }
+}
+
 /// Reads one input to its end. Mismatches with the `--expect-*` options are added to `differences`.
 fn read_input(
     args: &DigestArgs,
     mut input: Input,
     among: Among<'_>,
+    hashing: Hashing,
     differences: &mut Vec<CliError>,
     out: &mut Output,
 ) -> Result<InputReport> {
@@ -156,41 +182,39 @@ fn read_input(
         return Ok(InputReport::of_list(source, &list));
     }
 
-    let hashed = hash(args, &mut input, among, out)?;
+    let hashed = hash(args, &mut input, among, hashing, out)?;
     let mut summary = hashed.summary;
     if !args.chunk {
         require_whole(&summary.header, &name)?;
     }
     warn_of_ignored_options(args, &name, &summary, out);
 
+    let options = &args.inputs.read.header;
+    let is_database = input.origin() == Origin::Assumed;
+    let is_cursor_unknown = is_database
+        && !options.cursor.is_given()
+        && summary.header.event_cursor() == EventCursor::default();
+
     // A database has no file digest. The expected digest may belong to any file created from it,
     // including a file without the event cursor. For a file, the call only prints a warning.
     let without_cursor = args
         .expect
         .match_without_cursor(&mut input, &summary, out)?;
-    let is_database = input.origin() == Origin::Assumed;
     if let Some(without_cursor) = without_cursor
         && is_database
     {
         summary = without_cursor;
     }
+    differences.extend(args.expect.input_differences(&mut input, &summary, out)?);
 
-    let misses_file_digest = args
-        .expect
-        .expect_digest
-        .is_some_and(|expected| expected != summary.digest);
-    if misses_file_digest && is_database && summary.header.framing() == Framing::Sealed {
-        out.note_once("to compare with the digest that a node logs, add --framing counted");
+    if args.files {
+        // The result must not depend on whether the other inputs made this digest necessary.
+        summary.base.content = None;
     }
-
-    let mismatches = args.expect.differences(&name, &summary);
-    differences.extend(mismatches);
-
     let digest = match summary.content {
-        Some(content) if !args.files => content.to_string(),
-        _ => summary.digest.to_string(),
+        Some(content) => content.to_string(),
+        None => summary.digest.to_string(),
     };
-    let options = &args.inputs.read.header;
     let mut as_counted = None;
     if is_database
         && among.has_counted_file
@@ -201,6 +225,7 @@ fn read_input(
     }
     Ok(InputReport {
         as_counted,
+        is_cursor_unknown,
         snapshot: Some((&summary).into()),
         digest,
         epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
@@ -241,13 +266,13 @@ struct Hashed {
 }
 
 /// Reads `input` to its end, and computes only the digests that are needed.
-fn hash(args: &DigestArgs, input: &mut Input, among: Among<'_>, out: &Output) -> Result<Hashed> {
-    let hashing = if args.files {
-        Hashing::File
-    } else {
-        Hashing::FileAndContent
-    };
-
+fn hash(
+    args: &DigestArgs,
+    input: &mut Input,
+    among: Among<'_>,
+    hashing: Hashing,
+    out: &Output,
+) -> Result<Hashed> {
     // Different versions are compared in the oldest one, which takes another digest.
     let version = input.version;
     let later_sources = &args.inputs.sources[among.index + 1..];

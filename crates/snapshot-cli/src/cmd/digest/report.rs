@@ -16,6 +16,9 @@ pub(super) struct InputReport {
     pub(super) kind: &'static str,
     #[serde(skip)]
     pub(super) is_database: bool,
+    /// Whether the input is a database whose event cursor is neither recorded nor given.
+    #[serde(skip)]
+    pub(super) is_cursor_unknown: bool,
     #[serde(flatten)]
     pub(super) snapshot: Option<SnapshotReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,6 +71,33 @@ impl InputReport {
 
     pub(super) fn version(&self) -> Option<FormatVersion> {
         self.snapshot.map(|snapshot| snapshot.version)
+    }
+
+    /// The input's epoch, or else the epoch that its database records.
+    pub(super) fn epoch_of_rows(&self) -> Option<Epoch> {
+        match self.moment {
+            Moment::Database(position) => self.epoch.or(position.epoch()),
+            _ => self.epoch,
+        }
+    }
+
+    /// The same snapshot, with its content digest as the digest to compare.
+    pub(super) fn by_rows(&self) -> Self {
+        let content = self
+            .version()
+            .and_then(|version| self.contents.get(&version));
+        Self {
+            path: self.path.clone(),
+            is_cursor_unknown: self.is_cursor_unknown,
+            snapshot: self.snapshot,
+            // Only a file that was replaced during the run has no content digest here. Its file
+            // digest matches no other rows.
+            digest: content.map_or_else(|| self.digest.clone(), ToString::to_string),
+            epoch: self.epoch,
+            moment: self.moment,
+            contents: self.contents.clone(),
+            ..Self::default()
+        }
     }
 
     /// The value of `field`, if the input has a header in which it is known.

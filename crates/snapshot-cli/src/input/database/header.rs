@@ -12,6 +12,10 @@ use crate::args::{format_version, framing};
 use crate::error::{CliError, Result};
 use crate::input::parse_blob_id;
 
+/// The advice of every command that needs an event cursor which its input does not record.
+pub(crate) const WITHOUT_CURSOR: &str =
+    "`blob-snapshot compare` and `blob-snapshot digest` compare rows without an event cursor";
+
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(next_help_heading = "Header options")]
 pub(crate) struct HeaderArgs {
@@ -150,7 +154,8 @@ impl HeaderArgs {
         let add = |missing: &str| {
             Err(CliError::usage(format!(
                 "a counted file requires the event cursor: add {missing}, or use --framing sealed"
-            )))
+            ))
+            .advise(WITHOUT_CURSOR))
         };
         match (self.cursor.event_id(), self.cursor.next_event_index) {
             (Some(event_id), Some(next_event_index)) => Ok(CountedHeader {

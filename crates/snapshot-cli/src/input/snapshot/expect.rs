@@ -9,11 +9,12 @@ use snapshot_format::{
     ContentDigest, Digest, Epoch, EventCursor, FormatVersion, Header, InvalidBlobs,
     InvalidBlobsDigest, ParseIdError,
 };
+use snapshot_tools::header::{Origin, reframed};
 
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result};
-use crate::input::{Input, InputPath, Proof, Summary, sha256};
-use crate::output::Output;
+use crate::input::{Input, InputPath, Proof, Summary, WITHOUT_CURSOR, sha256};
+use crate::output::{Escaped, Output};
 
 /// The digests and the epoch that each input must have.
 #[derive(Clone, Copy, Debug, Default)]
@@ -119,6 +120,48 @@ impl ExpectArgs {
         let epoch = summary.header.epoch();
         differences.extend(mismatch(name, "epoch", self.expect_epoch, epoch));
         differences
+    }
+
+    /// As [`Self::differences`], for an `input` that may be a database. A database has no framing of
+    /// its own, so it matches the file digest of either.
+    pub(crate) fn input_differences(
+        &self,
+        input: &mut Input,
+        summary: &Summary,
+        out: &Output,
+    ) -> Result<Vec<CliError>> {
+        let name = input.source.name();
+        let misses_file_digest = self
+            .expect_digest
+            .is_some_and(|expected| expected != summary.digest);
+        if !misses_file_digest || input.origin() == Origin::Found {
+            return Ok(self.differences(&name, summary));
+        }
+
+        let can_be_counted = summary.map(|summary| summary.header).can_be_counted();
+        if !can_be_counted {
+            out.note(format_args!(
+                "the file digest that a node logs covers the event cursor, which is unknown for \
+                 {}; {WITHOUT_CURSOR}",
+                Escaped(&name)
+            ));
+            return Ok(self.differences(&name, summary));
+        }
+
+        let in_other_framing = out.meter().stage(input.stage(), |progress| {
+            input.summarize_as(reframed(&summary.header), summary, progress)
+        })?;
+        let Some(other) = in_other_framing else {
+            return Ok(self.differences(&name, summary));
+        };
+        out.note(format_args!(
+            "as a {} file, {} has the file digest {}",
+            other.header.framing(),
+            Escaped(&name),
+            other.digest
+        ));
+        let is_expected = self.expect_digest == Some(other.digest);
+        Ok(self.differences(&name, if is_expected { &other } else { summary }))
     }
 
     fn content_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {

@@ -21,6 +21,9 @@ const LOGGED_BLOB_ID: &str = "Bm2VZX7RYFkvg_XFhYIoL2Fmi05SH0aY9NseZjS7xG8";
 
 const COMMANDS: [&str; 4] = ["digest", "digest --files", "compare", "diff"];
 
+/// A checkpoint without a `BOUNDARY` file, as a node takes it without the hook.
+const PLAIN: &str = "checkpoint_epoch_7";
+
 /// How the second node differs, and the exit code and cause of each of the [`COMMANDS`].
 #[rustfmt::skip]
 const ANSWERS: [(&str, [(i32, &str); 4]); 4] = [
@@ -61,6 +64,12 @@ fn create_node(dir: &Path, node: &str) {
     }
     drop(db);
 
+    let plain = dir.join(node).join(PLAIN);
+    fs::create_dir(&plain).expect("created");
+    for (name, bytes) in contents(&checkpoint) {
+        fs::write(plain.join(name), bytes).expect("written");
+    }
+
     let record = json!({
         "epoch": 7,
         "event_id": { "tx_digest": "1".repeat(32), "event_seq": u64::from(node == "cursor") },
@@ -86,29 +95,47 @@ fn run_piped(dir: &Path, line: &str, piped: &str) -> Outcome {
     )
 }
 
+/// The exit code and cause of `line`, which runs the command in that `column` of [`ANSWERS`].
+fn expected_answer(node: &str, column: usize, line: &str) -> (i32, &'static str) {
+    // A plain checkpoint records neither a cursor nor a version, so only its rows can differ.
+    let visible = if line.contains(PLAIN) && node != "row" {
+        "equal"
+    } else {
+        node
+    };
+    let (_, answers) = ANSWERS
+        .iter()
+        .find(|(name, _)| *name == visible)
+        .expect("a node");
+    let (code, cause) = answers[column];
+
+    // Files of different framings have no bytes in common, so they get the cause from `digest`.
+    if line == format!("digest --files base/counted {node}/sealed") {
+        let (_, cause) = answers[0];
+        return (code, cause.trim_start_matches("warning: "));
+    }
+    (code, cause)
+}
+
 #[test]
 fn same_answer_from_every_command_for_every_form() {
     let dir = temp_dir();
     let dir = dir.path();
     create_node(dir, "base");
 
-    for (node, answers) in ANSWERS {
+    for (node, _) in ANSWERS {
         create_node(dir, node);
-        let forms = ["checkpoint", "counted", "sealed", "counted.zst"];
+        let forms = ["checkpoint", "counted", "sealed", "counted.zst", PLAIN];
         let mut others = forms.map(|form| format!("{node}/{form}")).to_vec();
         others.push("-".to_owned());
 
-        for (name, (code, cause)) in COMMANDS.into_iter().zip(answers) {
-            for base in ["base/checkpoint", "base/counted"] {
+        for (column, name) in COMMANDS.into_iter().enumerate() {
+            for base in ["base/checkpoint", "base/counted", &format!("base/{PLAIN}")] {
                 for other in &others {
                     let line = format!("{name} {base} {other}");
                     let outcome = run_piped(dir, &line, &format!("{node}/counted"));
                     let printed = outcome.text() + &outcome.stderr;
-                    // Files of different framings have no digest in common.
-                    if line == format!("digest --files base/counted {node}/sealed") {
-                        assert!(printed.contains("warning: only files of the same framing"));
-                        continue;
-                    }
+                    let (code, cause) = expected_answer(node, column, &line);
 
                     let context = format!("{node}: {line}: {printed}");
                     assert_eq!(outcome.code, Some(code), "{context}");
@@ -160,6 +187,28 @@ fn same_answer_compares_a_checkpoint_with_files_of_both_framings() {
         )
         .refused(1, &["2 or 3"]);
     }
+}
+
+#[test]
+fn same_answer_for_the_rows_of_a_database_without_a_name() {
+    let host = Host::without_peer(1);
+    host.copy_snapshot_to("node.bin");
+    host.unpack("healthy", "copy");
+    let stderr = host.run("digest --files copy node.bin").exits(0).stderr;
+    assert!(!stderr.contains("warning"), "{stderr}");
+
+    let table = Table::PerObjectBlobInfo.name();
+    host.put("copy", table, object_id(1).as_bytes(), &row(1).encode());
+    host.run("digest --files copy node.bin")
+        .refused(1, &["the rows of epoch 6 differ"]);
+
+    // A node that was stopped at another event has other rows without a fault.
+    host.unpack("behind", "stopped");
+    let stderr = host.run("digest --files stopped node.bin").exits(0).stderr;
+    assert!(stderr.contains("warning"), "{stderr}");
+    host.copy_database("stopped", "checkpoint_epoch_6");
+    host.run("digest --files checkpoint_epoch_6 node.bin")
+        .refused(1, &["different events"]);
 }
 
 #[test]
@@ -247,6 +296,55 @@ fn same_answer_as_a_real_node_logged() {
     let status =
         json("status --json --snapshot-dir . --reference reference --state s --n-shards 13");
     assert_eq!(status["status"], "agrees");
+}
+
+#[test]
+fn same_answer_for_the_expected_digest_of_either_framing() {
+    let dir = real_boundary();
+    let dir = dir.path();
+    let printed = command(dir, "digest --files checkpoint_epoch_7")
+        .exits(0)
+        .text();
+
+    for name in [
+        "digest",
+        "digest --files",
+        "digest --framing counted",
+        "convert -f -o out",
+    ] {
+        for (digest, code) in [
+            (LOGGED_DIGEST, 0),
+            (&printed[..16], 0),
+            ("0123456789abcdef", 1),
+        ] {
+            let line = format!("{name} checkpoint_epoch_7 --expect-digest {digest}");
+            let outcome = command(dir, &line).exits(code);
+            assert!(!outcome.stderr.contains("warning"), "{}", outcome.stderr);
+            if name == "digest --files" {
+                assert_eq!(outcome.text(), printed);
+            }
+        }
+    }
+    // A file has only one framing.
+    command(dir, &format!("digest out --expect-digest {LOGGED_DIGEST}")).exits(1);
+}
+
+#[test]
+fn same_answer_names_a_command_that_needs_no_cursor() {
+    let dir = real_boundary();
+    let dir = dir.path();
+    fs::remove_file(dir.join("checkpoint_epoch_7/BOUNDARY")).expect("removed");
+
+    for (name, code) in [
+        ("blob-id", 3),
+        ("inspect --blob-id", 2),
+        ("bench --framing counted", 2),
+        ("create --framing counted", 2),
+        (&format!("digest --expect-digest {LOGGED_DIGEST}"), 1),
+    ] {
+        command(dir, &format!("{name} {PLAIN}")).refused(code, &["`blob-snapshot compare`"]);
+    }
+    command(dir, &format!("compare {PLAIN} snapshot_epoch_7.bin")).exits(0);
 }
 
 #[test]

@@ -130,8 +130,10 @@ fn compare(hints: &mut Followed, host: &Host) {
 
 fn blob_id(hints: &mut Followed, host: &Host) {
     let output = host.exits(2, "blob-snapshot inspect db --blob-id --n-shards 10");
-    let output = hints.follow(host, &output, "blob-snapshot blob-id", &[], 3);
+    let on_database = [("compare", "compare db $V1")];
+    hints.follow(host, &output, "blob-snapshot compare", &on_database, 0);
 
+    let output = host.exits(3, "blob-snapshot blob-id db --n-shards 10");
     let [_, tx, _, seq, _, next] = &crate::support::cursor();
     let fill = [("EPOCH", "11"), ("NEXT", next), ("SEQ", seq), ("TX", tx)];
     let printed = hints.follow(host, &output, "blob-snapshot create", &fill, 0);
