@@ -3,10 +3,13 @@
 #[cfg(feature = "database")]
 mod checkpoint;
 
+use std::io::Read as _;
+
 use clap::{Args, ValueHint};
 use serde::Serialize;
 use serde_json::json;
-use snapshot_format::BlobId;
+use snapshot_file::compression::Transport;
+use snapshot_format::{BlobId, Framing};
 use snapshot_trust::{BlobMetadata, RootHash, ShardCount};
 
 use crate::advice::file_kind::FileKind;
@@ -34,6 +37,9 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot blob-id snapshot_epoch_11.chunk-*.bin\n",
     "  blob-snapshot blob-id checkpoint_epoch_11"
 );
+
+/// The number of bytes that show what a file is: the header of a tar archive.
+const PREFIX_LEN: u64 = 512;
 
 #[derive(Debug, Args)]
 pub(crate) struct BlobIdArgs {
@@ -132,10 +138,35 @@ fn open(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<Blob>
     let blob = Blob::open_as(source, bytes, args.n_shards, out.meter())?;
     if blob.is_decompressed {
         out.note(format_args!(
-            "{} is compressed: this is the ID of its content, which is what nodes store; for the \
-             ID of the compressed file, add --as-is",
+            "{} is compressed: this is the ID of its content, because nodes store snapshots \
+             uncompressed; for the ID of the compressed file, add --as-is",
             Escaped(source.name())
         ));
     }
+    if let Some(description) = describe_if_unlike_nodes_file(&blob) {
+        out.note(format_args!("{} is {description}", Escaped(source.name())));
+    }
     Ok(blob)
+}
+
+/// Completes the sentence "the file is ...", if `blob` may hold a correct node's rows and still
+/// have another ID than that node's snapshot.
+fn describe_if_unlike_nodes_file(blob: &Blob) -> Option<String> {
+    // The encoder reports a file that cannot be read.
+    let content = Transport::new(blob.rewound().ok()?).ok()?;
+    let mut prefix = Vec::new();
+    content.take(PREFIX_LEN).read_to_end(&mut prefix).ok()?;
+
+    let framing = Framing::from_byte_8(*prefix.get(Framing::DETECTION_LEN - 1)?);
+    match FileKind::of_bytes(&prefix)? {
+        kind @ (FileKind::Archive(_) | FileKind::Compressed(_)) => Some(format!(
+            "{kind}, not a snapshot, so no node votes for this ID; for a node's ID, unpack it first"
+        )),
+        FileKind::Snapshot if framing == Framing::Sealed => Some(
+            "a sealed snapshot, and nodes vote only for the ID of a counted file; \
+             `blob-snapshot compare` compares the rows of both framings"
+                .to_owned(),
+        ),
+        _ => None,
+    }
 }

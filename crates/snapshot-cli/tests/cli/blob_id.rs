@@ -223,3 +223,39 @@ fn a_blob_id_is_read_as_programs_change_it_and_a_lost_hyphen_is_named() {
     let args = ["counted.bin", "--blob-id", rest];
     command("get", &fixture(""), &args).refused(2, &[&format!("--blob-id=-{rest}")]);
 }
+
+#[test]
+fn blob_id_says_if_no_node_votes_for_such_a_file() {
+    let gzip = std::process::Command::new("gzip")
+        .arg("-c")
+        .arg(fixture("counted.bin"))
+        .output();
+    let dir = temp_dir();
+    for (bytes, kind) in [
+        (fixture_bytes("sealed.bin"), "is a sealed snapshot"),
+        (
+            fixture_bytes("checkpoint_epoch_11.tar.zst"),
+            "is a tar archive",
+        ),
+        (gzip.expect("gzip runs").stdout, "is compressed with gzip"),
+        (fixture_bytes("counted.bin"), ""),
+        (fixture_bytes("info.txt"), ""),
+    ] {
+        fs::write(dir.path().join("copy"), &bytes).expect("written");
+        for outcome in [
+            for_ten("blob-id", dir.path(), &["copy"]),
+            for_ten("blob-id", dir.path(), &["copy", "--as-is"]),
+            run_with_input(
+                blob_snapshot().args(["blob-id", "-", "--n-shards=10"]),
+                bytes,
+            ),
+        ] {
+            let stderr = outcome.exits(0).stderr;
+            assert!(
+                stderr.contains(kind) && !stderr.contains("warning"),
+                "{stderr}"
+            );
+            assert_eq!(stderr.is_empty(), kind.is_empty(), "{stderr}");
+        }
+    }
+}
