@@ -638,3 +638,89 @@ fn what_a_sound_node_does_not_have_is_bad() {
     let named = |text: &String| text.contains("pooled blobs in pools that do not exist (first: 0x");
     assert!(orphans.iter().any(named), "{orphans:?}");
 }
+
+/// The sealed fixture, with one blob that was registered in `epoch` and certified in epoch 5.
+fn with_blob_registered_in(epoch: u32) -> Vec<u8> {
+    altered(11, |index, row| match *row {
+        Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(mut info)) if index == 100 => {
+            info.registered_epoch = Epoch(epoch);
+            info.certified_epoch = Some(Epoch(5));
+            Some(Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(info)))
+        }
+        row => Some(row),
+    })
+}
+
+#[test]
+fn report_never_advises_copying_a_minority() {
+    let ends_early = altered(11, |index, row| {
+        (!(224..234).contains(&index)).then_some(*row)
+    });
+    for (blamed, complete) in [
+        (with_blob_registered_in(5), with_blob_registered_in(3)),
+        (ends_early, variant(11, None)),
+    ] {
+        let dir = temp_dir();
+        for (name, bytes) in [
+            ("a", &blamed),
+            ("b", &blamed),
+            ("x", &complete),
+            ("y", &complete),
+        ] {
+            fs::write(dir.path().join(name), bytes).expect("written");
+        }
+
+        let repair = "replace its tables";
+        for (inputs, advice) in [
+            (
+                &["x", "a", "b"][..],
+                "the majority agrees with a, so keep its tables",
+            ),
+            (&["a", "b", "x", "y"], "there is no majority"),
+            (&["a", "x", "y"], repair),
+        ] {
+            let text = report(dir.path(), &[inputs, &["--force"]].concat())
+                .exits(1)
+                .text();
+            let page = page(dir.path());
+            assert!(text.contains(advice) && page.contains(advice), "{text}");
+            assert_eq!(page.contains(repair), advice == repair, "{text}");
+            assert!(!page.contains('`'), "{text}");
+        }
+    }
+}
+
+#[test]
+fn report_shows_code_as_code_and_keeps_backticks_in_a_path() {
+    let dir = temp_dir();
+    fs::write(dir.path().join("a`b"), with_blob_registered_in(5)).expect("written");
+    fs::write(dir.path().join("c"), with_blob_registered_in(3)).expect("written");
+    report(dir.path(), &["a`b", "c"]).exits(1);
+
+    let page = page(dir.path());
+    well_formed(&page);
+    assert!(page.contains("a`b has a later <code>registered_epoch</code> in 1 row"));
+}
+
+#[test]
+fn report_names_framings_and_counts_one_in_the_singular() {
+    let dir = temp_dir();
+    let last = rows().len() - 1;
+    let two_rows = altered(11, |index, row| [0, last].contains(&index).then_some(*row));
+    fs::write(dir.path().join("a"), two_rows).expect("written");
+    fs::copy(fixture("counted.bin"), dir.path().join("b")).expect("copied");
+    report(dir.path(), &["a", "b"]).exits(1);
+
+    let page = page(dir.path()).replace('>', "> ");
+    for text in [
+        "file digest (sealed)",
+        "file digest (counted)",
+        " 1 row<",
+        " 1 pool,",
+    ] {
+        assert!(page.contains(text), "no `{text}`");
+    }
+    for noun in ["rows", "pools", "objects", "pooled blobs"] {
+        assert!(!page.contains(&format!(" 1 {noun}")), "{noun}");
+    }
+}

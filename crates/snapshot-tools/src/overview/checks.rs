@@ -149,8 +149,9 @@ fn expired_or_deleted(overview: &Overview) -> Check {
         (_, 0) if overview.epoch().is_none() => good("no deleted rows"),
         (0, 0) => good("no expired and no deleted rows"),
         _ => bad(format_args!(
-            "{expired} expired and {deleted} deleted rows: garbage collection had not run, so the \
-             snapshot was not taken at the epoch boundary"
+            "{expired} expired and {}: garbage collection had not run, so the \
+             snapshot was not taken at the epoch boundary",
+            Count(deleted, "deleted row")
         )),
     }
 }

@@ -4,6 +4,7 @@ use snapshot_format::Table;
 
 use super::Overview;
 use super::checks::{Check, doubt, good};
+use crate::text::Count;
 
 /// The factor by which a table may grow or shrink from one epoch to the next without doubt.
 const FACTOR: u64 = 2;
@@ -35,8 +36,9 @@ pub fn growth(series: &[&Overview]) -> Vec<Check> {
             let (least, most) = (was.min(is), was.max(is));
             if most >= FEW_ROWS && most > least.saturating_mul(factor) {
                 checks.push(doubt(format_args!(
-                    "unexpected size change: {table} has {was} rows in epoch {from} and {is} in \
-                     epoch {to}; compare with other nodes"
+                    "unexpected size change: {table} has {} in epoch {from} and {is} in \
+                     epoch {to}; compare with other nodes",
+                    Count(was, "row")
                 )));
             }
         }

@@ -13,6 +13,7 @@ use super::charts::{Cell, Column, column_chart, key_map, legend, shown};
 use super::findings::{
     EpochComparison, EpochSeries, Findings, InputFindings, PairComparison, paths,
 };
+use super::text::sentence;
 use crate::cmd::diff::differences;
 use crate::output::{Plain, bytes, grouped, grouped_rows, joined, quoted};
 
@@ -31,7 +32,7 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
         @for pair in &compared.differences {
             @let names = paths(pair.of, &findings.inputs);
             h3 { (Plain(names.b)) " compared with " (Plain(names.a)) }
-            (causes(pair))
+            (causes(pair, findings))
             (rows(pair, &findings.inputs))
         }
         @if compared.divergence.groups.len() > 1 {
@@ -98,7 +99,10 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
                                 None => td.n { "version " (input.snapshot.version.number()) },
                             }
                         }
-                        td.key { (input.snapshot.digest.to_string()) }
+                        td.key {
+                            (input.snapshot.digest.to_string())
+                            " " span.quiet { (input.snapshot.framing.to_string()) }
+                        }
                     }
                 }
             }
@@ -117,10 +121,12 @@ fn short_name(table: AnyTable) -> &'static str {
     }
 }
 
-fn causes(pair: &PairComparison) -> Markup {
+fn causes(pair: &PairComparison, findings: &Findings) -> Markup {
     html! {
         ul {
-            @for cause in &pair.causes.causes { li { "Likely cause: " (Plain(&cause.text)) } }
+            @for cause in &pair.causes.causes {
+                li { "Likely cause: " (sentence(&cause.text, findings)) }
+            }
             @if pair.causes.unexplained > 0 {
                 li { (differences(pair.causes.unexplained)) " without a likely cause" }
             }

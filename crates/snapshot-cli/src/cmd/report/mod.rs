@@ -10,6 +10,7 @@ mod comparisons;
 mod findings;
 mod page;
 mod snapshot;
+mod text;
 
 use std::env;
 use std::fmt::{self, Display, Formatter};

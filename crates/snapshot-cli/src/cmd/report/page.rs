@@ -8,6 +8,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use snapshot_tools::overview::checks::{Check, Level, worst};
 
 use super::findings::{Findings, InputFindings};
+use super::text::sentence;
 use super::{comparisons, snapshot};
 use crate::output::Plain;
 
@@ -67,12 +68,12 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                 @for unusable in &findings.unusable {
                     section.verdict.bad {
                         p.word { (Plain(&unusable.path)) }
-                        p { (Plain(&unusable.error)) }
+                        p { (sentence(&unusable.error, findings)) }
                         p.quiet { "The rest of this page does not include this file." }
                     }
                 }
                 @if has_several {
-                    @for input in &findings.inputs { (problems(input)) }
+                    @for input in &findings.inputs { (problems(input, findings)) }
                 }
                 @for compared in &findings.comparisons {
                     (comparisons::within_epoch(compared, findings))
@@ -83,7 +84,7 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                     @if has_several {
                         details open[Some(&index) == newest || findings.inputs.len() == 1] {
                             summary { (mark(worst(&input.checks))) " " (Plain(&input.path)) }
-                            (list(&input.checks))
+                            (list(&input.checks, findings))
                             (snapshot::sections(input))
                         }
                     } @else {
@@ -140,9 +141,9 @@ fn summary(findings: &Findings) -> Markup {
                 @for unusable in &findings.unusable {
                     li.bad { (Plain(&unusable.path)) " cannot be read" }
                 }
-                @for check in findings.checks_of_several() { (item(check)) }
+                @for check in findings.checks_of_several() { (item(check, findings)) }
                 @match (inputs, findings.unusable.as_slice()) {
-                    ([input], []) => { @for check in &input.checks { (item(check)) } }
+                    ([input], []) => { @for check in &input.checks { (item(check, findings)) } }
                     ([input], _) => li class=(class_of_all) {
                         (Plain(&input.path)) ": " (word(worst(&input.checks)))
                     },
@@ -155,7 +156,7 @@ fn summary(findings: &Findings) -> Markup {
     }
 }
 
-fn problems(input: &InputFindings) -> Markup {
+fn problems(input: &InputFindings, findings: &Findings) -> Markup {
     let level = worst(&input.checks);
     let checks = input.checks.iter();
     let found = checks.filter(|check| check.level != Level::Good);
@@ -163,18 +164,18 @@ fn problems(input: &InputFindings) -> Markup {
         @if level != Level::Good {
             section class={ "verdict " (class(level)) } {
                 p.word { (Plain(&input.path)) ": " (word(level)) }
-                (list(found))
+                (list(found, findings))
             }
         }
     }
 }
 
-fn list<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Markup {
-    html! { ul.checks { @for check in checks { (item(check)) } } }
+fn list<'a>(checks: impl IntoIterator<Item = &'a Check>, findings: &Findings) -> Markup {
+    html! { ul.checks { @for check in checks { (item(check, findings)) } } }
 }
 
-fn item(check: &Check) -> Markup {
-    html! { li class=(class(check.level)) { (Plain(&check.text)) } }
+fn item(check: &Check, findings: &Findings) -> Markup {
+    html! { li class=(class(check.level)) { (sentence(&check.text, findings)) } }
 }
 
 const fn class(level: Level) -> &'static str {

@@ -8,6 +8,7 @@ use snapshot_tools::table::AnyTable;
 
 use super::charts::{COLORS, Cell, Column, column_chart, key_map, legend};
 use super::findings::InputFindings;
+use super::text::quantity;
 use crate::output::{Plain, bytes, grouped, grouped_rows};
 
 /// Minimum number of columns in the chart of end epochs.
@@ -32,13 +33,14 @@ fn tiles(input: &InputFindings) -> Markup {
         0 => "-".to_owned(),
         _ => format!("{}%", certified * 100 / blobs),
     };
+    let file_digest = format!("file digest ({})", input.snapshot.framing);
     let tiles = [
         ("epoch", epoch(overview)),
         ("rows", grouped(input.snapshot.rows)),
         ("certified", share),
         ("pools", grouped(overview.pools.pools)),
         ("size", bytes(input.snapshot.size)),
-        ("file digest", input.snapshot.digest.to_string()),
+        (&file_digest, input.snapshot.digest.to_string()),
     ];
     html! {
         section.tiles {
@@ -50,7 +52,10 @@ fn tiles(input: &InputFindings) -> Markup {
             }
             @if let Some(blob_id) = input.blob_id {
                 div.wide {
-                    span { "Walrus blob ID: nodes log it for the counted file" }
+                    span {
+                        "Walrus blob ID of this " (input.snapshot.framing.to_string())
+                        " file: nodes log it for the counted file"
+                    }
                     code { (blob_id.to_string()) }
                 }
             }
@@ -115,7 +120,9 @@ fn end_epochs(overview: &Overview) -> Markup {
         (legend(&["blobs with their own storage", "blobs in storage pools"]))
         (column_chart("When storage ends, in rows by epoch", &end_columns(overview), Unit::Rows))
         @if unknown > 0 {
-            p.quiet { "Not included: " (grouped(unknown)) " pooled blobs whose pool is missing." }
+            p.quiet {
+                "Not included: " (quantity(unknown, "pooled blob")) " whose pool is missing."
+            }
         }
     }
 }
@@ -156,10 +163,11 @@ fn end_columns(overview: &Overview) -> Vec<Column> {
 }
 
 fn end_column(label: &str, when: &str, parts: [u64; 2]) -> Column {
-    let [objects, pooled] = parts.map(grouped);
+    let objects = quantity(parts[0], "object");
+    let pooled = quantity(parts[1], "pooled blob");
     Column {
         label: label.to_owned(),
-        title: format!("{when}: {objects} objects, {pooled} pooled blobs"),
+        title: format!("{when}: {objects}, {pooled}"),
         parts: parts.to_vec(),
         is_bad: false,
     }
@@ -191,7 +199,7 @@ fn pools(overview: &Overview) -> Markup {
             } }
         }
         p.quiet {
-            (grouped(pools.pools)) " pools"
+            (quantity(pools.pools, "pool"))
             @if let Some(empty) = pools.empty { ", " (grouped(empty)) " of them empty" }
             @if pools.error > 0 { "; counts may be too low by " (grouped(pools.error)) }
         }

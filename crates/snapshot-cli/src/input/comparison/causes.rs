@@ -13,6 +13,9 @@ use snapshot_tools::side::{Side, Sides};
 
 use super::row_diff::ComparedRows;
 use crate::input::database::moment::Moment;
+use crate::output::counted;
+
+const NO_MAJORITY: &str = "there is no majority, so compare with more nodes";
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Causes {
@@ -53,13 +56,33 @@ impl Others {
         }
     }
 
+    /// The advice that replaces a repair of `side`, if that repair would copy a minority's rows.
+    fn advice_against_repair_of(self, side: Side, names: &Sides<&str>) -> Option<String> {
+        match self {
+            Self::Majority(majority) | Self::MajorityOfTables(majority) if majority == side => {
+                // The minority may have the only complete tables, so they are not given up either.
+                Some(format!(
+                    "the majority agrees with {}, so keep its tables, and compare with more nodes \
+                     before you repair {}",
+                    names[side],
+                    names[side.other()]
+                ))
+            }
+            Self::Split => Some(NO_MAJORITY.to_owned()),
+            Self::Status { certified: true } if side == Side::B => {
+                Some(format!("{} is certified", names[side]))
+            }
+            _ => None,
+        }
+    }
+
     /// The text to append to a cause that does not show which side is wrong.
     fn advice(self, names: &Sides<&str>) -> String {
         match self {
             Self::Unknown => {
                 "; compare with a third node to find out which side is correct".to_owned()
             }
-            Self::Split => "; there is no majority, so compare with more nodes".to_owned(),
+            Self::Split => format!("; {NO_MAJORITY}"),
             Self::Majority(side) => {
                 let right = names[side];
                 let wrong = names[side.other()];
@@ -126,6 +149,12 @@ impl ComparedRows {
             return describe_outdated(names[side], last_registration, others);
         }
 
+        if let Some((side, text)) = describe_without_repair(cause, names)
+            && let Some(advice) = others.advice_against_repair_of(side, names)
+        {
+            return format!("{text}; {advice}");
+        }
+
         let needs_advice = matches!(
             cause,
             Cause::Damaged { .. }
@@ -158,6 +187,44 @@ impl ComparedRows {
             names[database.other()]
         ))
     }
+}
+
+/// For a cause whose usual sentence advises giving one side the other side's rows: the side that
+/// would be repaired, and a sentence that leaves open which side is wrong.
+fn describe_without_repair(cause: &Cause, names: &Sides<&str>) -> Option<(Side, String)> {
+    let rows = counted(cause.rows(), "row");
+    let started_late = "started after the network's first events had expired";
+    let (side, finding, fault) = match *cause {
+        Cause::RegistrationsMissing { side, .. } => (
+            side,
+            format!("has a later `registered_epoch` in {rows}"),
+            started_late,
+        ),
+        Cause::IncompleteHistory { side, .. } => (
+            side,
+            format!("is missing the oldest storage pools and pooled blobs ({rows})"),
+            started_late,
+        ),
+        Cause::TableEndsEarly { side, table, .. } => (
+            side,
+            format!("is missing the last {rows} of {table}"),
+            "ended its scan at a row that it could not decode",
+        ),
+        Cause::FirstMarkMissed {
+            side: Some(side),
+            rows,
+        } => (
+            side,
+            format!("has {} from a later event", counted(rows, "mark")),
+            "missed the first event that declared the blob invalid",
+        ),
+        _ => return None,
+    };
+
+    let this = names[side];
+    let other = names[side.other()];
+    let text = format!("{this} {finding}: either {other} is wrong, or the node of {this} {fault}");
+    Some((side, text))
 }
 
 /// Says which of the named inputs have which format version, with one sentence for each version

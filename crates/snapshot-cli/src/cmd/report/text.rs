@@ -1,0 +1,41 @@
+//! Renders sentences and counts for the page.
+
+use std::ops::Range;
+
+use maud::{Markup, html};
+
+use super::findings::Findings;
+use crate::output::{Plain, grouped};
+
+/// A message that was written for a terminal. Text between backticks becomes code, unless the
+/// backticks are part of an input's path.
+pub(super) fn sentence(text: &str, findings: &Findings) -> Markup {
+    let readable = findings.inputs.iter().map(|input| &input.path);
+    let unusable = findings.unusable.iter().map(|input| &input.path);
+    let paths: Vec<Range<usize>> = readable
+        .chain(unusable)
+        .flat_map(|path| text.match_indices(path.as_str()))
+        .map(|(start, path)| start..start + path.len())
+        .collect();
+    let mut backticks = text
+        .match_indices('`')
+        .map(|(offset, _)| offset)
+        .filter(|offset| !paths.iter().any(|path| path.contains(offset)));
+
+    let mut parts = Vec::new();
+    let mut start = 0;
+    while let (Some(open), Some(close)) = (backticks.next(), backticks.next()) {
+        parts.push((&text[start..open], &text[open + 1..close]));
+        start = close + 1;
+    }
+    html! {
+        @for (prose, code) in parts { (Plain(prose)) code { (Plain(code)) } }
+        (Plain(&text[start..]))
+    }
+}
+
+/// A number with its noun, such as "1 pool" or "1,200 pools".
+pub(super) fn quantity(number: u64, noun: &str) -> String {
+    let ending = if number == 1 { "" } else { "s" };
+    format!("{} {noun}{ending}", grouped(number))
+}
