@@ -153,16 +153,25 @@ fn of_stale_files(warnings: &[RestoreWarning], dry_run: bool) -> Option<Warning>
         RestoreWarning::StaleArtifact { path, renamed } => Some((path, renamed)),
         _ => None,
     });
+    // The warning may be worded before or after the rename.
+    let has_checkpoint = stale
+        .clone()
+        .any(|(path, renamed)| path.is_dir() || renamed.is_dir());
     let (path, renamed) = stale.next()?;
 
     let others = match stale.count() {
         0 => String::new(),
         count => format!(", like {} next to it", counted(count as u64, "other file")),
     };
+    let cost = if has_checkpoint {
+        "; a renamed checkpoint keeps taking disk space, even for slivers that the node deletes"
+    } else {
+        ""
+    };
     let verb = if dry_run { "would be" } else { "is" };
     Some(Warning::from(format!(
         "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from wrong \
-         tables; remove it when the node is Active",
+         tables; remove it when the node is Active{cost}",
         Escaped(path.display()),
         Escaped(renamed.file_name().unwrap_or_default().display())
     )))

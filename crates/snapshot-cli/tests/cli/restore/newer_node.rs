@@ -195,3 +195,15 @@ fn restore_reports_a_renamed_snapshot() {
         );
     }
 }
+
+#[test]
+fn restore_says_that_a_renamed_checkpoint_takes_disk_space() {
+    let dir = snapshots();
+    command(dir.path(), "restore v1.bin --db db").exits(0);
+    checkpoint(&dir.path().join("db/blob_info_snapshots"));
+    for option in [" --dry-run", ""] {
+        let line = format!("restore v2.bin --db db --replace-tables{option}");
+        let stderr = command(dir.path(), &line).exits(0).stderr;
+        assert!(stderr.contains("keeps taking disk space"), "{stderr}");
+    }
+}
