@@ -38,6 +38,11 @@ const TAR_SUFFIXES: [&str; 5] = [".tgz", ".tbz", ".tbz2", ".txz", ".tlz4"];
 /// The length of a node's key file: 33 bytes in base64.
 const KEY_LEN: usize = 44;
 
+/// How our messages, a color, a progress bar and the prompt of `sudo` start.
+const MESSAGE_STARTS: [&str; 5] = ["note: ", "warning: ", "\x1b[", "\r\x1b[", "[sudo] "];
+
+const FINGERPRINT_START: &str = "{\"fingerprint\":";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     Snapshot,
@@ -69,6 +74,8 @@ pub(crate) enum FileKind {
     WebPage,
     Json,
     Text,
+    /// The output of a command, mixed with its standard error or other messages of a terminal.
+    TerminalOutput,
     /// Binary data that a Windows shell has saved as UTF-16.
     Reencoded,
     Zeros,
@@ -149,7 +156,11 @@ impl FileKind {
         if let Some(kind) = Self::of_binary(bytes) {
             return Some(kind);
         }
-        if let Some(text) = printable(&plain_text(bytes)) {
+        let text = plain_text(bytes);
+        if has_terminal_messages(&text) {
+            return Some(Self::TerminalOutput);
+        }
+        if let Some(text) = printable(&text) {
             return Some(Self::of_text(text.trim()));
         }
         // The file has the byte order mark of UTF-16, but does not decode to text.
@@ -241,6 +252,8 @@ impl FileKind {
             (Self::Database | Self::Store, Self::Directory) | (Self::Empty, Self::Reference) => {
                 true
             }
+            // People paste a reference from their terminals, and `note: ` is valid YAML.
+            (Self::TerminalOutput, _) => matches!(needed, Self::Reference | Self::NodeConfig),
             // A mistake in a document may hide its kind.
             (Self::Json | Self::Text | Self::Reencoded, _) => !matches!(
                 needed,
@@ -300,9 +313,23 @@ impl Display for FileKind {
             Self::WebPage => "a web page",
             Self::Json => "a JSON document",
             Self::Text => "a text file",
+            Self::TerminalOutput => "a file with a terminal's messages in it",
             Self::Empty => "empty",
         })
     }
+}
+
+/// Whether `bytes` start with a message, or have anything but fingerprints around a fingerprint.
+fn has_terminal_messages(bytes: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(bytes);
+    if MESSAGE_STARTS.iter().any(|start| text.starts_with(start)) {
+        return true;
+    }
+
+    let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let has_fingerprint =
+        lines().any(|line| line.contains(FINGERPRINT_START) && line.ends_with("}}"));
+    has_fingerprint && !lines().all(|line| line.starts_with(FINGERPRINT_START))
 }
 
 /// `bytes` as text, if they are UTF-8 and have no control characters other than whitespace.
@@ -397,6 +424,11 @@ impl WrongKind {
                 "unpack it with {}, and pass the unpacked path",
                 suggested(&untar(&self.path, compression))
             )),
+            FileKind::TerminalOutput => Some(
+                "write it again with -q (--quiet); warnings are printed even then, so also avoid \
+                 `ssh -t` and `2>&1`, which mix standard error into the output"
+                    .to_owned(),
+            ),
             FileKind::Store if needs_rows => Some(remote::advice_on_store(&self.path, None)),
             FileKind::Catalog if needs_rows && self.path.ends_with(remote::CATALOG) => {
                 Some(remote::advice_on_store(parent(&self.path), None))
@@ -477,7 +509,14 @@ fn kind_of_stream(error: &ReadError) -> Option<FileKind> {
             Some(FileKind::Empty)
         }
         ReadError::Decode(DecodeError::WrongMagic { got, .. }) => {
-            let kind = FileKind::of_bytes(&got.to_be_bytes());
+            let bytes = got.to_be_bytes();
+            if MESSAGE_STARTS
+                .iter()
+                .any(|start| start.as_bytes().starts_with(&bytes))
+            {
+                return Some(FileKind::TerminalOutput);
+            }
+            let kind = FileKind::of_bytes(&bytes);
             // An archive starts with text too: the name of its first file.
             kind.filter(|kind| *kind != FileKind::Text)
         }
@@ -488,6 +527,10 @@ fn kind_of_stream(error: &ReadError) -> Option<FileKind> {
 impl Display for WrongKind {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let path = self.path.display();
+        // The input may well contain the needed kind.
+        if self.found == FileKind::TerminalOutput {
+            return write!(f, "{path} is {}", self.found);
+        }
         write!(f, "{path} is {}, not {}", self.found, self.needed)
     }
 }

@@ -4,9 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::compare::compare_in;
+use crate::diff::snapshots;
 use crate::prune::of_epoch;
 use crate::report::variant;
-use crate::support::{cleaned, command, run, temp_dir};
+use crate::support::{blob_snapshot, cleaned, command, run, run_with_input, temp_dir};
 
 /// Runs the binary with the words of `line` on a terminal of the type `term`, as in a CI job.
 fn on_terminal(dir: &Path, term: &str, line: &str) -> String {
@@ -55,4 +57,33 @@ fn terminal_without_size_gets_the_layout_of_a_pipe() {
         let shown = on_terminal(dir, "dumb", line).replace('\r', "");
         assert_eq!(shown, format!("{}{}", piped.stderr, piped.text()));
     }
+}
+
+#[test]
+fn compare_names_the_messages_of_a_terminal_in_a_fingerprint() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    snapshots(dir);
+    let compare = |text: &str| {
+        fs::write(dir.join("c.json"), text).expect("written");
+        compare_in(dir, &["s.bin", "c.json"])
+    };
+    let quiet = on_terminal(dir, "xterm", "fingerprint c.bin -q");
+    compare(&quiet).exits(0);
+
+    let words = ["a terminal's messages", "with -q"];
+    compare(&format!("Welcome to node-c\r\n{quiet}")).refused(3, &words);
+    for text in [
+        on_terminal(dir, "xterm", "fingerprint c.bin"),
+        on_terminal(dir, "dumb", "fingerprint c.bin"),
+        format!("{quiet}Connection to node-c closed.\r\n"),
+    ] {
+        compare(&text).refused(3, &words);
+        let mut piped = blob_snapshot();
+        piped.current_dir(dir).args(["compare", "s.bin", "-"]);
+        run_with_input(&mut piped, text.into_bytes()).refused(3, &words);
+    }
+
+    let stderr = compare(&quiet.repeat(2)).exits(3).stderr;
+    assert!(!stderr.contains("terminal"), "{stderr}");
 }
