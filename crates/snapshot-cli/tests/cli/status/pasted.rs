@@ -164,12 +164,12 @@ fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_o
         ("3,OWN,11", "agrees"),
         ("12,OWN,11", "agrees"),
         ("11,OTHER,4679", "differs"),
-        ("11 OTHER until epoch 12", "differs"),
         ("Staking Node: 11 OTHER 4679", "differs"),
         ("name epoch id\nnode 3 OTHER 11", "differs"),
         ("10,OTHER,4679", "pending"),
         ("11 OWN\n13,OTHER,3", "behind"),
         ("11 OWN\n3,OTHER,4679\n3 9 OTHER", "agrees"),
+        ("11 OTHER until epoch 12", "unchecked"),
         ("11 OWN\n3,OTHER,11", "unchecked"),
         ("11 OWN\n3,OTHER,12", "unchecked"),
         ("epoch 10 OWN, epoch 11 OTHER", "unchecked"),
@@ -179,6 +179,40 @@ fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_o
         let report = node.status(&format!("--json {REFERENCE}")).json();
         assert_eq!(report["status"], verdict, "{text}\n{report}");
         let is_rejected = report["problems"].to_string().contains("several numbers");
+        assert_eq!(is_rejected, verdict == "unchecked", "{text}\n{report}");
+    }
+}
+
+#[test]
+fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
+    let node = Node::new();
+    let own = node.blob_id(OWN, 10);
+    for (text, verdict) in [
+        ("21. OTHER epoch 10\n22. OWN epoch 11", "agrees"),
+        (
+            "21 OTHER checkpoint_epoch_10/\n22 snapshot_epoch_11.bin OWN",
+            "agrees",
+        ),
+        ("11 OWN until epoch 12\n6 OTHER same as epoch 5", "agrees"),
+        ("11 OWN\n11. OTHER epoch 9", "unchecked"),
+        ("11 OWN\n12. OTHER epoch 9", "unchecked"),
+        ("11 OWN\n2. OTHER epoch 11", "unchecked"),
+        ("11 OWN\n2. OTHER epoch 14", "unchecked"),
+        ("name,epoch,id,size\nb,11 (late),OWN,4679", "agrees"),
+        ("name,epoch,id,size\nb,n/a,OWN,4679", "unchecked"),
+        ("name,epoch,id,size\nb,n/a,OWN,4679,late", "unchecked"),
+        ("name,epoch,id,size\nb,11,OWN,3\nc,?,OTHER,3", "unchecked"),
+        ("name epoch id size\nb - OTHER 11", "unchecked"),
+        ("name epoch id size\nb   OWN 4679", "unchecked"),
+        // Lines in another layout keep their meaning.
+        ("name,epoch,id\n\"b, Inc\",9,OTHER\n11,OWN", "agrees"),
+        ("name,epoch,id\n11 OWN\n14 OTHER", "behind"),
+    ] {
+        let lines = text.replace("OTHER", WRONG).replace("OWN", &own);
+        node.write("reference", lines);
+        let report = node.status(&format!("--json {REFERENCE}")).json();
+        assert_eq!(report["status"], verdict, "{text}\n{report}");
+        let is_rejected = report["problems"].to_string().contains("reference, line");
         assert_eq!(is_rejected, verdict == "unchecked", "{text}\n{report}");
     }
 }
@@ -210,5 +244,7 @@ fn reference_content_digest_of_an_earlier_epoch_hides_no_difference() {
 
     node.has(12, "12.bin");
     node.write("reference", format!("12 {earlier} same as epoch 11"));
-    node.is("differs", REFERENCE);
+    node.is("unchecked", REFERENCE);
+    node.write("reference", format!("11. {earlier} epoch 12"));
+    node.is("unchecked", REFERENCE);
 }

@@ -72,10 +72,28 @@ pub(crate) enum Value {
 pub(super) enum Line {
     /// An empty line or a comment.
     Ignored,
-    /// A title or the heading of a table, with the position of the column `epoch`.
-    Heading(Option<usize>),
+    /// A title or the heading of a table, which may have a column `epoch`.
+    Heading(Option<EpochColumn>),
     Values(Epochs, Vec<Value>),
     Invalid(Problem),
+}
+
+/// The column `epoch` of a heading, and the shape of the heading's table.
+#[derive(Clone, Copy)]
+pub(super) struct EpochColumn {
+    position: usize,
+    columns: usize,
+    has_separators: bool,
+}
+
+impl EpochColumn {
+    fn of(heading: &str) -> Option<Self> {
+        Some(Self {
+            position: cells(heading).position(|cell| cell.eq_ignore_ascii_case("epoch"))?,
+            columns: cells(heading).count(),
+            has_separators: heading.contains(COLUMN_SEPARATORS),
+        })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -107,9 +125,9 @@ impl Problem {
     }
 }
 
-/// Classifies `line`. `epoch_column` is the position of `epoch` in an earlier heading, and
+/// Classifies `line`. `epoch_column` comes from an earlier heading, and
 /// `has_entries` says whether an earlier line had values.
-pub(super) fn classify(line: &str, epoch_column: Option<usize>, has_entries: bool) -> Line {
+pub(super) fn classify(line: &str, epoch_column: Option<EpochColumn>, has_entries: bool) -> Line {
     let words = without_other_ids(&words(line));
     let Some(first_word) = words.first() else {
         return Line::Ignored;
@@ -173,7 +191,7 @@ fn is_cell_error(word: &str) -> bool {
 
 /// A line without values must be a title or a heading, and must come before the first entry.
 fn classify_without_values(line: &str, words: &[&str], has_entries: bool) -> Line {
-    let column = cells(line).position(|cell| cell.eq_ignore_ascii_case("epoch"));
+    let column = EpochColumn::of(line);
     // "epoch 11" is an entry whose value is missing.
     let is_heading = column.is_some() && labeled_epochs(words).is_empty();
     let is_title = !line.contains(|c: char| c.is_ascii_digit());
@@ -283,47 +301,49 @@ fn is_mistyped(word: &str) -> bool {
 }
 
 /// The cell in the `column` with the heading `epoch`, or else the numbers that could be the epoch.
-fn find_epochs(line: &str, words: &[&str], column: Option<usize>) -> Epochs {
-    let labeled = labeled_epochs(words);
-    let cell = column.and_then(|column| cells(line).nth(column));
+fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epochs {
+    let mut named = labeled_epochs(words);
+    let cell = column.and_then(|column| cells(line).nth(column.position));
     let in_column = cell
         .filter(|cell| could_be_epoch(line, cell) && is_plain(line, cell))
         .and_then(parse_epoch);
 
     // Any text has columns between its spaces, so there a label shows that it may not be a row.
-    let is_row = line.contains(COLUMN_SEPARATORS) || labeled.is_empty();
-    // No other column may stand in for a missing epoch. Only a line in another layout, which has
-    // other text there, is searched further.
+    let has_separators = line.contains(COLUMN_SEPARATORS);
+    let is_row = has_separators || named.is_empty();
     let is_missing = cell.is_some_and(|cell| cell.is_empty() || is_cell_error(cell));
     if is_row && (in_column.is_some() || is_missing) {
         return Epochs::likeliest_first(in_column);
     }
 
-    // `epoch 10 BLOB_ID, epoch 11 BLOB_ID`
     let layout = Layout::new(line, words);
-    let has_label_after_value = !labeled_epochs(layout.from_values).is_empty();
-    if labeled.len() > 1 && has_label_after_value && values(words).len() > 1 {
-        return Epochs::any_of(labeled);
+    if named.is_empty() {
+        named.extend(words.iter().rev().find_map(|word| epoch_in_path(word)));
+    }
+    if !named.is_empty() {
+        return Epochs {
+            named: named.iter().copied().collect(),
+            ..layout.epochs_with(named, in_column)
+        };
     }
 
-    // `epoch 11: BLOB_ID, unlike epoch 10`
-    if let [.., label, number] = layout.before
-        && let Some(epoch) = labeled_epoch(label, number)
-    {
-        // `11 (previous epoch 10) BLOB_ID`, but also `operator 3 (epoch 11) BLOB_ID`
-        if around(line, number).1.starts_with(')') {
-            let others = parse_epochs(&layout.plain_numbers_before());
-            return Epochs::likeliest_first([vec![epoch], others].concat());
-        }
-        return Epochs::likeliest_first([epoch]);
+    // People also append lines in other layouts to a table, and comment out its rows.
+    let is_comment = words
+        .first()
+        .is_some_and(|word| word.starts_with('#') && !is_cell_error(word));
+    let Some(column) =
+        column.filter(|column| column.has_separators == has_separators && !is_comment)
+    else {
+        return layout.epochs_without_label();
+    };
+    let in_cell = self::words(cell.unwrap_or_default());
+    if cells(line).count() == column.columns && values(&in_cell).is_empty() {
+        // No other column may stand in for a cell such as `n/a`.
+        return Epochs::any_of(parse_epochs(&layout.numbers_in(&in_cell)));
     }
-
-    if !labeled.is_empty() {
-        return layout.epochs_with([labeled, Vec::from_iter(in_column)].concat());
-    }
-    match words.last().and_then(|path| epoch_in_path(path)) {
-        Some(epoch) => layout.epochs_with(vec![epoch]),
-        None => layout.epochs_without_label(),
+    Epochs {
+        is_misaligned: true,
+        ..layout.epochs_without_label()
     }
 }
 
@@ -356,8 +376,28 @@ impl<'a> Layout<'a> {
     }
 
     /// The epochs of a line in which a label or a file's name has `named` some.
-    fn epochs_with(&self, named: Vec<Epoch>) -> Epochs {
-        let mut epochs = [named, self.epochs_after()].concat();
+    fn epochs_with(&self, named: Vec<Epoch>, in_column: Option<Epoch>) -> Epochs {
+        // `epoch 10 BLOB_ID, epoch 11 BLOB_ID`
+        let has_label_after_value = !labeled_epochs(self.from_values).is_empty();
+        if named.len() > 1 && has_label_after_value && values(self.from_values).len() > 1 {
+            return Epochs::any_of(named);
+        }
+
+        // `epoch 11: BLOB_ID, unlike epoch 10`
+        if let [.., label, number] = self.before
+            && let Some(epoch) = labeled_epoch(label, number)
+        {
+            // `11 (previous epoch 10) BLOB_ID`, but also `operator 3 (epoch 11) BLOB_ID`
+            if around(self.line, number).1.starts_with(')') {
+                let others = parse_epochs(&self.plain_numbers_before());
+                return Epochs::likeliest_first([vec![epoch], others].concat());
+            }
+            return Epochs::likeliest_first([epoch]);
+        }
+
+        let mut epochs = named;
+        epochs.extend(in_column);
+        epochs.extend(self.epochs_after());
 
         // `11 BLOB_ID until epoch 12` looks like `3 BLOB_ID in epoch 11`.
         if let [number] = self.numbers_before()[..]
@@ -579,7 +619,7 @@ fn labeled_epoch(label: &str, number: &str) -> Option<Epoch> {
 /// `blob-id` and `sha256sum` print the epoch only as a part of the path.
 fn epoch_in_path(path: &str) -> Option<Epoch> {
     // `sha256sum --binary` puts `*` before the path.
-    let file_name = path.rsplit(['/', '*']).next()?;
+    let file_name = path.trim_end_matches('/').rsplit(['/', '*']).next()?;
     Some(ArtifactName::parse(file_name)?.epoch)
 }
 
@@ -760,11 +800,14 @@ mod tests {
         }
 
         let comment = format!("#OLD 10 {}", "ab".repeat(32));
-        assert!(matches!(classify(&comment, Some(0), false), Line::Ignored));
+        assert!(matches!(
+            classify(&comment, EpochColumn::of("epoch id size"), false),
+            Line::Ignored
+        ));
 
-        for epoch in ["", "#N/A"] {
+        for epoch in ["", "#N/A", "n/a", "-", "e11"] {
             let row = format!("node-b,7,{epoch},{}", "ab".repeat(32));
-            let line = classify(&row, Some(2), false);
+            let line = classify(&row, EpochColumn::of("name,size,epoch,id"), false);
             assert!(
                 matches!(line, Line::Invalid(Problem::NoEpochWithDigest)),
                 "{row}"
