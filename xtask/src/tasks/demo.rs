@@ -92,7 +92,7 @@ fn run_manual(sh: &Shell, checkout: &Path) -> Result<()> {
 }
 
 /// Runs each command block of `text` as printed, after the first one. Each `console` block must
-/// print the output that it shows, and a comparing command must report a difference.
+/// print the output that it shows, and report a difference.
 fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
     let mut blocks = text.split("```").skip(1).step_by(2);
     let preparation = blocks
@@ -114,10 +114,8 @@ fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
         let script = format!("{preparation}{command} 2>&1");
         let output = cmd!(sh, "sh -ec {script}").ignore_status().output()?;
         let printed = String::from_utf8(output.stdout)?;
-        let only_prints = command.starts_with("blob-snapshot blob-id ");
-        let expected_code = if only_prints { 0 } else { 1 };
         ensure!(
-            output.status.code() == Some(expected_code) && is_excerpt(shown, &printed),
+            output.status.code() == Some(1) && is_excerpt(shown, &printed),
             "{name} is outdated: `{command}` ends with {}, and prints:\n{printed}",
             output.status
         );

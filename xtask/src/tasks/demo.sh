@@ -20,7 +20,8 @@ show() {
 show_refusal() {
     echo "\$ $*"
     code=0
-    "$@" || code=$?
+    "$@" > .shown || code=$?
+    cat .shown
     [ "$code" -eq 1 ] || fail "this must end with exit code 1, not $code"
 }
 
@@ -75,11 +76,9 @@ compare_checkpoints() {
     start_node node-3 --lose-row-before 4
     in_place=db/blob_info_snapshots/checkpoint_epoch_4
 
-    heading "2. Equal blob IDs mean equal bytes. Node 3 differs, and diff names the row"
-    show blob-snapshot blob-id "node-1/$in_place" "node-2/$in_place" "node-3/$in_place"
-    { read -r first _; read -r second _; read -r third _; } < .shown
-    [ "$second" = "$first" ] || fail "nodes 1 and 2 must agree"
-    [ "$third" != "$first" ] || fail "node 3 must differ"
+    heading "2. Node 3 differs from the majority, and diff names the row"
+    show_refusal blob-snapshot compare "node-1/$in_place" "node-2/$in_place" "node-3/$in_place"
+    grep -q '^ *agree .*node-1.*node-2' .shown || fail "nodes 1 and 2 must agree"
     show_refusal blob-snapshot diff "node-1/$in_place" "node-3/$in_place"
     exec 3>&-
     wait
