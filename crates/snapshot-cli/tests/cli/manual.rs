@@ -4,6 +4,7 @@
 //! suggests. Both use `host`, a copy of the official installation. `quotes` checks the messages and
 //! options that the pages mention. `REWRITE_DOCS=1` updates the console output in the pages.
 
+mod checkpoints;
 mod hints;
 mod host;
 mod page;
