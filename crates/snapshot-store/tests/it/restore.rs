@@ -16,6 +16,7 @@ mod refused;
 mod released;
 mod replace;
 mod shards;
+mod slivers;
 mod startable;
 mod streams;
 mod support;
