@@ -28,4 +28,8 @@ mod syncs;
 #[cfg(target_os = "linux")]
 mod table;
 mod timing;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod trace;
 mod workload;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod writes;

@@ -1,67 +1,13 @@
 //! Tests that the system calls which make a result durable are really made, and in the right order.
 
+use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const NODE: &str = env!("CARGO_BIN_EXE_reference-node");
+use crate::trace::{Call, FOLLOW, NODE, SNAPSHOT, SNAPSHOTS, blob_snapshot, calls, follow};
 
-/// A system call that changes or syncs a file, and the file's path below the test's directory.
-#[derive(Debug, PartialEq)]
-struct Call {
-    name: String,
-    path: PathBuf,
-}
-
-impl Call {
-    fn syncs(&self, path: &str) -> bool {
-        self.name == "fsync" && self.path == Path::new(path)
-    }
-
-    /// Whether this gives a file the name `path`.
-    fn names(&self, path: &str) -> bool {
-        let is_naming = self.name.starts_with("rename") || self.name.starts_with("link");
-        is_naming && self.path == Path::new(path)
-    }
-}
-
-/// Runs `program` in `dir` with the words of `line`. It must succeed.
-fn calls(dir: &Path, program: &Path, line: &str) -> Vec<Call> {
-    let dir = dir.canonicalize().unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_fault-injection"))
-        .args(["watch", "--below", ".", "--kind", "kill", "--"])
-        .arg(program)
-        .args(line.split(' '))
-        .current_dir(&dir)
-        .output()
-        .unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    let (listed, _) = text
-        .split_once("Code(0)\n")
-        .unwrap_or_else(|| panic!("{text}"));
-
-    let call = |line: &str| {
-        let words: Vec<&str> = line.splitn(3, ' ').collect();
-        Call {
-            name: words[1].to_owned(),
-            path: Path::new(words[2]).strip_prefix(&dir).unwrap().to_owned(),
-        }
-    };
-    listed.lines().map(call).collect()
-}
-
-fn blob_snapshot(dir: &Path, line: &str) -> Vec<Call> {
-    calls(dir, &Path::new(NODE).with_file_name("blob-snapshot"), line)
-}
-
-/// The arguments of a node in `node` that passes one boundary, and writes the snapshot of epoch 2.
-const FOLLOW: &str = "follow --dir node --mode live --events-per-epoch 20 --settle --epochs 1";
-
-fn follow(dir: &Path) -> Vec<Call> {
-    calls(dir, NODE.as_ref(), FOLLOW)
-}
-
-const SNAPSHOTS: &str = "node/blob_info_snapshots";
-const SNAPSHOT: &str = "node/blob_info_snapshots/snapshot_epoch_2.bin";
+const STAGING: &str = "node/.blob-snapshot-restore";
 
 /// The calls after the last one that gives a file the name `path`.
 #[track_caller]
@@ -70,11 +16,126 @@ fn after_naming<'a>(calls: &'a [Call], path: &str) -> &'a [Call] {
     &calls[index.unwrap_or_else(|| panic!("no {path} in {calls:#?}")) + 1..]
 }
 
+/// The calls before the last one that gives a file the name `path`.
+#[track_caller]
+fn before_naming<'a>(calls: &'a [Call], path: &str) -> &'a [Call] {
+    &calls[..calls.len() - after_naming(calls, path).len() - 1]
+}
+
+/// The calls before the first one that `is_end`.
+#[track_caller]
+fn until(calls: &[Call], is_end: impl Fn(&Call) -> bool) -> &[Call] {
+    let index = calls.iter().position(is_end);
+    &calls[..index.unwrap_or_else(|| panic!("no such call in {calls:#?}"))]
+}
+
+#[track_caller]
+fn assert_synced(calls: &[Call], path: impl AsRef<Path>) {
+    let path = path.as_ref();
+    let is_synced = calls.iter().any(|call| call.syncs(path));
+    assert!(is_synced, "no sync of {} in {calls:#?}", path.display());
+}
+
+/// Asserts that `path` is synced after the last call that `is_change`.
+#[track_caller]
+fn assert_synced_after(calls: &[Call], path: impl AsRef<Path>, is_change: impl Fn(&Call) -> bool) {
+    let index = calls.iter().rposition(is_change);
+    let index = index.unwrap_or_else(|| panic!("no such change in {calls:#?}"));
+    assert_synced(&calls[index..], path);
+}
+
+/// Asserts that `file` is written, and that its bytes and its name are synced afterwards.
+#[track_caller]
+fn assert_written_durably(calls: &[Call], file: impl AsRef<Path>) {
+    let file = file.as_ref();
+    let writes = |call: &Call| call.is_write() && call.path == file;
+    assert_synced_after(calls, file, writes);
+    assert_synced_after(calls, file.parent().unwrap(), writes);
+}
+
+/// Leaves a stopped node in `node`, and its snapshot in `s.bin`. Returns its newest log.
+fn stopped_node(dir: &Path) -> PathBuf {
+    follow(dir);
+    fs::copy(dir.join(SNAPSHOT), dir.join("s.bin")).unwrap();
+
+    fs::read_dir(dir.join("node"))
+        .unwrap()
+        .map(|entry| Path::new("node").join(entry.unwrap().file_name()))
+        .filter(|path| path.extension() == Some("log".as_ref()))
+        .max()
+        .unwrap()
+}
+
+const REPAIR: &str = "restore s.bin --db node --replace-tables";
+
+/// If a power failure tore the WAL after the switch, RocksDB would find tables that are newer than
+/// the damage, and refuse to open the database.
+#[test]
+fn repair_syncs_the_wal_before_the_switch() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = stopped_node(dir.path());
+
+    let calls = blob_snapshot(dir.path(), REPAIR);
+    assert_synced(before_naming(&calls, "node/CURRENT"), log);
+}
+
+#[test]
+fn repair_syncs_the_copy_of_a_log_before_the_cut_and_the_cut_before_the_switch() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = stopped_node(dir.path());
+    let file = fs::File::options().append(true).open(dir.path().join(&log));
+    file.unwrap().write_all(b"torn").unwrap();
+
+    let line = format!("{REPAIR} --keep-old --wal-recovery point-in-time");
+    let calls = blob_snapshot(dir.path(), &line);
+    let cuts = |call: &Call| call.name == "ftruncate" && call.path == log;
+
+    let before_cut = until(&calls, cuts);
+    let old = Path::new(STAGING).join("old.unfinished");
+    assert_written_durably(before_cut, old.join(log.file_name().unwrap()));
+    let link = log.with_extension("log.before-restore");
+    assert_synced_after(before_cut, "node", |call| call.names(&link));
+
+    assert_synced_after(before_naming(&calls, "node/CURRENT"), &log, cuts);
+    // The empty path is the parent of both databases.
+    assert_synced(after_naming(&calls, "node.old"), "");
+}
+
+#[test]
+fn repair_syncs_its_journal_and_then_its_files_before_the_switch() {
+    let dir = tempfile::tempdir().unwrap();
+    stopped_node(dir.path());
+    let staging = Path::new(STAGING);
+
+    let calls = blob_snapshot(dir.path(), REPAIR);
+    let calls = before_naming(&calls, "node/CURRENT");
+    let moves_in = |call: &Call| {
+        let name = call.path.file_name().unwrap_or_default().to_str().unwrap();
+        let is_numbered = name.starts_with('0') || name.starts_with("MANIFEST-");
+        is_numbered && call.names(Path::new("node").join(name))
+    };
+
+    // The cleanup after a power failure needs these files to find the others.
+    let before_moves = until(calls, moves_in);
+    let marker = staging.join("restore");
+    assert_written_durably(before_moves, &marker);
+    assert_synced(before_moves, staging.join("added"));
+    assert_synced_after(before_moves, "node", |call| call.path == marker);
+
+    for moved in calls.iter().filter(|call| moves_in(call)) {
+        let source = staging.join("db").join(moved.path.file_name().unwrap());
+        assert_synced(until(calls, |call| call == moved), source);
+    }
+    assert_synced_after(calls, "node", moves_in);
+    assert_written_durably(calls, staging.join("CURRENT"));
+    // Stale snapshots must have lost their names.
+    assert_synced(calls, SNAPSHOTS);
+}
+
 #[test]
 fn restore_syncs_the_directory_directly_after_the_switch() {
     let dir = tempfile::tempdir().unwrap();
-    follow(dir.path());
-    std::fs::copy(dir.path().join(SNAPSHOT), dir.path().join("s.bin")).unwrap();
+    stopped_node(dir.path());
 
     for (db, options) in [("new", ""), ("node", " --replace-tables")] {
         let calls = blob_snapshot(dir.path(), &format!("restore s.bin --db {db}{options}"));
@@ -88,7 +149,7 @@ fn restore_syncs_the_directory_directly_after_the_switch() {
 fn bootstrap_syncs_the_snapshot_that_it_keeps_before_it_renames_it() {
     let dir = tempfile::tempdir().unwrap();
     follow(dir.path());
-    std::fs::create_dir(dir.path().join("store")).unwrap();
+    fs::create_dir(dir.path().join("store")).unwrap();
     blob_snapshot(
         dir.path(),
         &format!("publish {SNAPSHOT} --to store --n-shards 10"),
@@ -131,4 +192,63 @@ fn hook_syncs_the_directory_before_it_hands_over_the_snapshot_of_a_killed_node()
     calls.retain(|call| !call.path.to_string_lossy().contains("attempt-"));
     assert!(!calls.is_empty());
     assert!(calls.iter().all(|call| call.syncs(SNAPSHOTS)), "{calls:#?}");
+}
+
+#[test]
+fn hook_syncs_a_checkpoint_and_its_name_before_it_removes_the_previous_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "follow --dir node --mode checkpoint --events-per-epoch 20 --settle --epochs 2";
+    let mut calls = calls(dir.path(), NODE.as_ref(), line);
+    calls.retain(|call| call.path.starts_with(SNAPSHOTS));
+    let new = format!("{SNAPSHOTS}/checkpoint_epoch_3");
+
+    let record = format!("{new}.tmp/checkpoint/BOUNDARY");
+    assert_written_durably(before_naming(&calls, &new), record);
+    let after = after_naming(&calls, &new);
+    assert!(after[0].syncs(SNAPSHOTS), "{after:#?}");
+
+    // A checkpoint that has lost some files must not get its name back after a power failure.
+    let removal = after_naming(after, &format!("{SNAPSHOTS}/checkpoint_epoch_2.tmp"));
+    assert!(removal[0].syncs(SNAPSHOTS), "{removal:#?}");
+}
+
+#[test]
+fn publish_syncs_the_directory_of_an_epoch_before_the_catalog_lists_it() {
+    let dir = tempfile::tempdir().unwrap();
+    stopped_node(dir.path());
+    fs::create_dir(dir.path().join("store")).unwrap();
+
+    let calls = blob_snapshot(dir.path(), "publish s.bin --to store --n-shards 10");
+    let unlisted = before_naming(&calls, "store/catalog.json");
+    assert_synced_after(unlisted, "store", |call| call.name.starts_with("mkdir"));
+    let snapshot = "store/2/snapshot_epoch_2.bin";
+    assert_synced(after_naming(unlisted, snapshot), "store/2");
+    assert_synced(after_naming(&calls, "store/catalog.json"), "store");
+}
+
+#[test]
+fn output_is_synced_before_it_gets_its_name_and_its_directory_afterwards() {
+    let dir = tempfile::tempdir().unwrap();
+    stopped_node(dir.path());
+    fs::create_dir(dir.path().join("out")).unwrap();
+
+    for (line, output) in [
+        ("create node --epoch 2 -o out/a.bin", "out/a.bin"),
+        (
+            "create node --epoch 2 -o out/b.bin --no-verify",
+            "out/b.bin",
+        ),
+        ("split s.bin --max-chunk-size 1KiB -o out/c.bin", "out/c."),
+    ] {
+        let calls = blob_snapshot(dir.path(), line);
+        let names_output =
+            |call: &Call| call.path.to_str().unwrap().starts_with(output) && call.names(&call.path);
+
+        let unnamed = until(&calls, names_output);
+        assert!(unnamed.iter().any(Call::is_write), "{calls:#?}");
+        for write in unnamed.iter().filter(|call| call.is_write()) {
+            assert_synced_after(unnamed, &write.path, |call| call == write);
+        }
+        assert_synced_after(&calls, "out", names_output);
+    }
 }

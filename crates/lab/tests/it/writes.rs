@@ -1,0 +1,45 @@
+//! Tests which files of a database a command changes. Unlike a comparison of the directory, the
+//! system calls also show a change that the command undoes before it ends.
+
+use std::fs;
+use std::path::Path;
+
+use crate::trace::{SNAPSHOT, blob_snapshot, follow};
+
+#[test]
+fn reading_a_database_changes_nothing_in_its_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    follow(dir.path());
+
+    for line in [
+        "create node --epoch 2 -o s.bin",
+        "digest node",
+        "fingerprint node",
+        "diff node s.bin",
+        "inspect node",
+        "check node",
+        "check node --files",
+        "invalid-blobs node --all --epoch 2 -o list",
+    ] {
+        let mut calls = blob_snapshot(dir.path(), line);
+        // RocksDB calls `mkdir` for the directory itself, which exists.
+        calls.retain(|call| call.path.starts_with("node") && call.path != Path::new("node"));
+        assert_eq!(calls, [], "{line}");
+    }
+}
+
+#[test]
+fn restore_changes_current_by_one_rename() {
+    let dir = tempfile::tempdir().unwrap();
+    follow(dir.path());
+    fs::copy(dir.path().join(SNAPSHOT), dir.path().join("s.bin")).unwrap();
+
+    for (db, options) in [("new", ""), ("node", " --replace-tables")] {
+        let mut calls = blob_snapshot(dir.path(), &format!("restore s.bin --db {db}{options}"));
+        calls.retain(|call| call.path == Path::new(db).join("CURRENT"));
+        assert!(
+            matches!(&calls[..], [only] if only.name.starts_with("rename")),
+            "{calls:#?}"
+        );
+    }
+}
