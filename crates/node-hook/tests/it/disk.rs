@@ -435,6 +435,29 @@ fn kept_checkpoint_stays_while_it_is_harmless() {
 }
 
 #[test]
+fn kept_checkpoint_is_removed_once_it_holds_deleted_blob_files() {
+    // With these options, large slivers are in blob files, and the SST files stay tiny.
+    let node = Node::new();
+    let slivers = node.db.cf_handle("slivers").expect("there");
+    let blob_files = [("enable_blob_files", "true"), ("min_blob_size", "4096")];
+    node.db.set_options_cf(slivers, &blob_files).expect("valid");
+    replace_slivers(&node);
+
+    let (checked, checks) = mpsc::channel();
+    let low_space = Reporting((4 << 30) - 1, checked);
+    let hook = node.hook_with_probe(Mode::Checkpoint, Arc::new(low_space));
+    assert_eq!(block_on(hook.boundary(7)), Outcome::Taken);
+    assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+    replace_slivers(&node);
+
+    // RocksDB deletes the old files in the background, so the next check may be too early.
+    checks.try_iter().for_each(drop);
+    let is_removed = checks.iter().take(100).any(|()| node.names().is_empty());
+    assert!(is_removed, "{:?}", node.names());
+    assert_eq!(hook.failures_in("retention"), 1.0);
+}
+
+#[test]
 fn a_storage_path_on_another_file_system() {
     if !is_child("a_storage_path_on_another_file_system", 200) {
         return;

@@ -33,6 +33,7 @@ mod shutdown;
 mod skips;
 mod start;
 mod stored;
+mod units;
 mod versions;
 mod voting;
 mod writers;
