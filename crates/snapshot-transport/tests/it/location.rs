@@ -67,3 +67,28 @@ fn what_is_no_place_is_refused_with_what_is_one() {
         assert!(error.starts_with(reason), "{error}");
     }
 }
+
+#[test]
+fn location_is_authenticated_only_with_tls_or_on_this_machine() {
+    for (text, expected) in [
+        ("store", true),
+        ("s3://bucket", true),
+        ("https://a.example", true),
+        ("http://localhost:8080", true),
+        ("http://127.0.0.2", true),
+        ("http://[::1]", true),
+        ("http://[::ffff:127.0.0.1]", true),
+        ("http://a.example", false),
+        ("http://a.example:443", false),
+        ("walrus+http://a.example", false),
+        ("http://localhost.a.example", false),
+        ("http://notlocalhost", false),
+        ("http://localhost@a.example", false),
+        ("http://127.0.0.1.a.example", false),
+        ("http://10.0.0.1", false),
+        ("http://[fd00::1]", false),
+    ] {
+        let location: Location = text.parse().expect("a location");
+        assert_eq!(location.is_authenticated(), expected, "{text}");
+    }
+}

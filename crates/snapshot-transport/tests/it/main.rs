@@ -9,6 +9,7 @@ mod chain;
 mod damaged;
 mod faults;
 mod invalid_blobs;
+mod limits;
 mod location;
 mod mixes;
 mod odd_answers;

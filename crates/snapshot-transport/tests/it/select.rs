@@ -142,3 +142,39 @@ fn a_blob_that_no_catalog_lists_is_not_looked_for() {
     );
     assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 0);
 }
+
+#[test]
+fn fetch_takes_the_epoch_from_the_header_and_not_from_the_catalog() {
+    // The store lists the snapshot of epoch 7 as epoch 9.
+    let old = make(7, 100);
+    let mut catalog = Catalog::from_json(&old.files[CATALOG]).expect("a catalog");
+    let mut entry = catalog.remove(Epoch(7)).expect("listed");
+    entry.epoch = Epoch(9);
+    catalog.insert(entry);
+    let mut files = old.files.clone();
+    files.insert(CATALOG.to_owned(), catalog.to_json());
+    files.insert(Files::of(Epoch(9)).snapshot, old.bytes.clone());
+
+    // With metadata, a download is verified row by row, and without it as a whole.
+    let mut with_metadata = files.clone();
+    let metadata = old.files[&Files::of(Epoch(7)).metadata].clone();
+    with_metadata.insert(Files::of(Epoch(9)).metadata, metadata);
+
+    for files in [files, with_metadata] {
+        let server = Server::start(files, |_| Fault::Nothing);
+        for (epoch, min_epoch, is_written) in [
+            (Some(9), None, false),
+            (None, Some(8), false),
+            (None, Some(7), true),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let path = dir.path().join("a.bin");
+            let mut options = options(&[server.url()], old.pinned());
+            options.epoch = epoch.map(Epoch);
+            options.min_epoch = min_epoch.map(Epoch);
+
+            let (fetched, _) = fetch_to(&options, &path);
+            assert_eq!(path.exists(), is_written, "{fetched:?}");
+        }
+    }
+}

@@ -1,21 +1,27 @@
-//! Tests that each failure of a TLS handshake is explained in words, or retried.
+//! Tests that every client verifies certificates, and that each failure of a TLS handshake is
+//! explained in words, or retried.
 
+use std::fs::File;
 use std::io::{self, BufReader, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{AlertDescription, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use snapshot_file::Progress;
+use snapshot_transport::{Chain, read_catalog};
+use snapshot_trust::Network;
 use tempfile::TempDir;
 use test_support::scripted::{Request, answer, listen};
 
-use crate::publish::program::fetching;
+use crate::publish::program::{fetching, publishing};
 
 /// Creates a CA, and one certificate for each fault. All of them have the key `key`.
 const CERTIFICATES: &str = r"
@@ -236,4 +242,75 @@ fn tls_client_certificate_page_of_nginx_is_explained() {
         stderr.contains("requires a TLS client certificate"),
         "{stderr}"
     );
+}
+
+/// Whether `connect`, which gets the address, completes a handshake with a server that has the
+/// certificate `name`.
+fn accepts_certificate(dir: &Path, name: &str, connect: impl FnOnce(&str)) -> bool {
+    let config = Arc::new(settings(dir, name, WebPkiClientVerifier::no_client_auth()));
+    let (handshake, handshakes) = mpsc::channel();
+    let address = listen(move |client| {
+        let mut connection = ServerConnection::new(Arc::clone(&config)).expect("a connection");
+        let is_accepted = connection.complete_io(&mut &client).is_ok();
+        let _ = handshake.send(is_accepted);
+
+        let mut reader = BufReader::new(StreamOwned::new(connection, &client));
+        if is_accepted && Request::read(&mut reader).is_some() {
+            answer(403, "").send(reader.get_mut());
+        }
+        close(&client)
+    });
+
+    connect(&address);
+    let first = handshakes.recv_timeout(Duration::from_secs(120));
+    first.expect("the client connects")
+}
+
+#[test]
+fn tls_certificate_of_a_bucket_or_publisher_is_verified() {
+    let Some(dir) = certificates() else { return };
+    let ca = dir.path().join("ca.pem");
+
+    for store in ["s3://bucket", "walrus+https://ADDRESS"] {
+        let publish = |address: &str| {
+            // Any file can be published.
+            publishing(&ca, 9, &store.replace("ADDRESS", address), address)
+                .env("AWS_ENDPOINT_URL", format!("https://{address}"))
+                .env("SSL_CERT_FILE", &ca)
+                .output()
+                .expect("started");
+        };
+        for name in ["valid", "self-signed", "other-name"] {
+            let is_accepted = accepts_certificate(dir.path(), name, publish);
+            assert_eq!(is_accepted, name == "valid", "{store}, {name}");
+        }
+    }
+}
+
+#[test]
+fn tls_certificate_of_a_peer_or_full_node_is_verified() {
+    let Some(dir) = certificates() else { return };
+
+    let ask_peer = |address: &str| {
+        let peer = format!("https://{address}").parse().expect("a URL");
+        assert!(read_catalog(&peer, &Progress::new()).is_err());
+    };
+    assert!(!accepts_certificate(dir.path(), "self-signed", ask_peer));
+
+    let ask_chain = |address: &str| {
+        let chain = Chain::new(Network::TESTNET, &[format!("https://{address}")]);
+        assert!(chain.expect("a URL").read(&Progress::new()).is_err());
+    };
+    assert!(!accepts_certificate(dir.path(), "self-signed", ask_chain));
+}
+
+#[test]
+fn limit_of_the_file_with_ca_certificates_is_16_mib() {
+    let Some(dir) = certificates() else { return };
+    let ca = dir.path().join("ca.pem");
+    let file = File::options().write(true).open(&ca).expect("opened");
+    file.set_len((16 << 20) + 1).expect("padded");
+
+    let error = error_of(&serve(dir.path(), "valid"), Some(("SSL_CERT_FILE", &ca)));
+    assert!(error.contains("limit of 16 MiB"), "{error}");
 }

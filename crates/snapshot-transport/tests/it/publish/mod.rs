@@ -2,6 +2,7 @@
 
 mod buckets;
 mod common;
+mod concurrent;
 mod directories;
 mod failing;
 mod identity;
