@@ -206,3 +206,22 @@ fn bench_refuses_an_output_that_it_cannot_read_back() {
         bench_in(dir.path(), &["--output", output]).refused(3, &["its output", "name a file"]);
     }
 }
+
+#[test]
+fn bench_compresses_at_each_given_level() {
+    let dir = temp_dir();
+    checkpoint(dir.path());
+    let args = ["--skip-bulk-load", "--zstd-levels", "1,9", "--json"];
+    let json = bench_in(dir.path(), &args).exits(0).json();
+
+    // `bench` also writes the frame's checksum.
+    const CHECKSUM_BYTES: usize = 4;
+    let snapshot = fixture_bytes("sealed.bin");
+    let size_at = |level| {
+        let frame = zstd::encode_all(snapshot.as_slice(), level).expect("compressed");
+        frame.len() + CHECKSUM_BYTES
+    };
+    assert_ne!(size_at(1), size_at(9));
+    assert_eq!(json["zstd"][0]["compressed"], size_at(1), "{json}");
+    assert_eq!(json["zstd"][1]["compressed"], size_at(9), "{json}");
+}

@@ -1,5 +1,6 @@
 //! The chain as the proof, against a stand-in full node and aggregator on loopback.
 
+mod channel;
 #[cfg(feature = "database")]
 mod parameters;
 mod reasons;

@@ -8,8 +8,11 @@ mod corrupt_databases;
 mod corrupt_files;
 #[cfg(feature = "database")]
 mod incomplete_history;
+mod limits;
 #[cfg(feature = "database")]
 mod locked_databases;
+#[cfg(feature = "database")]
+mod near_digests;
 #[cfg(feature = "database")]
 mod pasted;
 #[cfg(feature = "database")]

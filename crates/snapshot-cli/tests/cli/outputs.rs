@@ -4,6 +4,7 @@
 mod printing;
 #[cfg(feature = "database")]
 mod protected_files;
+mod read_back;
 mod replacing;
 #[cfg(feature = "database")]
 mod screens;

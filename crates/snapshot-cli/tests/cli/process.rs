@@ -4,5 +4,7 @@
 mod interrupted;
 #[cfg(feature = "database")]
 mod limits;
+#[cfg(target_os = "linux")]
+mod memory;
 #[cfg(feature = "database")]
 mod service_user;

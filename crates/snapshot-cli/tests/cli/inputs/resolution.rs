@@ -7,7 +7,7 @@ use node_tables::{COLLECTION_STARTED_KEY, GARBAGE_COLLECTOR_FAMILY};
 use snapshot_store::{Checkpoint, CheckpointError, CreateOptions};
 
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT, real_fixture};
-use crate::support::{blob_snapshot, contents, run, run_with_input};
+use crate::support::{blob_snapshot, can_trace_or_skip, contents, run, run_with_input};
 
 const STATUS: &str = "status --config node.yaml --reference reference --state state --n-shards 10";
 
@@ -69,11 +69,7 @@ fn resolution_never_adapts_a_recorded_version() {
 
 #[test]
 fn resolution_reads_a_boundary_file_once() {
-    let probe = Command::new("strace")
-        .args(["-o", "/dev/null", "true"])
-        .status();
-    if !probe.is_ok_and(|status| status.success()) {
-        test_support::skip("this test needs strace");
+    if !can_trace_or_skip() {
         return;
     }
 

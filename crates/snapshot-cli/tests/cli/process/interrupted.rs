@@ -9,7 +9,8 @@ use std::process::{Child, Command, Stdio};
 
 use crate::support::databases::{database_with_wal, make_large_database};
 use crate::support::{
-    blob_snapshot, checkpoint, cleaned, fixture_bytes, limited, names, run, temp_dir,
+    blob_snapshot, can_trace_or_skip, checkpoint, cleaned, fixture_bytes, limited, names, run,
+    temp_dir,
 };
 
 #[test]
@@ -202,11 +203,8 @@ fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
 
 #[test]
 fn restore_says_if_it_was_interrupted_after_it_had_changed_the_database() {
-    let can_trace = Command::new("strace")
-        .args(["-o/dev/null", "true"])
-        .output();
-    if !can_trace.is_ok_and(|output| output.status.success()) {
-        return test_support::skip("strace is not installed, or may not trace");
+    if !can_trace_or_skip() {
+        return;
     }
     let dir = temp_dir();
     let db = database_with_wal(dir.path())

@@ -2,8 +2,13 @@
 //! nothing is touched for others.
 
 use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
+
+use snapshot_format::{Epoch, InvalidBlobs};
 
 use crate::certify::attested;
 use crate::support::{
@@ -127,4 +132,40 @@ fn what_shows_no_origin_is_warned_of() {
         assert!(outcome.stderr.contains("no list of invalid blobs"));
         assert!(outcome.stderr.contains(warning), "{}", outcome.stderr);
     }
+}
+
+#[test]
+fn restore_installs_nothing_of_a_file_that_changes_after_its_proof() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    let bytes = test_support::rows::snapshot(Epoch(9), 100);
+    let snapshot = dir.join("s.bin");
+    fs::write(&snapshot, &bytes).expect("written");
+    let id = blob_id(dir, "s.bin");
+
+    // `restore` opens the list between the proof and the rows, and waits there for a writer.
+    let list = dir.join("list");
+    let created = Command::new("mkfifo").arg(&list).status();
+    assert!(created.expect("mkfifo runs").success());
+    let writer = thread::spawn(move || {
+        let open = |path| fs::File::options().write(true).open(path).expect("opened");
+        let mut list = open(list);
+
+        // Only zeroes and the tags of empty sections follow the last row's end epoch.
+        let end_epoch = bytes.iter().rposition(|&byte| byte > 9).expect("a row");
+        let changed = open(snapshot).write_all_at(&[99], end_epoch as u64);
+        changed.expect("written");
+
+        let empty = InvalidBlobs::new(Epoch(9), Vec::new()).expect("a list");
+        list.write_all(&empty.encode()).expect("written");
+    });
+
+    let line = format!(
+        "restore s.bin --db db --n-shards 10 --expect-blob-id={id} --invalid-blobs list \
+         --unproven-invalid-blobs"
+    );
+    let outcome = command(dir, &line);
+    assert!(!dir.join("db").exists(), "{outcome:?}");
+    outcome.refused(3, &["s.bin changed"]);
+    writer.join().expect("no panic");
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
+use std::time::UNIX_EPOCH;
 
 use super::{Node, ONLY_SNAPSHOTS};
 use crate::scripted::{Scripted, file};
@@ -140,4 +141,26 @@ fn textfile_says_whether_a_lost_disk_could_be_recovered() {
     let (value, outcome) = gauge("");
     assert_eq!(value, None);
     outcome.refused(3, &["Without peers"]);
+}
+
+#[test]
+fn textfile_has_each_epoch_and_the_time_in_unix_seconds() {
+    let node = Node::new();
+    let (_servers, chain) = node.serve(node.chain(12, &[(10, "10.bin")]));
+    let now = || UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+
+    let start = now();
+    node.status(&format!("{chain} --textfile node.prom"));
+    let metrics = node.read("node.prom");
+    let gauge = |name: &str| -> u64 {
+        let prefix = format!("blob_snapshot_{name} ");
+        let value = metrics.lines().find_map(|line| line.strip_prefix(&prefix));
+        value.expect(name).parse().expect("an integer")
+    };
+
+    assert_eq!(gauge("last_certified_epoch"), 10);
+    assert_eq!(gauge("node_epoch"), 11);
+    assert_eq!(gauge("chain_epoch"), 12);
+    let last_run = gauge("last_run_timestamp_seconds");
+    assert!((start..=now()).contains(&last_run), "{metrics}");
 }

@@ -1,0 +1,68 @@
+//! An answer that could be forged on the way proves nothing.
+
+use std::fs;
+
+use serde_json::json;
+use test_support::fast_clock;
+
+use super::Network;
+use crate::scripted::{Scripted, answer, file};
+use crate::support::stand_in::StandIn;
+use crate::support::{blob_snapshot, command, run, words};
+
+/// The URL of the same local server, with an address that does not count as loopback.
+fn as_remote(url: &str) -> String {
+    url.replace("127.0.0.1", "0.0.0.0")
+}
+
+#[test]
+fn chain_proof_does_not_fall_back_to_a_full_node_without_tls() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    let network = Network::new();
+    let lagging = StandIn::start(network.path(), json!({ "epoch": 1, "age_seconds": 3600 }));
+    let verify_with = |fallback: &str| {
+        network.run(&format!(
+            "verify good.bin --certified --sui-rpc {} --sui-rpc {fallback}",
+            lagging.url
+        ))
+    };
+
+    verify_with(&network.servers.url).exits(0);
+    let outcome = verify_with(&as_remote(&network.servers.url)).exits(3);
+    assert_eq!(outcome.text(), "");
+}
+
+#[test]
+fn chain_on_loopback_is_not_asked_through_a_proxy() {
+    let network = Network::new();
+    let proxy = Scripted::start(|_| answer(403, ""));
+
+    let mut verify = blob_snapshot();
+    verify
+        .current_dir(network.path())
+        .args(words("verify good.bin --certified --config node.yaml"))
+        .env_clear()
+        .env("http_proxy", proxy.url());
+    run(&mut verify).exits(0);
+    assert_eq!(proxy.heads(), [""; 0]);
+}
+
+#[test]
+fn peer_without_tls_is_no_proof_but_may_be_a_mirror() {
+    let network = Network::new();
+    let dir = network.path();
+    let store = dir.join("store");
+    fs::create_dir(&store).expect("created");
+    command(dir, "publish good.bin --to store --n-shards 10").exits(0);
+    let server = Scripted::start(move |request| file(request, &store.join(&request.path)));
+    let remote = as_remote(&server.url());
+
+    command(dir, &format!("fetch -o out.bin --peer {remote}")).exits(2);
+    assert!(!dir.join("out.bin").exists());
+
+    let proof = format!("--expect-blob-id={} --n-shards 10", network.good);
+    command(dir, &format!("fetch -o out.bin --from {remote} {proof}")).exits(0);
+}
