@@ -68,6 +68,41 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "crates/snapshot-cli/src/*.rs",
         "this type is closed, and would hide a new field; use its counterpart with `Any`",
     ),
+    (
+        r"^(?!\s*//).*(\b(fs|net|process)::|\bstd::.*\b(fs|net|process)\b|extern crate std)",
+        "crates/snapshot-format/src crates/node-tables/src crates/snapshot-trust/src \
+         crates/snapshot-tools/src",
+        "docs/security.md promises that this crate opens no files or sockets; let its caller do so",
+    ),
+    (
+        r"\b(TcpListener|TcpSocket|UdpSocket)\b",
+        "crates/*/src/*.rs :!crates/lab :!crates/test-support",
+        "docs/security.md promises that nothing listens on a port",
+    ),
+];
+
+/// As [`FORBIDDEN`], for a line that each of the files must have.
+const REQUIRED: &[(&str, &str, &str)] = &[
+    (
+        "^//!",
+        "*.rs",
+        "does not open with `//!`: what lives here, and what must not",
+    ),
+    (
+        r"^#!\[no_std\]",
+        "crates/snapshot-format/src/lib.rs",
+        "must be `no_std`, so that no file, clock or thread can change the bytes",
+    ),
+    (
+        r#"^unsafe_code = "forbid""#,
+        "Cargo.toml",
+        "must forbid `unsafe`, as docs/security.md promises",
+    ),
+    (
+        "^workspace = true",
+        "crates/*/Cargo.toml xtask/Cargo.toml",
+        "needs `workspace = true` under `[lints]`, which forbids `unsafe`",
+    ),
 ];
 
 /// Runs every check. Each returns one line for each mistake, which says what to change.
@@ -83,14 +118,14 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// Finds the lines that match a pattern of [`FORBIDDEN`], and files that do not begin by saying
-/// what they are for.
+/// Finds the lines that match a pattern of [`FORBIDDEN`], and files that lack a [`REQUIRED`] line.
 fn forbidden(sh: &Shell) -> Result<Vec<String>> {
-    let undocumented = search(sh, &["-L", "^//!"], &["*.rs"])?;
-    let mut mistakes: Vec<String> = undocumented
-        .lines()
-        .map(|path| format!("{path}: does not open with `//!`: what lives here, and what must not"))
-        .collect();
+    let mut mistakes = Vec::new();
+    for (pattern, files, advice) in REQUIRED {
+        let files: Vec<&str> = files.split(' ').collect();
+        let lacking = search(sh, &["-LP", pattern], &files)?;
+        mistakes.extend(lacking.lines().map(|path| format!("{path}: {advice}")));
+    }
     for (pattern, files, advice) in FORBIDDEN {
         let files: Vec<&str> = files.split(' ').collect();
         let found = search(sh, &["-nIP", pattern], &files)?;
@@ -125,6 +160,22 @@ mod tests {
         let found = mistakes(forbidden, &[("a.rs", &text)]);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(found[0].starts_with("a.rs:2:"), "{found:?}");
+    }
+
+    #[test]
+    fn security_promise_about_the_code_is_enforced() {
+        for (path, text) in [
+            ("Cargo.toml", "unsafe_code = \"warn\""),
+            ("crates/node-hook/Cargo.toml", "edition.workspace = true"),
+            ("crates/snapshot-format/src/lib.rs", "//! Not #![no_std]."),
+            ("crates/snapshot-format/src/a.rs", "//!\nextern crate std;"),
+            ("crates/snapshot-trust/src/a.rs", "//!\nuse std::{fmt, fs};"),
+            ("crates/node-tables/src/a/b.rs", "//!\nfs::read(path)"),
+            ("crates/snapshot-cli/src/a.rs", "//!\nTcpListener::bind(a)"),
+        ] {
+            let found = mistakes(forbidden, &[(path, text)]);
+            assert_eq!(found.len(), 1, "{path}: {found:?}");
+        }
     }
 
     #[test]
