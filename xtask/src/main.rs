@@ -15,6 +15,8 @@ mod cargo;
 #[cfg(feature = "checks")]
 mod golden;
 mod print;
+#[cfg(all(test, feature = "checks"))]
+mod regen_golden_tests;
 mod repo;
 mod rocksdb;
 mod tasks;
@@ -119,7 +121,11 @@ fn start() -> Result<()> {
         return repo::start_with_checks();
     }
     rocksdb::report_progress();
-    match Args::parse().task {
+    run(Args::parse().task)
+}
+
+fn run(task: Task) -> Result<()> {
+    match task {
         Task::Setup { install: true } => tasks::setup::run(Install::Yes, &[JQ, CARGO_DENY]),
         Task::Setup { install: false } => tasks::setup::run(Install::No, &[JQ, CARGO_DENY]),
         Task::Demo(options) => tasks::demo::run(&options),

@@ -1,4 +1,4 @@
-//! Tests that need the generator's private parts. `tests/regen_golden.rs` tests the command.
+//! Tests that need the generator's private parts. `regen_golden_tests.rs` tests the command.
 
 use super::*;
 

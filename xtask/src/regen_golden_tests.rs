@@ -1,8 +1,19 @@
 //! Runs `cargo xtask regen-golden` on copies of the vectors: released vectors never change, and
 //! `--check` finds what is wrong.
+//!
+//! The task runs in a child of this test program. `target/debug/xtask` is not used, because every
+//! `cargo xtask` in the checkout replaces it with a build that lacks the task.
 
+use std::env;
+
+use clap::Parser as _;
 use test_support::golden::{self, RELEASED};
 use xshell::{Shell, TempDir, cmd};
+
+use crate::{Args, run};
+
+/// The variable that gives the child its options.
+const OPTIONS: &str = "XTASK_TEST_OPTIONS";
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const ACCEPTED: &str = "v1/accept/counted-typical.bin";
@@ -28,10 +39,11 @@ impl Vectors {
 
     /// Runs the task. The error has everything that it printed.
     fn regenerate(&self, options: &[&str]) -> Result<(), String> {
-        let xtask = env!("CARGO_BIN_EXE_xtask");
-        let task = cmd!(self.sh, "{xtask} regen-golden {options...}").ignore_status();
-        let task = task.env("CARGO_MANIFEST_DIR", self.root.path().join("xtask"));
-        let output = task.quiet().output().unwrap();
+        let output = test_support::child("regen_golden_tests::child_runs_the_task")
+            .env(OPTIONS, options.join(" "))
+            .env("CARGO_MANIFEST_DIR", self.root.path().join("xtask"))
+            .output()
+            .unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         output.status.success().then_some(()).ok_or(printed)
     }
@@ -55,6 +67,16 @@ impl Vectors {
         *bytes.last_mut().unwrap() ^= 1;
         self.sh.write_file(name, bytes).unwrap();
     }
+}
+
+/// This tests nothing by itself: it is what [`Vectors::regenerate`] runs.
+#[test]
+fn child_runs_the_task() -> anyhow::Result<()> {
+    let Ok(options) = env::var(OPTIONS) else {
+        return Ok(());
+    };
+    let line = format!("xtask regen-golden {options}");
+    run(Args::try_parse_from(line.split_whitespace())?.task)
 }
 
 #[test]
