@@ -19,7 +19,10 @@ use snapshot_tools::table::AnyTable;
 use super::inputs::InputReport;
 use super::next::NextCommands;
 use crate::input::describe_versions;
-use crate::output::{Commands, Escaped, UnreadableInput, counted, joined, write_prose};
+use crate::output::{
+    Commands, Emphasized, Escaped, Gap, Tone, UnreadableInput, counted, is_screen, joined,
+    write_prose,
+};
 
 /// The maximum number of ranges that the text lists for one table.
 const MAX_RANGES: usize = 8;
@@ -40,18 +43,14 @@ pub(super) struct CompareReport {
 impl Display for CompareReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.are_apart && !self.agree {
-            write_prose!(
-                f,
-                "the inputs are at different events, so a difference does not show that a node is \
-                 wrong"
-            )?;
+            let caveat = "the inputs are at different events, so a difference does not show that a \
+                          node is wrong";
+            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
         }
         if self.epochs.len() > 1 {
-            write_prose!(
-                f,
-                "the inputs are from different epochs, so their rows are expected to differ; only \
-                 inputs of the same epoch are compared"
-            )?;
+            let caveat = "the inputs are from different epochs, so their rows are expected to \
+                          differ; only inputs of the same epoch are compared";
+            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
         }
         for compared in &self.epochs {
             self.write_epoch(compared, f)?;
@@ -84,15 +83,17 @@ impl CompareReport {
 
         // If the versions differ, the common tables and the newer tables have separate votes.
         if compared.versions_differ {
-            write_prose!(f, "{epoch}: {}", self.describe_versions(&compared.vote))?;
-            self.write_vote(&compared.vote, "tables", f)?;
+            write_prose!(
+                f,
+                "{Gap}{epoch}: {}",
+                self.describe_versions(&compared.vote)
+            )?;
+            self.write_vote("", &compared.vote, "tables", f)?;
         } else {
-            write!(f, "{epoch}: ")?;
-            self.write_vote(&compared.vote, "rows", f)?;
+            self.write_vote(&format!("{epoch}: "), &compared.vote, "rows", f)?;
         }
         if let Some(newer) = &compared.marks {
-            f.write_str("newer inputs of the largest group: ")?;
-            self.write_vote(newer, "rows", f)?;
+            self.write_vote("newer inputs of the largest group: ", newer, "rows", f)?;
         }
 
         for outlier in &compared.any_headers {
@@ -112,27 +113,43 @@ impl CompareReport {
         describe_versions(versions).unwrap_or_default()
     }
 
-    /// Writes the result of a vote on `what`, its groups, and their differences.
-    fn write_vote(&self, vote: &Vote, what: &str, f: &mut Formatter<'_>) -> fmt::Result {
+    /// Writes a `label`, the result of a vote on `what`, its groups, and their differences.
+    fn write_vote(
+        &self,
+        label: &str,
+        vote: &Vote,
+        what: &str,
+        f: &mut Formatter<'_>,
+    ) -> fmt::Result {
         let Some((first, others)) = vote.groups.split_first() else {
             return Ok(());
         };
         let members: usize = vote.groups.iter().map(|group| group.members.len()).sum();
         let is_unanimous = others.is_empty();
 
-        if is_unanimous && members == 1 {
-            writeln!(f, "one input, nothing to compare it with")?;
+        let verdict = if is_unanimous && members == 1 {
+            "one input, nothing to compare it with".to_owned()
         } else if is_unanimous {
-            writeln!(f, "all {members} inputs have the same {what}")?;
+            format!("all {members} inputs have the same {what}")
         } else if vote.has_majority {
             let agree = first.members.len();
-            writeln!(
-                f,
-                "{agree} of {members} inputs have the same {what}, the others differ"
-            )?;
+            format!("{agree} of {members} inputs have the same {what}, the others differ")
         } else {
-            writeln!(f, "{members} inputs differ, with no majority")?;
-        }
+            format!("{members} inputs differ, with no majority")
+        };
+        // Equal rows are not a success if a header differs, or another input cannot be compared.
+        let tone = if self.agree && members > 1 {
+            Tone::Good
+        } else if is_unanimous || self.are_apart {
+            Tone::Caution
+        } else {
+            Tone::Bad
+        };
+        write!(
+            f,
+            "{Gap}{}\n{Gap}",
+            Emphasized(tone, format!("{label}{verdict}"))
+        )?;
 
         let first_role = if is_unanimous || vote.has_majority {
             "agree"
@@ -147,7 +164,7 @@ impl CompareReport {
         let reference = self.name(first.members[0]).to_string();
         for group in others {
             let name = self.name(group.members[0]).to_string();
-            write_prose!(f, "{name} compared with {reference}:")?;
+            write_prose!(f, "{Gap}{name} compared with {reference}:")?;
             let names = Sides {
                 a: reference.as_str(),
                 b: name.as_str(),
@@ -170,6 +187,11 @@ impl CompareReport {
         f: &mut Formatter<'_>,
     ) -> fmt::Result {
         let names = joined(group.members.iter().map(|input| self.name(*input)), ", ");
+        if is_screen() {
+            // The digest would push the names off the screen.
+            write_prose!(f, "  {role:6}  {names}")?;
+            return writeln!(f, "      content {}", group.content);
+        }
         writeln!(f, "  {role:6}  content {}  {names}", group.content)
     }
 }
@@ -178,7 +200,8 @@ fn write_commands(heading: &str, commands: &[String], f: &mut Formatter<'_>) -> 
     if commands.is_empty() {
         return Ok(());
     }
-    write!(f, "{heading}\n{}", Commands(commands))
+    let heading = Emphasized(Tone::NextStep, heading);
+    write!(f, "{Gap}{heading}\n{}", Commands(commands))
 }
 
 /// Writes why the marks of a group (side B) differ from the majority's marks (side A).
