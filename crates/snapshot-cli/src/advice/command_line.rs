@@ -92,7 +92,7 @@ pub(crate) fn as_this_user() -> String {
     "blob-snapshot".to_owned()
 }
 
-/// False in a shell that sudo has started: its user needs no sudo, and may not be allowed to use it.
+/// False in a shell that sudo has started: its user needs no sudo, and may not have it.
 fn is_started_by_sudo() -> bool {
     let Some(command) = env::var_os("SUDO_COMMAND") else {
         return false;

@@ -80,13 +80,21 @@ pub(crate) struct ScreenText {
 #[derive(Debug, Default)]
 pub(crate) struct RankedSteps {
     pub(crate) safe: Vec<String>,
-    /// A step that can make the node wrong. Its text starts with its condition.
-    pub(crate) last_resort: Option<String>,
+    pub(crate) last_resort: Option<RiskyStep>,
+}
+
+/// A step that can make the node wrong.
+#[derive(Debug)]
+pub(crate) struct RiskyStep {
+    pub(crate) condition: String,
+    pub(crate) action: String,
 }
 
 impl RankedSteps {
     pub(crate) fn into_line(mut self) -> String {
-        self.safe.extend(self.last_resort);
+        if let Some(RiskyStep { condition, action }) = self.last_resort {
+            self.safe.push(format!("{condition}: {action}"));
+        }
         self.safe.join("; ")
     }
 }

@@ -61,7 +61,7 @@ pub(crate) use self::reporter::{Notice, Reporter};
 pub(crate) use self::secrets::{hide_secrets_of, without_secrets};
 pub(crate) use self::table::{Column, TextTable};
 pub(crate) use crate::advice::hint::quoted;
-use crate::advice::hint::{CommandOptions, RankedSteps};
+use crate::advice::hint::{CommandOptions, RankedSteps, RiskyStep};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::interrupt::signal_behind;
@@ -153,7 +153,7 @@ impl Output {
         }
     }
 
-    /// Whether one person reads both the result and the messages, which may then refer to each other.
+    /// Whether the result and the messages appear together, so that they need not repeat a fact.
     pub(crate) fn is_one_screen(&self) -> bool {
         self.has_results_on_screen && terminal_width(io::stderr()).is_some()
     }
@@ -410,19 +410,20 @@ impl Output {
 
     /// Prints each step as a paragraph.
     fn ranked_steps(&self, steps: &RankedSteps, width: usize) {
-        let paragraph =
-            |label, step| lay_out_message(&format!("{label}: {}", Escaped(step)), width);
+        let laid_out = |text: String| lay_out_message(&Escaped(text).to_string(), width);
         for (index, step) in steps.safe.iter().enumerate() {
             self.gap();
             if index == 0 {
-                self.stderr(&Tone::NextStep.paint(&paragraph("hint", step)));
+                self.stderr(&Tone::NextStep.paint(&laid_out(format!("hint: {step}"))));
             } else {
                 self.labeled(NOTE, "hint", step);
             }
         }
-        if let Some(step) = &steps.last_resort {
+
+        if let Some(RiskyStep { condition, action }) = &steps.last_resort {
             self.gap();
-            self.stderr(&Tone::Caution.paint(&paragraph("caution", step)));
+            self.stderr(&Tone::Caution.paint(&laid_out(format!("{condition}:"))));
+            self.stderr(&laid_out(format!("      {action}")));
         }
     }
 

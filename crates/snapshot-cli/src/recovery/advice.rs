@@ -10,7 +10,7 @@ use snapshot_transport::Catalog;
 
 use super::plan::{ChainView, NoPlan, PlanOptions, plan};
 use crate::advice::command_line;
-use crate::advice::hint::{RankedSteps, ScreenText};
+use crate::advice::hint::{RankedSteps, RiskyStep, ScreenText};
 use crate::error::{CliError, Exit, FailureKind};
 use crate::input::{WHERE_PEERS_ARE_ADDED, location_options};
 use crate::output::{Escaped, by_answer, counted, joined};
@@ -88,7 +88,7 @@ fn no_winner(
 
     // A screen sets commands apart, and the last resort must not be the only one.
     let retry = format!(
-        "first ask the operator of each peer that cannot be read, and try again with {}",
+        "{ON_UNREADABLE} with {}",
         command_line::cited(&command_line::without(&[], &[]))
     );
     let groups = by_answer(answers()).into_iter();
@@ -150,7 +150,7 @@ fn steps(
     // The epoch that the operator wants, as well as it is known.
     let known = chain.epoch.max(newest_listed).max(options.min_epoch);
     let wanted = options.epoch.or(known).unwrap_or(Epoch(0));
-    let mut steps = absence_steps(peers, wanted, retry);
+    let mut steps = on_absent_peers(peers, wanted, retry);
     match newest_listed {
         None => steps.push("no peer lists a requested epoch: choose another epoch".to_owned()),
         Some(newest) if disagree(peers, newest) => {
@@ -175,29 +175,38 @@ fn steps(
             );
         }
         (Purpose::LostDisk, Some(newest)) => {
-            return RankedSteps {
-                safe: steps,
-                last_resort: Some(last_resort(peers, chain, options, newest)),
-            };
+            let last_resort = last_resort(peers, chain, options, newest);
+            if last_resort.is_some() {
+                return RankedSteps {
+                    safe: steps,
+                    last_resort,
+                };
+            }
+            steps.push(
+                "last, get the right blob ID from another operator, and pass it with \
+                 --expect-blob-id"
+                    .to_owned(),
+            );
         }
         (Purpose::LostDisk, None) => {}
     }
     without_risk(steps)
 }
 
-/// What to do about the peers without a vote in `epoch`.
-pub(crate) fn on_absent_peers(peers: &Peers, epoch: Epoch) -> Vec<String> {
-    absence_steps(peers, epoch, on_unreachable(peers))
-}
+/// The step about the peers that cannot be read, on a screen that has named them with the cause.
+pub(crate) const ON_UNREADABLE: &str =
+    "first ask the operator of each unreadable peer, and try again";
 
-fn on_unreachable(peers: &Peers) -> String {
+/// The same step in a line that must stand alone.
+pub(crate) fn on_unreachable(peers: &Peers) -> String {
     format!(
         "first try again, or ask the operator of {}, which has not answered",
         Escaped(joined(peers.unreachable(), ", and of "))
     )
 }
 
-fn absence_steps(peers: &Peers, epoch: Epoch, retry: String) -> Vec<String> {
+/// What to do about the peers without a vote in `epoch`. `retry` is the step if one cannot be read.
+pub(crate) fn on_absent_peers(peers: &Peers, epoch: Epoch, retry: String) -> Vec<String> {
     let mut is_any_unreachable = false;
     let mut late = Vec::new();
     let mut others = Vec::new();
@@ -272,7 +281,12 @@ pub(crate) fn causes(peers: &Peers, epoch: Epoch) -> Vec<String> {
 
 /// The way out for a lost disk: a blob ID that a person has confirmed. The command has that ID, so
 /// it cannot install anything else, however much later it is run.
-fn last_resort(peers: &Peers, chain: &ChainView, options: &PlanOptions, newest: Epoch) -> String {
+fn last_resort(
+    peers: &Peers,
+    chain: &ChainView,
+    options: &PlanOptions,
+    newest: Epoch,
+) -> Option<RiskyStep> {
     // Leaving out a late peer would trust the peers that published first.
     let mut absent = peers.absent(newest);
     absent.retain(|(_, absence)| *absence != Absence::Late);
@@ -284,11 +298,7 @@ fn last_resort(peers: &Peers, chain: &ChainView, options: &PlanOptions, newest: 
     let remaining = peers.only(|peer| !gone.contains(&&peer.to_string()));
 
     let planned = plan(&remaining, chain, options, |_, _| None);
-    let Some(snapshot) = planned.ok().and_then(|plan| plan.expected) else {
-        return "last, get the right blob ID from another operator, and pass it with \
-                --expect-blob-id"
-            .to_owned();
-    };
+    let snapshot = planned.ok()?.expected?;
     let epoch = snapshot.epoch;
     let blob_id = snapshot.blob_id;
 
@@ -309,15 +319,20 @@ fn last_resort(peers: &Peers, chain: &ChainView, options: &PlanOptions, newest: 
 
     let votes = remaining.snapshots(epoch);
     let trusted = votes.holders(|listed| listed.blob_id == blob_id);
-    format!(
-        "last, and only if {} {} gone for good: confirm {values} with another operator first, and \
-         then run this command, which trusts the word of only {} ({}): {}",
-        Escaped(joined(&gone, " and ")),
-        if gone.len() == 1 { "is" } else { "are" },
-        counted(trusted.len() as u64, "peer"),
-        Escaped(joined(&trusted, ", ")),
-        command_line::cited(&command)
-    )
+    Some(RiskyStep {
+        condition: format!(
+            "last, and only if {} {} gone for good",
+            Escaped(joined(&gone, " and ")),
+            if gone.len() == 1 { "is" } else { "are" },
+        ),
+        action: format!(
+            "confirm {values} with another operator first, and then run this command, which \
+             trusts the word of only {} ({}): {}",
+            counted(trusted.len() as u64, "peer"),
+            Escaped(joined(&trusted, ", ")),
+            command_line::cited(&command)
+        ),
+    })
 }
 
 /// The warning that the snapshot of `taken` is used because a newer epoch has no winner. There is

@@ -1,5 +1,5 @@
-//! The peers that have no vote. In a pipe, each line stands alone and names them all. A screen names
-//! each of them once, together with the peers that have the same reason.
+//! The peers that have no vote. In a pipe, each line stands alone and names them all. A screen
+//! names each of them once, together with the peers that have the same reason.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -52,16 +52,18 @@ impl Display for AbsentPeers {
                     format!("have epoch {epoch} and have stopped publishing")
                 }
             };
-            write_prose!(f, "{} {predicate}", Escaped(listed(names)))?;
+            write_prose!(f, "{} {predicate}", Escaped(listed(names, "and")))?;
         }
         Ok(())
     }
 }
 
 /// For example, "A, B and C".
-pub(super) fn listed(names: &[String]) -> String {
+pub(super) fn listed(names: &[String], conjunction: &str) -> String {
     match names {
-        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        [others @ .., last] if !others.is_empty() => {
+            format!("{} {conjunction} {last}", others.join(", "))
+        }
         _ => names.concat(),
     }
 }
@@ -86,11 +88,7 @@ pub(super) fn merge_unusable_peers(errors: Vec<CliError>) -> Vec<CliError> {
     }
 
     for (peers, cause) in by_answer(causes) {
-        merged.push(match &peers[..] {
-            [peer] => unusable_peer(peer, cause),
-            _ => CliError::new(FailureKind::Transport, cause)
-                .context(format!("cannot use the peers {}", listed(&peers))),
-        });
+        merged.push(unusable_peer(listed(&peers, "or"), cause));
     }
     merged
 }

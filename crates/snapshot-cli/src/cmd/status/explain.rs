@@ -114,7 +114,8 @@ impl Explanation {
             return explanation;
         }
         if !is_winner {
-            explanation.advice = Some(wording::no_winner(&check.facts, epoch, own));
+            let advice = wording::no_winner(&check.facts, epoch, own, out.is_one_screen());
+            explanation.advice = Some(advice);
             return explanation;
         }
 

@@ -184,7 +184,7 @@ fn report_without_node(
     out: &mut Output,
 ) -> Result<()> {
     let written = write_metrics(textfile, verdict.status, &Gauges::default(), out);
-    let report = Report::new(&Facts::default(), verdict, None, errors, out);
+    let mut report = Report::new(&Facts::default(), verdict, None, errors, out);
     report.print(out)?;
     out.json_result(&report)?;
     written

@@ -1,7 +1,7 @@
 //! The result of `status`, as text and JSON.
 //!
 //! Building the [`Report`] also sets the exit code, and prints the errors and warnings that go with
-//! the verdict, so that they come before the result. On a screen, the errors of an unchecked node
+//! the verdict, so that they come before the result. On a screen, errors that explain the verdict
 //! follow it instead, because they are its evidence and its next step.
 
 use std::fmt::{self, Display, Formatter};
@@ -97,10 +97,13 @@ impl Report {
         errors.extend(why_unchecked(facts, status, &reason));
         let problems = errors.iter().map(|error| one_line(error)).collect();
         let mut errors_below = Vec::new();
-        if status == Status::Unchecked && out.is_one_screen() {
+        let errors_explain_verdict = status == Status::Unchecked || node.is_none();
+        if errors_explain_verdict && out.is_one_screen() {
             errors_below = errors;
         } else {
-            print_problems(errors, status, out);
+            for error in errors {
+                print_problem(error, status, out);
+            }
         }
 
         let record_of = |epoch| node?.record(epoch);
@@ -152,11 +155,11 @@ impl Report {
     }
 
     /// Prints the verdict and its evidence as text.
-    pub(super) fn print(&self, out: &mut Output) -> Result<()> {
-        out.line(self)?;
-        for error in &self.errors_below {
+    pub(super) fn print(&mut self, out: &mut Output) -> Result<()> {
+        out.line(&self)?;
+        for error in self.errors_below.drain(..) {
             out.gap();
-            out.error(error);
+            print_problem(error, self.status, out);
         }
         Ok(())
     }
@@ -196,7 +199,7 @@ impl Report {
 
         for (sources, value) in groups {
             let verb = if sources.len() == 1 { "has" } else { "have" };
-            write_prose!(f, "{} {verb} the {value}", listed(&sources))?;
+            write_prose!(f, "{} {verb} the {value}", listed(&sources, "and"))?;
         }
         Ok(())
     }
@@ -269,14 +272,12 @@ pub(super) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
     Some(CliError::new(FailureKind::Trust, message).advise(advice))
 }
 
-/// Prints the `errors`, which are only warnings if there is a verdict.
-fn print_problems(errors: Vec<CliError>, status: Status, out: &mut Output) {
-    for error in errors {
-        if status == Status::Unchecked {
-            out.error(&error.exiting(Exit::Unusable));
-        } else {
-            out.warn_with_hint(&one_line(&error), &error);
-        }
+/// Prints an `error`, which is only a warning if there is a verdict.
+fn print_problem(error: CliError, status: Status, out: &mut Output) {
+    if status == Status::Unchecked {
+        out.error(&error.exiting(Exit::Unusable));
+    } else {
+        out.warn_with_hint(&one_line(&error), &error);
     }
 }
 
@@ -390,7 +391,14 @@ fn weigh_own_blob_id(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{Gap}{}\n{Gap}", self.headline())?;
+        writeln!(f, "{Gap}{}", self.headline())?;
+        let has_vote = self
+            .chain
+            .as_ref()
+            .is_some_and(|chain| chain.vote.is_some());
+        if self.node.is_some() || has_vote {
+            Gap.fmt(f)?;
+        }
 
         let own = self.node.as_ref().and_then(|node| node.blob_id);
         if let Some(node) = &self.node

@@ -118,7 +118,12 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
 }
 
 /// Why a node that differs in `epoch` gets no repair, and how to find out which side is wrong.
-pub(super) fn no_winner(facts: &Facts, epoch: Epoch, own: &DigestRecord) -> String {
+pub(super) fn no_winner(
+    facts: &Facts,
+    epoch: Epoch,
+    own: &DigestRecord,
+    is_on_screen: bool,
+) -> String {
     let mut claims = facts.claims_about(epoch);
     // The reference cannot be outvoted, so the count among the peers may not be the cause.
     if let Some(line) = claims.find(|claim| is_differing_line(claim)) {
@@ -132,7 +137,12 @@ pub(super) fn no_winner(facts: &Facts, epoch: Epoch, own: &DigestRecord) -> Stri
         return advice.to_owned();
     }
 
-    let mut steps = advice::on_absent_peers(&facts.peers, epoch);
+    let retry = if is_on_screen {
+        advice::ON_UNREADABLE.to_owned()
+    } else {
+        advice::on_unreachable(&facts.peers)
+    };
+    let mut steps = advice::on_absent_peers(&facts.peers, epoch, retry);
     let downloaded = own.diffs.iter().map(|diff| diff.version);
     steps.extend(advice::on_versions(
         &facts.peers,
