@@ -73,7 +73,8 @@ fn unknown_cursor(path: &Path, labels: &Labels, shards: ShardCount) -> CliError 
     );
     CliError::new(FailureKind::Snapshot, message).advise(format!(
         "{WITHOUT_CURSOR}; for the blob ID, pass the file in the node's {SNAPSHOTS}, or `inspect` \
-         any node's snapshot of that epoch for its event (TX:SEQ) and next event (NEXT), and run {}",
+         any node's snapshot of that epoch for its event (TX:SEQ) and next event (NEXT), and \
+         run {}",
         suggested(&command)
     ))
 }

@@ -146,8 +146,8 @@ fn read_all(
     Ok(reports)
 }
 
-/// The content digest takes time, so `--files` omits it if the bytes are certain to decide. That must
-/// be known in advance, because a stream cannot be read again.
+/// The content digest takes time, so `--files` omits it if the bytes are certain to decide. That
+/// must be known in advance, because a stream cannot be read again.
 fn needed_digests(args: &DigestArgs) -> Hashing {
     if !args.files || args.expect.expect_content.is_some() {
         return Hashing::FileAndContent;

@@ -122,8 +122,8 @@ impl ExpectArgs {
         differences
     }
 
-    /// As [`Self::differences`], for an `input` that may be a database. A database has no framing of
-    /// its own, so it matches the file digest of either.
+    /// As [`Self::differences`], for an `input` that may be a database. A database has no framing
+    /// of its own, so it matches the file digest of either.
     pub(crate) fn input_differences(
         &self,
         input: &mut Input,
