@@ -103,6 +103,14 @@ const REQUIRED: &[(&str, &str, &str)] = &[
         "crates/*/Cargo.toml xtask/Cargo.toml",
         "needs `workspace = true` under `[lints]`, which forbids `unsafe`",
     ),
+    // No test can make these checks fail, because only a bug elsewhere does.
+    (
+        r"\.rows_overlooked\(",
+        "crates/snapshot-cli/src/cmd/fingerprint.rs crates/snapshot-cli/src/cmd/split.rs \
+         crates/snapshot-cli/src/input/comparison/row_diff.rs \
+         crates/snapshot-cli/src/input/snapshot/reencode.rs",
+        "must check its result against the decoder's content digest, as ARCHITECTURE.md says",
+    ),
 ];
 
 /// Runs every check. Each returns one line for each mistake, which says what to change.
