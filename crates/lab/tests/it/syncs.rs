@@ -133,12 +133,19 @@ fn repair_syncs_its_journal_and_then_its_files_before_the_switch() {
 }
 
 #[test]
-fn restore_syncs_the_directory_directly_after_the_switch() {
+fn restore_switches_by_one_rename_and_syncs_the_directory_directly_afterwards() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
 
     for (db, options) in [("new", ""), ("node", " --replace-tables")] {
         let calls = blob_snapshot(dir.path(), &format!("restore s.bin --db {db}{options}"));
+        let current = Path::new(db).join("CURRENT");
+        let changes: Vec<_> = calls.iter().filter(|call| call.path == current).collect();
+        assert!(
+            matches!(changes[..], [only] if only.name.starts_with("rename")),
+            "{changes:#?}"
+        );
+
         // The cleanup syncs too, but a failure there is only a warning.
         let next = &after_naming(&calls, &format!("{db}/CURRENT"))[0];
         assert!(next.syncs(db), "{next:?}");

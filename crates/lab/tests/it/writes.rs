@@ -1,10 +1,9 @@
 //! Tests which files of a database a command changes. Unlike a comparison of the directory, the
 //! system calls also show a change that the command undoes before it ends.
 
-use std::fs;
 use std::path::Path;
 
-use crate::trace::{SNAPSHOT, blob_snapshot, follow};
+use crate::trace::{blob_snapshot, follow};
 
 #[test]
 fn reading_a_database_changes_nothing_in_its_directory() {
@@ -25,21 +24,5 @@ fn reading_a_database_changes_nothing_in_its_directory() {
         // RocksDB calls `mkdir` for the directory itself, which exists.
         calls.retain(|call| call.path.starts_with("node") && call.path != Path::new("node"));
         assert_eq!(calls, [], "{line}");
-    }
-}
-
-#[test]
-fn restore_changes_current_by_one_rename() {
-    let dir = tempfile::tempdir().unwrap();
-    follow(dir.path());
-    fs::copy(dir.path().join(SNAPSHOT), dir.path().join("s.bin")).unwrap();
-
-    for (db, options) in [("new", ""), ("node", " --replace-tables")] {
-        let mut calls = blob_snapshot(dir.path(), &format!("restore s.bin --db {db}{options}"));
-        calls.retain(|call| call.path == Path::new(db).join("CURRENT"));
-        assert!(
-            matches!(&calls[..], [only] if only.name.starts_with("rename")),
-            "{calls:#?}"
-        );
     }
 }

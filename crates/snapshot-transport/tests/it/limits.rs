@@ -31,7 +31,9 @@ fn limit_of_a_catalog_or_certificate_from_a_mirror_is_4_mib() {
             let options = options(&[mirror.url()], proof.clone());
             find(&options, &Progress::new(), &|_| {})
         };
-        find_with(4 << 20).expect(name);
+        if test_support::sweep::is_full() {
+            find_with(4 << 20).expect(name);
+        }
 
         // This is the error of the download, which ends before the file is in memory.
         let error = format!("{:?}", find_with((4 << 20) + 1).expect_err(name));

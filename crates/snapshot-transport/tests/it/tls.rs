@@ -280,7 +280,8 @@ fn tls_certificate_of_a_bucket_or_publisher_is_verified() {
                 .output()
                 .expect("started");
         };
-        for name in ["valid", "self-signed", "other-name"] {
+        let names = ["self-signed", "other-name", "valid"];
+        for name in names.into_iter().take(test_support::sweep::size(2, 3)) {
             let is_accepted = accepts_certificate(dir.path(), name, publish);
             assert_eq!(is_accepted, name == "valid", "{store}, {name}");
         }

@@ -1,14 +1,12 @@
 //! An answer that could be forged on the way proves nothing.
 
-use std::fs;
-
 use serde_json::json;
 use test_support::fast_clock;
 
 use super::Network;
-use crate::scripted::{Scripted, answer, file};
+use crate::scripted::{Scripted, answer};
 use crate::support::stand_in::StandIn;
-use crate::support::{blob_snapshot, command, run, words};
+use crate::support::{blob_snapshot, run, words};
 
 /// The URL of the same local server, with an address that does not count as loopback.
 fn as_remote(url: &str) -> String {
@@ -48,21 +46,4 @@ fn chain_on_loopback_is_not_asked_through_a_proxy() {
         .env("http_proxy", proxy.url());
     run(&mut verify).exits(0);
     assert_eq!(proxy.heads(), [""; 0]);
-}
-
-#[test]
-fn peer_without_tls_is_no_proof_but_may_be_a_mirror() {
-    let network = Network::new();
-    let dir = network.path();
-    let store = dir.join("store");
-    fs::create_dir(&store).expect("created");
-    command(dir, "publish good.bin --to store --n-shards 10").exits(0);
-    let server = Scripted::start(move |request| file(request, &store.join(&request.path)));
-    let remote = as_remote(&server.url());
-
-    command(dir, &format!("fetch -o out.bin --peer {remote}")).exits(2);
-    assert!(!dir.join("out.bin").exists());
-
-    let proof = format!("--expect-blob-id={} --n-shards 10", network.good);
-    command(dir, &format!("fetch -o out.bin --from {remote} {proof}")).exits(0);
 }

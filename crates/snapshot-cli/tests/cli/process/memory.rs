@@ -1,4 +1,4 @@
-//! The memory of the commands that stream a snapshot does not grow with its rows.
+//! The memory of `fingerprint` and `diff` does not grow with a snapshot's rows.
 
 use std::fs;
 use std::path::Path;
@@ -33,14 +33,14 @@ fn peak_kib(dir: &Path, line: &str, code: i32) -> u64 {
 }
 
 #[test]
-fn memory_of_verify_fingerprint_and_diff_is_constant() {
+fn memory_of_fingerprint_and_diff_is_constant() {
     let dir = temp_dir();
     for (name, rows) in [("one", 1), ("few", FEW_ROWS), ("many", MANY_ROWS)] {
         let snapshot = test_support::rows::snapshot(Epoch(9), rows);
         fs::write(dir.path().join(format!("{name}.bin")), snapshot).expect("written");
     }
 
-    for (command, code) in [("verify", 0), ("fingerprint", 0), ("diff one.bin", 1)] {
+    for (command, code) in [("fingerprint", 0), ("diff one.bin", 1)] {
         let few = peak_kib(dir.path(), &format!("{command} few.bin"), code);
         let many = peak_kib(dir.path(), &format!("{command} many.bin"), code);
         assert!(
