@@ -73,6 +73,7 @@ pub(crate) struct Edit {
     /// The first log with rows of the column family that are in no table file.
     pub(crate) log_number: Option<u64>,
     pub(crate) min_log_number: Option<u64>,
+    pub(crate) next_file_number: Option<u64>,
     /// The numbers of the table files that were deleted, and added.
     pub(crate) deleted: Vec<u64>,
     pub(crate) added: Vec<(u64, LiveFile)>,
@@ -142,7 +143,8 @@ impl Edit {
             tag::LOG_NUMBER => self.log_number = Some(fields.u64()?),
             tag::MIN_LOG_NUMBER_TO_KEEP => self.min_log_number = Some(fields.u64()?),
             tag::LAST_SEQUENCE => self.last_in_tables = Some(fields.u64()?),
-            tag::NEXT_FILE_NUMBER | tag::PREV_LOG_NUMBER => {
+            tag::NEXT_FILE_NUMBER => self.next_file_number = Some(fields.u64()?),
+            tag::PREV_LOG_NUMBER => {
                 fields.u64()?;
             }
             tag::BLOB_FILE_ADDITION | tag::OLD_BLOB_FILE_ADDITION => {

@@ -1,14 +1,10 @@
-//! What can be wrong with a log file, where, and what the operator can do about it.
+//! What can be wrong with a log file, and where. The remedy is left to the caller, who knows
+//! whether the database is a copy.
 //!
 //! Only types and their messages live here; the rules that produce them are in the sibling modules.
 
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// The advice for a faulty copy of a database. A copy over an earlier one keeps the files of both,
-/// which can look like any kind of corruption.
-#[doc(hidden)]
-pub const COPY_AGAIN: &str = "copy the database again into an empty directory";
 
 /// The two kinds of files that RocksDB writes in its log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,16 +13,6 @@ pub enum LogKind {
     Wal,
     /// `MANIFEST-NNNNNN`: the list of table files.
     Manifest,
-}
-
-impl LogKind {
-    /// Completes [`COPY_AGAIN`] for a damaged file of this kind.
-    const fn advice(self) -> &'static str {
-        match self {
-            Self::Wal => ", with all its .log files",
-            Self::Manifest => ": it cannot be read without a valid manifest",
-        }
-    }
 }
 
 /// Why the log files of a database were refused. Offsets are in bytes from the start of a file.
@@ -41,7 +27,7 @@ pub enum WalError {
     Io { path: PathBuf, source: io::Error },
 
     /// The bytes of a log file are not what RocksDB wrote, from the record at `offset` on.
-    #[error("{path} is corrupt at byte {offset}: {fault}; {COPY_AGAIN}{}", kind.advice())]
+    #[error("{path} is corrupt at byte {offset}: {fault}")]
     Damaged {
         path: PathBuf,
         kind: LogKind,
@@ -51,10 +37,7 @@ pub enum WalError {
 
     /// Everything before the last record of the last log is intact: a writer was killed there, or
     /// the copy was cut.
-    #[error(
-        "{path} ends within its last record, which starts at byte {offset}: {fault}; \
-         {COPY_AGAIN}, with all its .log files"
-    )]
+    #[error("{path} ends within its last record, which starts at byte {offset}: {fault}")]
     TornTail {
         path: PathBuf,
         offset: u64,
@@ -64,8 +47,7 @@ pub enum WalError {
     /// The file `witness` shows that the database was opened for writing: no checkpoint has it.
     #[error(
         "{dir} has no .log file, although the file {witness} shows that a node has written to it: \
-         its last writes are missing; {COPY_AGAIN}, with all its .log files, also those in its \
-         wal_dir if the node has one"
+         its last writes are missing"
     )]
     NoLog { dir: PathBuf, witness: &'static str },
 
@@ -73,14 +55,13 @@ pub enum WalError {
     /// `LOG`.
     #[error(
         "according to {manifest}, {path} or a later .log file is missing or was emptied: writes \
-         are missing; {COPY_AGAIN}, with all its .log files, also those in its wal_dir if the node \
-         has one"
+         are missing"
     )]
     MissingLog { path: PathBuf, manifest: PathBuf },
 
     #[error(
         "{path} has {got} bytes, but had {expected} when {manifest} was written: writes are \
-         missing; {COPY_AGAIN}, with all its .log files"
+         missing"
     )]
     ShortLog {
         path: PathBuf,
@@ -93,7 +74,7 @@ pub enum WalError {
     /// file.
     #[error(
         "writes are missing: {path} continues at byte {offset} with sequence number {got}, but the \
-         next sequence number after {previous} is {expected}; {COPY_AGAIN}, with all its .log files"
+         next sequence number after {previous} is {expected}"
     )]
     SequenceGap {
         path: PathBuf,
@@ -108,7 +89,7 @@ pub enum WalError {
     #[error(
         "{path} repeats writes: its batch at byte {offset} has sequence number {got}, but \
          {previous} already reaches {expected}; its .log files are from different databases or \
-         points in time, so {COPY_AGAIN}"
+         points in time"
     )]
     SequenceOverlap {
         path: PathBuf,
@@ -124,9 +105,7 @@ pub enum WalError {
     )]
     FileName { path: PathBuf, expected: String },
 
-    #[error(
-        "{path} must hold `MANIFEST-` and a file number on one line, got {got:?}; {COPY_AGAIN}"
-    )]
+    #[error("{path} must hold `MANIFEST-` and a file number on one line, got {got:?}")]
     Current { path: PathBuf, got: String },
 
     #[error(
@@ -135,8 +114,61 @@ pub enum WalError {
     )]
     UnknownField { path: PathBuf, tag: u32 },
 
-    #[error("{path} holds no record, so it lists no SST files; {COPY_AGAIN}")]
+    #[error("{path} holds no record, so it lists no SST files")]
     EmptyManifest { path: PathBuf },
+}
+
+/// The part of a database that a [`WalError`] shows to be damaged.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DamagedPart {
+    /// `CURRENT` does not lead to a manifest.
+    Current,
+    Manifest,
+    Wal,
+}
+
+impl WalError {
+    /// The database's directory, and its damaged part. `None` if the error shows no damage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn damaged_part(&self) -> Option<(&Path, DamagedPart)> {
+        let (file, part) = match self {
+            Self::NoLog { dir, .. } => return Some((dir, DamagedPart::Wal)),
+            Self::Damaged {
+                path,
+                kind: LogKind::Wal,
+                ..
+            }
+            | Self::TornTail { path, .. }
+            | Self::MissingLog { path, .. }
+            | Self::ShortLog { path, .. }
+            | Self::SequenceGap { path, .. }
+            | Self::SequenceOverlap { path, .. } => (path, DamagedPart::Wal),
+
+            // A newer RocksDB may have written this manifest.
+            Self::UnknownField { .. }
+            | Self::Damaged {
+                fault: Fault::UnknownType { .. },
+                ..
+            } => return None,
+            Self::Damaged { path, .. } | Self::EmptyManifest { path } => {
+                (path, DamagedPart::Manifest)
+            }
+
+            Self::Current { path, .. } => (path, DamagedPart::Current),
+            Self::Io { path, source } => {
+                let name = path.file_name()?.to_str()?;
+                let leads_to_manifest = name == "CURRENT" || name.starts_with("MANIFEST-");
+                if source.kind() != io::ErrorKind::NotFound || !leads_to_manifest {
+                    return None;
+                }
+                (path, DamagedPart::Current)
+            }
+            Self::FileName { .. } => return None,
+        };
+        Some((file.parent()?, part))
+    }
 }
 
 /// That `path` cannot be read.

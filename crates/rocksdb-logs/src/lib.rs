@@ -60,8 +60,6 @@ mod rewrite;
 mod wal;
 
 pub use crate::edit::LiveFile;
-#[doc(hidden)]
-pub use crate::error::COPY_AGAIN;
 pub use crate::error::{Fault, LogKind, WalError};
 pub use crate::files::{is_checkpoint, opened_for_writing};
 pub use crate::logs::{WalSummary, WalVerifier, is_killed_write};
@@ -75,6 +73,7 @@ pub use crate::wal::{cut_torn_tail, require_logs, verify_wals};
 #[doc(hidden)]
 pub use crate::{
     batch::Keep,
+    error::DamagedPart,
     extract::Extract,
     files::{has_only_failed_starts, reported_logs},
     held::HeldFiles,

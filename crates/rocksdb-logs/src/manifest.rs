@@ -37,6 +37,7 @@ pub struct Manifest {
     pub min_log_number: u64,
     /// The logs that must be there and their synced sizes, if the database keeps track of them.
     pub tracked_logs: BTreeMap<u64, Option<u64>>,
+    has_next_file_number: bool,
     /// The first logs that column families needed before their last flush.
     former_logs: BTreeSet<u64>,
     /// The largest sequence number that a flush wrote into a table file. The logs had it before.
@@ -99,6 +100,14 @@ impl Manifest {
         numbers.max().unwrap_or(0)
     }
 
+    /// Whether the manifest ends within the list of files with which it starts. RocksDB writes the
+    /// next file number after that list, and requires it (`VersionEditHandler`).
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_truncated(&self) -> bool {
+        !self.has_next_file_number
+    }
+
     /// The first log that RocksDB replays (`DBImpl::RecoverLogFiles`).
     pub(crate) fn first_log(&self) -> u64 {
         let numbers = self.families.values().map(|family| family.log_number);
@@ -136,6 +145,7 @@ impl Manifest {
     }
 
     fn apply(&mut self, edit: Edit, offset: u64) {
+        self.has_next_file_number |= edit.next_file_number.is_some();
         self.min_log_number = self.min_log_number.max(edit.min_log_number.unwrap_or(0));
         for (number, synced) in edit.added_logs {
             let known = self.tracked_logs.entry(number).or_default();

@@ -65,8 +65,7 @@ fn a_log_missing_between_two_others_is_a_gap() {
         error.to_string(),
         format!(
             "writes are missing: {} continues at byte 0 with sequence number 11, but the next \
-             sequence number after {} is 5; copy the database again into an empty directory, with \
-             all its .log files",
+             sequence number after {} is 5",
             path("000100.log"),
             path("000004.log")
         )

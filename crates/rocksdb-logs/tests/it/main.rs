@@ -175,8 +175,7 @@ fn a_zeroed_block_of_a_real_log_is_rejected() {
     assert_eq!(
         error.to_string(),
         format!(
-            "{} is corrupt at byte 0: zeroes instead of a record; copy the database again \
-             into an empty directory, with all its .log files",
+            "{} is corrupt at byte 0: zeroes instead of a record",
             path.display()
         )
     );

@@ -47,7 +47,7 @@ pub(crate) fn cited(command: &str) -> String {
 
 /// Says where each value comes from that is left to fill in; `None` if `command` is complete.
 pub(crate) fn blanks_in(command: &str) -> Option<String> {
-    const BLANKS: [(&str, &str); 6] = [
+    const BLANKS: [(&str, &str); 7] = [
         (
             "URL",
             "the URL that you gave to that option, which may contain a secret",
@@ -57,6 +57,7 @@ pub(crate) fn blanks_in(command: &str) -> Option<String> {
             "MIRROR",
             "the URL of a Walrus aggregator, or of another operator's store",
         ),
+        ("CONFIG", "the node's configuration file"),
         ("DIR", "the storage_path in the node's configuration"),
         ("LIST", "the list's file"),
         ("DIGEST", "its digest, as another operator confirms it"),

@@ -9,75 +9,32 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{io, iter};
 
-use node_tables::merge::MergeError;
-use node_tables::{ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
 use rustix::io::Errno;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::filesystem::parent;
 use snapshot_file::lock::LockError;
-use snapshot_format::{EntryError, ValueError};
 use snapshot_store::check::CheckError;
 use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
-use snapshot_store::wal::{Fault, LogKind, WalError};
+use snapshot_store::wal::WalError;
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 
+use super::damage::{advice_for_reader, advice_for_restore, advice_on_rows};
 use super::{CliError, Exit, FailureKind};
+use crate::advice::command_line::as_this_user;
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{
     Advice, OTHER_BLOBS, advice_on_access, advice_on_mode, advice_on_mounting,
     advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
 };
 use crate::advice::mount;
-use crate::advice::procedure::{Evidence, Procedure};
+use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::has_database;
 use crate::advice::verbatim::suggested;
-
-/// The advice for a corrupt blob info table.
-const REPAIR: &str = "if this is a copy, copy it again into an empty directory; in a node's own \
-    database, `blob-snapshot bootstrap --replace-tables` repairs this table and keeps the slivers \
-    (docs/recovery.md, \"Wrong tables\")";
-
-/// The repair, if the cause of `error` is a missing file, a corrupt file or a corrupt row of a
-/// table that a repair replaces.
-pub(crate) fn advice_on_corruption(error: &(dyn Error + 'static)) -> Option<&'static str> {
-    let is_corruption = if let Some(error) = error.downcast_ref() {
-        is_in_replaced_table(error)
-    } else if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
-        return advice_on_corruption(&failure.cause);
-    } else if let Some(error) = error.downcast_ref::<ValueError>() {
-        // An unknown variant calls for a newer program, and not for a repair.
-        !matches!(error, ValueError::UnknownVariant { .. })
-    } else {
-        matches!(error.downcast_ref(), Some(ScanError::RocksDb { .. }))
-            || matches!(error.downcast_ref(), Some(EntryError::KeyLength { .. }))
-            || matches!(error.downcast_ref(), Some(MergeError::Apply { .. }))
-    };
-
-    if is_corruption {
-        return Some(REPAIR);
-    }
-    advice_on_corruption(error.source()?)
-}
-
-fn is_in_replaced_table(error: &OpenError) -> bool {
-    match error {
-        OpenError::MissingFile { family, .. }
-        | OpenError::WrongSize { family, .. }
-        | OpenError::CutTable { family, .. } => {
-            ColumnFamily::from_name(family).is_some()
-                || [NODE_STATUS_FAMILY, GARBAGE_COLLECTOR_FAMILY].contains(&family.as_str())
-        }
-        // Commands open no sliver's column family, and the manifest and the logs were checked
-        // before.
-        OpenError::RocksDb { .. } => error.is_verdict(),
-        _ => false,
-    }
-}
 
 impl CliError {
     /// The error of a database that was opened, but cannot be read.
     fn reading_tables(error: impl Error + Send + Sync + 'static) -> Self {
-        let advice = advice_on_corruption(&error).unwrap_or_default();
+        let advice = advice_on_rows(&error);
         Self::new(FailureKind::Database, error).advise(advice)
     }
 }
@@ -90,8 +47,7 @@ impl From<ScanError> for CliError {
 
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
-        let repair = advice_on_corruption(&error).unwrap_or_default();
-        let advice = advice_on_opening(&error).and(repair);
+        let advice = advice_on_opening(&error).and(advice_for_reader(&error));
         let wrong = match &error {
             OpenError::Unreadable { path, source }
                 if source.kind() == io::ErrorKind::NotADirectory =>
@@ -156,7 +112,9 @@ impl From<RestoreError> for CliError {
         let wrong = wrong_kind_in(&error);
         let has_changed_database = matches!(
             error,
-            RestoreError::NotDurable { .. } | RestoreError::WalTruncated { .. }
+            RestoreError::NotDurable { .. }
+                | RestoreError::WalTruncated { .. }
+                | RestoreError::WalNotTruncated { .. }
         );
         let error = Self {
             has_changed_database,
@@ -251,19 +209,24 @@ fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
 
 fn advice_on_restoring(error: &RestoreError) -> Advice {
     match error {
-        RestoreError::Refused { findings } => findings
-            .iter()
-            // The advice to try a repair would contradict the procedure for an unusable file.
-            .filter(|finding| !is_about_existence(finding) || unusable_file(error).is_none())
-            .map(advice_on_finding)
-            .fold(Advice::default(), Advice::and)
-            .and(procedure_after(error)),
-        RestoreError::Open(cause) => advice_on_replacing(cause).and(procedure_after(error)),
+        RestoreError::Refused { findings } => {
+            let on_damage = advice_for_restore(error);
+            findings
+                .iter()
+                // The advice to try a repair would contradict the procedure for the damage.
+                .filter(|finding| !is_about_existence(finding) || on_damage.is_none())
+                .map(advice_on_finding)
+                .fold(Advice::default(), Advice::and)
+                .and(on_damage.unwrap_or_default())
+        }
+        RestoreError::Open(cause) => {
+            advice_on_opening(cause).and(advice_for_restore(error).unwrap_or_default())
+        }
         RestoreError::Snapshot(error) => advice_on_verifying(error).into(),
         RestoreError::Publish(error) => advice_on_publishing(error),
-        RestoreError::NotDurable { source, .. } | RestoreError::WalTruncated { source, .. } => {
-            advice_on_restoring(source)
-        }
+        RestoreError::NotDurable { source, .. }
+        | RestoreError::WalTruncated { source, .. }
+        | RestoreError::WalNotTruncated { source, .. } => advice_on_restoring(source),
         RestoreError::Io { path, source, .. } => advice_on_errno(path, &**source).into(),
         _ => Advice::default(),
     }
@@ -361,102 +324,14 @@ fn advice_on_finding(finding: &Finding) -> Advice {
         ),
         Finding::Cursor(CursorError::NoIndex) => on_cursor("add --next-event-index"),
         Finding::Cursor(CursorError::NoEvent) => on_cursor("add --event-tx-digest and --event-seq"),
-        Finding::Database(error) => advice_on_replacing(error),
+        Finding::Database(error) => advice_on_opening(error),
         Finding::OtherBlobs { .. } => OTHER_BLOBS.into(),
         _ => Advice::default(),
     }
 }
 
-/// The advice for a database that a restore cannot open: the usual advice, and then how to proceed
-/// with the restore.
-fn advice_on_replacing(error: &OpenError) -> Advice {
-    let further = match error {
-        OpenError::MissingFile { file, .. } | OpenError::WrongSize { file, .. }
-            if is_blob_file(file) =>
-        {
-            "if there is no other copy, only the slivers in that file are lost: the node can still \
-             start on this database"
-        }
-        // The node would go on without the log, and its last writes would be lost.
-        OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) => {
-            "first look for the log in a `wal_dir` or a backup, because it has the last writes"
-        }
-        OpenError::Log(error) if is_about_logs(error) => {
-            "or start the node once and stop it, so that it recovers its log as far as it can, and \
-             run this again"
-        }
-        _ => "",
-    };
-    advice_on_opening(error).and(further)
-}
-
-/// The procedure for a database whose files have failed the checks of a restore with `error`.
-fn procedure_after(error: &RestoreError) -> Advice {
-    match unusable_file(error) {
-        Some((file, evidence)) => Procedure::choose(parent(file), evidence).to_string().into(),
-        None => Advice::default(),
-    }
-}
-
-/// What the failed checks of a restore show about its database.
-pub(crate) fn evidence_in(error: &RestoreError) -> Evidence {
-    unusable_file(error).map_or(Evidence::Inconclusive, |(_, evidence)| evidence)
-}
-
-/// The first file in `error` that a repair needs, and cannot use with any option.
-fn unusable_file(error: &RestoreError) -> Option<(&PathBuf, Evidence)> {
-    let findings = match error {
-        RestoreError::Refused { findings } => findings,
-        RestoreError::Open(error) => return unopenable_file(error),
-        _ => return None,
-    };
-    findings.iter().find_map(|finding| match finding {
-        Finding::Database(error) => unopenable_file(error),
-        Finding::Path { path, what } => match what {
-            Obstacle::NoCurrent => Some((path, Evidence::NoManifestNamed)),
-            Obstacle::AheadOfLog => Some((path, Evidence::BeyondRepair)),
-            _ => None,
-        },
-        _ => None,
-    })
-}
-
-fn unopenable_file(error: &OpenError) -> Option<(&PathBuf, Evidence)> {
-    match error {
-        OpenError::MissingFile { file, .. }
-        | OpenError::WrongSize { file, .. }
-        | OpenError::CutTable { file, .. }
-            if !is_blob_file(file) && !is_in_replaced_table(error) =>
-        {
-            Some((file, Evidence::BeyondRepair))
-        }
-        OpenError::Log(WalError::Current { path, .. }) => Some((path, Evidence::NoManifestNamed)),
-        // A log, which has an extension, holds only the last writes. A file without one is the
-        // manifest, or `CURRENT`.
-        OpenError::Log(error @ WalError::Io { path, .. })
-            if is_missing(error) && path.extension().is_none() =>
-        {
-            Some((path, Evidence::NoManifestNamed))
-        }
-        // A newer RocksDB may have written a record of an unknown type.
-        OpenError::Log(WalError::Damaged {
-            path,
-            kind: LogKind::Manifest,
-            fault,
-            ..
-        }) if !matches!(fault, Fault::UnknownType { .. }) => Some((path, Evidence::BeyondRepair)),
-        _ => None,
-    }
-}
-
-/// RocksDB opens a blob file only when one of its values is read, so a node starts without it.
-fn is_blob_file(file: &Path) -> bool {
-    file.extension()
-        .is_some_and(|extension| extension == "blob")
-}
-
+/// The advice that does not follow from a diagnosis of damage.
 fn advice_on_opening(error: &OpenError) -> Advice {
-    let on_wal = |text| Advice::with("wal-recovery", text);
     match error {
         // The database is busy, or a restore has not finished.
         OpenError::InUse { .. } => Advice::with(
@@ -467,7 +342,8 @@ fn advice_on_opening(error: &OpenError) -> Advice {
         OpenError::Unfinished { path, .. } => Advice::from(format!(
             "finish it with {}",
             suggested(&format!(
-                "blob-snapshot restore SNAPSHOT --db {} --replace-tables",
+                "{} restore SNAPSHOT --db {} --replace-tables",
+                as_this_user(),
                 quoted_path(path)
             ))
         )),
@@ -488,22 +364,6 @@ fn advice_on_opening(error: &OpenError) -> Advice {
         }
         OpenError::Log(error) if is_missing(error) => MISSING.into(),
 
-        // `CURRENT` does not lead to the manifest.
-        OpenError::Log(WalError::Current { path, .. }) => rewrite_current(parent(path)),
-        OpenError::NotADatabase { path, found: None } => rewrite_current(path),
-
-        // The WAL is incomplete or corrupt.
-        OpenError::Log(WalError::TornTail { .. }) => {
-            on_wal("--wal-recovery tolerate-torn-tail drops that record, with a warning")
-        }
-        OpenError::Log(error) if is_about_logs(error) => on_wal(
-            "--wal-recovery point-in-time drops all writes from that point on, with a warning, if \
-             RocksDB can recover the rest",
-        ),
-        OpenError::AheadOfLogs { torn: true, .. } => {
-            on_wal("--wal-recovery tolerate-torn-tail drops only the incomplete last record")
-        }
-
         OpenError::RocksDb { path, source } => advice_on_errno(path, source).into(),
         _ => Advice::default(),
     }
@@ -514,32 +374,7 @@ fn is_missing(error: &WalError) -> bool {
     matches!(error, WalError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
-/// The advice is empty if `database` has no manifest to name.
-fn rewrite_current(database: &Path) -> Advice {
-    match Procedure::choose(database, Evidence::NoManifestNamed) {
-        rewrite @ Procedure::RewriteCurrent(_) => rewrite.to_string().into(),
-        _ => Advice::default(),
-    }
-}
-
-const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup, or \
-    where the database was copied from";
-
-const fn is_about_logs(error: &WalError) -> bool {
-    matches!(
-        error,
-        WalError::TornTail { .. }
-            | WalError::Damaged {
-                kind: LogKind::Wal,
-                ..
-            }
-            | WalError::SequenceGap { .. }
-            | WalError::SequenceOverlap { .. }
-            | WalError::NoLog { .. }
-            | WalError::MissingLog { .. }
-            | WalError::ShortLog { .. }
-    )
-}
+const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup";
 
 #[cfg(test)]
 mod tests {

@@ -4,22 +4,24 @@
 //! not know. Nothing here prints.
 
 #[cfg(feature = "database")]
+mod damage;
+#[cfg(feature = "database")]
 mod database;
 mod transport;
 
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
-use std::io;
 use std::path::Path;
+use std::{io, iter};
 
 use serde::Serialize;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;
-use snapshot_file::with_causes;
-use snapshot_file::{OutputError, ReadBackError, VerifyError};
+use snapshot_file::{OutputError, ReadBackError, ReadError, VerifyError};
+use snapshot_format::{DecodeError, FormatVersion, InvalidBlobsDecodeError};
 
 #[cfg(feature = "database")]
-pub(crate) use self::database::{advice_on_corruption, evidence_in};
+pub(crate) use self::damage::{advice_for_node, evidence_in};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
@@ -243,13 +245,31 @@ impl CliError {
 /// The decoders blame newer software for any unknown version or variant, and the golden vectors fix
 /// their messages. But a changed or inserted byte gives such a number too.
 fn advice_on_unknown_number(error: &(dyn Error + 'static)) -> Advice {
-    let message = with_causes(error);
-    if !message.contains("written by newer software") || message.contains("corrupt") {
+    let mut causes = iter::successors(Some(error), |&cause| cause.source());
+    if !causes.any(is_unknown_number) {
         return Advice::default();
     }
     "the file may also be corrupt, for example by a transfer in text mode: copy it again, and \
      compare its checksum with the original's"
         .into()
+}
+
+fn is_unknown_number(error: &(dyn Error + 'static)) -> bool {
+    if let Some(InvalidBlobsDecodeError::UnknownVersion { .. }) = error.downcast_ref() {
+        return true;
+    }
+
+    // `ReadError` is transparent, so its `DecodeError` is not among the sources.
+    let boxed = error.downcast_ref::<Box<ReadError>>().map(Box::as_ref);
+    let decoding = match error.downcast_ref().or(boxed) {
+        Some(ReadError::Decode(error)) => Some(error),
+        _ => error.downcast_ref(),
+    };
+    match decoding {
+        Some(DecodeError::UnknownVersion { got, .. }) => FormatVersion::from_number(*got).is_none(),
+        Some(error) => error.is_newer(),
+        None => false,
+    }
 }
 
 impl Display for CliError {

@@ -6,18 +6,17 @@
 
 use std::path::Path;
 
-use snapshot_store::restore::{self, Destination, RestoreError, RestoreOptions};
+use snapshot_store::restore::{self, Destination, Diagnosis, Opens, RestoreError, RestoreOptions};
 use snapshot_store::{OpenError, WalRecovery};
 
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
-use crate::advice::command_line::cited;
-use crate::advice::procedure::{Evidence, Procedure};
+use crate::advice::procedure::{Evidence, Procedure, remember_node};
 use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, FailureKind, Result, evidence_in};
 use crate::input::history::{
-    ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, describe_unknown_pool,
+    INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete, describe_unknown_pool,
 };
 use crate::input::{FilesCondition, NodeDatabase, check_files};
 use crate::interrupt::signal_behind;
@@ -29,9 +28,24 @@ enum Database {
     Resumable {
         next_event: u64,
     },
-    /// With the cause.
+    /// No node can resume from it, for this cause.
     Unusable(String),
+    /// It has failed a check, but RocksDB may open it. A start could make a loss permanent.
+    Suspect(String),
 }
+
+impl Database {
+    fn failing_with(error: &OpenError) -> Self {
+        let cause = one_line(error);
+        if Diagnosis::of(error).is_some_and(|diagnosis| diagnosis.opens() == Opens::No) {
+            return Self::Unusable(cause);
+        }
+        Self::Suspect(cause)
+    }
+}
+
+const UNUSABLE: &str = "a node cannot resume from it";
+const SUSPECT: &str = "it fails a check";
 
 /// Whether `db` has a database. The advice of an error begins with the command `again`.
 pub(crate) fn is_present(
@@ -48,14 +62,14 @@ pub(crate) fn is_present(
         return Err(RestoreError::from(finding).into());
     }
 
-    let unusable = |cause: String, evidence| {
-        let command = |options: &str| cited(&format!("{again} {options}"));
+    remember_node(db, again);
+    let refusal = |verdict: &str, cause: String, evidence| {
         CliError::new(FailureKind::Database, cause)
             .context(format_args!(
-                "{} has a database, but a node cannot resume from it",
+                "{} has a database, but {verdict}",
                 db.display()
             ))
-            .advise(Procedure::choose(db, evidence).advice(command))
+            .advise(Procedure::choose(db, evidence).to_string())
     };
 
     match examine(db, reporter)? {
@@ -63,7 +77,7 @@ pub(crate) fn is_present(
             let Some(cause) = check_running(db, reporter)? else {
                 return Ok(true);
             };
-            Err(unusable(cause, Evidence::Inconclusive))
+            Err(refusal(UNUSABLE, cause, Evidence::Inconclusive))
         }
         Database::Resumable { next_event } => {
             if !dry_run {
@@ -71,7 +85,8 @@ pub(crate) fn is_present(
             }
             Ok(true)
         }
-        Database::Unusable(cause) => Err(unusable(cause, check_repair(db, reporter))),
+        Database::Unusable(cause) => Err(refusal(UNUSABLE, cause, check_repair(db, reporter))),
+        Database::Suspect(cause) => Err(refusal(SUSPECT, cause, check_repair(db, reporter))),
     }
 }
 
@@ -81,7 +96,7 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         Err(error) => {
             return match error.cause() {
                 Some(RestoreError::Open(OpenError::InUse { .. })) => Ok(Database::InUse),
-                Some(RestoreError::Open(_)) => Ok(Database::Unusable(one_line(&error))),
+                Some(RestoreError::Open(cause)) => Ok(Database::failing_with(cause)),
                 _ => Err(error),
             };
         }
@@ -90,6 +105,9 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         return Err(CliError::new(FailureKind::Restore, files.text).context(db.display()));
     }
 
+    if let Some(damage) = &files.damage {
+        return Ok(Database::failing_with(damage));
+    }
     let Some(database) = files.complete else {
         return Ok(Database::Unusable(files.text));
     };
@@ -145,7 +163,8 @@ fn check_history(
 
     if is_incomplete {
         reporter.warn(format_args!(
-            "the node {INCOMPLETE_HISTORY}; {RISK_IF_INCOMPLETE}: {ADVICE_IF_INCOMPLETE}"
+            "the node {INCOMPLETE_HISTORY}; {RISK_IF_INCOMPLETE}: {}",
+            advice_if_incomplete()
         ));
     }
     None

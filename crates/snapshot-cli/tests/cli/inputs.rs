@@ -7,6 +7,8 @@ pub(crate) mod compressed;
 mod corrupt_databases;
 mod corrupt_files;
 #[cfg(feature = "database")]
+mod diagnosis;
+#[cfg(feature = "database")]
 mod incomplete_history;
 mod limits;
 #[cfg(feature = "database")]

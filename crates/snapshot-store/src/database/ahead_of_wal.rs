@@ -1,8 +1,9 @@
-//! Whether RocksDB would refuse a damaged WAL when a node starts.
+//! Finds the column families that have flushed since a damaged log.
 //!
 //! RocksDB drops all writes from a corrupt or incomplete record on, but fails if a column family
 //! has flushed since that log (`DBImpl::RecoverLogFiles`). It checks only the column families that
 //! it opens, and a node opens all of them. So a reader's success proves nothing about the node.
+//! RocksDB overlooks some damage, and a node then runs with writes missing.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +14,7 @@ use super::error::OpenError;
 /// The column families that have flushed since a damaged log. There are none if the WAL is intact.
 #[derive(Debug, Default)]
 pub(crate) struct AheadOfWal {
-    pub(crate) log: PathBuf,
+    log: PathBuf,
     pub(crate) families: Vec<String>,
 }
 
@@ -34,15 +35,11 @@ impl AheadOfWal {
 
     pub(crate) fn require_none(&self) -> Result<(), OpenError> {
         match self.families.first() {
-            Some(family) => Err(self.error_for(family)),
+            Some(family) => Err(OpenError::UnrecoverableWal {
+                log: self.log.clone(),
+                family: family.clone(),
+            }),
             None => Ok(()),
-        }
-    }
-
-    pub(crate) fn error_for(&self, family: &str) -> OpenError {
-        OpenError::UnrecoverableWal {
-            log: self.log.clone(),
-            family: family.to_owned(),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use crate::limits::LimitError;
 use crate::rocks::without_compression;
-use rocksdb_logs::{COPY_AGAIN, WalError};
+use rocksdb_logs::WalError;
 use snapshot_file::lock::LockError;
 use snapshot_format::Digest;
 
@@ -87,7 +87,7 @@ pub enum OpenError {
     Log(#[from] WalError),
     #[error(
         "{manifest} does not list {}: it was truncated, or these files are left over from another \
-         copy; take another checkpoint, or {COPY_AGAIN}",
+         copy; take another checkpoint, or unpack the original into an empty directory",
         listed(files)
     )]
     UnreferencedFiles {
@@ -125,8 +125,7 @@ pub enum OpenError {
         path_id: u32,
     },
     #[error(
-        "{file} is missing{}, and it holds rows of {family}: take another checkpoint, or \
-         {COPY_AGAIN}, with all its files",
+        "{file} is missing{}, and it holds rows of {family}",
         fs::read_link(file).map_or_else(
             |_| String::new(),
             |to| format!(" (it is a symlink to {})", to.display())
@@ -135,7 +134,7 @@ pub enum OpenError {
     MissingFile { file: PathBuf, family: String },
     #[error(
         "{file} has {got} bytes, but the manifest records {expected}: this file of {family} was \
-         truncated or replaced; take another checkpoint, or {COPY_AGAIN}"
+         truncated or replaced"
     )]
     WrongSize {
         file: PathBuf,
@@ -145,7 +144,7 @@ pub enum OpenError {
     },
     #[error(
         "{file} has no valid SST footer: the end of this file of {family} was lost, for example in \
-         a power failure; take another checkpoint, or {COPY_AGAIN}"
+         a power failure"
     )]
     CutTable { file: PathBuf, family: String },
     #[error(
@@ -178,8 +177,8 @@ pub enum OpenError {
     /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its
     /// last record is incomplete, nothing else is wrong, and dropping only it was not yet tried.
     #[error(
-        "{path} cannot be opened: its write-ahead log is corrupt, and tables hold rows from \
-         after the corruption; {COPY_AGAIN}, with all its .log files, or use a checkpoint"
+        "cannot read {path}: its write-ahead log is corrupt, and tables hold rows from \
+         after the corruption"
     )]
     AheadOfLogs {
         path: PathBuf,
@@ -212,11 +211,10 @@ pub enum OpenError {
     )]
     UnfinishedRepair { path: PathBuf, files: Vec<PathBuf> },
     /// As [`Self::AheadOfLogs`], but found in the manifest, for any column family.
-    #[error(
-        "{log} is corrupt or truncated, and {family} has flushed rows from after that point, so \
-         no node can open the database as it is"
-    )]
+    #[error("{log} is corrupt or truncated, and {family} has flushed rows from after that point")]
     UnrecoverableWal { log: PathBuf, family: String },
+    #[error("{manifest} is truncated: it ends within its list of the database's files")]
+    TruncatedManifest { manifest: PathBuf },
 }
 
 /// Why an options file cannot be read.
@@ -248,6 +246,7 @@ impl OpenError {
             | Self::UnreferencedFiles { .. }
             | Self::UnfinishedRepair { .. }
             | Self::UnrecoverableWal { .. }
+            | Self::TruncatedManifest { .. }
             | Self::MissingColumnFamily { .. }
             | Self::MissingFile { .. }
             | Self::CutTable { .. }
@@ -259,6 +258,17 @@ impl OpenError {
             Self::RocksDb { source, .. } => source.kind() == rocksdb::ErrorKind::Corruption,
             _ => false,
         }
+    }
+
+    /// RocksDB opens a blob file only when one of its values is read, so a node starts without it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_about_blob_file(&self) -> bool {
+        let (Self::MissingFile { file, .. } | Self::WrongSize { file, .. }) = self else {
+            return false;
+        };
+        file.extension()
+            .is_some_and(|extension| extension == "blob")
     }
 }
 

@@ -140,6 +140,8 @@ pub(crate) struct Examined {
     /// The writes that a node drops, if the damage is a corrupt or incomplete record.
     pub(crate) loss: Option<Loss>,
     pub(crate) ahead_of_wal: AheadOfWal,
+    /// Whether one column family may have flushed a write whose part in another one is lost.
+    pub(crate) may_have_partial_writes: bool,
     /// `None` if RocksDB has to replay the WAL itself.
     pub(crate) extract: Option<Extract>,
 }
@@ -167,7 +169,20 @@ pub(crate) fn examine(
 
     require_own_logs(path)?;
     let unreferenced = verify_manifest(path, is_live)?;
-    let examined = verify_logs(path, options.wal_recovery, wanted, progress, warnings)?;
+    let manifest = rocksdb_logs::read_manifest(path)?;
+    if manifest.is_truncated() {
+        let manifest = manifest.path;
+        return Err(OpenError::TruncatedManifest { manifest });
+    }
+
+    let examined = verify_logs(
+        path,
+        &manifest,
+        options.wal_recovery,
+        wanted,
+        progress,
+        warnings,
+    )?;
     warnings.extend(unreferenced);
     Ok(examined)
 }
@@ -213,15 +228,15 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
 /// Checks the write-ahead logs in one pass, which also extracts the `wanted` column families.
 fn verify_logs(
     path: &Path,
+    manifest: &Manifest,
     wal_recovery: WalRecovery,
     wanted: &[(&str, Keep)],
     progress: &Progress,
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<Examined, OpenError> {
-    let manifest = rocksdb_logs::read_manifest(path)?;
     let mut tolerate = |error| tolerate(path, error, wal_recovery, warnings);
     // A missing log, or one with an invalid name, is found before the long pass.
-    let listing_damage = match rocksdb_logs::require_logs(path, &manifest) {
+    let listing_damage = match rocksdb_logs::require_logs(path, manifest) {
         Ok(()) => None,
         Err(error) => Some(tolerate(error)?),
     };
@@ -235,13 +250,24 @@ fn verify_logs(
                 damage,
                 loss: None,
                 ahead_of_wal: AheadOfWal::default(),
+                may_have_partial_writes: true,
                 extract: None,
             });
         }
         (Err(error), _) => return Err(error.into()),
     };
 
-    let scan = scan_wal(&wal, &manifest, wanted, progress)?;
+    let scan = scan_wal(&wal, manifest, wanted, progress)?;
+    let has_gap = listing_damage.is_some()
+        || !matches!(
+            scan.verified,
+            Ok(_) | Err(WalError::Damaged { .. } | WalError::TornTail { .. })
+        );
+    let has_flushed_since_loss = scan
+        .loss
+        .as_ref()
+        .is_some_and(|loss| manifest.max_log_number() > loss.log);
+
     let damage = match (listing_damage, scan.verified) {
         (Some(damage), _) => damage,
         (None, Err(error)) => tolerate(error)?,
@@ -249,9 +275,10 @@ fn verify_logs(
         (None, Ok(_)) => Damage::NONE,
     };
     Ok(Examined {
-        bytes: wal.size(&manifest),
+        bytes: wal.size(manifest),
         damage,
-        ahead_of_wal: AheadOfWal::find(path, &manifest, scan.loss.as_ref()),
+        ahead_of_wal: AheadOfWal::find(path, manifest, scan.loss.as_ref()),
+        may_have_partial_writes: has_gap || has_flushed_since_loss,
         loss: scan.loss,
         extract: scan.extract,
     })

@@ -9,6 +9,7 @@ use std::path::Path;
 use node_tables::ColumnFamily;
 use rocksdb::{BlockBasedOptions, Env, Options};
 use rocksdb_logs::{Family, Manifest};
+use snapshot_file::lock::{self, LockState};
 
 use super::error::{OpenError, unreadable};
 use crate::rocks::Db;
@@ -21,6 +22,43 @@ pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
         require_family_files(path, family)?;
     }
     Ok(())
+}
+
+/// The first missing or truncated file of each column family. SST files come before blob files.
+pub(crate) fn damaged_files<'a>(
+    path: &'a Path,
+    manifest: &'a Manifest,
+) -> impl Iterator<Item = (&'a Family, OpenError)> {
+    manifest.families.values().filter_map(|family| {
+        let error = require_family_files(path, family).err()?;
+        error.is_verdict().then_some((family, error))
+    })
+}
+
+/// Finds a missing or truncated SST or blob file in the database of a stopped node. A running
+/// node's files are not checked, and a file that cannot be read does not count.
+#[doc(hidden)]
+#[must_use]
+pub fn find_damaged_file(path: &Path) -> Option<OpenError> {
+    find_damaged_file_in(path, &manifest_if_stopped(path)?)
+}
+
+/// `None` if a node is running, because the files in its manifest come and go.
+pub(crate) fn manifest_if_stopped(path: &Path) -> Option<Manifest> {
+    if let LockState::Held { .. } = lock::holder(path).ok()? {
+        return None;
+    }
+    rocksdb_logs::read_manifest(path).ok()
+}
+
+fn find_damaged_file_in(path: &Path, manifest: &Manifest) -> Option<OpenError> {
+    let errors = damaged_files(path, manifest).map(|(_, error)| error);
+    let gravest = errors.min_by_key(OpenError::is_about_blob_file)?;
+
+    // A node may have started, or hold a lock that this process cannot see. It deletes a file only
+    // after it has changed the manifest.
+    let is_unchanged = rocksdb_logs::read_manifest(path).is_ok_and(|now| now == *manifest);
+    is_unchanged.then_some(gravest)
 }
 
 /// As [`require_all_files`], for the column families that are opened. They must exist, too.
@@ -178,4 +216,26 @@ fn is_known(format: u32) -> bool {
         options.set_env(&memory);
         Db::open(&options, "/format").is_ok()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_file_is_not_one_that_a_compaction_has_just_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path();
+        let db = Db::open_default(path).unwrap();
+        for value in ["old", "new"] {
+            db.put("key", value).unwrap();
+            db.flush().unwrap();
+        }
+        let before = rocksdb_logs::read_manifest(path).unwrap();
+        db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        drop(db);
+
+        assert_eq!(damaged_files(path, &before).count(), 1);
+        assert!(find_damaged_file_in(path, &before).is_none());
+    }
 }

@@ -87,6 +87,11 @@ pub enum RestoreError {
     Publish(#[from] PublishError),
     #[error(transparent)]
     Check(#[from] CheckError),
+    #[error(
+        "{path} has the restored tables, but its corrupt WAL may not be truncated yet: run the \
+         same command again before you start the node"
+    )]
+    WalNotTruncated { path: PathBuf, source: Box<Self> },
 }
 
 impl From<Finding> for RestoreError {
@@ -218,8 +223,8 @@ obstacles! {
         command without a dry run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
     AheadOfLog: "is corrupt, and other column families have flushed rows from after the \
-        corruption, so no node can open the database: copy it again into an empty directory, with \
-        all its .log files",
+        corruption; a repair cannot truncate this WAL, because it is compressed or has unknown \
+        records: keep all files, and see docs/recovery.md, \"Damage outside the tables\"",
     Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear \
         the attribute (`chattr -i -a`)",
     Kept: "already exists, so the previous database cannot be kept there: move it aside",

@@ -1,7 +1,7 @@
 //! Cuts damaged write-ahead logs of a database whose tables are replaced.
 //!
 //! RocksDB recovers logs up to the damage only if no table is newer than that. The tables that a
-//! restore adds are newer, so the logs are cut at the damage first.
+//! restore adds are newer, so the logs are cut at the damage.
 //!
 //! A cut cannot be undone. So it comes after every check that can reject the restore, and from then
 //! on the restore ignores a cancellation, and each of its errors reports the cut.
@@ -11,25 +11,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rocksdb_logs::{Cut, Loss, Manifest};
+use rocksdb_logs::Cut;
 use snapshot_file::filesystem;
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::state;
+use super::error::{Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
-use crate::database::AheadOfWal;
 use crate::files::{if_exists, name_before_restore, numbered_files};
-
-/// The obstacle if a column family that stays has rows from after a corrupt record. No node opens
-/// such a database. An incomplete last record is no obstacle, because no write follows it.
-pub(super) fn find_obstacle(dir: &Path, manifest: &Manifest, loss: &Loss) -> Option<Finding> {
-    let ahead = AheadOfWal::find(dir, manifest, Some(loss));
-    let are_all_replaced = ahead.families.iter().all(|name| state::is_replaced(name));
-    if loss.is_torn_tail || are_all_replaced {
-        return None;
-    }
-    Some(Obstacle::AheadOfLog.at(&ahead.log))
-}
 
 /// Renames RocksDB's report `LOG`, as RocksDB does when a process opens the database. The report
 /// mentions logs that may be missing. Their loss is accepted now, and must not be reported again at
@@ -94,7 +81,7 @@ pub(super) fn keep_complete(
     Ok(links)
 }
 
-/// Cuts the logs of the locked database, durably. A node would drop the same writes.
+/// Cuts the logs of the locked database, durably.
 pub(super) fn cut(lock: &TargetLock, cuts: &[Cut]) -> Result<(), RestoreError> {
     let dir = lock.directory()?;
     // The last log is cut first, so that a node drops the same writes after an interruption.

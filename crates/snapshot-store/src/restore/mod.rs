@@ -60,6 +60,7 @@ mod added;
 mod aggregate;
 mod build;
 mod condition;
+mod diagnosis;
 mod error;
 mod install;
 mod legacy;
@@ -96,6 +97,8 @@ pub use self::aggregate::{AggregateSummary, BlobCounts};
 #[doc(hidden)]
 pub use self::condition::Inspection;
 pub use self::condition::{Condition, condition};
+#[doc(hidden)]
+pub use self::diagnosis::{Diagnosis, Opens, Remedy};
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
 pub use self::old_database::kept;
@@ -128,7 +131,8 @@ pub use self::verified::Verified;
 ///
 /// If the snapshot is damaged or not the expected one, if there is an obstacle, or if something
 /// cannot be written. The database then has its old rows, except after
-/// [`RestoreError::NotDurable`]. A second call finishes a restore that was interrupted.
+/// [`RestoreError::NotDurable`] and [`RestoreError::WalNotTruncated`]. A second call finishes a
+/// restore that was interrupted.
 pub fn restore(
     files: &[PathBuf],
     target: &Path,

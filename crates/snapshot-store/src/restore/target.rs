@@ -23,12 +23,12 @@ use snapshot_format::{InvalidBlob, Versioned};
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::options::{MAX_THREADS, RestoreOptions};
 use super::preflight::Preflight;
-use super::previous::Previous;
+use super::previous::{LostWrites, Previous};
 use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
 use super::state::{self, BYTEWISE, REVERSE};
 use super::target_lock::TargetLock;
-use super::{logs, old_database, staging};
+use super::{old_database, staging};
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning};
 use crate::files::{exists, if_exists};
@@ -49,6 +49,10 @@ pub(super) struct Target {
     loss: Option<Loss>,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
     has_corrupt_wal: bool,
+    /// The column families that have flushed since the log with the `loss`.
+    ahead_of_wal: Vec<String>,
+    /// Whether one column family may have flushed a write whose part in another one is lost.
+    may_have_partial_writes: bool,
     /// The unflushed writes of the column families that are read. It saves a pass over the WAL.
     extract: Option<Extract>,
 }
@@ -70,6 +74,8 @@ impl Target {
             shards: 0,
             loss: None,
             has_corrupt_wal: false,
+            ahead_of_wal: Vec::new(),
+            may_have_partial_writes: false,
             extract: None,
         };
         target.check_directory(preflight, progress)?;
@@ -78,8 +84,12 @@ impl Target {
         let has_database = preflight.action == Action::Replace;
         if has_database && preflight.findings.is_empty() {
             let warnings = &mut preflight.warnings;
-            let loss = target.loss.as_ref();
-            let previous = Previous::open(&target.path, &target.logs(), loss, warnings, progress);
+            let wal = LostWrites {
+                is_torn_tail: target.loss.as_ref().is_some_and(|loss| loss.is_torn_tail),
+                flushed_since: &target.ahead_of_wal,
+                may_be_partial: target.may_have_partial_writes,
+            };
+            let previous = Previous::open(&target.path, &target.logs(), &wal, warnings, progress);
             progress.check().map_err(cannot("read", &target.path))?;
             target.previous = preflight.note(previous);
         }
@@ -179,7 +189,7 @@ impl Target {
         let Some(previous) = self.restored_at(resume) else {
             return false;
         };
-        if !previous.has_marks(listed) || self.has_corrupt_wal {
+        if !previous.has_marks(listed) || self.has_corrupt_wal || self.is_ahead_of_wal() {
             return false;
         }
         self.open_restored()
@@ -209,6 +219,11 @@ impl Target {
             None if self.has_corrupt_wal => Some(&[]),
             None => None,
         }
+    }
+
+    /// Whether a column family has flushed since the first log that must be cut.
+    pub(super) const fn is_ahead_of_wal(&self) -> bool {
+        !self.ahead_of_wal.is_empty()
     }
 
     /// Whether the caller allows changes to the directory when the restore does `action`.
@@ -327,6 +342,8 @@ impl Target {
         preflight.wal_bytes = examined.bytes;
 
         self.loss = examined.loss;
+        self.ahead_of_wal = examined.ahead_of_wal.families;
+        self.may_have_partial_writes = examined.may_have_partial_writes;
         self.extract = examined.extract;
         self.has_corrupt_wal = warnings
             .iter()
@@ -350,12 +367,9 @@ impl Target {
             }
         }
 
-        let manifest = rocksdb_logs::read_manifest(path)?;
-        if let Some(loss) = &self.loss {
-            let finding = logs::find_obstacle(path, &manifest, loss);
-            preflight.findings.extend(finding);
-        }
+        preflight.findings.extend(self.find_wal_obstacle());
 
+        let manifest = rocksdb_logs::read_manifest(path)?;
         let names = manifest.families.values().map(|family| &family.name);
         let unknown: Vec<String> = names
             .filter(|name| !state::is_known(name))
@@ -393,6 +407,20 @@ impl Target {
         }
         preflight.note(database::require_known_format(path, newest_format));
         Ok(())
+    }
+
+    /// The obstacle if the rows that a cut of the WAL leaves cannot be read beforehand. Without an
+    /// extract, RocksDB refuses a column family that has flushed since a corrupt record.
+    fn find_wal_obstacle(&self) -> Option<Finding> {
+        let loss = self.loss.as_ref()?;
+        let are_all_replaced = self
+            .ahead_of_wal
+            .iter()
+            .all(|name| state::is_replaced(name));
+        if self.extract.is_some() || loss.is_torn_tail || are_all_replaced {
+            return None;
+        }
+        Some(Obstacle::AheadOfLog.at(&loss.cuts.first()?.path))
     }
 
     /// Checks that the old database can be kept, if the caller asks for that.

@@ -116,7 +116,8 @@ fn effect_of_unread(family: &str) -> &'static str {
          them, and the node's blobs are listed from the metadata column family instead"
     } else if family == "metadata" {
         "the node will not delete the data of some expired blobs, and may fail when it reads \
-         metadata, which a restore does not replace; if it fails, restore to a new directory"
+         metadata, which a restore does not replace; see docs/recovery.md, \"Damage outside the \
+         tables\""
     } else {
         "the restore replaces it"
     }

@@ -145,8 +145,8 @@ fn the_error_names_the_manifest_and_the_first_files() {
         error.to_string(),
         format!(
             "{} does not list 000036.sst, 000037.sst, 000038.sst and 3 more: it was truncated, \
-             or these files are left over from another copy; take another checkpoint, or copy the \
-             database again into an empty directory",
+             or these files are left over from another copy; take another checkpoint, or unpack \
+             the original into an empty directory",
             manifest.display()
         )
     );

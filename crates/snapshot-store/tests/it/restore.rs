@@ -10,6 +10,7 @@ mod fixtures;
 mod marks;
 mod model;
 mod newer_node;
+mod older_wal;
 mod others;
 mod real_node;
 mod refused;

@@ -20,6 +20,8 @@ use super::node_store::{Reconciled, StoredCopy, reconcile, withdraw_list};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::{Activity, report};
+use crate::advice::command_line::as_node_user;
+use crate::advice::procedure::remember_node;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{
     ChainArgs, Endpoint, InputPath, Installation, NodeDatabase, NodeNames, mismatch, with_store,
@@ -37,6 +39,8 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     }
     let installation = Installation::of_config(&ChainArgs::of_config(config), out)?;
     let db = &installation.db;
+    let options = installation.chain.as_options();
+    remember_node(db, &format!("{} bootstrap{options}", as_node_user()));
     for location in &args.to {
         if let Location::Directory(store) = location {
             // The store is both the path that the error names, and the directory that is checked.

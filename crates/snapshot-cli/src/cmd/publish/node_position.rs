@@ -13,7 +13,7 @@ use super::plan::{Holdings, SnapshotFile, Writer};
 use crate::advice::hint::quoted_path;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY};
+use crate::input::history::{INCOMPLETE_HISTORY, advice_if_incomplete};
 use crate::input::{Boundary, Position, advice_if_behind, artifacts, with_store};
 use crate::output::{Escaped, Output};
 
@@ -33,7 +33,8 @@ pub(super) fn require_caught_up(
     // A node with incomplete history skips events, so its cursor passes the checks below.
     if position.has_incomplete_history {
         out.warn_once(format!(
-            "the node {INCOMPLETE_HISTORY}; {ADVICE_IF_INCOMPLETE}"
+            "the node {INCOMPLETE_HISTORY}; {}",
+            advice_if_incomplete()
         ));
     }
 

@@ -19,9 +19,11 @@ use super::facts::{Claimant, Facts, Rows, SnapshotId};
 use super::lookups::{Delivery, ListCache, Lookups};
 use super::node::Node;
 use super::other::{FailedDownload, Other, is_fault_of_mirrors};
+use super::repair::bootstrap_command;
 use super::sources::Sources;
 use super::verdict::compare_with_network;
 use super::{last_ballots, marks, position, recall};
+use crate::advice::procedure::remember_node;
 use crate::error::{CliError, FailureKind, Result, is_newer_snapshot};
 use crate::interrupt::cancellable_progress;
 use crate::output::{Output, one_line};
@@ -55,6 +57,8 @@ pub(super) struct Check<'a> {
 impl<'a> Check<'a> {
     /// Asks the sources and lists the node's snapshots, without comparing them.
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
+        remember_node(&args.installation.db, &bootstrap_command(args, ""));
+
         let mut facts = Facts {
             given_shards: args.n_shards,
             ..Facts::default()

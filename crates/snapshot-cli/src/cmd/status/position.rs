@@ -16,7 +16,7 @@ use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::history::{ADVICE_IF_INCOMPLETE, INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE};
+use crate::input::history::{INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete};
 use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
 use crate::interrupt::signal_behind;
 use crate::output::{Output, one_line};
@@ -41,6 +41,11 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return Ok(DatabaseState::Unreadable);
     }
 
+    // A file can be lost at any time, so no earlier result replaces this check.
+    if let Err(error) = NodeDatabase::require_files(&node.db, out) {
+        return Ok(unreadable(&error, out));
+    }
+
     // A database only moves forward during one run of the node, so its WAL need not be read again.
     let path = node.db.canonicalize().ok();
     let kept = node.kept.get_mut(&boundary.epoch);
@@ -54,14 +59,7 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     let database = match node.database.open(&node.db, out) {
         Ok(database) => database,
         Err(error) if signal_behind(&error).is_some() => return Err(error),
-        Err(error) => {
-            let problem = format!(
-                "only the node's snapshot is judged, because its database cannot be read: {}",
-                one_line(&error)
-            );
-            out.warn_with_hint(&problem, &error);
-            return Ok(DatabaseState::Unreadable);
-        }
+        Err(error) => return Ok(unreadable(&error, out)),
     };
     // A node with incomplete history skips events, so its cursor can be past any snapshot.
     if let Some(state) = check_history(database, out) {
@@ -94,6 +92,15 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     )))
 }
 
+fn unreadable(error: &CliError, out: &mut Output) -> DatabaseState {
+    let problem = format!(
+        "only the node's snapshot is judged, because its database cannot be read: {}",
+        one_line(error)
+    );
+    out.warn_with_hint(&problem, error);
+    DatabaseState::Unreadable
+}
+
 /// A node without a snapshot is behind in any case, but its database may record why.
 fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
     if args.as_watch {
@@ -110,14 +117,16 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
 fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseState> {
     if database.position.has_incomplete_history {
         out.warn(format_args!(
-            "the node lacks earlier events, so {RISK_IF_INCOMPLETE}: {ADVICE_IF_INCOMPLETE}"
+            "the node lacks earlier events, so {RISK_IF_INCOMPLETE}: {}",
+            advice_if_incomplete()
         ));
         return Some(DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}")));
     }
 
     let cause = database.unknown_pool()?;
     out.warn(format_args!(
-        "the node lacks the event that created a storage pool: {ADVICE_IF_INCOMPLETE}"
+        "the node lacks the event that created a storage pool: {}",
+        advice_if_incomplete()
     ));
     Some(DatabaseState::Behind(cause))
 }

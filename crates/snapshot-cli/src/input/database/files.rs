@@ -9,9 +9,7 @@ use snapshot_store::restore::{Condition, Inspection, RestoreError, unfinished_wi
 use snapshot_store::{OpenError, OpenWarning};
 
 use crate::advice::file_kind::{FileKind, WrongKind};
-use crate::advice::procedure::Procedure;
-use crate::advice::storage_dir::Contents;
-use crate::error::{Result, advice_on_corruption};
+use crate::error::{CliError, Result};
 use crate::output::{Meter, one_line};
 
 /// The state of a database's files, as `--json` names it.
@@ -31,8 +29,8 @@ pub(crate) struct FilesCheck {
     /// The condition for people: `problem`, if there is one.
     pub(crate) text: String,
     pub(crate) problem: Option<String>,
-    /// The advice, if a repair may solve the `problem`.
-    pub(crate) repair: Option<String>,
+    /// The error behind the `problem` of a damaged database.
+    pub(crate) damage: Option<OpenError>,
     pub(crate) warnings: Vec<OpenWarning>,
     /// `Some` if the database is complete.
     pub(crate) complete: Option<Inspection>,
@@ -43,20 +41,18 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
     let inspection = match meter.stages(|progress| Inspection::of(db, progress)) {
         Ok(inspection) => inspection,
         Err(RestoreError::Open(error)) if error.is_verdict() => {
-            let error: &OpenError = &error;
-            let repair = match error {
-                OpenError::NotADatabase { .. } if Contents::of(db) == Contents::WithoutCurrent => {
-                    Some(Procedure::of(db).to_string())
-                }
-                OpenError::UnrecoverableWal { .. } => Some(Procedure::of(db).to_string()),
-                _ => advice_on_corruption(error).map(str::to_owned),
-            };
+            let problem = Some(one_line(&error));
             return Ok(FilesCheck {
-                repair,
-                ..FilesCheck::new(FilesCondition::Damaged, "", Some(one_line(error)))
+                damage: Some(error),
+                ..FilesCheck::new(FilesCondition::Damaged, "", problem)
             });
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => {
+            // The files of a running node come and go, so no option lets this check run on them.
+            let mut error = CliError::from(error);
+            error.advice.omit("allow-live");
+            return Err(error);
+        }
     };
 
     Ok(match &inspection.condition {
@@ -111,7 +107,7 @@ impl FilesCheck {
             condition,
             text: problem.clone().unwrap_or_else(|| text.to_owned()),
             problem,
-            repair: None,
+            damage: None,
             warnings: Vec::new(),
             complete: None,
         }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use snapshot_file::position::Position;
 
+use crate::advice::procedure::bootstrap_with;
 use crate::error::CliError;
 
 /// Completes the sentence "the node ...".
@@ -15,8 +16,12 @@ pub(crate) const INCOMPLETE_HISTORY: &str =
 pub(crate) const RISK_IF_INCOMPLETE: &str =
     "it fails at every start once an event changes an older storage pool or one of its blobs";
 
-pub(crate) const ADVICE_IF_INCOMPLETE: &str = "replace its tables (docs/recovery.md, \
-    \"Incomplete history\") with `bootstrap --replace-tables`";
+pub(crate) fn advice_if_incomplete() -> String {
+    format!(
+        "stop the node, and replace its tables (docs/recovery.md, \"Incomplete history\") with {}",
+        bootstrap_with("--replace-tables")
+    )
+}
 
 /// Says why a node cannot run with this `row`. The row is evidence even after the node has caught
 /// up, when it no longer records its incomplete history.
@@ -53,7 +58,7 @@ pub(crate) fn explain_missing_row(error: CliError, path: &Path, position: &Posit
             "the node that uses {} {INCOMPLETE_HISTORY}; cannot merge the row {failure}",
             path.display()
         );
-        return CliError::new(error.kind, message).advise(ADVICE_IF_INCOMPLETE);
+        return CliError::new(error.kind, message).advise(advice_if_incomplete());
     }
     error
 }

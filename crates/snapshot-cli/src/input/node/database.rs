@@ -37,12 +37,11 @@ mod with_rocksdb {
     use snapshot_store::{OpenError, OpenWarning, Opener, WalRecovery};
 
     use super::NodeDatabase;
-    use crate::advice::procedure::Procedure;
-    use crate::error::{CliError, Result};
+    use crate::error::{CliError, FailureKind, Result, advice_for_node};
     use crate::input::database::opened::{TORN_TAIL_IS_IGNORED, open_running};
     use crate::input::history::describe_unknown_pool;
     use crate::interrupt::clean_up_on_signals;
-    use crate::output::{Escaped, Meter, OUTPUT_DISK, Output};
+    use crate::output::{Escaped, Meter, OUTPUT_DISK, Output, one_line};
 
     impl NodeDatabase {
         /// Reads the WAL as far as the node reads it after a crash, and prints the warnings.
@@ -61,7 +60,7 @@ mod with_rocksdb {
             if has_corrupt_record {
                 result = read(WalRecovery::PointInTime);
             }
-            let database = result.map_err(|error| with_procedure(error, db))?;
+            let database = result.map_err(with_diagnosis)?;
 
             let name = Escaped(db.display());
             for warning in database.opened.warnings() {
@@ -79,8 +78,8 @@ mod with_rocksdb {
             Ok(database)
         }
 
-        /// Opens the node's state, its storage pools and these `tables`. Fails if RocksDB would
-        /// refuse the node's logs.
+        /// Opens the node's state, its storage pools and these `tables`. Fails if a column family
+        /// has flushed since a damaged log.
         pub(crate) fn read(
             db: &Path,
             tables: &[ColumnFamily],
@@ -112,19 +111,32 @@ mod with_rocksdb {
             Ok(Self { position, opened })
         }
 
+        /// Fails if the node is stopped, and an SST file of any column family is missing or
+        /// truncated. A blob file causes only a warning, because the node starts without it.
+        pub(crate) fn require_files(db: &Path, out: &mut Output) -> Result<()> {
+            let Some(damage) = snapshot_store::find_damaged_file(db) else {
+                return Ok(());
+            };
+            let is_blob_file = damage.is_about_blob_file();
+            let error = with_diagnosis(CliError::new(FailureKind::Database, damage));
+            if !is_blob_file {
+                return Err(error);
+            }
+            out.warn_with_hint(&one_line(&error), &error);
+            Ok(())
+        }
+
         /// Describes the extension of an unknown storage pool, if the database has one.
         pub(crate) fn unknown_pool(&self) -> Option<String> {
             Some(describe_unknown_pool(&self.opened.unknown_pool()?))
         }
     }
 
-    /// Adds the way out if the WAL keeps the node from starting.
-    fn with_procedure(error: CliError, db: &Path) -> CliError {
-        match error.cause() {
-            Some(OpenError::AheadOfLogs { .. } | OpenError::UnrecoverableWal { .. }) => {
-                error.advise(Procedure::of(db).to_string())
-            }
-            _ => error,
+    /// If the database is damaged, says whether the node can start, and names the way out.
+    fn with_diagnosis(error: CliError) -> CliError {
+        match error.cause().and_then(advice_for_node) {
+            Some(advice) => error.advise(advice),
+            None => error,
         }
     }
 }
@@ -140,6 +152,10 @@ mod without_rocksdb {
     impl NodeDatabase {
         pub(crate) fn open(_: &Path, _: &mut Output) -> Result<Self> {
             Err(CliError::not_built(FailureKind::Database, "read databases"))
+        }
+
+        pub(crate) fn require_files(db: &Path, _: &mut Output) -> Result<()> {
+            Err(CliError::database_not_built(db))
         }
 
         pub(crate) const fn unknown_pool(&self) -> Option<String> {

@@ -134,11 +134,11 @@ fn rocksdb_refuses_wal(host: &Host) -> bool {
 fn procedure_for_a_wal_that_rocksdb_refuses_starts_with_the_dry_run() {
     let host = Host::new(2);
     let replaced = ColumnFamily::AggregateBlobInfo.name();
-    for (family, is_truncated, is_repairable) in [
-        ("metadata", false, false),
-        ("metadata", true, true),
-        (replaced, false, true),
-        (replaced, true, true),
+    for (family, is_truncated) in [
+        ("metadata", false),
+        ("metadata", true),
+        (replaced, false),
+        (replaced, true),
     ] {
         reset_node(&host);
         let log = host.path("db").join(flush_one_family(&host, family));
@@ -155,16 +155,14 @@ fn procedure_for_a_wal_that_rocksdb_refuses_starts_with_the_dry_run() {
         assert_advice(&host, &[STATUS], DRY_RUN);
 
         let repair = format!("{REPAIR} --wal-recovery point-in-time");
-        if is_repairable {
-            host.run(&repair).exits(0);
-            assert!(!rocksdb_refuses_wal(&host));
-            host.run(STATUS).exits(0);
-        } else {
-            assert_advice(&host, &[&repair, IF_ABSENT], LOST);
+        if family != replaced {
             // Its rows can still be read.
             host.run("digest db peer.bin --wal-recovery point-in-time")
                 .exits(0);
         }
+        host.run(&repair).exits(0);
+        assert!(!rocksdb_refuses_wal(&host));
+        host.run(STATUS).exits(0);
     }
 }
 

@@ -37,7 +37,7 @@ fn corrupt_table_is_reported_with_the_repair_that_keeps_the_slivers() {
         let dir = node_at("db");
         damage(&dir.path().join("db/000087.sst"));
         for line in ["check db", "create db --epoch 6"] {
-            command(dir.path(), line).refused(3, &["--replace-tables", "keeps the slivers"]);
+            command(dir.path(), line).refused(3, &["--replace-tables", "keeps its slivers"]);
         }
 
         command(dir.path(), "restore s.bin --db db --replace-tables").exits(0);
@@ -82,7 +82,7 @@ fn corrupt_table_gets_the_same_advice_from_every_command() {
         "invalid-blobs db --all --epoch 6 -o list",
     ] {
         let stderr = command(dir.path(), line).stderr;
-        assert!(stderr.contains("keeps the slivers"), "{line}: {stderr}");
+        assert!(stderr.contains("keeps its slivers"), "{line}: {stderr}");
     }
 }
 
@@ -332,8 +332,13 @@ fn unknown_variant_or_version_may_be_corruption() {
     other_version[7] = 0x41;
 
     for bytes in [in_text_mode, other_version] {
-        fs::write(dir.path().join("s.bin"), bytes).expect("written");
-        for line in ["verify s.bin", "inspect s.bin", "restore s.bin --db db"] {
+        // The words in a path do not change the advice.
+        fs::write(dir.path().join("corrupt.bin"), bytes).expect("written");
+        for line in [
+            "verify corrupt.bin",
+            "inspect corrupt.bin",
+            "restore corrupt.bin --db db",
+        ] {
             let stderr = command(dir.path(), line).stderr;
             assert!(
                 stderr.contains("newer software") && stderr.contains("may also be corrupt"),

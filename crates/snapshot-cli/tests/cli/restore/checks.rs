@@ -334,7 +334,7 @@ fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
     for (prepare, advice) in [
         (": > db/CURRENT", "a newline to CURRENT"),
         ("rm db/MANIFEST-*", "A lost database"),
-        ("rm db/*.sst", "A lost database"),
+        ("rm db/*.sst", "Damage outside the tables"),
     ] {
         (Site::new(&REPAIR).run(prepare, &line)).refused(3, &["cannot resume", advice]);
     }
@@ -360,7 +360,7 @@ fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
         fs::copy(fixture("sealed.bin"), site.path().join("sealed.bin")).expect("copied");
         let stderr = site
             .run(prepare, &line)
-            .refused(3, &["cannot resume"])
+            .refused(3, &["has a database, but"])
             .stderr;
         let (_, advice) = stderr.split_once("`blob-snapshot ").expect("a command");
         command(site.path(), advice.trim_end().trim_end_matches('`')).exits(0);

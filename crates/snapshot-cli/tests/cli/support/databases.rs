@@ -15,6 +15,11 @@ use crate::support::unpack;
 
 /// Makes an empty database with the column families of `families`.
 pub(crate) fn make_database(path: &Path, families: &[ColumnFamily]) -> Db {
+    try_database(path, families).expect("a database")
+}
+
+/// Opens all column families for writing as a node does, and creates those of `families`.
+pub(crate) fn try_database(path: &Path, families: &[ColumnFamily]) -> Result<Db, String> {
     let failures = MergeFailures::new();
     let mut options = Options::default();
     options.create_if_missing(true);
@@ -29,7 +34,7 @@ pub(crate) fn make_database(path: &Path, families: &[ColumnFamily]) -> Db {
     });
     let others = others.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
     let descriptors = descriptors.chain(others);
-    Db::open_cf_descriptors(&options, path, descriptors).expect("a database")
+    Ok(Db::open_cf_descriptors(&options, path, descriptors)?)
 }
 
 /// The column families of the three tables.

@@ -183,38 +183,6 @@ fn damage_before_flush(db: &Path, flushed: &str) {
 }
 
 #[test]
-fn logs_behind_a_damaged_one_are_dropped_unless_a_table_that_stays_is_newer() {
-    let dir = tempfile::tempdir().unwrap();
-    let file = snapshot(dir.path());
-    let recovering = RestoreOptions {
-        wal_recovery: WalRecovery::PointInTime,
-        ..options(true)
-    };
-    let db = dir.path().join("db");
-    damage_before_flush(&db, "shard-1/status");
-    restored(&file, &db, &recovering).unwrap();
-    let rows = all_rows(&db).remove(OTHER).unwrap();
-    let keys: Vec<_> = rows.into_iter().map(|(key, _)| key).collect();
-    assert_eq!(keys, [b"1 before the damage"]);
-
-    let newer = dir.path().join("newer");
-    damage_before_flush(&newer, "shard-1/secondary-slivers");
-    let before = contents(&newer);
-    let found = findings(&file, &newer, &recovering);
-    assert!(
-        matches!(
-            found[..],
-            [Finding::Path {
-                what: Obstacle::AheadOfLog,
-                ..
-            }]
-        ),
-        "{found:?}"
-    );
-    assert_eq!(contents(&newer), before);
-}
-
-#[test]
 fn logs_elsewhere_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");

@@ -1,0 +1,199 @@
+//! Turns the [`Diagnosis`] of a damaged database into advice.
+
+use std::error::Error;
+
+use node_tables::merge::MergeError;
+use snapshot_file::filesystem::parent;
+use snapshot_format::{EntryError, ValueError};
+use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, RestoreError};
+use snapshot_store::wal::WalError;
+use snapshot_store::{OpenError, ScanError};
+
+use crate::advice::hint::Advice;
+use crate::advice::procedure::{Evidence, Procedure};
+use crate::advice::storage_dir::may_have_manifest;
+
+/// The advice of a command that only reads the database.
+pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
+    let Some(diagnosis) = Diagnosis::of(error) else {
+        // A row of the node's state may be corrupt.
+        return error.source().map(advice_on_rows).unwrap_or_default();
+    };
+    advice_on_wal(error, &diagnosis).and(procedure_for_reader(&diagnosis))
+}
+
+/// The advice of a command that judges a node's database. It says whether the node can start, which
+/// may take a pass over the WAL. `None` if `error` shows no damage.
+pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
+    let diagnosis = Diagnosis::of(error)?;
+    let procedure = procedure_for_reader(&diagnosis);
+    let steps = [
+        describe_start(&diagnosis),
+        search_for_log(error),
+        Some(&procedure),
+        lasting_gap(error),
+    ];
+    let steps: Vec<&str> = steps.into_iter().flatten().collect();
+    Some(steps.join("; "))
+}
+
+/// Only the checks of a repair may discard a database, so a reader names the dry run instead.
+fn procedure_for_reader(diagnosis: &Diagnosis) -> String {
+    let db = &diagnosis.db;
+    let evidence = match diagnosis.remedy {
+        Remedy::KeepOtherFiles => outside_tables(diagnosis),
+        // This works for a copy too.
+        Remedy::RewriteCurrent if may_have_manifest(db) => {
+            return Procedure::choose(db, Evidence::NoManifestNamed).to_string();
+        }
+        Remedy::ReplaceTables | Remedy::CutWal | Remedy::RewriteCurrent | Remedy::NewDatabase => {
+            Evidence::Inconclusive
+        }
+    };
+    Procedure::choose(db, evidence).unless_copy(Some(db))
+}
+
+/// What the failed checks of a restore show about its database.
+pub(crate) fn evidence_in(error: &RestoreError) -> Evidence {
+    match diagnose_restore(error) {
+        Some((_, diagnosis)) => evidence_after_checks(&diagnosis),
+        None => Evidence::Inconclusive,
+    }
+}
+
+fn evidence_after_checks(diagnosis: &Diagnosis) -> Evidence {
+    match diagnosis.remedy {
+        Remedy::CutWal => Evidence::Inconclusive,
+        Remedy::RewriteCurrent => Evidence::NoManifestNamed,
+        Remedy::NewDatabase => Evidence::BeyondRepair,
+        // The checks ignore damage in a replaced table, so RocksDB has failed on another one.
+        Remedy::KeepOtherFiles | Remedy::ReplaceTables => outside_tables(diagnosis),
+    }
+}
+
+/// The advice of a restore that has failed because its database is damaged; `None` if it is not.
+pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
+    let Some((cause, diagnosis)) = diagnose_restore(error) else {
+        return advice_without_current(error);
+    };
+
+    if diagnosis.remedy == Remedy::CutWal {
+        return Some(advice_on_wal(cause, &diagnosis).and(
+            "a repair with that option keeps the flushed slivers, and the node fetches the lost \
+             ones again (docs/recovery.md, \"Wrong tables\")",
+        ));
+    }
+
+    let start = Advice::from(describe_start(&diagnosis).unwrap_or_default());
+    let procedure = Procedure::choose(&diagnosis.db, evidence_after_checks(&diagnosis));
+    Some(start.and(procedure.to_string()))
+}
+
+/// The first cause of `error` that shows damage. Its diagnosis covers all files.
+fn diagnose_restore(error: &RestoreError) -> Option<(&OpenError, Diagnosis)> {
+    if let RestoreError::Open(cause) = error {
+        return Some((cause, Diagnosis::of(cause)?));
+    }
+    findings_in(error).iter().find_map(|finding| {
+        let Finding::Database(cause) = finding else {
+            return None;
+        };
+        Some((&**cause, Diagnosis::of(cause)?))
+    })
+}
+
+/// A restore does not try to open a directory without `CURRENT`, so it has no error to diagnose.
+fn advice_without_current(error: &RestoreError) -> Option<Advice> {
+    for finding in findings_in(error) {
+        if let Finding::Path { path, what } = finding
+            && *what == Obstacle::NoCurrent
+        {
+            let procedure = Procedure::choose(parent(path), Evidence::NoManifestNamed);
+            return Some(procedure.to_string().into());
+        }
+    }
+    None
+}
+
+fn findings_in(error: &RestoreError) -> &[Finding] {
+    if let RestoreError::Refused { findings } = error {
+        return findings;
+    }
+    &[]
+}
+
+fn outside_tables(diagnosis: &Diagnosis) -> Evidence {
+    let families = diagnosis.unrepairable_families();
+    Evidence::OutsideTables(families.map(str::to_owned).collect())
+}
+
+fn describe_start(diagnosis: &Diagnosis) -> Option<&'static str> {
+    match diagnosis.opens() {
+        Opens::Yes => Some("a node can still start on this database, but may lack data"),
+        Opens::No => Some("no node can open the database as it is"),
+        Opens::Unknown => None,
+    }
+}
+
+/// How to go on without the damaged part of the WAL.
+fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
+    if !diagnosis.is_wal_damaged {
+        return Advice::default();
+    }
+
+    let option = match error {
+        OpenError::Log(WalError::TornTail { .. }) => {
+            "--wal-recovery tolerate-torn-tail drops that record, with a warning"
+        }
+        OpenError::AheadOfLogs { torn: true, .. } => {
+            "--wal-recovery tolerate-torn-tail drops only the incomplete last record"
+        }
+        // RocksDB has refused the logs in spite of that option.
+        OpenError::AheadOfLogs { .. } => "",
+        _ => "--wal-recovery point-in-time drops all writes from that point on, with a warning",
+    };
+    Advice::from(search_for_log(error).unwrap_or_default())
+        .and(Advice::with("wal-recovery", option))
+}
+
+/// A node would go on without a missing log, and its last writes would be lost.
+const fn search_for_log(error: &OpenError) -> Option<&'static str> {
+    if let OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) = error {
+        return Some(
+            "first look for the log in a `wal_dir` or a backup, because it has the last writes",
+        );
+    }
+    None
+}
+
+/// A repair keeps the logs after a gap, because the node replays their slivers.
+const fn lasting_gap(error: &OpenError) -> Option<&'static str> {
+    if let OpenError::Log(WalError::MissingLog { .. } | WalError::SequenceGap { .. }) = error {
+        return Some("if a repair has succeeded, start the node, which ends this report");
+    }
+    None
+}
+
+/// The advice if the cause of `error` is a corrupt block or row. Commands read only tables that a
+/// repair replaces.
+pub(super) fn advice_on_rows(error: &(dyn Error + 'static)) -> Advice {
+    if let Some(error) = error.downcast_ref() {
+        return advice_for_reader(error);
+    }
+    if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
+        return advice_on_rows(&failure.cause);
+    }
+
+    let is_corruption = if let Some(error) = error.downcast_ref::<ValueError>() {
+        // An unknown variant calls for a newer program, and not for a repair.
+        !matches!(error, ValueError::UnknownVariant { .. })
+    } else {
+        matches!(error.downcast_ref(), Some(ScanError::RocksDb { .. }))
+            || matches!(error.downcast_ref(), Some(EntryError::KeyLength { .. }))
+            || matches!(error.downcast_ref(), Some(MergeError::Apply { .. }))
+    };
+    if is_corruption {
+        return Procedure::DryRun.unless_copy(None).into();
+    }
+    error.source().map(advice_on_rows).unwrap_or_default()
+}

@@ -1,0 +1,334 @@
+//! Each kind of file with each kind of damage, through the commands that judge a database. The truth
+//! is the linked RocksDB, which opens a copy as a node does.
+
+use std::fs;
+use std::path::Path;
+
+use node_tables::ColumnFamily;
+use snapshot_store::rocksdb::Options;
+use snapshot_store::wal::read_manifest;
+use test_support::sweep;
+
+use crate::support::databases::try_database;
+use crate::support::real_node::{Host, SNAPSHOT};
+use crate::support::{Outcome, contents, names};
+
+const STATUS: &str = "status --config node.yaml --peer peer --state state --n-shards 10";
+const CHECK: &str = "check db --files";
+const IF_ABSENT: &str = "bootstrap --config node.yaml --peer peer --if-absent";
+const DRY_RUN: &str = "bootstrap --config node.yaml --peer peer --replace-tables --dry-run";
+const REPAIR: &str =
+    "bootstrap --config node.yaml --peer peer --replace-tables --wal-recovery point-in-time";
+
+const SLIVERS: &str = "shard-99/primary-slivers";
+const SHARD_STATUS: &str = "shard-99/status";
+const OUTSIDE: &str = "Damage outside the tables";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum File {
+    Current,
+    Manifest,
+    /// A column family has flushed since this log.
+    OlderLog,
+    NewestLog,
+    ReplacedTable(&'static str),
+    KeptTable(&'static str),
+    Blob,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Damage {
+    Missing,
+    Empty,
+    Half,
+    FirstHundredBytes,
+    ZeroedStart,
+    FlippedEnd,
+}
+
+impl File {
+    fn name_in(self, db: &Path) -> String {
+        let manifest = read_manifest(db).expect("a manifest");
+        let family = |name| manifest.family(name).expect("a column family");
+        let mut logs = names(db).into_iter().filter(|name| name.ends_with(".log"));
+        match self {
+            Self::Current => "CURRENT".to_owned(),
+            Self::Manifest => format!("MANIFEST-{:06}", manifest.number),
+            Self::OlderLog => logs.next().expect("a log"),
+            Self::NewestLog => logs.next_back().expect("a log"),
+            Self::ReplacedTable(name) | Self::KeptTable(name) => {
+                let number = family(name).tables.keys().next().expect("a file");
+                format!("{number:06}.sst")
+            }
+            Self::Blob => {
+                let number = family(SLIVERS).blob_files().next().expect("a file");
+                format!("{number:06}.blob")
+            }
+        }
+    }
+
+    /// The column family of this file, if a repair does not replace it.
+    const fn kept_family(self) -> Option<&'static str> {
+        match self {
+            Self::KeptTable(name) => Some(name),
+            Self::Blob => Some(SLIVERS),
+            _ => None,
+        }
+    }
+}
+
+/// A stopped node with a flushed sliver, and with writes in two logs. `intact` is a copy of it.
+fn stopped_node() -> Host {
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    let mut db = host.open("db");
+    let mut with_blobs = Options::default();
+    with_blobs.set_enable_blob_files(true);
+    db.create_cf(SLIVERS, &with_blobs).expect("created");
+    db.create_cf(SHARD_STATUS, &Options::default())
+        .expect("created");
+
+    let flushed = [SLIVERS, SHARD_STATUS].map(|name| db.cf_handle(name).expect("open"));
+    for family in flushed {
+        db.put_cf(family, "flushed", [7; 200]).expect("written");
+    }
+    db.put("older", [7; 200]).expect("written");
+    for family in flushed {
+        db.flush_cf(family).expect("flushed");
+    }
+    for key in ["a", "b", "c"] {
+        db.put(key, [7; 200]).expect("written");
+    }
+    drop(db);
+
+    host.copy_database("db", "intact");
+    host.copy_snapshot_to(SNAPSHOT);
+    host
+}
+
+fn damage(host: &Host, file: File, damage: Damage) {
+    let path = host.path("db").join(file.name_in(&host.path("intact")));
+    let mut bytes = fs::read(&path).expect("read");
+    match damage {
+        Damage::Missing => return fs::remove_file(path).expect("removed"),
+        Damage::Empty => bytes.clear(),
+        Damage::Half => bytes.truncate(bytes.len() / 2),
+        Damage::FirstHundredBytes => bytes.truncate(100),
+        Damage::ZeroedStart => bytes[..7].fill(0),
+        Damage::FlippedEnd => *bytes.last_mut().expect("a byte") ^= 1,
+    }
+    fs::write(path, bytes).expect("written");
+}
+
+/// Opens a copy of the database, and looks for the flushed sliver. `None` if RocksDB refuses.
+fn start_node(host: &Host) -> Option<bool> {
+    let copy = host.path("copy");
+    let _ = fs::remove_dir_all(&copy);
+    host.copy_database("db", "copy");
+    let db = try_database(&copy, &ColumnFamily::ALL).ok()?;
+    let sliver = db
+        .cf_handle(SLIVERS)
+        .map(|family| db.get_cf(family, "flushed"));
+    Some(matches!(sliver, Some(Ok(Some(_)))))
+}
+
+fn printed(outcome: &Outcome) -> String {
+    outcome.text() + &outcome.stderr
+}
+
+fn assert_diagnosis(host: &Host, case: &[(File, Damage)]) {
+    fs::remove_dir_all(host.path("db")).expect("removed");
+    host.copy_database("intact", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    // A result that `status` has kept from before the damage must not hide it.
+    host.run(STATUS).exits(0);
+    for &(file, kind) in case {
+        damage(host, file, kind);
+    }
+
+    let opens = start_node(host).is_some();
+    let kept_family = case.iter().find_map(|(file, _)| file.kept_family());
+    let has = |wanted| case.iter().any(|(file, _)| *file == wanted);
+    let before = contents(&host.path("db"));
+    let mut is_reported = false;
+    for line in [STATUS, CHECK, IF_ABSENT, DRY_RUN] {
+        let outcome = host.run(line);
+        let text = printed(&outcome);
+        let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+        let context = format!("{case:?}, opens: {opens}, {line}: {text}");
+
+        if opens {
+            assert!(
+                !says(&["no node can", "cannot resume", "cannot start"]),
+                "{context}"
+            );
+        } else {
+            assert!(!says(&["can still start"]), "{context}");
+            assert!(outcome.code != Some(0) || line == DRY_RUN, "{context}");
+        }
+        assert!(
+            !says(&["A lost database"]) || has(File::Manifest),
+            "{context}"
+        );
+        // Only `check` cannot know that this is the node's own database.
+        assert!(!says(&["empty directory"]) || line == CHECK, "{context}");
+        if outcome.code == Some(0) {
+            continue;
+        }
+
+        is_reported = true;
+        assert!(
+            says(&["docs/recovery.md", "--replace-tables", "newline to CURRENT"]),
+            "{context}"
+        );
+        if let Some(family) = kept_family {
+            assert!(
+                says(&[OUTSIDE]) && says(&[&format!("repair {family}")]),
+                "{context}"
+            );
+        } else {
+            assert!(!says(&[OUTSIDE]) || has(File::Manifest), "{context}");
+        }
+    }
+    assert!(contents(&host.path("db")) == before, "{case:?}");
+
+    if is_reported {
+        host.run(CHECK).exits(1);
+    }
+    if kept_family.is_none() && !has(File::Manifest) && !has(File::Current) {
+        host.run(REPAIR).exits(0);
+        assert_eq!(start_node(host), Some(true), "{case:?}");
+        if case == [(File::OlderLog, Damage::Empty)] {
+            // A repair does not close a gap between intact records.
+            assert!(
+                host.run(CHECK)
+                    .stderr
+                    .contains("start the node, which ends this")
+            );
+            drop(host.open("db"));
+        }
+        for line in [CHECK, STATUS] {
+            let outcome = host.run(line);
+            assert_eq!(outcome.code, Some(0), "{case:?}: {}", printed(&outcome));
+        }
+    }
+}
+
+#[test]
+fn diagnosis_of_one_damaged_file_agrees_with_rocksdb() {
+    let files = [
+        File::Current,
+        File::Manifest,
+        File::OlderLog,
+        File::NewestLog,
+        File::ReplacedTable(ColumnFamily::PerObjectBlobInfo.name()),
+        File::ReplacedTable(ColumnFamily::AggregateBlobInfo.name()),
+        File::ReplacedTable(SHARD_STATUS),
+        File::KeptTable("metadata"),
+        File::KeptTable(SLIVERS),
+        File::Blob,
+    ];
+    let kinds = [
+        Damage::Missing,
+        Damage::Empty,
+        Damage::Half,
+        Damage::FirstHundredBytes,
+        Damage::ZeroedStart,
+        Damage::FlippedEnd,
+    ];
+
+    let host = stopped_node();
+    let cases = files
+        .into_iter()
+        .flat_map(|file| kinds.map(|kind| (file, kind)));
+    // The sample has every file and every kind of damage.
+    for case in cases.step_by(sweep::size(5, 1)) {
+        assert_diagnosis(&host, &[case]);
+    }
+}
+
+#[test]
+fn diagnosis_of_two_damaged_files_agrees_with_rocksdb() {
+    let host = stopped_node();
+    for case in [
+        // RocksDB remembers only the later corruption.
+        [
+            (File::OlderLog, Damage::FlippedEnd),
+            (File::NewestLog, Damage::FirstHundredBytes),
+        ],
+        [
+            (File::OlderLog, Damage::ZeroedStart),
+            (File::Blob, Damage::Missing),
+        ],
+        [
+            (File::NewestLog, Damage::FlippedEnd),
+            (File::KeptTable(SLIVERS), Damage::Missing),
+        ],
+        [
+            (File::Blob, Damage::Missing),
+            (File::ReplacedTable(SHARD_STATUS), Damage::Half),
+        ],
+    ] {
+        assert_diagnosis(&host, &case);
+    }
+}
+
+#[test]
+fn diagnosis_of_a_missing_blob_file_is_only_a_warning_of_status() {
+    let host = stopped_node();
+    damage(&host, File::Blob, Damage::Missing);
+    let warning = host.run(STATUS).exits(0).stderr;
+    assert!(
+        warning.contains(OUTSIDE) && warning.contains("can still start"),
+        "{warning}"
+    );
+    host.run(CHECK).exits(1);
+}
+
+#[test]
+fn diagnosis_leaves_the_files_of_a_running_node_alone() {
+    let host = stopped_node();
+    let node = host.open("db");
+    damage(&host, File::KeptTable(SLIVERS), Damage::Missing);
+    assert!(!host.run(STATUS).exits(0).stderr.contains(".sst"));
+
+    // `--files` conflicts with the option that the other check suggests.
+    host.run("check db").refused(3, &["--allow-live"]);
+    let refusal = host.run(CHECK).refused(3, &["stop the node"]).stderr;
+    assert!(!refusal.contains("--allow-live"), "{refusal}");
+
+    drop(node);
+    assert!(
+        host.run(STATUS)
+            .exits(3)
+            .stderr
+            .contains("no node can open")
+    );
+}
+
+#[test]
+fn diagnosis_suggests_a_dry_run_that_works_as_printed() {
+    let host = stopped_node();
+    fs::write(host.path("blob-snapshot-peers"), host.prefix() + "peer\n").expect("written");
+    let table = File::ReplacedTable(ColumnFamily::AggregateBlobInfo.name());
+    damage(&host, table, Damage::Missing);
+
+    for line in [STATUS, "publish --config node.yaml --to store", CHECK] {
+        let text = printed(&host.run(line));
+        let (_, rest) = text.split_once("blob-snapshot bootstrap").expect(&text);
+        let (options, _) = rest.split_once('`').expect("the command ends");
+        assert_eq!(
+            text.contains("replace CONFIG with"),
+            line == CHECK,
+            "{text}"
+        );
+
+        let command = format!("bootstrap{}", options.replace("CONFIG", "node.yaml"));
+        assert!(
+            host.run(&command)
+                .exits(0)
+                .text()
+                .contains("preflight passed")
+        );
+    }
+}

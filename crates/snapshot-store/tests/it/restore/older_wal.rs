@@ -1,0 +1,212 @@
+//! A repair of a database in which a column family has flushed since a damaged log. RocksDB refuses
+//! such a database, and its column families are from different moments.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use node_tables::merge::BlobInfoOperand;
+use node_tables::{BlobInfo, ColumnFamily};
+use rocksdb::{DBCompressionType, Options, WriteBatch};
+use snapshot_file::Progress;
+use snapshot_format::Epoch;
+use snapshot_store::merge::MergeFailures;
+use snapshot_store::options::writer_options;
+use snapshot_store::restore::{
+    Built, Finding, Obstacle, Plan, RestoreError, RestoreOptions, Source, condition,
+};
+use snapshot_store::{Db, WalRecovery};
+
+use super::replace::{contents, options, snapshot};
+use super::support::{all_rows, event, names, restored};
+
+const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
+const METADATA: &str = "metadata";
+const SLIVERS: &str = "shard-1/secondary-slivers";
+
+const INVALID: [u8; 32] = [0xa0; 32];
+const KEPT: [u8; 32] = [0xa1; 32];
+/// The node stores this blob before the damage, and deletes it afterwards.
+const DELETED: [u8; 32] = [0xa2; 32];
+/// The node stores this blob after the damage.
+const LATE: [u8; 32] = [0xa3; 32];
+
+/// Creates a database with two logs, between which the node has `flushed` one column family.
+/// Returns the older log, in which the first write after `DELETED` is corrupt.
+fn corrupt_before_flush(db: &Path, flushed: &str, compression: DBCompressionType) -> PathBuf {
+    let mut creating = Options::default();
+    creating.create_if_missing(true);
+    creating.set_wal_compression_type(compression);
+    let mut node = Db::open(&creating, db).unwrap();
+    let merging = writer_options(ColumnFamily::AggregateBlobInfo, &MergeFailures::new());
+    for name in [AGGREGATE, METADATA, SLIVERS] {
+        node.create_cf(name, &merging).unwrap();
+    }
+    let log = db.join(
+        names(db)
+            .iter()
+            .find(|name| name.ends_with(".log"))
+            .unwrap(),
+    );
+
+    let family = |name| node.cf_handle(name).unwrap();
+    let store = |blob: [u8; 32]| {
+        let mut batch = WriteBatch::default();
+        let flag = BlobInfoOperand::MarkMetadataStored(true);
+        batch.merge_cf(family(AGGREGATE), blob, flag.encode());
+        batch.put_cf(family(METADATA), blob, "metadata");
+        batch.put_cf(family(SLIVERS), blob, "sliver");
+        node.write(batch).unwrap();
+    };
+    let mark = BlobInfoOperand::MarkInvalid {
+        epoch: Epoch(1),
+        status_event: event(1),
+    };
+    node.merge_cf(family(AGGREGATE), INVALID, mark.encode())
+        .unwrap();
+    store(KEPT);
+    store(DELETED);
+
+    let damage = fs::read(&log).unwrap().len();
+    store(LATE);
+    for name in [AGGREGATE, METADATA, SLIVERS] {
+        node.delete_cf(family(name), DELETED).unwrap();
+    }
+    node.flush_cf(family(flushed)).unwrap();
+    store([0xa4; 32]);
+    drop(node);
+
+    let mut bytes = fs::read(&log).unwrap();
+    bytes[damage] ^= 1;
+    fs::write(&log, bytes).unwrap();
+    assert!(rocksdb_refuses(db, flushed));
+    log
+}
+
+fn rocksdb_refuses(db: &Path, family: &str) -> bool {
+    Db::open_cf_for_read_only(&Options::default(), db, [family], false).is_err()
+}
+
+fn recovering() -> RestoreOptions {
+    RestoreOptions {
+        wal_recovery: WalRecovery::PointInTime,
+        ..options(true)
+    }
+}
+
+fn keys(db: &Path, family: &str) -> Vec<Vec<u8>> {
+    let rows = all_rows(db).remove(family).unwrap();
+    rows.into_iter().map(|(key, _)| key).collect()
+}
+
+fn blobs_where(db: &Path, holds: fn(&BlobInfo) -> bool) -> Vec<Vec<u8>> {
+    let mut rows = all_rows(db).remove(AGGREGATE).unwrap();
+    rows.retain(|(_, row)| holds(&BlobInfo::decode(row).unwrap()));
+    rows.into_iter().map(|(key, _)| key).collect()
+}
+
+fn claims_metadata(row: &BlobInfo) -> bool {
+    let mut cleared = *row;
+    cleared.set_metadata_stored(false);
+    cleared != *row
+}
+
+#[test]
+fn older_wal_is_cut_and_the_node_claims_only_what_it_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = snapshot(dir.path());
+    for (number, flushed) in [AGGREGATE, METADATA, SLIVERS].into_iter().enumerate() {
+        let db = dir.path().join(number.to_string());
+        corrupt_before_flush(&db, flushed, DBCompressionType::None);
+        let before = contents(&db);
+        restored(&file, &db, &options(true)).unwrap_err();
+        assert_eq!(contents(&db), before);
+
+        restored(&file, &db, &recovering()).unwrap();
+        condition(&db).unwrap();
+        for family in [METADATA, SLIVERS] {
+            let second = if family == flushed { LATE } else { DELETED };
+            assert_eq!(keys(&db, family), [KEPT, second], "{flushed}");
+        }
+        assert_eq!(
+            blobs_where(&db, claims_metadata),
+            keys(&db, METADATA),
+            "{flushed}"
+        );
+        assert_eq!(
+            blobs_where(&db, BlobInfo::is_invalid),
+            [INVALID],
+            "{flushed}"
+        );
+    }
+}
+
+#[test]
+fn older_wal_that_is_missing_leaves_no_claim_to_its_metadata() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    fs::remove_file(corrupt_before_flush(
+        &db,
+        AGGREGATE,
+        DBCompressionType::None,
+    ))
+    .unwrap();
+
+    restored(&snapshot(dir.path()), &db, &recovering()).unwrap();
+    assert_eq!(blobs_where(&db, claims_metadata), keys(&db, METADATA));
+}
+
+fn build(file: &Path, db: &Path) -> Built {
+    let progress = Progress::new();
+    let source = Source::open(&[file.to_path_buf()]).unwrap();
+    let plan = Plan::new(source, db, &recovering()).unwrap();
+    let tables = plan.allowing_other_blobs().build(&progress).unwrap();
+    tables.build_aggregate(&progress).unwrap()
+}
+
+#[test]
+fn older_wal_keeps_the_node_from_starting_until_its_tables_are_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = snapshot(dir.path());
+    let db = dir.path().join("db");
+    let log = corrupt_before_flush(&db, SLIVERS, DBCompressionType::None);
+    let corrupt = fs::read(&log).unwrap();
+
+    // The switch cannot create the next `CURRENT`.
+    let built = build(&file, &db);
+    fs::create_dir(db.join(".blob-snapshot-restore/CURRENT")).unwrap();
+    built.install(&Progress::new()).unwrap_err();
+    assert!(rocksdb_refuses(&db, SLIVERS));
+
+    // As if the next run were killed between its switch and its last cut.
+    restored(&file, &db, &recovering()).unwrap();
+    let repaired = all_rows(&db);
+    fs::write(&log, corrupt).unwrap();
+    assert!(rocksdb_refuses(&db, SLIVERS));
+
+    restored(&file, &db, &recovering()).unwrap();
+    assert_eq!(all_rows(&db), repaired);
+}
+
+#[test]
+fn older_wal_that_only_rocksdb_can_decode_is_not_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    corrupt_before_flush(&db, SLIVERS, DBCompressionType::Zstd);
+    let before = contents(&db);
+
+    let error = restored(&snapshot(dir.path()), &db, &recovering()).unwrap_err();
+    let RestoreError::Refused { findings } = &error else {
+        panic!("{error}");
+    };
+    assert!(
+        matches!(
+            findings[..],
+            [Finding::Path {
+                what: Obstacle::AheadOfLog,
+                ..
+            }]
+        ),
+        "{error}"
+    );
+    assert_eq!(contents(&db), before);
+}
