@@ -10,6 +10,8 @@ use std::process::{self, Child, ChildStdout, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 use node_tables::merge::ChangeType;
+use node_tables::{BlobInfo, ColumnFamily};
+use rocksdb::WriteBatch;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
 use self::Action::{Flush, Wait, Write};
@@ -19,7 +21,7 @@ use super::supervise::{Exit, Fault, ITSELF, Run};
 use super::syscalls::Class;
 use super::worker::Worker;
 use crate::event::{BlobObject, Event, EventKind, Storage};
-use crate::node::families::{Tuning, of_shard};
+use crate::node::families::{METADATA, Tuning, of_shard};
 use crate::node::tables::Tables;
 
 /// The command whose output is not compared, because it includes the free space.
@@ -39,6 +41,10 @@ pub(crate) enum Action {
     Flush,
     /// Flushes only the primary slivers, so that the present log is still needed.
     FlushPrimary,
+    /// Stores a blob's metadata, and flushes only the table that records this.
+    FlushMetadataFlag,
+    /// Deletes a blob's metadata, and flushes that, but not the table that records it.
+    FlushMetadataDeletion,
     /// Prints `ready`, and waits for a line or the end of standard input.
     Wait,
 }
@@ -228,6 +234,14 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
             Action::Store => store_slivers(&mut tables)?,
             Flush => tables.flush(tables.families())?,
             Action::FlushPrimary => tables.flush(&of_shard(0)[..1])?,
+            Action::FlushMetadataFlag => {
+                store_new_metadata(&tables)?;
+                tables.flush([ColumnFamily::AggregateBlobInfo.name()])?;
+            }
+            Action::FlushMetadataDeletion => {
+                delete_some_metadata(&tables)?;
+                tables.flush([METADATA])?;
+            }
             Wait => {
                 println!("ready");
                 std::io::stdout().flush()?;
@@ -251,6 +265,30 @@ fn store_slivers(tables: &mut Tables) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn store_new_metadata(tables: &Tables) -> Result<()> {
+    let mut blob_id = [0; 32];
+    blob_id[..8].copy_from_slice(&tables.database().latest_sequence_number().to_be_bytes());
+    tables.store_metadata(&BlobId::new(blob_id))
+}
+
+/// Deletes a blob's metadata together with its aggregate row, as garbage collection does.
+fn delete_some_metadata(tables: &Tables) -> Result<()> {
+    let mut batch = WriteBatch::default();
+    if let Some(blob_id) = tables.blobs(claims_metadata)?.first() {
+        for name in [METADATA, ColumnFamily::AggregateBlobInfo.name()] {
+            batch.delete_cf(&tables.family(name)?, blob_id);
+        }
+    }
+    tables.write(batch)
+}
+
+/// Whether a node with this aggregate `row` takes the blob's metadata for stored.
+pub(crate) fn claims_metadata(row: &BlobInfo) -> bool {
+    let mut cleared = *row;
+    cleared.set_metadata_stored(false);
+    cleared != *row
 }
 
 /// Registers objects that depend only on the database, so that runs are comparable.

@@ -16,7 +16,7 @@ pub mod gc;
 pub mod make_db;
 pub mod point;
 mod released_writer;
-mod shards;
+pub(crate) mod shards;
 pub mod tables;
 pub(crate) mod vote;
 

@@ -1,14 +1,14 @@
-//! Finds advice to discard a database, and tries whether a repair would have kept its slivers.
+//! Finds advice to discard a database, and asks RocksDB whether it still reads slivers there.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
+use rocksdb::{IteratorMode, Options};
+use snapshot_store::Db;
 
-use super::observe::{ask, files_in, read_slivers};
+use super::observe::{ask, files_in, is_log};
 use crate::faults::worker::Worker;
-use crate::node::families::Tuning;
-use crate::node::tables::Tables;
 
 const WORDS_THAT_DISCARD: [&str; 4] = [
     "A lost database",
@@ -23,9 +23,6 @@ const QUESTIONS: [&str; 3] = [
     "restore a.bin --db ../asked --dry-run",
     "restore a.bin --db ../asked --replace-tables --allow-other-blobs --dry-run",
 ];
-
-const REPAIR: &str =
-    "restore a.bin --db ../asked --replace-tables --allow-other-blobs --wal-recovery point-in-time";
 
 /// A message that would cost slivers for nothing: one of the `alarms`, or the answer to a question.
 pub(super) fn find_wasteful(worker: &Worker<'_>, alarms: &[&String]) -> Result<Option<String>> {
@@ -42,13 +39,13 @@ pub(super) fn find_wasteful(worker: &Worker<'_>, alarms: &[&String]) -> Result<O
         messages.extend(ask(worker, question)?.err());
     }
     messages.retain(|text| WORDS_THAT_DISCARD.iter().any(|words| text.contains(words)));
-    if messages.is_empty() || !repair_keeps_slivers(worker, &copy)? {
+    if messages.is_empty() || !has_readable_slivers(&copy)? {
         return Ok(None);
     }
     Ok(Some(messages.join("\n")))
 }
 
-fn repair_keeps_slivers(worker: &Worker<'_>, db: &Path) -> Result<bool> {
+fn has_readable_slivers(db: &Path) -> Result<bool> {
     // The manual's remedy for a lost `CURRENT` changes nothing if that file is intact.
     let mut manifests = files_in(db)?;
     manifests.retain(|file| file.to_string_lossy().contains("/MANIFEST-"));
@@ -57,11 +54,21 @@ fn repair_keeps_slivers(worker: &Worker<'_>, db: &Path) -> Result<bool> {
         replace_current(db, Some(&format!("{name}\n")))?;
     }
 
-    if ask(worker, REPAIR)?.is_err() {
-        return Ok(false);
+    // Each column family is opened alone and without the WAL, so other damage does not count.
+    for log in files_in(db)?.iter().filter(|file| is_log(file)) {
+        fs::remove_file(log)?;
     }
-    let node = Tables::open(db, Tuning::uncompacted())?;
-    Ok(!read_slivers(&node)?.is_empty())
+    let options = Options::default();
+    for name in Db::list_cf(&options, db).unwrap_or_default() {
+        if name.ends_with("-slivers")
+            && let Ok(opened) = Db::open_cf_for_read_only(&options, db, [&name], false)
+            && let Some(family) = opened.cf_handle(&name)
+            && let Some(Ok(_)) = opened.iterator_cf(family, IteratorMode::Start).next()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Deletes `CURRENT`, which may be read-only, and writes a new one if there is a `text`.

@@ -8,10 +8,13 @@ use std::process::Command;
 use std::{fs, io};
 
 use anyhow::{Result, ensure};
+use node_tables::NodeStatus;
 use rocksdb::IteratorMode;
 
+use crate::faults::interleave::claims_metadata;
 use crate::faults::worker::Worker;
-use crate::node::families::Tuning;
+use crate::node::families::{METADATA, Tuning};
+use crate::node::shards::ShardStatus;
 use crate::node::tables::Tables;
 
 /// The result of running a program on the directory, or its error message.
@@ -36,6 +39,10 @@ pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Starts a node on a copy of the database, because a start changes the files.
 pub(super) fn open_copy(worker: &Worker<'_>) -> Result<Tables> {
+    open_copy_without(worker, |_| false)
+}
+
+fn open_copy_without(worker: &Worker<'_>, is_left_out: fn(&Path) -> bool) -> Result<Tables> {
     let db = worker.case().join("db");
     ensure!(db.join("CURRENT").exists(), "there is no database");
     // Root could open the file anyway.
@@ -48,7 +55,9 @@ pub(super) fn open_copy(worker: &Worker<'_>) -> Result<Tables> {
     crate::remove(&copy)?;
     fs::create_dir(&copy)?;
     for file in files_in(&db)? {
-        fs::copy(&file, copy.join(file.strip_prefix(&db)?))?;
+        if !is_left_out(&file) {
+            fs::copy(&file, copy.join(file.strip_prefix(&db)?))?;
+        }
     }
     Tables::open(&copy, Tuning::uncompacted())
 }
@@ -81,7 +90,32 @@ pub(super) fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
         .map_err(|error| format!("{error:#}"))
 }
 
-pub(super) fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {
+/// The slivers in the SST and blob files: RocksDB opens a copy without the WAL.
+pub(super) fn flushed_slivers(worker: &Worker<'_>) -> Result<BTreeSet<u64>> {
+    read_slivers(&open_copy_without(worker, is_log)?)
+}
+
+/// Describes what would keep a node that has lost writes from fetching their data again.
+pub(super) fn find_false_claim(worker: &Worker<'_>) -> Result<Option<String>> {
+    let node = open_copy(worker)?;
+    let status = node.status()?;
+    if status != NodeStatus::RecoveryCatchUp {
+        return Ok(Some(format!("the node is {status:?}")));
+    }
+    for &shard in &node.shards {
+        if !node.has_shard_status(shard, ShardStatus::New)? {
+            return Ok(Some(format!("shard {shard} counts as filled")));
+        }
+    }
+    for blob_id in node.blobs(claims_metadata)? {
+        if node.get(METADATA, blob_id.as_ref())?.is_none() {
+            return Ok(Some(format!("the metadata of {blob_id} counts as stored")));
+        }
+    }
+    Ok(None)
+}
+
+fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {
     let mut slivers = BTreeSet::new();
     for name in node.families() {
         if !name.ends_with("-slivers") {

@@ -130,10 +130,17 @@ impl<'a> Player<'a> {
             Step::Node { flushes, mishap } => return self.node(flushes, mishap).map(Some),
             Step::Copy => self.copy()?,
             Step::Backup { is_read_only } => self.restore_backup(is_read_only, state)?,
-            Step::CorruptWal => self.corrupt_wal(false)?,
-            Step::CorruptOlderWal { is_truncated } => {
-                self.corrupt_older_wal(is_truncated, state)?;
+            Step::CorruptWal => self.corrupt_newest_wal()?,
+            Step::CorruptOlderWal {
+                flush,
+                is_truncated,
+            } => {
+                self.corrupt_older_wal(flush, is_truncated, state)?;
             }
+            Step::DamageTable {
+                choice,
+                is_truncated,
+            } => self.damage_table(choice, is_truncated)?,
             Step::LoseCurrent { is_emptied } => {
                 replace_current(&self.db, is_emptied.then_some(""))?;
             }
@@ -234,29 +241,50 @@ impl<'a> Player<'a> {
         Ok(crate::remove(&backup)?)
     }
 
-    fn corrupt_older_wal(&self, is_truncated: bool, state: &State) -> Result<()> {
+    fn corrupt_older_wal(&self, flush: &str, is_truncated: bool, state: &State) -> Result<()> {
         if state.slivers.is_err() {
             return Ok(());
         }
         self.worker
-            .run(ITSELF.as_ref(), "node db store flush-primary")?;
+            .run(ITSELF.as_ref(), &format!("node db store {flush} store"))?;
         // A result that `status` has kept from before the damage must not hide it.
         let _ = status(self.worker)?;
-        self.corrupt_wal(is_truncated)
+        match self.logs_with_records()?.first() {
+            Some(oldest) => corrupt_log(oldest, is_truncated),
+            None => Ok(()),
+        }
     }
 
-    /// Overwrites some bytes in the middle of the newest log that has records, or ends it there.
-    fn corrupt_wal(&self, is_truncated: bool) -> Result<()> {
-        for file in files_in(&self.db)?.iter().rev() {
-            let length = fs::metadata(file)?.len();
-            if is_log(file) && length > 0 {
-                let log = File::options().write(true).open(file)?;
-                if is_truncated {
-                    // The exact middle may be the end of a record.
-                    return Ok(log.set_len(length / 2 + 100)?);
-                }
-                return Ok(log.write_all_at(b"XXXX", length / 2)?);
+    fn corrupt_newest_wal(&self) -> Result<()> {
+        match self.logs_with_records()?.last() {
+            Some(newest) => corrupt_log(newest, false),
+            None => Ok(()),
+        }
+    }
+
+    fn logs_with_records(&self) -> Result<Vec<PathBuf>> {
+        let mut logs = Vec::new();
+        for file in files_in(&self.db)? {
+            if is_log(&file) && fs::metadata(&file)?.len() > 0 {
+                logs.push(file);
             }
+        }
+        Ok(logs)
+    }
+
+    fn damage_table(&self, choice: usize, is_truncated: bool) -> Result<()> {
+        let mut tables = files_in(&self.db)?;
+        tables.retain(|file| file.extension().is_some_and(|extension| extension == "sst"));
+        if tables.is_empty() {
+            return Ok(());
+        }
+
+        // The file may be read-only, or have a link in `db.old`.
+        let table = &tables[choice % tables.len()];
+        let bytes = fs::read(table)?;
+        fs::remove_file(table)?;
+        if is_truncated {
+            fs::write(table, &bytes[..bytes.len() / 2])?;
         }
         Ok(())
     }
@@ -273,4 +301,15 @@ impl<'a> Player<'a> {
         }
         Ok(())
     }
+}
+
+/// Overwrites some bytes in the middle of a log, or ends it there.
+fn corrupt_log(path: &Path, is_truncated: bool) -> Result<()> {
+    let log = File::options().write(true).open(path)?;
+    let middle = log.metadata()?.len() / 2;
+    if is_truncated {
+        // The exact middle may be the end of a record.
+        return Ok(log.set_len(middle + 100)?);
+    }
+    Ok(log.write_all_at(b"XXXX", middle)?)
 }

@@ -8,7 +8,9 @@ use nix::sys::signal::Signal;
 use snapshot_file::RestoreRecord;
 
 use super::advice;
-use super::observe::{Outcome, check_files, is_log, start_node, status};
+use super::observe::{
+    Outcome, check_files, find_false_claim, flushed_slivers, is_log, start_node, status,
+};
 use super::step::{Restore, Step};
 use crate::faults::supervise::{Exit, Run};
 use crate::faults::worker::{Tree, Worker};
@@ -21,14 +23,18 @@ pub(super) enum Rule {
     /// A node that started before a step starts after it.
     NodeStarts,
     SliversStay,
+    /// If a repair lets a node start on a WAL that RocksDB had refused, the node has its flushed
+    /// slivers, and claims no data that it lacks. This holds however the repair ends.
+    RevivedNodeIsSound,
     /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL, and
     /// a backup with an empty `LOG`.
     CheckAgrees,
     /// `status` fails if no node starts on the database. A crash alone does not make it fail.
     StatusAgrees,
-    /// No message advises discarding a database whose slivers a repair would keep.
+    /// No message advises discarding a database in which RocksDB still reads slivers.
     AdviceKeepsSlivers,
-    /// A restore without a mishap succeeds, if `check --files` has passed or there is no database.
+    /// A restore without a mishap succeeds, and a node starts after it, unless more than the WAL
+    /// is damaged.
     RestoreSucceeds,
     /// A dry run changes none of the database's files.
     DryRunOnlyReads,
@@ -51,6 +57,10 @@ pub(super) struct State {
     pub(super) status: Outcome<()>,
     /// The messages that break [`Rule::AdviceKeepsSlivers`].
     wasteful_advice: Option<String>,
+    /// The flushed slivers, while RocksDB refuses the database only because of its WAL.
+    stranded_slivers: Option<BTreeSet<u64>>,
+    /// What breaks [`Rule::RevivedNodeIsSound`].
+    unsound_revival: Option<String>,
     /// Whether a step has corrupted the WAL, and neither a node nor a repair has dropped that part.
     pub(super) has_corrupt_wal: bool,
 }
@@ -62,6 +72,8 @@ impl State {
             slivers: start_node(worker),
             check: check_files(worker)?,
             status: status(worker)?,
+            stranded_slivers: None,
+            unsound_revival: None,
             wasteful_advice: None,
             has_corrupt_wal: false,
         })
@@ -83,6 +95,8 @@ impl State {
             slivers: self.slivers.clone(),
             check: check_files(worker)?,
             status: self.status.clone(),
+            stranded_slivers: None,
+            unsound_revival: None,
             wasteful_advice: None,
             has_corrupt_wal: false,
         };
@@ -96,6 +110,20 @@ impl State {
 
         let may_be_corrupt = self.has_corrupt_wal || step.corrupts_wal();
         next.has_corrupt_wal = may_be_corrupt && next.has_database() && next.check.is_err();
+
+        match (&self.stranded_slivers, &next.slivers) {
+            (Some(flushed), Ok(has)) if has.is_superset(flushed) => {
+                next.unsound_revival = find_false_claim(worker)?;
+            }
+            (Some(_), Ok(_)) => next.unsound_revival = Some("flushed slivers are gone".to_owned()),
+            (Some(flushed), Err(_)) if next.has_database() => {
+                next.stranded_slivers = Some(flushed.clone())
+            }
+            (None, Err(_)) if step.corrupts_wal() && self.slivers.is_ok() => {
+                next.stranded_slivers = Some(flushed_slivers(worker)?);
+            }
+            _ => {}
+        }
         Ok(next)
     }
 
@@ -177,6 +205,9 @@ pub(super) fn judge(
     let (Step::Restore(restore), Some(ran)) = (step, ran) else {
         return None;
     };
+    if let Some(details) = &after.unsound_revival {
+        return Some((Rule::RevivedNodeIsSound, details.clone()));
+    }
     judge_restore(restore, ran, before, after)
 }
 
@@ -201,10 +232,15 @@ fn judge_restore(
     let is_killed = ran.ended == Exit::Signal(Signal::SIGKILL);
     let is_switched = before.file(CURRENT) != after.file(CURRENT);
 
-    let is_repairable = before.check.is_ok() || !before.has_database();
+    let is_repairable = before.check.is_ok() || !before.has_database() || before.has_corrupt_wal;
     let is_name_taken = restore.keeps_old && printed.contains("cannot be kept there");
     if ran.hit.is_none() && ran.ended != Exit::Code(0) && is_repairable && !is_name_taken {
         return Some((Rule::RestoreSucceeds, printed));
+    }
+
+    let has_restored = ran.ended == Exit::Code(0) && !restore.is_dry_run;
+    if has_restored && let Err(cause) = after.slivers.as_ref().and(after.check.as_ref()) {
+        return Some((Rule::RestoreSucceeds, cause.clone()));
     }
 
     if restore.is_dry_run {

@@ -22,9 +22,15 @@ pub(super) enum Step {
     Backup { is_read_only: bool },
     /// The disk corrupts a record of the WAL.
     CorruptWal,
-    /// The node flushes one column family and stops. The disk then damages the log before that
+    /// The node flushes some column families and stops. The disk then damages the log before that
     /// flush, which the other column families still need.
-    CorruptOlderWal { is_truncated: bool },
+    CorruptOlderWal {
+        /// The node's actions that flush.
+        flush: &'static str,
+        is_truncated: bool,
+    },
+    /// The disk loses or truncates an SST file. `choice` selects it.
+    DamageTable { choice: usize, is_truncated: bool },
     /// The file `CURRENT` is emptied or deleted.
     LoseCurrent { is_emptied: bool },
     /// The database's files are moved aside, as in "A lost database" in `docs/recovery.md`.
@@ -41,7 +47,11 @@ impl Step {
 
     /// Whether the step itself may lose slivers, or keep a node from starting.
     pub(super) const fn is_destructive(&self) -> bool {
-        self.corrupts_wal() || matches!(self, Self::Lose { .. } | Self::LoseCurrent { .. })
+        self.corrupts_wal()
+            || matches!(
+                self,
+                Self::Lose { .. } | Self::LoseCurrent { .. } | Self::DamageTable { .. }
+            )
     }
 }
 
@@ -144,9 +154,19 @@ pub(super) fn sequence(seed: u64) -> Vec<Step> {
 /// Some sequences end in a state where the operator depends on advice.
 fn ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
     match rng.random_range(0..8) {
-        0 => vec![Step::CorruptOlderWal {
-            is_truncated: rng.random(),
-        }],
+        0 | 3 => {
+            let flushes = [
+                "flush-primary",
+                "flush-primary flush-metadata-flag",
+                "flush-metadata-deletion",
+            ];
+            let damage = Step::CorruptOlderWal {
+                flush: choose(rng, &flushes),
+                is_truncated: rng.random(),
+            };
+            let [first, second] = [0.7, 0.0].map(|risk| Step::Restore(restore(rng, risk)));
+            vec![damage, first, second]
+        }
         1 => vec![Step::LoseCurrent {
             is_emptied: rng.random(),
         }],
@@ -154,6 +174,10 @@ fn ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
             let tried_rocksdb = false;
             vec![Step::Lose { tried_rocksdb }, node(rng)]
         }
+        4 => vec![Step::DamageTable {
+            choice: rng.random_range(0..1000),
+            is_truncated: rng.random(),
+        }],
         _ => Vec::new(),
     }
 }
