@@ -5,7 +5,6 @@
 //! Nothing here writes.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{ErrorKind, Options};
@@ -91,8 +90,8 @@ impl Diagnosis {
             OpenError::NotADatabase { path, found: None } if has_rocksdb_files(path) => {
                 refused(path, Remedy::RewriteCurrent)
             }
-            OpenError::Unreadable { path, source }
-                if path.ends_with("CURRENT") && source.kind() == io::ErrorKind::NotFound =>
+            OpenError::Unreadable { path, .. }
+                if path.ends_with("CURRENT") && matches!(path.try_exists(), Ok(false)) =>
             {
                 refused(parent(path), Remedy::RewriteCurrent)
             }
@@ -164,6 +163,11 @@ impl Diagnosis {
             } else if !error.is_about_blob_file() {
                 diagnosis.opens = Some(Opens::No);
             }
+        }
+
+        // A node with a lock that this process cannot see may have compacted those files.
+        if manifest_if_stopped(db) != Some(manifest) {
+            return Self::new(db, remedy, Some(Opens::Unknown));
         }
         diagnosis
     }

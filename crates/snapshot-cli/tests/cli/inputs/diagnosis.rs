@@ -1,10 +1,13 @@
-//! Each kind of file with each kind of damage, through the commands that judge a database. The truth
-//! is the linked RocksDB, which opens a copy as a node does.
+//! Each kind of file with each kind of damage, through the commands that judge a database. The
+//! truth is the linked RocksDB, which opens a copy as a node does.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use node_tables::ColumnFamily;
+use snapshot_store::OpenError;
+use snapshot_store::restore::Diagnosis;
 use snapshot_store::rocksdb::Options;
 use snapshot_store::wal::read_manifest;
 use test_support::sweep;
@@ -331,4 +334,19 @@ fn diagnosis_suggests_a_dry_run_that_works_as_printed() {
                 .contains("preflight passed")
         );
     }
+}
+
+/// Opening reports this error too if a node deletes a log while the directory is listed.
+#[test]
+fn diagnosis_calls_current_lost_only_if_it_is_missing() {
+    let host = Host::without_peer(2);
+    let path = host.path("CURRENT");
+    let error = OpenError::Unreadable {
+        path: path.clone(),
+        source: ErrorKind::NotFound.into(),
+    };
+    assert!(Diagnosis::of(&error).is_some());
+
+    fs::write(path, "MANIFEST-000001\n").expect("written");
+    assert!(Diagnosis::of(&error).is_none());
 }
