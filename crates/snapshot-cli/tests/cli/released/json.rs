@@ -105,6 +105,7 @@ const RUNS: &[&str] = &[
     "check --db checkpoint_epoch_11 --epoch 30",
     "check --db checkpoint_epoch_11 --files",
     "check --db . --files",
+    "check --db damaged --files",
     "check --db checkpoint_epoch_11 --format-version 2",
     "bench --db checkpoint_epoch_11",
     "bench --db checkpoint_epoch_11 --output kept.bin --skip-bulk-load",
@@ -234,6 +235,8 @@ fn prepared() -> TempDir {
         fs::create_dir(dir.path().join(peer)).expect("created");
         command(dir.path(), &format!("publish c.bin --to {peer}")).exits(0);
     }
+    fs::create_dir(dir.path().join("damaged")).expect("created");
+    fs::write(dir.path().join("damaged/CURRENT"), "").expect("written");
     let named = dir.path().join("named");
     fs::create_dir(&named).expect("created");
     let config = format!("storage_path: {}/db", named.display());
