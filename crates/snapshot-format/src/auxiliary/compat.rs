@@ -13,7 +13,8 @@ use crate::error::{DecodeError, EncodeError};
 use crate::framing::Framing;
 use crate::header::{CountedHeader, SealedHeader};
 use crate::table::PerTable;
-use crate::version::{FormatVersion, Versioned};
+use crate::version::FormatVersion;
+use crate::versioned::Versioned;
 
 /// A decoder that emits [`Event`]s and accepts only version 1, because events cannot represent the
 /// marks of invalid blobs. Otherwise it behaves like [`VersionedDecoder`].

@@ -210,7 +210,13 @@ impl ContentHasher {
 
     /// Hashes the next row of `table`.
     pub fn row(&mut self, table: Table, key: &ObjectId, value: &[u8]) {
-        self.sections.of(SectionId::Table(table)).row(key, value);
+        self.section_row(SectionId::Table(table), key, value);
+    }
+
+    /// As [`Self::row`], for any section.
+    #[doc(hidden)]
+    pub fn section_row(&mut self, section: SectionId, key: &ObjectId, value: &[u8]) {
+        self.sections.row(section, key, value);
     }
 
     /// Hashes the next `count` rows of `table`, encoded by [`RangeHasher::put_row`].
@@ -253,10 +259,15 @@ impl Sections {
         if let Item::Version(version) = item {
             self.version = self.version.max(version);
         } else if let Some(row) = item.row() {
-            // A row must count even if the caller has not passed the version.
-            self.version = self.version.max(row.section.since());
-            self.of(row.section).row(&row.key, row.value());
+            self.row(row.section, &row.key, row.value());
         }
+    }
+
+    #[inline]
+    fn row(&mut self, section: SectionId, key: &ObjectId, value: &[u8]) {
+        // A row must count even if the caller has not passed the version.
+        self.version = self.version.max(section.since());
+        self.of(section).row(key, value);
     }
 
     #[inline]

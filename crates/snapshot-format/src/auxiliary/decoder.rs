@@ -6,7 +6,8 @@ use crate::decode::{Decoded, Item, Status, StrictDecoder};
 use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::header::Header;
-use crate::version::{FormatVersion, Versioned};
+use crate::version::FormatVersion;
+use crate::versioned::Versioned;
 
 /// Decodes a snapshot of any version and framing, strictly (`docs/format.md`, "Rules of the
 /// decoder").

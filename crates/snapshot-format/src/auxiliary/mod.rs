@@ -8,6 +8,8 @@ pub(crate) mod chunk;
 pub(crate) mod compat;
 pub(crate) mod content;
 pub(crate) mod decoder;
+mod description;
+pub(crate) mod entry_block;
 pub(crate) mod fields;
 pub(crate) mod invalid_blobs;
 pub(crate) mod size;

@@ -12,7 +12,8 @@ use crate::limits::KEY_LEN;
 use crate::record::InvalidBlob;
 use crate::section::SectionId;
 use crate::table::PerTable;
-use crate::version::{FormatVersion, Versioned};
+use crate::version::FormatVersion;
+use crate::versioned::Versioned;
 
 /// A sink that only counts bytes, to estimate a size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,11 +83,19 @@ pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
             next_event_index: 0,
         }),
     };
-    let entries = counts.iter().map(|(table, count)| {
-        let value_len = SectionId::Table(table).max_value_len();
-        count.saturating_mul(entry_size(framing, value_len))
-    });
+    let entries = counts
+        .iter()
+        .map(|(table, count)| SectionId::Table(table).max_size_of_rows(framing, *count));
     entries.fold(empty_size(&header, FormatVersion::V1), u64::saturating_add)
+}
+
+impl SectionId {
+    /// An upper bound on the bytes that `count` rows of this section add to a snapshot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_size_of_rows(self, framing: Framing, count: u64) -> u64 {
+        count.saturating_mul(entry_size(framing, self.max_value_len()))
+    }
 }
 
 /// The size in bytes of the section with `count` marks, which version 2 adds to version 1.

@@ -3,10 +3,10 @@
 
 use alloc::vec::Vec;
 
+use super::entry_block::EntryBlock;
 use crate::decode::element::{self, EntryOrEnd, MAX_ELEMENT_LEN, RawEntry};
 use crate::decode::{Decoded, Entry, Event, Item, State, Status, pass_row};
 use crate::digest::{Digest, RunningDigest};
-use crate::encode::EntryBlock;
 use crate::error::DecodeError;
 use crate::framing::Framing;
 use crate::header::Header;
@@ -15,7 +15,8 @@ use crate::limits::KEY_LEN;
 use crate::location::Section;
 use crate::section::SectionId;
 use crate::table::PerTable;
-use crate::version::{FormatVersion, Versioned};
+use crate::version::FormatVersion;
+use crate::versioned::Versioned;
 use crate::wire::{Reader, Stop};
 
 /// The number of entries that are left in a section whose count is not known in advance.

@@ -52,7 +52,7 @@ fn decode_errors() {
         },
         DecodeError::UnknownVersion {
             at: at(Section::Preamble, 4),
-            got: 3,
+            got: 127,
         },
         DecodeError::WrongFraming {
             at: at(Section::Header, 8),

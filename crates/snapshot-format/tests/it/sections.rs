@@ -1,8 +1,8 @@
 //! The table of sections, and rows in the form that all sections share.
 
 use snapshot_format::{
-    ContentHasher, EncodeError, Encoder, Epoch, FormatVersion, Framing, ObjectId, PerTable, RawRow,
-    SealedHeader, SectionId, ValueError, VersionedDecoder, max_size,
+    ContentHasher, EncodeError, Encoder, Epoch, FormatVersion, Framing, Header, KeyKind, ObjectId,
+    PerTable, RawRow, RowBlock, SealedHeader, SectionId, ValueError, VersionedDecoder, max_size,
 };
 
 use crate::common::vectors;
@@ -24,7 +24,13 @@ fn sections_are_those_of_the_specification() {
         let since = section.since();
         let sealed = section.tag(Framing::Sealed);
         let counted = section.tag(Framing::Counted);
-        let expected = format!("| `{section}` | {since} | {sealed} | {counted} |");
+        let key = match section.key_kind() {
+            KeyKind::Object => "object ID",
+            KeyKind::Pool => "pool object ID",
+            KeyKind::Blob => "blob ID",
+            other => panic!("name {other:?} here"),
+        };
+        let expected = format!("| `{section}` | {since} | {sealed} | {counted} | {key} |");
         assert!(line.starts_with(&expected), "{line}\n{expected}");
     }
 }
@@ -123,4 +129,41 @@ fn sections_have_no_golden_value_that_exceeds_max_size() {
         pushed.expect("a valid snapshot");
     }
     assert!(rows > 0);
+}
+
+#[test]
+fn sections_are_written_from_blocks_that_name_each_invalid_row() {
+    let newest = *FormatVersion::ALL.last().expect("a version");
+    let file = test_support::golden::read(&format!("v{newest}/accept/sealed-typical.bin"));
+    let mut rows = Vec::new();
+    let mut decoder = VersionedDecoder::new();
+    let pushed = decoder.push(&file, |item| {
+        rows.extend(
+            item.row()
+                .map(|row| (row.section, row.key, row.value().to_vec())),
+        );
+    });
+    pushed.expect("a valid snapshot");
+    let Header::Sealed(header) = decoder.end().expect("complete").header else {
+        panic!("the vector is sealed");
+    };
+
+    let mut encoder = Encoder::sealed_versioned(Vec::new(), &header, newest).expect("a header");
+    for (section, key, value) in rows {
+        let mut block = RowBlock::new(Framing::Sealed, section, 0);
+        block.push(key.as_bytes(), &value).expect("a valid row");
+
+        let id = section.id(key).to_string();
+        for (rejected, named_key) in [
+            (block.push(key.as_bytes(), &value), id.as_str()),
+            (block.push(key.as_bytes(), &[0x7f]), id.as_str()),
+            (block.push(&[0xab, 0xcd], &value), "abcd"),
+        ] {
+            let message = rejected.expect_err("an invalid row").to_string();
+            assert!(message.contains(section.name()), "{message}");
+            assert!(message.contains(named_key), "{message}");
+        }
+        encoder.append_rows(&block).expect("in order");
+    }
+    assert!(encoder.finish_versioned().expect("complete").sink == file);
 }

@@ -1,7 +1,9 @@
 //! Values that are read in place: the numbers at their limits, and where errors say that something
 //! is wrong.
 
-use snapshot_format::{FieldSpec, Fields, SectionId, StoragePoolInfo, ValueError};
+use snapshot_format::{
+    FieldSpec, Fields, FormatVersion, Framing, SectionId, StoragePoolInfo, ValueError,
+};
 
 // SF-061
 #[test]
@@ -46,7 +48,9 @@ fn first_fields(section: SectionId) -> &'static [FieldSpec] {
 /// `check`, `restore`, `report` and the filters tell by `CommonFields` what a row is.
 #[test]
 fn variants_have_the_common_fields_of_their_first_variant() {
-    let common = SectionId::ALL.iter().copied().flat_map(first_fields);
+    let common = FormatVersion::V2
+        .sections(Framing::Sealed)
+        .flat_map(first_fields);
     let common: Vec<&str> = common.map(|field| field.name).collect();
     let common_in = |fields: &[FieldSpec]| {
         let mut fields = fields.to_vec();
