@@ -6,8 +6,8 @@ use std::error::Error;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::family::ColumnFamily;
-use crate::merge::{MergeError, merge};
+use crate::family::AnyFamily;
+use crate::merge::MergeError;
 use crate::samples::Sampler;
 
 /// Why [`check_variants`] fails.
@@ -40,15 +40,15 @@ where
     Row: Serialize + DeserializeOwned,
     Operand: Serialize + DeserializeOwned,
 {
-    let family = ColumnFamily::from_name(column_family)
+    let family = AnyFamily::from_name(column_family)
         .filter(|family| family.merge_operator_name().is_some())
         .ok_or_else(|| VariantError::ColumnFamily {
             name: column_family.to_owned(),
         })?;
 
     // The public enums are closed, so only `merge` knows the variants that were added after them.
-    check_type::<Row>(|row| merge(family, Some(row), []))?;
-    check_type::<Operand>(|operand| merge(family, None, [operand]))
+    check_type::<Row>(|row| family.merge(Some(row), []))?;
+    check_type::<Operand>(|operand| family.merge(None, [operand]))
 }
 
 fn check_type<T: Serialize + DeserializeOwned>(

@@ -1,4 +1,4 @@
-//! The five merge operators of a node's tables (`docs/tables.md`, "Merge operands").
+//! The merge operators of a node's tables (`docs/tables.md`, "Merge operands").
 //!
 //! Each operator is a pure function `apply` in a file of its own, which takes a row and an operand.
 //! [`merge`] applies encoded operands to an encoded row.
@@ -23,10 +23,12 @@ pub use operand::{
     PooledOperand, StoragePoolOperand,
 };
 
-use snapshot_format::{PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo, ValueError};
+use snapshot_format::{
+    PerObjectBlobInfo, PerObjectPooledBlobInfo, SectionId, StoragePoolInfo, Table, ValueError,
+};
 
 use crate::aggregate::BlobInfo;
-use crate::family::ColumnFamily;
+use crate::family::{AnyFamily, ColumnFamily};
 use crate::status::StoredEventCursor;
 
 /// Applies encoded `operands`, the oldest first, to an encoded row of `family`, and returns the new
@@ -41,31 +43,47 @@ pub fn merge<'a>(
     existing: Option<&[u8]>,
     operands: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<Vec<u8>, MergeError> {
-    macro_rules! merged {
-        ($row:ty, $operand:ty, $apply:path) => {
-            apply_all(
-                existing,
-                operands,
-                <$row>::decode,
-                <$operand>::decode,
-                $apply,
-            )
-            .map(|row| row.encode())
-        };
-    }
-    match family {
-        ColumnFamily::PerObjectBlobInfo => {
-            merged!(PerObjectBlobInfo, PerObjectOperand, per_object::apply)
+    AnyFamily::from(family).merge(existing, operands)
+}
+
+impl AnyFamily {
+    /// As [`merge`], for any column family.
+    ///
+    /// # Errors
+    ///
+    /// As [`merge`].
+    #[inline]
+    pub fn merge<'a>(
+        self,
+        existing: Option<&[u8]>,
+        operands: impl IntoIterator<Item = &'a [u8]>,
+    ) -> Result<Vec<u8>, MergeError> {
+        macro_rules! merged {
+            ($row:ty, $operand:ty, $apply:path) => {
+                apply_all(
+                    existing,
+                    operands,
+                    <$row>::decode,
+                    <$operand>::decode,
+                    $apply,
+                )
+                .map(|row| row.encode())
+            };
         }
-        ColumnFamily::PerObjectPooledBlobInfo => {
-            merged!(PerObjectPooledBlobInfo, PooledOperand, pooled::apply)
+        match self {
+            Self::Of(SectionId::Table(Table::PerObjectBlobInfo)) => {
+                merged!(PerObjectBlobInfo, PerObjectOperand, per_object::apply)
+            }
+            Self::Of(SectionId::Table(Table::PerObjectPooledBlobInfo)) => {
+                merged!(PerObjectPooledBlobInfo, PooledOperand, pooled::apply)
+            }
+            Self::Of(SectionId::Table(Table::StoragePoolInfo)) => {
+                merged!(StoragePoolInfo, StoragePoolOperand, storage_pool::apply)
+            }
+            Self::Of(SectionId::Marks) => merged!(BlobInfo, BlobInfoOperand, aggregate::apply),
+            Self::EventCursor => merged!(StoredEventCursor, CursorOperand, cursor::apply),
+            Self::Of(_) | Self::LatestHandledEventIndex => Err(MergeError::NoOperator),
         }
-        ColumnFamily::StoragePoolInfo => {
-            merged!(StoragePoolInfo, StoragePoolOperand, storage_pool::apply)
-        }
-        ColumnFamily::AggregateBlobInfo => merged!(BlobInfo, BlobInfoOperand, aggregate::apply),
-        ColumnFamily::EventCursor => merged!(StoredEventCursor, CursorOperand, cursor::apply),
-        ColumnFamily::LatestHandledEventIndex => Err(MergeError::NoOperator),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The names and keys that `docs/tables.md` lists.
 
-use node_tables::{ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY};
+use node_tables::merge::MergeError;
+use node_tables::{AnyFamily, ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY};
 use snapshot_format::{BlobId, ObjectId, Table};
 
 #[test]
@@ -73,5 +74,21 @@ fn keys_are_printed_as_the_ids_that_they_are() {
         ),
     ] {
         assert_eq!(family.key_text(key), expected);
+    }
+}
+
+#[test]
+fn sections_have_the_column_family_and_merge_operator_of_the_manual() {
+    let manual = include_str!("../../../../docs/tables.md");
+    for family in AnyFamily::all() {
+        let start = format!("| `{family}` |");
+        let line = manual.lines().find(|line| line.starts_with(&start));
+        let line = line.unwrap_or_else(|| panic!("add {family} to docs/tables.md"));
+
+        let operator = family.merge_operator_name();
+        let end = operator.map_or("| none |".to_owned(), |name| format!("| `{name}` |"));
+        assert!(line.ends_with(&end), "src/family.rs has {end} for {line}");
+        let has_rule = family.merge(None, []) != Err(MergeError::NoOperator);
+        assert_eq!(has_rule, operator.is_some(), "{family} in src/merge/mod.rs");
     }
 }
