@@ -35,7 +35,8 @@ impl Filter {
         let ends = |limit: Option<Epoch>, is_met: fn(&Epoch, &Epoch) -> bool| {
             limit.is_none_or(|limit| fields.end_epoch.is_some_and(|end| is_met(&end, &limit)))
         };
-        let is_certified = fields.blob_id.map(|_| fields.certified_epoch.is_some());
+        let is_object = matches!(row.table(), AnyTable::Objects(_)) && fields.blob_id.is_some();
+        let is_certified = is_object.then_some(fields.certified_epoch.is_some());
         let is_table = |table: &Table| AnyTable::Objects(*table) == row.table();
         let is_in_pools = || row.pool_id().is_some_and(|pool| self.pools.contains(&pool));
 

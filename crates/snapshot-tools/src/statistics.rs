@@ -83,7 +83,11 @@ impl Statistics {
         tally.statistics.rows += 1;
         // Decoding cannot fail, since the decoder has validated the value.
         if let Ok(fields) = CommonFields::read(row.section, row.value()) {
-            tally.statistics.add(&fields, epoch);
+            tally.statistics.add_epochs(&fields);
+            // Elsewhere, a field with the same name need not follow the same rules.
+            if let SectionId::Table(_) = row.section {
+                tally.statistics.add_state(&fields, epoch);
+            }
         }
     }
 
@@ -127,11 +131,14 @@ impl TableStatistics {
         }
     }
 
-    fn add(&mut self, row: &CommonFields, epoch: Epoch) {
+    fn add_epochs(&mut self, row: &CommonFields) {
         widen(&mut self.registered_epoch, row.registered_epoch);
         widen(&mut self.certified_epoch, row.certified_epoch);
         widen(&mut self.start_epoch, row.start_epoch);
         widen(&mut self.end_epoch, row.end_epoch);
+    }
+
+    fn add_state(&mut self, row: &CommonFields, epoch: Epoch) {
         let is_certified = row.blob_id.map(|_| row.certified_epoch.is_some());
         count(&mut self.certified, is_certified);
         count(&mut self.uncertified, is_certified.map(|yes| !yes));

@@ -6,6 +6,7 @@
 
 pub(crate) mod document;
 mod parts;
+mod tables;
 pub(crate) mod tree;
 
 pub use document::{Digests, DocumentError, InputKind, MAX_DOCUMENT, VersionedFingerprint};

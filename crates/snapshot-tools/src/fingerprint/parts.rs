@@ -231,7 +231,7 @@ pub struct RowPrint {
     pub digest: RowDigest,
 }
 
-/// The JSON form of the marks' [`TablePrint`], which lists its keys as blob IDs.
+/// The JSON form of a [`TablePrint`] that lists its keys as blob IDs, as the marks do.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MarksMembers {

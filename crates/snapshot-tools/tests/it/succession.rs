@@ -1,7 +1,9 @@
 //! `diff` of snapshots of successive epochs: which changes a normal epoch explains, and which it
 //! does not.
 
-use snapshot_format::{BlobId, Epoch, Header, ObjectId, SealedHeader, SectionId, Table};
+use snapshot_format::{
+    BlobId, Epoch, FormatVersion, Header, ObjectId, SealedHeader, SectionId, Table,
+};
 use snapshot_tools::diff::{Cause, VersionedSummary};
 
 use crate::support::{EPOCH, Numbers, Tables, differences, pooled, sealed_header};
@@ -207,7 +209,11 @@ fn variants_have_only_fields_whose_changes_are_classified() {
         "storage_pool_id",
     ];
 
-    let variants = SectionId::ALL.iter().flat_map(|section| section.variants());
+    // No change in a later table is called impossible.
+    let classified = SectionId::ALL
+        .iter()
+        .filter(|section| FormatVersion::V2.has(**section));
+    let variants = classified.flat_map(|section| section.variants());
     for name in variants.flatten().map(|field| field.name) {
         assert!(
             changed_by_events.contains(&name) || never_changed.contains(&name),

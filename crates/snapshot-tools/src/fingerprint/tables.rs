@@ -1,0 +1,109 @@
+//! The field `tables` of a fingerprint's document, which has one field for each section.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::LazyLock;
+
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use snapshot_format::{FormatVersion, KeyKind};
+
+use super::parts::{MarksMembers, TablePrint};
+use crate::table::{AnyTable, Tables};
+
+/// The JSON form of [`Tables`]. An unknown or repeated table is an error, and `None` is `null`.
+#[derive(Serialize)]
+pub(super) struct TableMembers(BTreeMap<AnyTable, Option<Member>>);
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Member {
+    ByObjectId(TablePrint),
+    ByBlobId(MarksMembers),
+}
+
+impl TableMembers {
+    pub(super) fn new(tables: &Tables<TablePrint>) -> Self {
+        let mut members = BTreeMap::new();
+        for (table, print) in tables.iter() {
+            let member = match table.section().key_kind() {
+                KeyKind::Blob => Member::ByBlobId(MarksMembers::new(print.clone())),
+                _ => Member::ByObjectId(print.clone()),
+            };
+            members.insert(table, Some(member));
+        }
+        Self(members)
+    }
+
+    /// Fails unless the tables are exactly the tables of `version`.
+    pub(super) fn parse(self, version: FormatVersion) -> Result<Tables<TablePrint>, String> {
+        let mut prints = BTreeMap::new();
+        for (table, member) in self.0 {
+            let print = match member {
+                Some(Member::ByObjectId(print)) => print,
+                Some(Member::ByBlobId(members)) => members.parse()?,
+                None => continue,
+            };
+            prints.insert(table, print);
+        }
+
+        for table in AnyTable::all() {
+            if prints.contains_key(&table) != version.has(table.section()) {
+                let last_without = table.section().since().number() - 1;
+                return Err(format!(
+                    "version {last_without} must not have the table {table}, and later versions \
+                     must"
+                ));
+            }
+        }
+        Ok(Tables::from_fn(version, |table| {
+            prints
+                .remove(&table)
+                .expect("the loop has found each table")
+        }))
+    }
+}
+
+impl<'de> Deserialize<'de> for TableMembers {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(TablesVisitor)
+    }
+}
+
+/// Reports the same errors as serde does for a struct with a field for each table.
+struct TablesVisitor;
+
+impl<'de> Visitor<'de> for TablesVisitor {
+    type Value = TableMembers;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("struct TableMembers")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<TableMembers, A::Error> {
+        static NAMES: LazyLock<Vec<&str>> =
+            LazyLock::new(|| AnyTable::all().map(AnyTable::name).collect());
+
+        let mut members = BTreeMap::new();
+        while let Some(name) = map.next_key::<String>()? {
+            let Some(table) = AnyTable::all().find(|table| table.name() == name) else {
+                return Err(A::Error::unknown_field(&name, &NAMES));
+            };
+            if members.contains_key(&table) {
+                return Err(A::Error::duplicate_field(table.name()));
+            }
+            let member = match table.section().key_kind() {
+                KeyKind::Blob => map.next_value::<Option<_>>()?.map(Member::ByBlobId),
+                _ => Some(Member::ByObjectId(map.next_value()?)),
+            };
+            members.insert(table, member);
+        }
+
+        for table in AnyTable::of_version(FormatVersion::V1) {
+            if !members.contains_key(&table) {
+                return Err(A::Error::missing_field(table.name()));
+            }
+        }
+        Ok(TableMembers(members))
+    }
+}
