@@ -170,3 +170,18 @@ fn new_version_is_added_without_allow_break() {
     vectors.flip_a_bit("v2/accept/counted-typical.bin");
     vectors.assert_needs_allow_break();
 }
+
+#[test]
+fn new_section_in_a_vector_is_named_and_not_called_corrupt() {
+    let vectors = Vectors::copy();
+    for framing in ["counted", "sealed"] {
+        let name = format!("v1/accept/{framing}-typical.bin");
+        let with_new_section = format!("v2/reject/{framing}-marks-in-version-1.bin");
+        vectors.sh.copy_file(with_new_section, &name).unwrap();
+
+        let error = vectors.regenerate(&[]).unwrap_err();
+        let expected = format!("{name} has a section with tag 4, which does not exist");
+        assert!(error.contains(&expected), "{error}");
+        assert!(!error.contains(RELEASED), "{error}");
+    }
+}

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
-use snapshot_format::{BlobId, InvalidBlobs, RawRow, SectionId, VersionedDecoder};
+use snapshot_format::{InvalidBlobs, RawRow, VersionedDecoder};
 
 use super::vector::Field;
 use crate::repo::DECODER;
@@ -144,10 +144,7 @@ impl Meaning {
 
 /// The key and the fields of a row, as the commands get them.
 fn named_fields(row: &RawRow<'_>) -> Result<Value> {
-    let mut fields = json!({ "key": row.key });
-    if row.section == SectionId::Marks {
-        fields["key"] = json!(BlobId::new(*row.key.as_bytes()));
-    }
+    let mut fields = json!({ "key": row.section.id(row.key) });
     let read = row
         .section
         .read_fields(row.value(), |name, data| fields[name] = json!(data));

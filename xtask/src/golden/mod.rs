@@ -20,7 +20,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use test_support::golden::RELEASED;
 use xshell::{Shell, cmd};
 
-use self::vector::{Format, MANIFEST, Vector, manifest};
+use self::vector::{Format, MANIFEST, Unimplemented, Vector, manifest};
 use crate::{print, repo};
 
 /// The files in `trust/` that have a dump, with a description: signed statements, and the metadata
@@ -39,7 +39,12 @@ type Files = BTreeMap<String, Vec<u8>>;
 /// nothing is written if a vector would change or disappear. Nothing is ever written if the two
 /// decoders disagree about a vector.
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
-    regenerate(check, allow_break).map_err(|error| anyhow!("{error:#}\n\n{RELEASED}"))
+    regenerate(check, allow_break).map_err(|error| {
+        if error.is::<Unimplemented>() {
+            return error;
+        }
+        anyhow!("{error:#}\n\n{RELEASED}")
+    })
 }
 
 fn regenerate(check: bool, allow_break: bool) -> Result<()> {
