@@ -1,4 +1,4 @@
-//! Scans the three tables on several threads, and passes their rows on in key order, as blocks of
+//! Scans tables on several threads, and passes their rows on in key order, as blocks of
 //! validated entries.
 //!
 //! The order depends only on the rows, and not on the number of threads. At most 16 MiB of rows are
@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ScopedJoinHandle};
 use std::{mem, vec};
 
-use snapshot_format::{EntryBlock, Framing, PerTable, Table};
+use snapshot_format::{Framing, RowBlock, SectionId};
 
 use crate::create_error::CreateError;
 use crate::limits;
@@ -42,10 +42,10 @@ const THREAD_LIMIT: usize = BUFFER_BUDGET / BLOCK_BYTES / BLOCKS_PER_RANGE / RAN
 /// range fit its channel.
 const ENTRY_BYTES: usize = 160;
 
-type ScanJob = (Table, KeyRange);
+type ScanJob = (SectionId, KeyRange);
 
 /// The blocks of a range, or why it cannot be read.
-type Blocks = Receiver<Result<EntryBlock, CreateError>>;
+type Blocks = Receiver<Result<RowBlock, CreateError>>;
 
 /// The jobs that no thread has taken yet.
 struct Queue {
@@ -66,7 +66,6 @@ pub(crate) struct Rows<'a> {
     threads: usize,
     /// The number of blocks that may wait in the channel of a range.
     waiting: usize,
-    ranges: PerTable<Vec<KeyRange>>,
 }
 
 /// The state that scanning threads and the consumer share.
@@ -75,33 +74,30 @@ struct Shared<'a> {
     framing: Framing,
     queue: Mutex<Queue>,
     /// Consumed blocks, whose memory is used again.
-    spare: Mutex<Vec<EntryBlock>>,
+    spare: Mutex<Vec<RowBlock>>,
 }
 
 impl<'a> Rows<'a> {
-    /// Divides the rows of `view` into ranges for this number of threads.
-    pub(crate) fn of(view: &'a dyn TableView, threads: usize) -> Result<Self, CreateError> {
+    /// Divides the memory among this number of threads.
+    pub(crate) fn of(view: &'a dyn TableView, threads: usize) -> Self {
         let threads = threads.min(THREAD_LIMIT);
         let waiting = BUFFER_BUDGET / BLOCK_BYTES / (threads * RANGES_PER_THREAD);
-        let rows_per_range = (waiting * BLOCK_BYTES / ENTRY_BYTES) as u64;
-        let extents = view.extents();
-        let extents = extents.map_err(|source| CreateError::scan(view, source))?;
-        Ok(Self {
+        Self {
             view,
             threads,
             waiting,
-            ranges: PerTable::from_fn(|table| plan::cut(&extents[table], rows_per_range)),
-        })
+        }
     }
 
-    /// Passes all rows to `consume` in blocks, in the order of `framing`, and returns the result of
+    /// Passes all rows of `sections` to `consume` in blocks, in order, and returns the result of
     /// `other_scan`. One of the threads runs `other_scan` while the others start on the ranges. Its
     /// argument is set when its result is no longer needed.
     pub(crate) fn blocks<T: Send>(
         &self,
         framing: Framing,
+        sections: &[SectionId],
         other_scan: impl FnOnce(&AtomicBool) -> Result<T, CreateError> + Send,
-        consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
+        consume: impl FnMut(&RowBlock) -> Result<(), CreateError>,
     ) -> Result<T, CreateError> {
         // The consumer has one more channel, which it empties.
         let (sender, channels) = mpsc::sync_channel(self.threads * RANGES_PER_THREAD - 1);
@@ -109,7 +105,7 @@ impl<'a> Rows<'a> {
             rows: self,
             framing,
             queue: Mutex::new(Queue {
-                jobs: self.jobs(framing).into_iter(),
+                jobs: self.jobs(sections)?.into_iter(),
                 channels: Some(sender),
             }),
             spare: Mutex::new(Vec::new()),
@@ -142,15 +138,23 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// All ranges, in the order in which `framing` has their rows.
-    fn jobs(&self, framing: Framing) -> Vec<ScanJob> {
+    /// Divides `sections` into ranges whose blocks fit into a channel.
+    fn jobs(&self, sections: &[SectionId]) -> Result<Vec<ScanJob>, CreateError> {
+        let rows_per_range = (self.waiting * BLOCK_BYTES / ENTRY_BYTES) as u64;
+        let extents = self
+            .view
+            .section_extents(sections)
+            .map_err(|source| CreateError::scan(self.view, source))?;
+
+        let mut extents = extents.into_iter();
         let mut jobs = Vec::new();
-        for table in framing.tables() {
-            for range in &self.ranges[table] {
-                jobs.push((table, range.clone()));
+        for &section in sections {
+            // Extents are only a hint, so a section without any is scanned too.
+            for range in plan::cut(&extents.next().unwrap_or_default(), rows_per_range) {
+                jobs.push((section, range));
             }
         }
-        jobs
+        Ok(jobs)
     }
 }
 
@@ -182,7 +186,7 @@ impl Shared<'_> {
     fn consume_all(
         &self,
         channels: Receiver<Blocks>,
-        mut consume: impl FnMut(&EntryBlock) -> Result<(), CreateError>,
+        mut consume: impl FnMut(&RowBlock) -> Result<(), CreateError>,
     ) -> Result<(), CreateError> {
         for block in channels.into_iter().flatten() {
             let block = block?;
@@ -204,7 +208,7 @@ impl Shared<'_> {
 
     /// Takes the next job, and sends its channel to the consumer under the same lock, so that
     /// channels come in the order of the jobs. Waits while too many ranges are in progress.
-    fn take_job(&self) -> Option<(ScanJob, SyncSender<Result<EntryBlock, CreateError>>)> {
+    fn take_job(&self) -> Option<(ScanJob, SyncSender<Result<RowBlock, CreateError>>)> {
         let mut queue = lock(&self.queue);
         let Some(job) = queue.jobs.next() else {
             queue.channels = None;
@@ -218,14 +222,14 @@ impl Shared<'_> {
     /// Scans a range and sends its rows in blocks. Returns early if the consumer has ended.
     fn scan(
         &self,
-        (table, range): ScanJob,
-        channel: &SyncSender<Result<EntryBlock, CreateError>>,
+        (section, range): ScanJob,
+        channel: &SyncSender<Result<RowBlock, CreateError>>,
     ) -> Result<(), CreateError> {
         let view = self.rows.view;
         let scan_error = |source| CreateError::scan(view, source);
-        let mut scan = view.scan(table, &range).map_err(scan_error)?;
+        let mut scan = view.scan_section(section, &range).map_err(scan_error)?;
 
-        let mut block = self.empty_block(table);
+        let mut block = self.empty_block(section);
         // An error names the last key that was read, which may be in the previous block.
         let mut last_sent = None;
         while let Some((key, value)) = scan
@@ -237,26 +241,26 @@ impl Shared<'_> {
 
             if block.as_bytes().len() >= BLOCK_BYTES {
                 last_sent = block.last_key();
-                let full = mem::replace(&mut block, self.empty_block(table));
+                let full = mem::replace(&mut block, self.empty_block(section));
                 if channel.send(Ok(full)).is_err() {
                     return Ok(());
                 }
             }
         }
 
-        if !block.is_empty() {
+        if block.count() > 0 {
             let _ = channel.send(Ok(block));
         }
         Ok(())
     }
 
-    fn empty_block(&self, table: Table) -> EntryBlock {
+    fn empty_block(&self, section: SectionId) -> RowBlock {
         match lock(&self.spare).pop() {
             Some(mut block) => {
-                block.reset(table);
+                block.reset(section);
                 block
             }
-            None => EntryBlock::with_capacity(self.framing, table, BLOCK_BYTES + BLOCK_SLACK),
+            None => RowBlock::new(self.framing, section, BLOCK_BYTES + BLOCK_SLACK),
         }
     }
 }

@@ -12,14 +12,13 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use node_tables::ColumnFamily;
-use node_tables::merge::merge;
 #[doc(hidden)]
 pub use node_tables::merge::{
     ApplyError, BlobInfoOperand, ChangeInfo, ChangeType, CursorOperand, MergeError,
     PerObjectOperand, PooledInfo, PooledOperand, StoragePoolOperand, aggregate, cursor, per_object,
     pooled, storage_pool,
 };
+use node_tables::{AnyFamily, ColumnFamily};
 use rocksdb::{MergeOperands, Options};
 use snapshot_file::with_causes;
 use snapshot_format::ObjectId;
@@ -27,21 +26,29 @@ use snapshot_format::ObjectId;
 /// Gives `options` the merge operator of `column_family`, if it has one. Rows that cannot be merged
 /// are recorded in `failures`.
 pub fn register(options: &mut Options, column_family: ColumnFamily, failures: &MergeFailures) {
+    register_any(options, column_family.into(), failures);
+}
+
+pub(crate) fn register_any(
+    options: &mut Options,
+    column_family: AnyFamily,
+    failures: &MergeFailures,
+) {
     set(options, column_family, failures.clone(), move |old, new| {
-        merge(column_family, old, new)
+        column_family.merge(old, new)
     });
 }
 
 /// As [`register`], but a row that cannot be merged has an empty value, for readers that need the
 /// keys of all rows.
-pub(crate) fn register_for_keys(options: &mut Options, column_family: ColumnFamily) {
+pub(crate) fn register_for_keys(options: &mut Options, column_family: AnyFamily) {
     let merge = move |old: Option<&[u8]>, new: &MergeOperands| {
-        Ok(merge(column_family, old, new).unwrap_or_default())
+        Ok(column_family.merge(old, new).unwrap_or_default())
     };
     set(options, column_family, MergeFailures::new(), merge);
 }
 
-fn set<F>(options: &mut Options, column_family: ColumnFamily, failures: MergeFailures, merge: F)
+fn set<F>(options: &mut Options, column_family: AnyFamily, failures: MergeFailures, merge: F)
 where
     F: Fn(Option<&[u8]>, &MergeOperands) -> Result<Vec<u8>, MergeError> + Send + Sync + 'static,
 {
@@ -56,7 +63,7 @@ where
             Err(MergeError::Panicked { message })
         });
         let record = |cause| {
-            failures.record(MergeFailure {
+            failures.record(AnyMergeFailure {
                 column_family,
                 key: key.to_vec(),
                 cause,
@@ -74,6 +81,27 @@ fn message(panic: &(dyn Any + Send)) -> String {
     literal
         .or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "no message".to_owned())
+}
+
+/// A row of any column family that could not be merged.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("cannot merge the row {}", column_family.key_text(key))]
+pub(crate) struct AnyMergeFailure {
+    column_family: AnyFamily,
+    key: Vec<u8>,
+    #[source]
+    cause: MergeError,
+}
+
+impl AnyMergeFailure {
+    /// The released form, which exists for every column family that [`register`] takes.
+    pub(crate) fn closed(&self) -> Option<MergeFailure> {
+        Some(MergeFailure {
+            column_family: self.column_family.closed()?,
+            key: self.key.clone(),
+            cause: self.cause.clone(),
+        })
+    }
 }
 
 /// A row that could not be merged.
@@ -109,7 +137,7 @@ impl fmt::Display for MergeFailure {
 /// each column family have one clone, and the reader has another.
 #[derive(Clone, Debug, Default)]
 pub struct MergeFailures {
-    kept: Arc<Mutex<VecDeque<MergeFailure>>>,
+    kept: Arc<Mutex<VecDeque<AnyMergeFailure>>>,
 }
 
 impl MergeFailures {
@@ -126,12 +154,16 @@ impl MergeFailures {
     /// The latest failure.
     #[must_use]
     pub fn last(&self) -> Option<MergeFailure> {
-        self.lock().back().cloned()
+        self.lock().back()?.closed()
     }
 
     /// The latest failure in one column family.
     #[must_use]
     pub fn last_in(&self, column_family: ColumnFamily) -> Option<MergeFailure> {
+        self.last_in_any(column_family.into())?.closed()
+    }
+
+    pub(crate) fn last_in_any(&self, column_family: AnyFamily) -> Option<AnyMergeFailure> {
         self.lock()
             .iter()
             .rfind(|failure| failure.column_family == column_family)
@@ -141,12 +173,13 @@ impl MergeFailures {
     /// Removes and returns the kept failures, each row once, the latest last.
     #[must_use]
     pub fn take(&self) -> Vec<MergeFailure> {
-        std::mem::take(&mut *self.lock()).into()
+        let kept = std::mem::take(&mut *self.lock());
+        kept.iter().filter_map(AnyMergeFailure::closed).collect()
     }
 
     /// Keeps a failure. RocksDB may try a row several times; the row is kept once.
-    fn record(&self, failure: MergeFailure) {
-        let is_same_row = |earlier: &MergeFailure| {
+    fn record(&self, failure: AnyMergeFailure) {
+        let is_same_row = |earlier: &AnyMergeFailure| {
             earlier.column_family == failure.column_family && earlier.key == failure.key
         };
         let mut kept = self.lock();
@@ -158,7 +191,7 @@ impl MergeFailures {
     }
 
     /// Locks the list, also after a panic: no panic leaves it half changed.
-    fn lock(&self) -> MutexGuard<'_, VecDeque<MergeFailure>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<AnyMergeFailure>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -228,7 +261,7 @@ mod tests {
             std::panic::panic_any::<String>(text)
         };
         let family = ColumnFamily::StoragePoolInfo;
-        set(&mut options, family, failures.clone(), panics);
+        set(&mut options, family.into(), failures.clone(), panics);
         let db = DB::open(&options, dir.path()).expect("the database opens");
         db.merge(b"row", b"out of ").expect("the merge is written");
         db.merge(b"row", b"luck").expect("the merge is written");

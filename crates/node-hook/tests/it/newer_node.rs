@@ -11,13 +11,13 @@ use node_hook::{
     BlobInfoSnapshotConfig, Epoch, Framing, Mode, NodeStore, RocksDbStore, Step, StoreWithOptions,
 };
 use node_tables::ColumnFamily::{self, AggregateBlobInfo, StoragePoolInfo};
-use node_tables::{BlobInfo, BlobInfoV1};
+use node_tables::{AnyFamily, BlobInfo, BlobInfoV1};
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, MergeOperands, Options};
 use snapshot_format::{SectionId, VersionedDecoder};
 use test_support::rows::{event, pool_row};
 
 use crate::common::probe::Recorder;
-use crate::common::{Hook, Node, config, identity, key};
+use crate::common::{Hook, Node, config, families_without, identity, key};
 use crate::misconfigured::refused;
 
 const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
@@ -64,10 +64,7 @@ fn newer_options(cache: &Cache) -> Vec<(&'static str, Options)> {
 
 /// The column family with the rows of `section`.
 fn family_of(section: SectionId) -> &'static str {
-    if section == SectionId::Marks {
-        return AggregateBlobInfo.name();
-    }
-    section.name()
+    AnyFamily::Of(section).name()
 }
 
 /// A value of `section` from the golden vectors, as its column family stores it.
@@ -288,7 +285,40 @@ async fn sections_with_a_skipped_operand_give_no_file() {
             assert!(cause.contains(&expected), "{mode}: {cause}");
             fs::remove_dir_all(node.directory()).expect("removed");
         }
+
+        // Without the node's options, this release's own operator must reject the operand.
+        let result = snapshot(&node.hook(Mode::Snapshot), 7, section.since()).await;
+        let error = result.expect_err("an unreadable operand").to_string();
+        let has_operator = AnyFamily::Of(section).merge_operator_name().is_some();
+        assert!(error.contains(name), "{error}");
+        assert_eq!(
+            error.contains("cannot merge the row"),
+            has_operator,
+            "{error}"
+        );
+        fs::remove_dir_all(node.directory()).expect("removed");
         node.db.put_cf(family, key(20), &value).expect("written");
+    }
+}
+
+#[tokio::test]
+async fn sections_that_a_node_lacks_fail_only_the_versions_that_have_them() {
+    for &section in SectionId::ALL.iter().filter(|section| !V1.has(**section)) {
+        let families = families_without(|family| family == AnyFamily::Of(section));
+        let node = Node::with_families(&env::temp_dir(), families);
+
+        for &version in FormatVersion::ALL {
+            for mode in FILE_MODES {
+                let result = snapshot(&node.hook(mode), 7, version).await;
+                if version.has(section) {
+                    let error = result.expect_err("no empty section").to_string();
+                    assert!(error.contains(family_of(section)), "{mode}: {error}");
+                } else {
+                    assert_eq!(result, Ok(()), "{mode} {version}");
+                }
+                fs::remove_dir_all(node.directory()).expect("removed");
+            }
+        }
     }
 }
 
@@ -313,7 +343,8 @@ async fn unknown_variant_differs_from_a_corrupt_row() {
 #[tokio::test]
 async fn unknown_variant_in_a_file_is_corruption_unless_the_tables_have_one() {
     for mode in FILE_MODES {
-        let node = Node::new();
+        // The hook must not look for that variant in a table that the node lacks.
+        let node = Node::with_families(&env::temp_dir(), families_without(AnyFamily::is_optional));
         let config = BlobInfoSnapshotConfig {
             framing: Framing::Counted,
             ..config(mode)

@@ -1,14 +1,15 @@
 //! The state of a running check, and its last step, which checks the event cursors.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use node_tables::{
-    ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY, StoredEventCursor,
+    AnyFamily, ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY, StoredEventCursor,
 };
 use snapshot_file::Progress;
-use snapshot_format::{ContentHasher, FormatVersion};
+use snapshot_format::{ContentHasher, FormatVersion, SectionId, Versioned};
 
-use super::report::{CheckError, CheckOptions, CheckReport, Problem, Violation};
+use super::report::{AnyViolation, CheckError, CheckOptions, CheckReport, Problem};
 use crate::database::Database;
 use crate::plan::KeyRange;
 use crate::scan::{RangeScan, RowCursor as _, ScanError};
@@ -32,8 +33,10 @@ pub(super) struct Checker<'a> {
     pub(super) content: Option<ContentHasher>,
     /// Whether a row of an object cannot be read. It may belong to any blob.
     pub(super) has_unreadable_objects: bool,
+    /// The number of rows in each section that was checked.
+    pub(super) rows: BTreeMap<SectionId, u64>,
     pub(super) report: CheckReport,
-    pub(super) on_violation: &'a mut dyn FnMut(&Violation),
+    pub(super) on_violation: &'a mut dyn FnMut(AnyViolation),
 }
 
 impl<'a> Checker<'a> {
@@ -41,7 +44,7 @@ impl<'a> Checker<'a> {
         database: &'a Database,
         options: &'a CheckOptions,
         progress: &'a Progress,
-        on_violation: &'a mut dyn FnMut(&Violation),
+        on_violation: &'a mut dyn FnMut(AnyViolation),
     ) -> Self {
         Self {
             database,
@@ -50,18 +53,27 @@ impl<'a> Checker<'a> {
             version: FormatVersion::V1,
             content: None,
             has_unreadable_objects: false,
+            rows: BTreeMap::new(),
             report: CheckReport::default(),
             on_violation,
         }
     }
 
     /// Returns the report, or the error with which the steps of the check have ended.
-    pub(super) fn finish(self, checked: Result<(), Cause>) -> Result<CheckReport, CheckError> {
+    pub(super) fn finish(
+        mut self,
+        checked: Result<(), Cause>,
+    ) -> Result<Versioned<CheckReport>, CheckError> {
+        self.rows.insert(SectionId::Marks, self.report.invalid_rows);
+        let rows_in = |section| self.rows.get(&section).copied().unwrap_or(0);
+        let counts = Versioned::from_counts(self.version, rows_in);
+
         match checked {
-            Ok(()) => Ok(CheckReport {
+            Ok(()) => Ok(counts.map(|rows| CheckReport {
+                rows,
                 content: self.content.map(ContentHasher::finish),
                 ..self.report
-            }),
+            })),
             Err(Cause::Scan(source)) => {
                 let path = self.database.path().to_path_buf();
                 Err(CheckError::Scan { path, source })
@@ -74,10 +86,10 @@ impl<'a> Checker<'a> {
     }
 
     /// Counts a violation, and passes it to the caller.
-    pub(super) fn found(&mut self, family: ColumnFamily, key: &[u8], problem: Problem) {
+    pub(super) fn found(&mut self, family: impl Into<AnyFamily>, key: &[u8], problem: Problem) {
         self.report.violations += 1;
-        (self.on_violation)(&Violation {
-            family,
+        (self.on_violation)(AnyViolation {
+            family: family.into(),
             key: key.to_vec(),
             problem,
         });

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use node_tables::ColumnFamily;
+use node_tables::{AnyFamily, ColumnFamily};
 use serde::Serialize;
 use snapshot_format::{ContentDigest, Epoch, ObjectId, PerTable, ValueError};
 
@@ -65,6 +65,45 @@ pub struct Violation {
 }
 
 impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            family,
+            key,
+            problem,
+        } = self.clone();
+        let family = family.into();
+        AnyViolation {
+            family,
+            key,
+            problem,
+        }
+        .fmt(f)
+    }
+}
+
+/// A [`Violation`] in any column family.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say what the fields are")]
+pub struct AnyViolation {
+    pub family: AnyFamily,
+    pub key: Vec<u8>,
+    pub problem: Problem,
+}
+
+impl AnyViolation {
+    /// Passes the violation to `on_violation`, if the closed type can name its column family.
+    pub(crate) fn pass_closed(self, on_violation: &mut dyn FnMut(&Violation)) {
+        if let Some(family) = self.family.closed() {
+            on_violation(&Violation {
+                family,
+                key: self.key,
+                problem: self.problem,
+            });
+        }
+    }
+}
+
+impl fmt::Display for AnyViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let family = self.family;
         let problem = &self.problem;

@@ -1,10 +1,9 @@
-//! Checks each row of the three tables of a snapshot: its encoding, its epochs, and its storage
-//! pool.
+//! Checks each row of a snapshot's tables: its encoding, its epochs, and its storage pool.
 
 use std::collections::HashMap;
 use std::io;
 
-use node_tables::{BlobObject, ColumnFamily};
+use node_tables::{AnyFamily, BlobObject, ColumnFamily};
 use snapshot_format::{BlobId, CommonFields, Epoch, ObjectId, SectionId, Table};
 
 use super::checker::{Cause, Checker};
@@ -20,26 +19,28 @@ const REMEMBERED_POOLS: usize = 1 << 16;
 type Pools = HashMap<ObjectId, Option<Epoch>>;
 
 impl Checker<'_> {
-    /// Checks each row of `tables`, and passes the objects that count in `aggregate_blob_info` to
+    /// Checks each row of `sections`, and passes the objects that count in `aggregate_blob_info` to
     /// `on_object`.
     pub(super) fn check_tables(
         &mut self,
-        tables: &[Table],
+        sections: &[SectionId],
         mut on_object: impl FnMut(BlobId, BlobObject) -> io::Result<()>,
     ) -> Result<(), Cause> {
         let mut pools = self.first_pools()?;
-        for &table in tables {
-            let family = ColumnFamily::from(table);
+        for &section in sections {
+            let family = AnyFamily::Of(section);
             let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
+            let mut rows = 0;
             while let Some((key, value)) = scan.next()? {
                 self.progress.check()?;
-                self.report.rows[table] += 1;
+                rows += 1;
                 self.progress.advance(1);
 
-                if let Some((blob_id, object)) = self.check_row(table, key, value, &mut pools)? {
+                if let Some((blob_id, object)) = self.check_row(section, key, value, &mut pools)? {
                     on_object(blob_id, object)?;
                 }
             }
+            self.rows.insert(section, rows);
         }
         Ok(())
     }
@@ -49,23 +50,30 @@ impl Checker<'_> {
     #[inline]
     fn check_row(
         &mut self,
-        table: Table,
+        section: SectionId,
         key: &[u8],
         value: &[u8],
         pools: &mut Pools,
     ) -> Result<Option<(BlobId, BlobObject)>, ScanError> {
-        let family = ColumnFamily::from(table);
-        let (id, row) = match decode(table, key, value) {
+        let family = AnyFamily::Of(section);
+        let (id, row) = match decode(section, key, value) {
             Ok(row) => row,
             Err(problem) => {
                 self.found(family, key, problem);
                 self.content = None;
-                self.has_unreadable_objects |= table != Table::StoragePoolInfo;
+                self.has_unreadable_objects |= matches!(
+                    section,
+                    SectionId::Table(Table::PerObjectBlobInfo | Table::PerObjectPooledBlobInfo)
+                );
                 return Ok(None);
             }
         };
         if let Some(content) = &mut self.content {
-            content.row(table, &id, value);
+            content.section_row(section, &id, value);
+        }
+        // In a later table, a field with the same name need not follow the same rules.
+        if !matches!(section, SectionId::Table(_)) {
+            return Ok(None);
         }
 
         let epoch = self.options.epoch;
@@ -170,8 +178,12 @@ fn end_epoch(row: &[u8]) -> Epoch {
     end.unwrap_or(Epoch(u32::MAX))
 }
 
-fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<(ObjectId, CommonFields), Problem> {
+fn decode(
+    section: SectionId,
+    key: &[u8],
+    value: &[u8],
+) -> Result<(ObjectId, CommonFields), Problem> {
     let id = <[u8; 32]>::try_from(key).map_err(|_| Problem::KeyLength { got: key.len() })?;
-    let row = CommonFields::read(SectionId::Table(table), value).map_err(Problem::Value)?;
+    let row = CommonFields::read(section, value).map_err(Problem::Value)?;
     Ok((ObjectId::new(id), row))
 }

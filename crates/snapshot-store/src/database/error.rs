@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use crate::limits::LimitError;
 use crate::rocks::without_compression;
+use node_tables::AnyFamily;
 use rocksdb_logs::WalError;
 use snapshot_file::lock::LockError;
 use snapshot_format::Digest;
@@ -95,9 +96,9 @@ pub enum OpenError {
         files: Vec<PathBuf>,
     },
     #[error(
-        "{path} has no column family {}: it is not a storage node's database, or the node is too \
-         old (it has: {})",
+        "{path} has no column family {}: {} (it has: {})",
         missing.join(", "),
+        why_missing(missing),
         present.join(", ")
     )]
     MissingColumnFamily {
@@ -294,4 +295,17 @@ fn listed(files: &[PathBuf]) -> String {
         text.push_str(&format!(" and {} more", files.len() - NAMES));
     }
     text
+}
+
+/// The cause of `missing` column families, which are in the order of their sections.
+fn why_missing(missing: &[&str]) -> String {
+    let first = missing.first().and_then(|name| AnyFamily::from_name(name));
+    match first {
+        Some(family @ AnyFamily::Of(section)) if family.is_optional() => format!(
+            "the node, or the snapshot that it was restored from, is older than format version \
+             {}; use an older format version",
+            section.since()
+        ),
+        _ => "it is not a storage node's database, or the node is too old".to_owned(),
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use node_tables::ColumnFamily;
+use node_tables::AnyFamily;
 use rustix::process::{Resource, getrlimit};
 
 use super::error::OpenError;
@@ -51,7 +51,7 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
     let families = manifest.families.values();
 
     if text.contains("Too many open files") {
-        let opened = families.filter(|family| ColumnFamily::from_name(&family.name).is_some());
+        let opened = families.filter(|family| AnyFamily::from_name(&family.name).is_some());
         let tables: usize = opened.map(|family| family.tables.len()).sum();
         return too_many_files(&path, tables as u64 + OTHER_FILES);
     }

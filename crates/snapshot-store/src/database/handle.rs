@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use node_tables::ColumnFamily;
+use node_tables::AnyFamily;
 use rocksdb::{ColumnFamilyDescriptor, Options};
 use rocksdb_logs::HeldFiles;
 use tempfile::TempDir;
@@ -60,7 +60,7 @@ pub(super) struct Held {
 /// The `column_families` and `default`, with the options to scan them. A column family without
 /// options in `rules` is left out, so reading it fails.
 pub(super) fn descriptors(
-    column_families: &[ColumnFamily],
+    column_families: &[AnyFamily],
     rules: &MergeRules,
     failures: &MergeFailures,
 ) -> Vec<ColumnFamilyDescriptor> {

@@ -10,7 +10,7 @@ use std::io;
 use std::path::Path;
 
 use node_tables::{
-    COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily, EVENT_CURSOR_KEY,
+    AnyFamily, COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily, EVENT_CURSOR_KEY,
     GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY, NODE_STATUS_KEY,
     NodeStatus, StoredEventCursor,
 };
@@ -197,7 +197,7 @@ pub(crate) fn open_families<'a>(
 /// Opens the column family `name` so that a row that cannot be merged has an empty value.
 pub(crate) fn descriptor(name: &str) -> ColumnFamilyDescriptor {
     let mut options = Options::default();
-    if let Some(family) = ColumnFamily::from_name(name) {
+    if let Some(family) = AnyFamily::from_name(name) {
         merge::register_for_keys(&mut options, family);
     }
     ColumnFamilyDescriptor::new(name, options)

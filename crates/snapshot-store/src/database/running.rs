@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use node_tables::ColumnFamily;
+use node_tables::{AnyFamily, ColumnFamily};
 use rocksdb_logs::{Fault, HeldFiles, WalError, WalSummary};
 use rustix::io::Errno;
 use snapshot_file::Progress;
@@ -61,7 +61,7 @@ impl Database {
     }
 }
 
-impl Opener<'_> {
+impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
     /// As [`Database::open_running`]. All column families are of the same moment.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use node_tables::ColumnFamily;
+use node_tables::AnyFamily;
 use rocksdb::{BlockBasedOptions, Env, Options};
 use rocksdb_logs::{Family, Manifest};
 use snapshot_file::lock::{self, LockState};
@@ -62,10 +62,7 @@ fn find_damaged_file_in(path: &Path, manifest: &Manifest) -> Option<OpenError> {
 }
 
 /// As [`require_all_files`], for the column families that are opened. They must exist, too.
-pub(crate) fn require_files(
-    path: &Path,
-    column_families: &[ColumnFamily],
-) -> Result<(), OpenError> {
+pub(crate) fn require_files(path: &Path, column_families: &[AnyFamily]) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
     require_families(path, &manifest, column_families)?;
 
@@ -82,7 +79,7 @@ pub(crate) fn require_files(
 pub(super) fn require_families(
     path: &Path,
     manifest: &Manifest,
-    column_families: &[ColumnFamily],
+    column_families: &[AnyFamily],
 ) -> Result<(), OpenError> {
     /// How many column families an error lists.
     const LISTED: usize = 12;

@@ -136,7 +136,7 @@ impl Inspection {
     #[doc(hidden)]
     pub fn unknown_pool(&self) -> Option<MergeFailure> {
         let logs = Logs::from_extract(&self.path, self.extract.as_ref());
-        let database = Database::open_with_logs(&self.path, None, &logs, &[POOLS]).ok()?;
+        let database = Database::open_with_logs(&self.path, None, &logs, &[POOLS.into()]).ok()?;
         database.unknown_pool()
     }
 }

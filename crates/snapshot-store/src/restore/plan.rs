@@ -20,7 +20,7 @@ use super::preflight::Preflight;
 use super::previous::{KeptMarks, Previous};
 use super::report::{Action, READING, RestoreReport};
 use super::sample::BlobSample;
-use super::source::{Counts, Row, Source};
+use super::source::{Counts, Source};
 use super::staging::{OLD, Staging};
 use super::tables::{Built, Tables, Work};
 use super::target::{self, Target};
@@ -279,9 +279,7 @@ impl Plan {
         let mut counts = Counts::default();
         progress.enter(READING, length);
         let snapshot = source.read(Hashing::FileAndContent, progress, |row| {
-            if let Row::Entry(entry) = row
-                && let Some((blob_id, _)) = counts.row(epoch, entry)
-            {
+            if let Some((blob_id, _)) = counts.row(epoch, row) {
                 run.target.sample.mark_found(&blob_id);
             }
             ControlFlow::Continue(())

@@ -10,7 +10,9 @@ use super::aggregate::Rebuilt;
 use super::error::{RestoreError, cannot};
 use super::report::CHECKING;
 use super::source::Counts;
-use crate::check::{CheckOptions, CheckReport, Violation, check_pools_and_cursors, check_rows};
+use crate::check::{
+    AnyViolation, CheckOptions, CheckReport, Violation, check_pools_and_cursors, check_rows,
+};
 use crate::create_error::CreateError;
 use crate::database::Database;
 use crate::marks::Marks;
@@ -100,8 +102,9 @@ pub(super) fn check(
     progress.enter(CHECKING, 0);
     let rest = check_pools_and_cursors(database, options, progress)?;
     if counts.violations + rest.violations > 0 {
-        let checked = check_rows(database, options, snapshot.version, progress, on_violation)?;
-        return Ok(checked);
+        let mut on_any = |violation: AnyViolation| violation.pass_closed(on_violation);
+        let checked = check_rows(database, options, snapshot.version, progress, &mut on_any)?;
+        return Ok(checked.base);
     }
 
     Ok(CheckReport {

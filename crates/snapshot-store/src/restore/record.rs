@@ -16,10 +16,11 @@ use node_tables::ColumnFamily;
 use rocksdb_logs::{Manifest, read_manifest};
 use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::{RestoreRecord, filesystem};
+use snapshot_format::FormatVersion;
 
 use super::error::{RestoreError, cannot};
 use super::renames::DIRECTORY;
-use super::state::node_wide_families;
+use super::state::created_families;
 use super::target_lock::TargetLock;
 use crate::database::OpenError;
 use crate::files::{exists, if_exists};
@@ -143,7 +144,8 @@ fn has_any(db: &Path, prefix: &str) -> io::Result<bool> {
 
 fn copy_path(db: &Path, manifest: &Manifest) -> PathBuf {
     let mut name = RestoreRecord::FILE.to_owned();
-    for family in node_wide_families() {
+    // Every restore creates these, so the name stays the same when a version adds a table.
+    for family in created_families(FormatVersion::V1) {
         name += &format!("-{}", id_of(family, manifest));
     }
     db.join(DIRECTORY).join(name)
@@ -178,7 +180,6 @@ mod tests {
             "node_status",
             "garbage_collector_last_completed_epoch",
         ];
-        let families: Vec<&str> = node_wide_families().collect();
-        assert_eq!(families, released, "add a new family to `is_replaced`");
+        assert_eq!(created_families(FormatVersion::V1), released);
     }
 }

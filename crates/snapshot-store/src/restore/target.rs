@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Instant;
 use std::{fs, io};
 
-use node_tables::{ColumnFamily, StoredEventCursor};
+use node_tables::{AnyFamily, ColumnFamily, StoredEventCursor};
 use rocksdb_logs::{Cut, Extract, Family, Loss};
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, filesystem};
-use snapshot_format::{InvalidBlob, Versioned};
+use snapshot_format::{FormatVersion, InvalidBlob, Versioned};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::options::{MAX_THREADS, RestoreOptions};
@@ -192,20 +192,16 @@ impl Target {
         if !previous.has_marks(listed) || self.has_corrupt_wal || self.is_ahead_of_wal() {
             return false;
         }
-        self.open_restored()
+        self.open_restored(snapshot.version)
             .is_ok_and(|database| holds_tables(&database, snapshot, progress))
     }
 
-    /// Opens all tables of the examined database. Few files are open at a time.
-    pub(super) fn open_restored(&self) -> Result<Database, OpenError> {
+    /// Opens the tables that a restore from `version` creates. Few files are open at a time.
+    pub(super) fn open_restored(&self, version: FormatVersion) -> Result<Database, OpenError> {
+        let families = AnyFamily::restored_from(version);
         database::require_finished(&self.path)?;
-        database::require_files(&self.path, &ColumnFamily::ALL)?;
-        Database::open_with_logs(
-            &self.path,
-            Some(&self.path),
-            &self.logs(),
-            &ColumnFamily::ALL,
-        )
+        database::require_files(&self.path, &families)?;
+        Database::open_with_logs(&self.path, Some(&self.path), &self.logs(), &families)
     }
 
     fn logs(&self) -> Logs<'static> {

@@ -12,7 +12,7 @@ use super::report::{Action, RestoreReport, RestoreWarning};
 use super::source::Counts;
 use super::target::Target;
 use super::target_lock::{self, TargetLock};
-use super::{record, renames, stale, state};
+use super::{record, renames, stale};
 
 /// The state that all stages share.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ fn emptied_sections(
             let keeps_none = matches!(marks, MarkSource::Snapshot | MarkSource::OnlyList([]));
             return keeps_none && !previous.marks().is_empty();
         }
-        state::is_replaced(section.name()) && !previous.is_empty(section.name())
+        !previous.is_empty(section.name())
     };
 
     SectionId::ALL

@@ -6,14 +6,13 @@ use std::num::NonZeroUsize;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use node_tables::ColumnFamily;
+use node_tables::AnyFamily;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use snapshot_file::labels::Labels;
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::position::Position;
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::Header;
-use snapshot_store::node::families_of;
 use snapshot_store::{
     CreateOptions, OpenOptions, OpenWarning, Opener, Replay, WalRecovery, create_versioned,
 };
@@ -54,7 +53,7 @@ pub(crate) enum Access {
 pub(crate) fn open_families(
     path: &Path,
     labels: &Labels,
-    column_families: &[ColumnFamily],
+    column_families: &[impl Copy + Into<AnyFamily>],
     access: Access,
     args: &OpenArgs,
     out: &mut Output,
@@ -131,7 +130,7 @@ pub(crate) fn open_families(
 }
 
 pub(crate) fn open_running(
-    opener: &Opener<'_>,
+    opener: &Opener<'_, impl Copy + Into<AnyFamily>>,
     recovery: WalRecovery,
 ) -> Result<snapshot_store::Database> {
     // All logs are open at once, and a busy node can have more than the usual soft limit of 1,024.
@@ -162,7 +161,7 @@ impl Database {
         args: &OpenArgs,
         out: &mut Output,
     ) -> Result<Self> {
-        let families = families_of(resolved.version);
+        let families = AnyFamily::read_for(resolved.version);
         let labels = &resolved.labels;
         let (opened, position) =
             open_families(path, labels, &families, Access::ForSnapshot, args, out)?;
