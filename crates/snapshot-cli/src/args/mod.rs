@@ -109,17 +109,13 @@ pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
         .try_map(|name| name.parse::<Framing>())
 }
 
-#[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn format_version() -> impl TypedValueParser<Value = FormatVersion> {
     let value = |version: &FormatVersion| {
-        let (number, help) = match version {
-            FormatVersion::V1 => ("1", "Blob objects, pooled blobs and storage pools"),
-            FormatVersion::V2 => ("2", "The same, and the marks of invalid blobs"),
-            _ => return None,
-        };
-        Some(PossibleValue::new(number).help(help))
+        // Without its feature `string`, clap takes only static text.
+        let number: &str = version.to_string().leak();
+        PossibleValue::new(number).help(version.description())
     };
-    PossibleValuesParser::new(FormatVersion::ALL.iter().filter_map(value))
+    PossibleValuesParser::new(FormatVersion::ALL.iter().map(value))
         .try_map(|number| number.parse::<FormatVersion>())
 }
 

@@ -143,7 +143,7 @@ fn write<W: Write + Send>(
     let mut columns = Columns::released();
     // These formats name their columns before the first row.
     let mut first_reading = None;
-    if format != Format::Jsonl && Columns::can_grow() {
+    if format != Format::Jsonl && Columns::can_grow(input.version) {
         first_reading = Some(add_columns(args, input, &mut columns, out)?);
     }
 

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use node_tables::merge::MergeError;
 use snapshot_file::filesystem::parent;
-use snapshot_format::{EntryError, ValueError};
+use snapshot_format::{EntryError, RowError, ValueError};
 use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, RestoreError};
 use snapshot_store::wal::WalError;
 use snapshot_store::{OpenError, ScanError};
@@ -187,9 +187,12 @@ pub(super) fn advice_on_rows(error: &(dyn Error + 'static)) -> Advice {
     let is_corruption = if let Some(error) = error.downcast_ref::<ValueError>() {
         // An unknown variant calls for a newer program, and not for a repair.
         !matches!(error, ValueError::UnknownVariant { .. })
+    } else if let Some(ScanError::LaterTable { source, .. }) = error.downcast_ref() {
+        source.is::<snapshot_store::rocksdb::Error>()
     } else {
         matches!(error.downcast_ref(), Some(ScanError::RocksDb { .. }))
             || matches!(error.downcast_ref(), Some(EntryError::KeyLength { .. }))
+            || matches!(error.downcast_ref(), Some(RowError::KeyLength))
             || matches!(error.downcast_ref(), Some(MergeError::Apply { .. }))
     };
     if is_corruption {

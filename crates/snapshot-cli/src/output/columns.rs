@@ -71,12 +71,13 @@ impl Columns {
         Self(columns)
     }
 
-    /// Whether some row can have a field without a released column.
-    pub(crate) fn can_grow() -> bool {
+    /// Whether a row of `version` can have a field without a released column.
+    pub(crate) fn can_grow(version: FormatVersion) -> bool {
         let has_later_variant = |section: &SectionId| section.variants().count() > 1;
         let released_tables = FormatVersion::V2;
         SectionId::ALL
             .iter()
+            .filter(|section| version.has(**section))
             .any(|section| has_later_variant(section) || !released_tables.has(*section))
     }
 

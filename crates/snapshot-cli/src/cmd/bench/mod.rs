@@ -17,8 +17,6 @@ use clap::Args;
 use serde::Serialize;
 use snapshot_file::publish::Destination as Kind;
 use snapshot_file::{Hashing, Unit, filesystem};
-use snapshot_format::max_size;
-use snapshot_store::TableView as _;
 
 use self::disk::DatabaseDisk;
 use self::scratch::Scratch;
@@ -159,7 +157,11 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let header = resolved.header;
     let database = Database::open(db, resolved, &args.open, out)?;
 
-    let estimated_size = max_size(header.framing(), &database.opened.estimated_counts());
+    let estimated_size = snapshot_store::estimated_size(
+        &database.opened,
+        database.resolved.version,
+        header.framing(),
+    );
     let disk = DatabaseDisk::of(db).map_err(|error| CliError::scratch("examine", db, error))?;
     // If the directory does not exist, writing the output reports that.
     if let Some(output) = &args.output

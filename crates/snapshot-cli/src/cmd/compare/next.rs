@@ -4,6 +4,7 @@
 //! fingerprint of a smaller range of keys, and another `compare` reads these files.
 
 use serde::Serialize;
+use snapshot_format::KeyKind;
 use snapshot_tools::compare::{VersionedDifference, VersionedEpoch};
 use snapshot_tools::fingerprint::{InputKind, Prefix};
 use snapshot_tools::table::AnyTable;
@@ -111,7 +112,7 @@ fn read_options(inputs: &[&InputReport], read: &ReadArgs) -> String {
 /// The options of `fingerprint` that select the keys of `table` that begin with `prefix`.
 fn range_options(table: AnyTable, prefix: Prefix) -> String {
     if let Some(key) = prefix.as_key()
-        && table == AnyTable::Marks
+        && table.section().key_kind() == KeyKind::Blob
     {
         // The key is a blob ID, which may begin with a hyphen.
         return format!("--table {table} --prefix={}", table.id(key));

@@ -8,6 +8,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
+use snapshot_format::KeyKind;
 use snapshot_tools::compare::{
     Located, RangeDifference, VersionedDifference, VersionedEpoch, VersionedGroup, Vote,
 };
@@ -275,8 +276,8 @@ fn write_table(
 
 /// The end of the sentence "TABLE differs (ROWS)", which says in which keys.
 fn location(table: &VersionedDifference) -> String {
-    let keys = match table.table {
-        AnyTable::Marks => "blob IDs that, in hex,",
+    let keys = match table.table.section().key_kind() {
+        KeyKind::Blob => "blob IDs that, in hex,",
         _ => "keys that",
     };
     match &table.located {

@@ -75,7 +75,7 @@ fn tables(input: &InputFindings) -> Markup {
         h3 { "Rows and bytes" }
         div.scroll { table {
             tr { th { "table" } th.n { "rows" } th.bar {} th.n { "bytes" } th.bar {} }
-            @for ((table, of), color) in input.overview.tables().iter().zip(COLORS) {
+            @for ((table, of), color) in input.overview.tables().iter().zip(colors()) {
                 tr {
                     td { (table.name()) }
                     td.n { (grouped(of.rows)) } td { (bar(color, of.rows, rows)) }
@@ -214,7 +214,7 @@ fn key_distribution(overview: &VersionedOverview) -> Markup {
              large table is suspicious."
         }
         div.maps {
-            @for ((table, of), color) in overview.tables().iter().zip(COLORS) {
+            @for ((table, of), color) in overview.tables().iter().zip(colors()) {
                 (key_map(table.name(), of.rows, &key_cells(overview, table, color)))
             }
         }
@@ -260,4 +260,8 @@ fn header(input: &InputFindings) -> Markup {
 fn bar(color: &str, part: u64, whole: u64) -> Markup {
     let percent = part as f64 * 100.0 / whole.max(1) as f64;
     html! { div.track { i class=(color) style=(format_args!("width:{percent:.1}%")) {} } }
+}
+
+fn colors() -> impl Iterator<Item = &'static str> {
+    COLORS.into_iter().cycle()
 }

@@ -174,7 +174,7 @@ impl Database {
         let position = position.unwrap_or_default();
         out.warn_all(resolved.overrides(path));
         out.warn_all(resolved.doubts(path, &position)?);
-        for note in resolved.notes() {
+        for note in resolved.notes(snapshot_store::newest_version(path)) {
             out.note_once(&note);
         }
         Ok(Self {

@@ -123,13 +123,14 @@ fn choose<T: Default>(given: Option<T>, recorded: Option<T>, assumed: Option<T>)
 
 impl Resolved {
     /// The defaults that affect the result. The texts name no input, so that each is printed once.
-    pub(crate) fn notes(&self) -> Vec<String> {
+    /// `newest` is the newest version in which the database can be read.
+    pub(crate) fn notes(&self, newest: FormatVersion) -> Vec<String> {
         let mut notes = Vec::new();
         // A checkpoint has the rows of newer sections too, even if its node's snapshot omits them.
         let prints_all_rows =
             self.purpose == Purpose::PrintRows && self.version_basis != Basis::Given;
         if self.version_basis == Basis::Unknown || prints_all_rows {
-            notes.extend(describe_omitted_sections(self.version));
+            notes.extend(describe_omitted_sections(self.version, newest));
         }
         let prints_file_digest =
             [Purpose::DescribeFile, Purpose::CompareFiles].contains(&self.purpose);
@@ -241,9 +242,8 @@ impl Resolved {
     }
 }
 
-/// Names the sections that `version` lacks, and the version that has all of them.
-fn describe_omitted_sections(version: FormatVersion) -> Option<String> {
-    let newest = *FormatVersion::ALL.last()?;
+/// Names the sections of `newest` that `version` lacks, and the version that has all of them.
+fn describe_omitted_sections(version: FormatVersion, newest: FormatVersion) -> Option<String> {
     let omitted = || added_sections(version, newest);
     let complete = omitted().map(SectionId::since).max()?;
     Some(format!(

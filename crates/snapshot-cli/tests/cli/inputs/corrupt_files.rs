@@ -31,8 +31,11 @@ fn damage_is_named_with_its_section_and_offset() {
     let cases: [(Vec<u8>, &[&str]); 12] = [
         (Vec::new(), &["is empty, not a snapshot"]),
         (with(&sealed, 0, 0), &["not a blob info snapshot", "magic"]),
-        (with(&sealed, 7, 3), &["unknown format version 3", "newer"]),
-        (with(&counted, 7, 3), &["unknown format version 3"]),
+        (
+            with(&sealed, 7, 127),
+            &["unknown format version 127", "newer"],
+        ),
+        (with(&counted, 7, 127), &["unknown format version 127"]),
         // The other framing's length of the header.
         (with(&sealed, 8, 1), &["header"]),
         (with(&counted, 8, 0), &["header"]),
