@@ -194,6 +194,9 @@ fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
             "agrees",
         ),
         ("11 OWN until epoch 12\n6 OTHER same as epoch 5", "agrees"),
+        ("11 OWN until epoch 48\n3 OTHER until epoch 40", "agrees"),
+        ("11 OWN\n2 OTHER epoch 14", "unchecked"),
+        ("11 OWN\n2 OTHER in epoch 11", "unchecked"),
         ("11 OWN\n11. OTHER epoch 9", "unchecked"),
         ("11 OWN\n12. OTHER epoch 9", "unchecked"),
         ("11 OWN\n2. OTHER epoch 11", "unchecked"),
@@ -247,4 +250,6 @@ fn reference_content_digest_of_an_earlier_epoch_hides_no_difference() {
     node.is("unchecked", REFERENCE);
     node.write("reference", format!("11. {earlier} epoch 12"));
     node.is("unchecked", REFERENCE);
+    node.write("reference", format!("11 {earlier} until epoch 12"));
+    node.is("pending", REFERENCE);
 }

@@ -17,6 +17,9 @@ pub(super) struct Epochs {
     /// The epochs that a label or a file's name gives. They may belong to a remark, as in
     /// `11 BLOB_ID same as epoch 10`, so the other numbers stay possible.
     pub(super) named: BTreeSet<Epoch>,
+    /// Whether the label stands in a remark, as in `3 BLOB_ID until epoch 40`. Such a line must not
+    /// become an error when its own epoch has passed.
+    pub(super) has_remark: bool,
     /// Whether the line is in a table with a column `epoch`, but its cells do not line up.
     pub(super) is_misaligned: bool,
 }
@@ -90,6 +93,7 @@ impl Epochs {
             return None;
         }
         if self.names_other_than(found)
+            && !self.has_remark
             && let Some(&named) = self
                 .named
                 .range(found..)
@@ -115,6 +119,9 @@ impl Epochs {
         // The guess may be the number of a row, as in `21. BLOB_ID epoch 6`.
         let named = *self.named.last()?;
         let is_past = |epoch: Epoch| epoch < stakes.ours && !stakes.include(epoch);
+        if self.has_remark && is_past(guess) {
+            return Some(guess);
+        }
         let is_harmless = is_past(named) && (is_past(guess) || is_out_of_reach);
         is_harmless.then_some(named)
     }

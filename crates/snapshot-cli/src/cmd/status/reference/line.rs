@@ -323,6 +323,7 @@ fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epoch
     if !named.is_empty() {
         return Epochs {
             named: named.iter().copied().collect(),
+            has_remark: layout.has_remark(),
             ..layout.epochs_with(named, in_column)
         };
     }
@@ -414,6 +415,14 @@ impl<'a> Layout<'a> {
             }
         }
         Epochs::likeliest_first(epochs)
+    }
+
+    /// Whether the line starts as `11 BLOB_ID`, and other words come before its label.
+    fn has_remark(&self) -> bool {
+        let ([number], [_value, _word, rest @ ..]) = (self.before, self.from_values) else {
+            return false;
+        };
+        !is_item_number(self.line, number) && !labeled_epochs(rest).is_empty()
     }
 
     fn epochs_without_label(&self) -> Epochs {
