@@ -336,7 +336,6 @@ fn diagnosis_suggests_a_dry_run_that_works_as_printed() {
     }
 }
 
-/// Opening reports this error too if a node deletes a log while the directory is listed.
 #[test]
 fn diagnosis_calls_current_lost_only_if_it_is_missing() {
     let host = Host::without_peer(2);
