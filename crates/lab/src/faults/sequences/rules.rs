@@ -117,7 +117,7 @@ impl State {
             }
             (Some(_), Ok(_)) => next.unsound_revival = Some("flushed slivers are gone".to_owned()),
             (Some(flushed), Err(_)) if next.has_database() => {
-                next.stranded_slivers = Some(flushed.clone())
+                next.stranded_slivers = Some(flushed.clone());
             }
             (None, Err(_)) if step.corrupts_wal() && self.slivers.is_ok() => {
                 next.stranded_slivers = Some(flushed_slivers(worker)?);
