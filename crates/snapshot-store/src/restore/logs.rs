@@ -16,7 +16,25 @@ use snapshot_file::filesystem;
 
 use super::error::{Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
+use crate::database::OpenWarning;
 use crate::files::{if_exists, name_before_restore, numbered_files};
+
+/// Adds to the warning about a corrupt log that the later logs are discarded too. They may be
+/// intact, and RocksDB would even read them after some kinds of damage.
+pub(super) fn mention_later_logs(cuts: &[Cut], warnings: &mut [OpenWarning]) {
+    let [_damaged, .., last] = cuts else {
+        return;
+    };
+    for warning in warnings {
+        if let OpenWarning::DamagedWal { cause } = warning {
+            cause.push_str(&format!(
+                "; a repair also discards the later logs up to {}, so the node must fetch their \
+                 slivers again",
+                last.path.display()
+            ));
+        }
+    }
+}
 
 /// Renames RocksDB's report `LOG`, as RocksDB does when a process opens the database. The report
 /// mentions logs that may be missing. Their loss is accepted now, and must not be reported again at

@@ -5,9 +5,10 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use rocksdb_logs::Cut;
 use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::{Progress, filesystem};
 
@@ -32,6 +33,44 @@ pub fn kept(target: &Path) -> PathBuf {
         return inside;
     }
     beside
+}
+
+/// Whether `kept` has another manifest than `target`, but every byte that `cuts` would remove.
+pub(super) fn is_from_before_switch(kept: &Path, target: &Path, cuts: &[Cut]) -> io::Result<bool> {
+    if fs::read(kept.join("CURRENT"))? == fs::read(target.join("CURRENT"))? {
+        return Ok(false);
+    }
+    for cut in cuts {
+        let copy = kept.join(cut.path.file_name().unwrap_or_default());
+        if !starts_with_file(&copy, &cut.path)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether the bytes of the file `whole` start with all bytes of the file `start`.
+fn starts_with_file(whole: &Path, start: &Path) -> io::Result<bool> {
+    const PIECE: usize = 64 << 10;
+
+    let mut whole = File::open(whole)?;
+    let mut start = File::open(start)?;
+    if whole.metadata()?.len() < start.metadata()?.len() {
+        return Ok(false);
+    }
+
+    let mut expected = vec![0; PIECE];
+    let mut found = vec![0; PIECE];
+    loop {
+        let length = start.read(&mut expected)?;
+        if length == 0 {
+            return Ok(true);
+        }
+        whole.read_exact(&mut found[..length])?;
+        if found[..length] != expected[..length] {
+            return Ok(false);
+        }
+    }
 }
 
 fn beside(target: &Path) -> PathBuf {

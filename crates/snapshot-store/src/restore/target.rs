@@ -28,7 +28,7 @@ use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
 use super::state::{self, BYTEWISE, REVERSE};
 use super::target_lock::TargetLock;
-use super::{old_database, staging};
+use super::{logs, old_database, staging};
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning};
 use crate::files::{exists, if_exists};
@@ -337,6 +337,9 @@ impl Target {
         preflight.wal_time = start.elapsed();
         preflight.wal_bytes = examined.bytes;
 
+        if let Some(loss) = &examined.loss {
+            logs::mention_later_logs(&loss.cuts, &mut warnings);
+        }
         self.loss = examined.loss;
         self.ahead_of_wal = examined.ahead_of_wal.families;
         self.may_have_partial_writes = examined.may_have_partial_writes;
@@ -421,11 +424,17 @@ impl Target {
 
     /// Checks that the old database can be kept, if the caller asks for that.
     fn check_keeping(
-        &self,
+        &mut self,
         lock: &TargetLock,
         preflight: &mut Preflight,
     ) -> Result<(), RestoreError> {
         if self.options.replace_tables && self.options.keep_old {
+            if self.is_kept_by_interrupted_repair() {
+                preflight.kept = Some(old_database::kept(&self.path));
+                self.options.keep_old = false;
+                return Ok(());
+            }
+
             let place = old_database::try_keeping(lock, &mut preflight.work_findings)?;
             // A real run first renames this database to `place`.
             if let Some(earlier) = staging::unrenamed_database(&self.path) {
@@ -436,6 +445,17 @@ impl Target {
             preflight.needed += copied.map_err(cannot("prepare to keep", &self.path))?;
         }
         Ok(())
+    }
+
+    /// Whether a repair has switched the tables and kept the old database, but has not cut the WAL.
+    /// A node that had run since would have a log that the kept database lacks.
+    fn is_kept_by_interrupted_repair(&self) -> bool {
+        let Some(loss) = self.loss.as_ref().filter(|_| self.is_ahead_of_wal()) else {
+            return false;
+        };
+        let kept = staging::unrenamed_database(&self.path)
+            .unwrap_or_else(|| old_database::kept(&self.path));
+        old_database::is_from_before_switch(&kept, &self.path, &loss.cuts).unwrap_or(false)
     }
 
     /// Whether `family` stays, and needs a comparator that neither RocksDB nor the caller has.

@@ -188,6 +188,36 @@ fn older_wal_keeps_the_node_from_starting_until_its_tables_are_replaced() {
 }
 
 #[test]
+fn older_wal_repair_is_repeated_only_if_the_kept_database_has_its_logs() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = snapshot(dir.path());
+    let db = dir.path().join("db");
+    let log = corrupt_before_flush(&db, SLIVERS, DBCompressionType::None);
+    let corrupt = fs::read(&log).unwrap();
+    let keeping = RestoreOptions {
+        keep_old: true,
+        ..recovering()
+    };
+    let report = restored(&file, &db, &keeping).unwrap();
+    let warnings = format!("{:?}", report.warnings);
+    assert!(warnings.contains("discards the later logs"), "{warnings}");
+    let repaired = all_rows(&db);
+    let kept = contents(&dir.path().join("db.old"));
+
+    let mut other = corrupt.clone();
+    *other.last_mut().unwrap() ^= 1;
+    fs::write(&log, &other).unwrap();
+    restored(&file, &db, &keeping).unwrap_err();
+    assert_eq!(fs::read(&log).unwrap(), other);
+
+    // As if the first run were killed between its switch and its last cut.
+    fs::write(&log, corrupt).unwrap();
+    restored(&file, &db, &keeping).unwrap();
+    assert_eq!(all_rows(&db), repaired);
+    assert_eq!(contents(&dir.path().join("db.old")), kept);
+}
+
+#[test]
 fn older_wal_that_only_rocksdb_can_decode_is_not_cut() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
