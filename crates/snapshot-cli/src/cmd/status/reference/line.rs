@@ -338,7 +338,9 @@ fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epoch
         return layout.epochs_without_label();
     };
     let in_cell = self::words(cell.unwrap_or_default());
-    if cells(line).count() == column.columns && values(&in_cell).is_empty() {
+    // Without separators, a title such as `Digests per epoch` looks like a heading.
+    let is_in_table = has_separators || cell.is_some_and(is_placeholder);
+    if is_in_table && cells(line).count() == column.columns && values(&in_cell).is_empty() {
         // No other column may stand in for a cell such as `n/a`.
         return Epochs::any_of(parse_epochs(&layout.numbers_in(&in_cell)));
     }
@@ -346,6 +348,11 @@ fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epoch
         is_misaligned: true,
         ..layout.epochs_without_label()
     }
+}
+
+/// Whether `cell` stands for a missing value, as `-`, `?` and `n/a` do.
+fn is_placeholder(cell: &str) -> bool {
+    !cell.contains(char::is_alphanumeric) || cell.eq_ignore_ascii_case("n/a")
 }
 
 /// The words of a line, split at its first value.
@@ -417,12 +424,13 @@ impl<'a> Layout<'a> {
         Epochs::likeliest_first(epochs)
     }
 
-    /// Whether the line starts as `11 BLOB_ID`, and other words come before its label.
+    /// Whether a label after the value stands among other words, unlike in `BLOB_ID epoch 11`.
     fn has_remark(&self) -> bool {
-        let ([number], [_value, _word, rest @ ..]) = (self.before, self.from_values) else {
-            return false;
-        };
-        !is_item_number(self.line, number) && !labeled_epochs(rest).is_empty()
+        let words_after = self
+            .from_values
+            .iter()
+            .filter(|word| parse_value(word).is_none());
+        words_after.count() > 2 && !labeled_epochs(self.from_values).is_empty()
     }
 
     fn epochs_without_label(&self) -> Epochs {
