@@ -109,7 +109,23 @@ fn the_blob_id_is_shown_on_request() {
 
     inspect(&["counted.bin", "--n-shards", "10"]).refused(2, &["--blob-id"]);
     inspect(&["counted.bin", "--blob-id", "--n-shards", "3"]).refused(2, &["4 to"]);
-    inspect(&[".", "--blob-id"]).refused(2, &["`blob-snapshot blob-id .`"]);
+}
+
+#[test]
+fn inspect_suggests_blob_id_only_for_a_checkpoint_with_a_cursor() {
+    let dir = temp_dir();
+    let archive = fixture("../private-network/checkpoint-mode-boundary.tar.zst");
+    test_support::unpack(&archive, dir.path());
+    let checkpoint = dir.path().join("checkpoint_epoch_7");
+    let inspect = || {
+        run(blob_snapshot()
+            .current_dir(&checkpoint)
+            .args(["inspect", ".", "--blob-id"]))
+    };
+    inspect().refused(2, &["`blob-snapshot blob-id .`"]);
+
+    std::fs::remove_file(checkpoint.join("BOUNDARY")).expect("removed");
+    inspect().refused(2, &["`blob-snapshot compare`"]);
 }
 
 #[test]

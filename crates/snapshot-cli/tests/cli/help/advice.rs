@@ -22,12 +22,29 @@ fn check(dir: &Path, commands: &[&[&str]]) -> usize {
     let mut named = 0;
     for args in commands {
         let outcome = run(blob_snapshot().current_dir(dir).args(*args));
-        let help = run(blob_snapshot().args([args[0], "--help"])).exits(0);
-        let known = options(&help.text());
         assert_ne!(outcome.code, Some(0), "{args:?} went well");
-        for option in options(&outcome.stderr) {
-            assert!(known.contains(&option), "{args:?}: {}", outcome.stderr);
-            named += 1;
+
+        for part in outcome.stderr.split('`') {
+            // The options of a quoted command line belong to the command that it names.
+            let line = part.trim_start_matches("sudo -u walrus ");
+            let quoted = line
+                .strip_prefix("blob-snapshot ")
+                .and_then(|rest| rest.split(' ').next());
+            let command = quoted.unwrap_or(args[0]);
+
+            let advised = options(part);
+            if advised.is_empty() {
+                continue;
+            }
+            let help = run(blob_snapshot().args([command, "--help"])).exits(0);
+            assert!(
+                advised.is_subset(&options(&help.text())),
+                "{args:?}: {}",
+                outcome.stderr
+            );
+            if command == args[0] {
+                named += advised.len();
+            }
         }
     }
     named
