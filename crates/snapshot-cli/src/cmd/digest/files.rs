@@ -111,19 +111,32 @@ fn compare_rows_instead(
         if do_bytes_decide(&same_event) {
             continue;
         }
+
+        let found = compare_at_one_event(same_event, epoch);
+        // The printed digests differ in any case, so equal rows must be stated.
+        let result = if found.is_empty() {
+            "are equal"
+        } else {
+            "were compared"
+        };
         out.note_once(&format!(
-            "comparing the rows{}, because file digests can be equal only with the same framing \
-             and a known event cursor",
+            "the rows{} {result}; file digests can be equal only with the same framing and a \
+             known event cursor",
             of_epoch(epoch)
         ));
+        differences.extend(found);
+    }
+    differences
+}
 
-        differences.extend(compare_versions(&same_event, epoch));
-        for version in by_key(same_event, |input| input.version()) {
-            differences.extend(compare_contents(&version.members, epoch));
-            for same_rows in by_key(version.members, |input| input.digest.clone()) {
-                let cursors = describe_different_cursors(&same_rows.members, epoch);
-                differences.extend(cursors.map(CliError::unexpected));
-            }
+fn compare_at_one_event(inputs: Vec<&InputReport>, epoch: Option<Epoch>) -> Vec<CliError> {
+    let mut differences = Vec::new();
+    differences.extend(compare_versions(&inputs, epoch));
+    for version in by_key(inputs, |input| input.version()) {
+        differences.extend(compare_contents(&version.members, epoch));
+        for same_rows in by_key(version.members, |input| input.digest.clone()) {
+            let cursors = describe_different_cursors(&same_rows.members, epoch);
+            differences.extend(cursors.map(CliError::unexpected));
         }
     }
     differences

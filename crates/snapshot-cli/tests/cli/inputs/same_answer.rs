@@ -195,6 +195,7 @@ fn same_answer_for_the_rows_of_a_database_without_a_name() {
     host.copy_snapshot_to("node.bin");
     host.unpack("healthy", "copy");
     let stderr = host.run("digest --files copy node.bin").exits(0).stderr;
+    assert!(stderr.contains("the rows of epoch 6 are equal"), "{stderr}");
     assert!(!stderr.contains("warning"), "{stderr}");
 
     let table = Table::PerObjectBlobInfo.name();
