@@ -225,7 +225,9 @@ mod tests {
         let path = dir.path();
         let db = Db::open_default(path).unwrap();
         for value in ["old", "new"] {
-            db.put("key", value).unwrap();
+            // RocksDB would only move files that have a single key.
+            db.put("first", value).unwrap();
+            db.put("last", value).unwrap();
             db.flush().unwrap();
         }
         let before = rocksdb_logs::read_manifest(path).unwrap();
