@@ -41,6 +41,10 @@ pub(super) fn is_from_before_switch(kept: &Path, target: &Path, cuts: &[Cut]) ->
         return Ok(false);
     }
     for cut in cuts {
+        // The switch itself adds an empty log.
+        if fs::metadata(&cut.path)?.len() == 0 {
+            continue;
+        }
         let copy = kept.join(cut.path.file_name().unwrap_or_default());
         if !starts_with_file(&copy, &cut.path)? {
             return Ok(false);

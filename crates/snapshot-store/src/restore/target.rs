@@ -448,7 +448,7 @@ impl Target {
     }
 
     /// Whether a repair has switched the tables and kept the old database, but has not cut the WAL.
-    /// A node that had run since would have a log that the kept database lacks.
+    /// A node that had run since would have writes that the kept database lacks.
     fn is_kept_by_interrupted_repair(&self) -> bool {
         let Some(loss) = self.loss.as_ref().filter(|_| self.is_ahead_of_wal()) else {
             return false;
