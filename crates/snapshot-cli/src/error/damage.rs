@@ -135,7 +135,7 @@ fn describe_start(diagnosis: &Diagnosis) -> Option<&'static str> {
     }
 }
 
-/// How to go on without the damaged part of the WAL.
+/// How to continue without the damaged part of the WAL.
 fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     if !diagnosis.is_wal_damaged {
         return Advice::default();
@@ -156,7 +156,7 @@ fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
         .and(Advice::with("wal-recovery", option))
 }
 
-/// A node would go on without a missing log, and its last writes would be lost.
+/// A node would start without a missing log, and its last writes would be lost.
 const fn search_for_log(error: &OpenError) -> Option<&'static str> {
     if let OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) = error {
         return Some(

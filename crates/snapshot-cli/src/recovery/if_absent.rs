@@ -30,7 +30,7 @@ enum Database {
     },
     /// No node can resume from it, for this cause.
     Unusable(String),
-    /// It has failed a check, but RocksDB may open it. A start could make a loss permanent.
+    /// The database fails a check, but RocksDB may open it. A start could make a loss permanent.
     Suspect(String),
 }
 
