@@ -10,6 +10,7 @@ mod report;
 use std::path::PathBuf;
 
 use clap::Args;
+use snapshot_file::with_causes;
 use snapshot_store::restore::{Finding, RestoreError};
 
 pub(super) use self::args::RecoveryArgs;
@@ -126,13 +127,14 @@ fn explain_sha256(mut error: CliError, printed: &mut [String], files: &[PathBuf]
         return error;
     };
     // A wrong content digest is the first finding.
-    let Some(
-        finding @ Finding::Unexpected {
-            what,
-            expected,
-            got,
-        },
-    ) = findings.first()
+    let Some((first, others)) = findings.split_first() else {
+        return error;
+    };
+    let Finding::Unexpected {
+        what,
+        expected,
+        got,
+    } = first
     else {
         return error;
     };
@@ -147,16 +149,19 @@ fn explain_sha256(mut error: CliError, printed: &mut [String], files: &[PathBuf]
             return error;
         }
     };
-    if let Some(explanation) = sha256::explain(&source, what, expected, got) {
-        let misleading = finding.to_string();
-        for text in printed {
-            *text = text.replace(&misleading, &explanation);
-        }
-        error.cause = error
-            .cause
-            .to_string()
-            .replace(&misleading, &explanation)
-            .into();
+    let Some(explanation) = sha256::explain(&source, what, expected, got) else {
+        return error;
+    };
+
+    // Without findings, the library's error is only the heading of their list.
+    let heading = RestoreError::Refused {
+        findings: Vec::new(),
+    };
+    let mut lines = vec![heading.to_string(), explanation.clone()];
+    lines.extend(others.iter().map(|finding| with_causes(finding)));
+    error.cause = lines.join("\n  - ").into();
+    if let Some(first_printed) = printed.first_mut() {
+        *first_printed = explanation;
     }
     error
 }
