@@ -450,9 +450,13 @@ impl Target {
     /// Whether a repair has switched the tables and kept the old database, but has not cut the WAL.
     /// A node that had run since would have writes that the kept database lacks.
     fn is_kept_by_interrupted_repair(&self) -> bool {
-        let Some(loss) = self.loss.as_ref().filter(|_| self.is_ahead_of_wal()) else {
+        let Some(loss) = &self.loss else {
             return false;
         };
+        if !self.is_ahead_of_wal() {
+            return false;
+        }
+
         let kept = staging::unrenamed_database(&self.path)
             .unwrap_or_else(|| old_database::kept(&self.path));
         old_database::is_from_before_switch(&kept, &self.path, &loss.cuts).unwrap_or(false)
