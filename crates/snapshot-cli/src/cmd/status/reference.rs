@@ -4,6 +4,8 @@
 mod choice;
 mod claims;
 mod line;
+mod numbers;
+mod word;
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -13,8 +15,8 @@ use snapshot_trust::plain_text;
 
 use self::choice::Epochs;
 pub(super) use self::claims::Ambiguous;
-pub(super) use self::line::Value;
 use self::line::{Line, Problem, classify};
+pub(super) use self::word::Value;
 use crate::advice::file_kind::{FileKind, WrongKind, read_limited};
 use crate::advice::hint::advice_on_access;
 use crate::error::{CliError, FailureKind};

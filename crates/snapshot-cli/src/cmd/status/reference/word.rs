@@ -1,0 +1,114 @@
+//! Splits a line of the reference file into words, and recognizes digests and blob IDs among them.
+
+use std::ops::Range;
+
+use snapshot_format::{BlobId, ContentDigest, Digest};
+
+use crate::input::parse_pasted_blob_id;
+
+/// The characters other than white space that separate words.
+const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
+/// The ends of the names of fields whose values only look like a digest or a blob ID.
+const OTHER_IDS: [&str; 4] = ["object_id", "event", "tx_digest", "TransactionDigest"];
+/// The years 2020 to 2049, in microseconds since 1970.
+const TIMES: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Value {
+    Blob(BlobId),
+    Content(ContentDigest),
+    File(Digest),
+}
+
+/// The words before a comment. `#N/A` and the other errors of spreadsheets do not start one.
+pub(super) fn words(line: &str) -> Vec<&str> {
+    let is_in_capitals = |text: &str| {
+        text.starts_with(|c: char| c.is_ascii_uppercase()) && !text.contains(char::is_lowercase)
+    };
+    let starts_comment = |word: &str| {
+        word.strip_prefix('#')
+            .is_some_and(|rest| !is_in_capitals(rest))
+    };
+    line.split(separates_words)
+        .map(|word| word.trim_end_matches('.'))
+        .filter(|word| !word.is_empty())
+        .take_while(|word| !starts_comment(word))
+        .collect()
+}
+
+pub(super) fn separates_words(c: char) -> bool {
+    c.is_whitespace() || PUNCTUATION.contains(c)
+}
+
+/// Drops each word that follows the name of one of the [`OTHER_IDS`], if it could be a value.
+pub(super) fn without_other_ids<'a>(words: &[&'a str]) -> Vec<&'a str> {
+    let mut kept = Vec::new();
+    let mut previous = "";
+    for &word in words {
+        let follows_name = OTHER_IDS.iter().any(|name| previous.ends_with(name));
+        let resembles_value = || parse_value(word).is_some() || is_mistyped(word);
+        if !(follows_name && resembles_value()) {
+            kept.push(word);
+        }
+        previous = word;
+    }
+    kept
+}
+
+/// Whether `word` is certainly an error of a spreadsheet, such as `#N/A`, `#REF!` or `#NAME?`.
+pub(super) fn is_cell_error(word: &str) -> bool {
+    word.starts_with('#') && word.contains(['/', '!', '?']) && word == word.to_uppercase()
+}
+
+pub(super) fn values(words: &[&str]) -> Vec<Value> {
+    // Any number of 16 digits looks like a file digest. It counts only if the line has no other
+    // value.
+    let is_long_number = |word: &str| word.len() == 16 && word.parse::<u64>().is_ok();
+    let certain = words.iter().filter(|word| !is_long_number(word));
+    let mut values: Vec<Value> = certain.filter_map(|word| parse_value(word)).collect();
+    if values.is_empty() {
+        values = words.iter().filter_map(|word| parse_value(word)).collect();
+    }
+
+    // `digest` prints the file digest too, which differs between the framings of the same rows.
+    let is_content = |value: &Value| matches!(value, Value::Content(_));
+    if values.iter().any(is_content) {
+        values.retain(|value| !matches!(value, Value::File(_)));
+    }
+    values
+}
+
+/// The length of a word says which kind of value it is.
+pub(super) fn parse_value(word: &str) -> Option<Value> {
+    let lower = word.to_ascii_lowercase();
+    let hex = lower.strip_prefix("0x").unwrap_or(&lower);
+    match hex.len() {
+        16 if word.parse().is_ok_and(|number| TIMES.contains(&number)) => None,
+        16 => hex.parse().ok().map(Value::File),
+        64 => hex.parse().ok().map(Value::Content),
+        // The chain shows a blob ID as a decimal number, and Walrus's tools show it in Base64.
+        _ if matches!(word.chars().count(), 43 | 65..) => {
+            parse_pasted_blob_id(word).ok().map(Value::Blob)
+        }
+        _ => None,
+    }
+}
+
+/// Whether `word` is a digest or a blob ID with a few characters too many or too few.
+pub(super) fn is_mistyped(word: &str) -> bool {
+    let hex = word.strip_prefix("0x").unwrap_or(word);
+    let is_hex = hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match hex.len() {
+        // A file digest has 16 digits. A word of only decimal digits is more likely a time or size.
+        14 | 15 | 17 | 18 => is_hex && hex.parse::<u64>().is_err(),
+        // A blob ID has 43 characters.
+        40..=44 => {
+            let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+            let has_both_cases = word != word.to_lowercase() && word != word.to_uppercase();
+            has_both_cases && word.bytes().all(is_base64) && word.parse::<BlobId>().is_err()
+        }
+        // A content digest has 64 digits.
+        48..=63 | 65..=69 => is_hex,
+        _ => false,
+    }
+}
