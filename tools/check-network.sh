@@ -6,7 +6,18 @@
 #   tools/check-network.sh --network testnet
 #
 # The options are passed to `blob-snapshot fetch`, and BLOB_SNAPSHOT names the binary. The only
-# line on standard output is the outcome (docs/testing.md, "A real network").
+# line on standard output is the outcome. The script needs jq.
+#
+#   exit code, outcome       meaning
+#   0 same bytes
+#   1 bytes differ           We write other bytes, or reject the snapshot or its blob ID. Rule out
+#                            the aggregator with `--from`.
+#   2 not checked            The network has no certified snapshot, or this machine failed.
+#   3 unreachable            No full node or aggregator delivered.
+#   4 newer format           The snapshot or an object on the chain is newer: follow
+#                            docs/format-changes.md.
+#   5 certification stopped  The newest certified snapshot is more than two epochs old, or has
+#                            expired.
 set -eu
 
 blob_snapshot=${BLOB_SNAPSHOT:-blob-snapshot}
