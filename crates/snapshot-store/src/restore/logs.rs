@@ -8,16 +8,18 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rocksdb_logs::Cut;
-use snapshot_file::filesystem;
+use snapshot_file::Progress;
+use snapshot_file::filesystem::{self, Owner};
 
 use super::error::{Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
 use crate::database::OpenWarning;
-use crate::files::{if_exists, name_before_restore, numbered_files};
+use crate::files::{copy_file, if_exists, name_before_restore, numbered_files};
 
 /// Adds to the warning about a corrupt log that the later logs are discarded too. They may be
 /// intact, and RocksDB would even read them after some kinds of damage.
@@ -75,6 +77,39 @@ pub(super) fn require_unchanged(lock: &TargetLock, cuts: &[Cut]) -> Result<(), R
         }
     }
     Ok(())
+}
+
+/// Replaces each hard-linked log that the `cuts` shorten by an equal copy, durably. Otherwise the
+/// cut would also destroy that log in a backup, such as one from `cp -al`. The copies are prepared
+/// in the `working` directory.
+pub(super) fn detach_from_backups(
+    lock: &TargetLock,
+    cuts: &[Cut],
+    working: &Path,
+    progress: &Progress,
+) -> Result<(), RestoreError> {
+    let dir = lock.directory()?;
+    for cut in cuts.iter().filter(|cut| cut.to < cut.from) {
+        let log = &cut.path;
+        let metadata = fs::metadata(log).map_err(cannot("read", log))?;
+        if metadata.nlink() <= 1 {
+            continue;
+        }
+
+        replace_by_copy(log, &working.join("log"), Owner::of(&metadata))
+            .map_err(cannot("copy the hard-linked log", log))?;
+        filesystem::sync_dir(dir).map_err(cannot("sync", dir))?;
+        progress.check().map_err(cannot("read", dir))?;
+    }
+    Ok(())
+}
+
+fn replace_by_copy(log: &Path, temporary: &Path, owner: Owner) -> io::Result<()> {
+    copy_file(log, temporary)?;
+    let copy = File::open(temporary)?;
+    owner.give_if_permitted(&copy)?;
+    copy.sync_all()?;
+    fs::rename(temporary, log)
 }
 
 /// Links the complete copies in the `old` database next to the logs that the `cuts` shorten,

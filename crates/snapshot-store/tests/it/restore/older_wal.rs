@@ -2,6 +2,7 @@
 //! such a database, and its column families are from different moments.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use node_tables::merge::BlobInfoOperand;
@@ -138,6 +139,26 @@ fn older_wal_is_cut_and_the_node_claims_only_what_it_has() {
             "{flushed}"
         );
     }
+}
+
+#[test]
+fn repair_leaves_a_hard_linked_backup_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let log = corrupt_before_flush(&db, AGGREGATE, DBCompressionType::None);
+    fs::set_permissions(&log, fs::Permissions::from_mode(0o640)).unwrap();
+
+    let backup = dir.path().join("backup");
+    fs::create_dir(&backup).unwrap();
+    for name in names(&db) {
+        fs::hard_link(db.join(&name), backup.join(&name)).unwrap();
+    }
+    let before = contents(&backup);
+
+    restored(&snapshot(dir.path()), &db, &recovering()).unwrap();
+    assert!(contents(&backup) == before, "the backup has changed");
+    assert_eq!(keys(&db, SLIVERS), [KEPT, DELETED]);
+    assert_eq!(log.metadata().unwrap().permissions().mode() & 0o777, 0o640);
 }
 
 #[test]
