@@ -119,11 +119,12 @@ impl<'a> Procedure<'a> {
             Self::CutWalAndRepair => format!(
                 "discard its WAL from the first unreadable record on, and replace its tables, with \
                  {}",
-                command("--replace-tables --wal-recovery point-in-time")
+                command("--replace-tables --wal-recovery point-in-time --keep-old")
             ),
             Self::RewriteCurrent(db) => format!(
                 "if the directory has one MANIFEST-* file, write its name and a newline to \
-                 CURRENT, or else take CURRENT from a backup; before you start the node, run {}",
+                 CURRENT, or else take CURRENT from a backup, or ask the Walrus team; before you \
+                 start the node, run {}",
                 suggested(&format!(
                     "{} check {} --files",
                     as_this_user(),

@@ -9,6 +9,7 @@ use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, Resto
 use snapshot_store::wal::WalError;
 use snapshot_store::{OpenError, ScanError};
 
+use crate::advice::command_line::{cited, has_any, without};
 use crate::advice::hint::Advice;
 use crate::advice::procedure::{Evidence, Procedure};
 use crate::advice::storage_dir::may_have_manifest;
@@ -78,15 +79,40 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
     };
 
     if diagnosis.remedy == Remedy::CutWal {
-        return Some(advice_on_wal(cause, &diagnosis).and(
-            "a repair with that option keeps the flushed slivers, and the node fetches the lost \
-             ones again (docs/recovery.md, \"Wrong tables\")",
-        ));
+        return Some(advice_before_cut(cause, &diagnosis));
     }
 
     let start = Advice::from(describe_start(&diagnosis).unwrap_or_default());
     let procedure = Procedure::choose(&diagnosis.db, evidence_after_checks(&diagnosis));
     Some(start.and(procedure.to_string()))
+}
+
+/// The ways to repair a database with a damaged WAL, from the smallest loss to the largest.
+fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
+    let mut advice = Advice::default();
+    // RocksDB reads past some damage, at which a repair would cut the WAL. But a start would make
+    // the loss of a missing log permanent.
+    if search_for_log(error).is_none() && diagnosis.opens() == Opens::Yes {
+        advice = advice.and(
+            "to lose the fewest writes, start the node once and stop it, so that it recovers its \
+             log as far as it can, and run this again",
+        );
+    }
+    advice = advice.and(advice_on_wal(error, diagnosis)).and(
+        "a repair with that option keeps the flushed slivers, and the node fetches the lost ones \
+         again (docs/recovery.md, \"Wrong tables\")",
+    );
+
+    if let Some((mode, _)) = recovery_mode(error)
+        && has_any(&["--replace-tables"])
+    {
+        let repair = without(&["--keep-old"], &["--wal-recovery"]);
+        let command = cited(&format!("{repair} --wal-recovery {mode} --keep-old"));
+        advice = advice.and(format!(
+            "to accept that loss, and keep a copy of the whole WAL, run {command}"
+        ));
+    }
+    advice
 }
 
 /// The first cause of `error` that shows damage. Its diagnosis covers all files.
@@ -141,19 +167,33 @@ fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
         return Advice::default();
     }
 
-    let option = match error {
-        OpenError::Log(WalError::TornTail { .. }) => {
-            "--wal-recovery tolerate-torn-tail drops that record, with a warning"
-        }
-        OpenError::AheadOfLogs { torn: true, .. } => {
-            "--wal-recovery tolerate-torn-tail drops only the incomplete last record"
-        }
-        // RocksDB has refused the logs in spite of that option.
-        OpenError::AheadOfLogs { .. } => "",
-        _ => "--wal-recovery point-in-time drops all writes from that point on, with a warning",
+    let advice = Advice::from(search_for_log(error).unwrap_or_default());
+    let Some((mode, effect)) = recovery_mode(error) else {
+        return advice;
     };
-    Advice::from(search_for_log(error).unwrap_or_default())
-        .and(Advice::with("wal-recovery", option))
+    advice.and(Advice::with(
+        "wal-recovery",
+        format!("--wal-recovery {mode} {effect}"),
+    ))
+}
+
+/// The value of `--wal-recovery` that accepts a WAL with this `error`, and its effect.
+const fn recovery_mode(error: &OpenError) -> Option<(&'static str, &'static str)> {
+    match error {
+        OpenError::Log(WalError::TornTail { .. }) => {
+            Some(("tolerate-torn-tail", "drops that record, with a warning"))
+        }
+        OpenError::AheadOfLogs { torn: true, .. } => Some((
+            "tolerate-torn-tail",
+            "drops only the incomplete last record",
+        )),
+        // RocksDB has refused the logs in spite of that option.
+        OpenError::AheadOfLogs { .. } => None,
+        _ => Some((
+            "point-in-time",
+            "drops all writes from that point on, with a warning",
+        )),
+    }
 }
 
 /// A node would start without a missing log, and its last writes would be lost.

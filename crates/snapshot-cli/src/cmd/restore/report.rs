@@ -11,6 +11,7 @@ use snapshot_store::restore::{
     Action, AggregateSummary, BlobCounts, FamilySummary, RestoreWarning,
 };
 
+use crate::advice::command_line::as_this_user;
 use crate::input::Proof;
 use crate::output::{
     Emphasized, Escaped, Gap, Output, SnapshotReport, Tone, bytes, counted, is_screen, joined,
@@ -410,18 +411,18 @@ impl RestoreResult {
 
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let last_step = if self.has_cursor {
-            "start the node, wait until its status is Active (`nodeStatus` in \
-             https://<NODE>:9185/v1/health), and run `blob-snapshot status` with your \
-             configuration and peers after the next epoch boundary"
+            format!(
+                "start the node, wait until its status is Active (`nodeStatus` in \
+                 https://<NODE>:9185/v1/health), and run `{} status` with your configuration and \
+                 peers after the next epoch boundary",
+                as_this_user()
+            )
         } else {
             "restore again with --replace-tables and the event cursor, to make a node resume from \
              these tables"
+                .to_owned()
         };
-        let steps = self
-            .next_steps
-            .iter()
-            .map(String::as_str)
-            .chain([last_step]);
+        let steps = self.next_steps.iter().chain([&last_step]);
         let separator = if is_screen() { "\n\nthen: " } else { "; then " };
         let next = format!("next: {}", joined(steps, separator));
         writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, next))

@@ -59,6 +59,10 @@ pub(super) struct Explanation {
     /// The number of peers on whose word the repair rests.
     #[serde(skip)]
     witnesses: Option<usize>,
+    /// The step without which the repair fails. A screen repeats it next to the commands, because
+    /// the warning has scrolled away by then.
+    #[serde(skip)]
+    precondition: Option<String>,
 }
 
 impl Explanation {
@@ -181,7 +185,7 @@ impl Explanation {
                 Escaped(path)
             ));
         }
-        warn_of_earlier_database(check, out);
+        self.precondition = warn_of_earlier_database(check, out);
     }
 
     /// On a screen, the condition of a repair is a paragraph of its own.
@@ -198,6 +202,11 @@ impl Explanation {
                 write_prose!(f, "{Gap}{condition}")?;
             }
             advice = introduction;
+        }
+        if is_screen()
+            && let Some(precondition) = &self.precondition
+        {
+            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, precondition))?;
         }
         writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, advice))
     }
@@ -293,13 +302,15 @@ fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair
     Some(repair)
 }
 
-fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) {
-    if let Some(kept) = database::earlier_database(&check.node.db) {
-        out.warn(format_args!(
-            "delete or rename {} before the repair: an earlier --keep-old left it",
-            Escaped(kept.display())
-        ));
-    }
+/// Returns the warning, if there is one.
+fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) -> Option<String> {
+    let kept = database::earlier_database(&check.node.db)?;
+    let warning = format!(
+        "delete or rename {} before the repair: an earlier --keep-old left it",
+        Escaped(kept.display())
+    );
+    out.warn(&warning);
+    Some(warning)
 }
 
 impl Display for Explanation {

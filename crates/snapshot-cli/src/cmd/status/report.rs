@@ -230,7 +230,7 @@ pub(super) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
     );
     let (problem, advice) = if facts.database == DatabaseState::Unreadable {
         (
-            "the node may not have the rows of its snapshot",
+            "the database cannot be read, so the node may not have the rows of its snapshot",
             "follow the warning about the database, and run the command again",
         )
     } else if facts.reference == Reference::Unread {

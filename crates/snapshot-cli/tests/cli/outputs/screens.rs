@@ -92,6 +92,12 @@ fn screens_of_both_recoveries() {
             cp wrong.bin db/blob_info_snapshots/snapshot_epoch_6.bin",
         );
 
+        let blocked = session.quietly(&format!(
+            "mkdir db.old; ! blob-snapshot {STATUS}; rm -r db.old state"
+        ));
+        let (_, below_rows) = blocked.split_once("likely cause").expect("a cause");
+        assert!(below_rows.contains("db.old before the repair"), "{blocked}");
+
         session.show("bootstrap --config node.yaml --replace-tables --keep-old --dry-run");
         session.show(STATUS);
         session.show_suggested();
@@ -105,6 +111,23 @@ fn screens_of_both_recoveries() {
         session.quietly("rm db/TABLES_ORIGIN db/blob_info_snapshots/*");
         session.show(STATUS);
         session.follow(&[], 0);
+    });
+}
+
+#[test]
+fn screens_of_a_corrupt_wal() {
+    assert_screens("wal", |session| {
+        set_up_node(session);
+        let corrupt = [b'X'; 40_000];
+        fs::write(session.dir().join("db/000112.log"), corrupt).expect("written");
+
+        session.show("bootstrap --config node.yaml --replace-tables --dry-run");
+        session.follow(&[], 0);
+        session.show("bootstrap --config node.yaml --replace-tables");
+        session.follow(&[], 0);
+
+        let kept = fs::read(session.dir().join("db.old/000112.log")).expect("kept");
+        assert!(kept == corrupt);
     });
 }
 
