@@ -419,8 +419,8 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 6] = [
-        "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1",
+    const RELEASES: [&str; 7] = [
+        "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1", "4860f2d5",
     ];
 
     fn read_json(path: &Path) -> Value {
