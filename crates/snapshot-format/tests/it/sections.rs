@@ -1,8 +1,9 @@
 //! The table of sections, and rows in the form that all sections share.
 
 use snapshot_format::{
-    ContentHasher, EncodeError, Encoder, Epoch, FormatVersion, Framing, Header, KeyKind, ObjectId,
-    PerTable, RawRow, RowBlock, SealedHeader, SectionId, ValueError, VersionedDecoder, max_size,
+    ContentHasher, DecodeError, EncodeError, Encoder, Epoch, FormatVersion, Framing, Header,
+    KeyKind, ObjectId, PerTable, RawRow, RowBlock, SealedHeader, SectionId, Table, ValueError,
+    Versioned, VersionedDecoder, max_size,
 };
 
 use crate::common::vectors;
@@ -166,4 +167,57 @@ fn sections_are_written_from_blocks_that_name_each_invalid_row() {
         encoder.append_rows(&block).expect("in order");
     }
     assert!(encoder.finish_versioned().expect("complete").sink == file);
+}
+
+#[test]
+fn sections_share_a_block_that_is_reset() {
+    let table = SectionId::Table(Table::StoragePoolInfo);
+    let key = ObjectId::new([1; 32]);
+    let pool = [0; 9];
+    let mut block = RowBlock::new(Framing::Counted, table, 0);
+    block.push(key.as_bytes(), &pool).expect("a valid row");
+    assert_eq!(block.last_key(), Some(key));
+
+    block.reset(SectionId::Marks);
+    assert_eq!(block.section(), SectionId::Marks);
+    assert_eq!((block.count(), block.last_key()), (0, None));
+
+    block.reset(table);
+    block.push(key.as_bytes(), &pool).expect("the first key");
+}
+
+#[test]
+fn sections_outside_the_tables_lose_their_counts_on_request() {
+    let counts = Versioned::from_counts(FormatVersion::V2, |_| 5);
+    assert_eq!(counts.rows_in(SectionId::Marks), 5);
+
+    let only_tables = Versioned::new(PerTable::from_fn(|_| 5), FormatVersion::V2, 0);
+    assert_eq!(counts.without_counts(), only_tables);
+}
+
+fn rejection(vector: &str) -> DecodeError {
+    let file = test_support::golden::read(vector);
+    let pushed = VersionedDecoder::new().push(&file, |_| {});
+    pushed.expect_err(vector)
+}
+
+#[test]
+fn decode_error_in_the_marks_has_its_released_variant() {
+    let error = rejection("v2/reject/counted-keys-equal-mark.bin");
+    assert!(matches!(error, DecodeError::Marks { .. }), "{error:?}");
+}
+
+#[test]
+fn decode_error_is_newer_only_for_a_later_version_or_variant() {
+    assert!(rejection("v1/reject/counted-version-reversed.bin").is_newer());
+    assert!(!rejection("v1/reject/counted-version-0.bin").is_newer());
+    assert!(!rejection("v2/reject/counted-keys-equal-mark.bin").is_newer());
+
+    let variant = rejection("v1/reject/counted-pool-variant-128.bin");
+    assert!(variant.is_newer());
+    let in_marks = DecodeError::Marks {
+        at: variant.location(),
+        cause: Box::new(variant),
+    };
+    assert!(in_marks.is_newer());
 }
