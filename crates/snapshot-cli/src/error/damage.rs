@@ -90,12 +90,12 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
 /// The ways to repair a database with a damaged WAL, from the smallest loss to the largest.
 fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     let mut advice = Advice::default();
-    // RocksDB reads past some damage, at which a repair would cut the WAL. But a start would make
-    // the loss of a missing log permanent.
-    if search_for_log(error).is_none() && diagnosis.opens() == Opens::Yes {
+    // RocksDB reads past some damage, at which a repair would cut the WAL. Asking it would cost a
+    // second pass over the WAL. A start would make the loss of a missing log permanent.
+    if matches!(error, OpenError::Log(_)) && search_for_log(error).is_none() {
         advice = advice.and(
-            "to lose the fewest writes, start the node once and stop it, so that it recovers its \
-             log as far as it can, and run this again",
+            "to lose the fewest writes, first try to start the node, so that it recovers its log \
+             as far as it can, then stop it and run this again",
         );
     }
     advice = advice.and(advice_on_wal(error, diagnosis)).and(
