@@ -191,8 +191,9 @@ fn sections_outside_the_tables_lose_their_counts_on_request() {
     let counts = Versioned::from_counts(FormatVersion::V2, |_| 5);
     assert_eq!(counts.rows_in(SectionId::Marks), 5);
 
-    let only_tables = Versioned::new(PerTable::from_fn(|_| 5), FormatVersion::V2, 0);
-    assert_eq!(counts.without_counts(), only_tables);
+    let only_tables = counts.without_counts();
+    assert_eq!(only_tables.rows_in(SectionId::Marks), 0);
+    assert_eq!(only_tables.base, counts.base);
 }
 
 fn rejection(vector: &str) -> DecodeError {
