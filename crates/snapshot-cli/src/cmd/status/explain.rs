@@ -45,6 +45,8 @@ const NO_PLAN: &str = "no repair is printed, because it would fail now: `bootstr
 const NO_MIRROR: &str = "no peer has this node's own snapshot, and another node's file could \
                          change more than the marks: restore the node's own file with a confirmed \
                          list (docs/recovery.md, \"Without peers\")";
+const FEW_LISTS: &str = "too few peers deliver a complete list, so the repair is only the first \
+                         step, and prints how to add a list that another operator confirms; ";
 
 /// The number of operators below which a shared error is too likely.
 const ENOUGH_OPERATORS: usize = 3;
@@ -269,8 +271,9 @@ pub(super) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &m
         Some(repair) => {
             warn_of_earlier_database(check, out);
             let command = cited(&repair.bootstrap(check.args));
+            let limit = if repair.has_all_marks { "" } else { FEW_LISTS };
             format!(
-                "{}stop the node, and run {command}",
+                "{limit}{}stop the node, and run {command}",
                 caution(repair.witnesses)
             )
         }

@@ -29,6 +29,8 @@ pub(super) struct Repair {
     peers: Vec<Location>,
     /// The number of peers that prove the rows; `None` if the chain does, or the node's own file.
     pub(super) witnesses: Option<usize>,
+    /// Whether the snapshot or the peers' lists give the node all marks of invalid blobs.
+    pub(super) has_all_marks: bool,
 }
 
 /// Finds the repairs of one node.
@@ -164,7 +166,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         if chain.why_too_old(snapshot.epoch).is_some() {
             return None;
         }
-        self.lookups.has_all_marks(snapshot, &self.peers).ok()?;
+        let has_all_marks = self.lookups.has_all_marks(snapshot, &self.peers).ok()?;
         if options.from != [mirror_to_fill_in()]
             && let Delivery::Failed(_) = self.lookups.delivery(snapshot, &options.from)
         {
@@ -174,6 +176,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
             options,
             peers: self.peers.named(),
             witnesses,
+            has_all_marks,
         })
     }
 }

@@ -219,7 +219,25 @@ fn status_warns_of_a_restore_without_a_list() {
         warnings.contains("--peer b --peer c --peer d`"),
         "{warnings}"
     );
+    assert!(!warnings.contains("only the first step"), "{warnings}");
     follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+}
+
+#[test]
+fn status_says_if_its_repair_alone_adds_no_list() {
+    let fleet = Fleet::new();
+    fleet.peer("b", &[0, 1]);
+    fleet.peer_without_list("c", "6.bin");
+    fleet.run("restore 6.bin --db db").exits(0);
+
+    let warnings = fleet.status("pending", "b c")["warnings"].to_string();
+    assert!(warnings.contains("only the first step"), "{warnings}");
+    let first = follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    let warnings = fleet.status("pending", "b c")["warnings"].to_string();
+    assert!(warnings.contains("without a complete list"), "{warnings}");
+
+    follow(fleet.dir.path(), &first.text()).exits(0);
     assert_eq!(fleet.marks_of_node(), [0, 1]);
 }
 
