@@ -210,6 +210,16 @@ fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
         ("name,epoch,id,size\nb,11,OWN,3\nc,?,OTHER,3", "unchecked"),
         ("name epoch id size\nb - OTHER 11", "unchecked"),
         ("name epoch id size\nb   OWN 4679", "unchecked"),
+        // In an aligned table, a single space does not end a cell.
+        ("name  epoch  id\nStudio 54  11  OWN", "agrees"),
+        ("name  epoch  id\nStudio 2  11  OTHER", "differs"),
+        ("name  epoch  id\nb  11  OWN\nStudio 2  14  OTHER", "behind"),
+        ("day  epoch  id\nMay 11  9  OTHER\nb  11  OWN", "agrees"),
+        ("Walrus epoch   shards   id\n  11   1000   OWN", "agrees"),
+        ("Blob ID  Epoch  Size\nOWN  11  4679", "agrees"),
+        ("name  epoch  id\nb 11  4679  OWN  late", "agrees"),
+        ("Blob ID Date Epoch\nOWN Dec 12 11", "agrees"),
+        ("Blob IDs per epoch\n11  OWN  4679", "agrees"),
         // Lines in another layout keep their meaning.
         ("name,epoch,id\n\"b, Inc\",9,OTHER\n11,OWN", "agrees"),
         ("name,epoch,id\n11 OWN\n14 OTHER", "behind"),

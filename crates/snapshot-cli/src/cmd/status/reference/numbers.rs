@@ -24,16 +24,43 @@ pub(super) struct EpochColumn {
     position: usize,
     columns: usize,
     has_separators: bool,
+    /// The position and the number of columns among the [`aligned_cells`].
+    aligned: Option<(usize, usize)>,
 }
 
 impl EpochColumn {
     pub(super) fn of(heading: &str) -> Option<Self> {
+        let is_epoch = |cell: &str| cell.eq_ignore_ascii_case("epoch");
+        let aligned = aligned_cells(heading);
+        let aligned_position = aligned.iter().position(|cell| cells(cell).any(is_epoch));
         Some(Self {
-            position: cells(heading).position(|cell| cell.eq_ignore_ascii_case("epoch"))?,
+            position: cells(heading).position(is_epoch)?,
             columns: cells(heading).count(),
             has_separators: heading.contains(COLUMN_SEPARATORS),
+            aligned: aligned_position.map(|position| (position, aligned.len())),
         })
     }
+
+    /// This column's cell in `line`. Counting words would take the 54 of `Studio 54  11  BLOB_ID`.
+    fn cell(self, line: &str) -> Option<&str> {
+        let aligned = aligned_cells(line);
+        if let Some((position, columns)) = self.aligned
+            && aligned.len() == columns
+            && parse_epoch(aligned[position]).is_some()
+        {
+            return Some(aligned[position]);
+        }
+        cells(line).nth(self.position)
+    }
+}
+
+/// The columns of a table that separates them with at least two spaces, as `column -t` does.
+fn aligned_cells(line: &str) -> Vec<&str> {
+    if line.contains(COLUMN_SEPARATORS) {
+        return Vec::new();
+    }
+    let cells = line.split("  ").map(str::trim);
+    cells.filter(|cell| !cell.is_empty()).collect()
 }
 
 /// The columns of a table. With separators, they can be empty or contain spaces.
@@ -49,7 +76,7 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
 /// The cell in the `column` with the heading `epoch`, or else the numbers that could be the epoch.
 pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epochs {
     let mut named = labeled_epochs(words);
-    let cell = column.and_then(|column| cells(line).nth(column.position));
+    let cell = column.and_then(|column| column.cell(line));
     let in_column = cell
         .filter(|cell| could_be_epoch(line, cell) && is_plain(line, cell))
         .and_then(parse_epoch);
