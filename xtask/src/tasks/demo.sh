@@ -122,7 +122,7 @@ if [ "$1" = story ]; then
     show_refusal blob-snapshot status --config a.yaml
 
     heading "6. bootstrap repairs the node, and keeps its slivers"
-    show blob-snapshot bootstrap --config a.yaml --replace-tables
+    show blob-snapshot bootstrap --config a.yaml --replace-tables --keep-old --min-epoch "$epoch"
     blob-snapshot --quiet digest --epoch "$epoch" node-a/db "$snapshot" > /dev/null || fail "the repaired tables differ"
     show blob-snapshot status --config a.yaml
     printf '\nThe everyday commands of an operator are publish, status and bootstrap.\nFor more, run: cargo xtask demo --tour\n'
