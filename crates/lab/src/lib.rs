@@ -5,6 +5,9 @@
 //! - `faults` fails or kills every command at each of its file operations: `fault-injection`;
 //! - [`mod@bench`] measures the whole job against the way the released node does it:
 //!   `snapshot-bench`.
+//!
+//! `cargo doc --open` starts here. Nodes link the crate `node_hook`, and `snapshot_format` defines
+//! the bytes; both are in the sidebar.
 
 #![expect(
     missing_docs,
