@@ -43,14 +43,20 @@ impl EpochColumn {
 
     /// This column's cell in `line`. Counting words would take the 54 of `Studio 54  11  BLOB_ID`.
     fn cell(self, line: &str) -> Option<&str> {
-        let aligned = aligned_cells(line);
-        if let Some((position, columns)) = self.aligned
-            && aligned.len() == columns
-            && parse_epoch(aligned[position]).is_some()
-        {
-            return Some(aligned[position]);
+        self.aligned_cell(line)
+            .or_else(|| cells(line).nth(self.position))
+    }
+
+    /// The cell of an aligned row, if it has an epoch or says that the epoch is missing.
+    fn aligned_cell(self, line: &str) -> Option<&str> {
+        let (position, columns) = self.aligned?;
+        let row = aligned_cells(line);
+        if row.len() != columns {
+            return None;
         }
-        cells(line).nth(self.position)
+        let cell = row[position];
+        let is_missing = is_placeholder(cell) || is_cell_error(cell);
+        (parse_epoch(cell).is_some() || is_missing).then_some(cell)
     }
 }
 
@@ -113,7 +119,8 @@ pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn
     let in_cell = self::words(cell.unwrap_or_default());
     // Without separators, a title such as `Digests per epoch` looks like a heading.
     let is_in_table = has_separators || cell.is_some_and(is_placeholder);
-    if is_in_table && cells(line).count() == column.columns && values(&in_cell).is_empty() {
+    let lines_up = cells(line).count() == column.columns || column.aligned_cell(line).is_some();
+    if is_in_table && lines_up && values(&in_cell).is_empty() {
         // No other column may stand in for a cell such as `n/a`.
         return Epochs::any_of(parse_epochs(&layout.numbers_in(&in_cell)));
     }
