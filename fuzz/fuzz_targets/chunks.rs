@@ -8,7 +8,7 @@ use snapshot_format::{
     ObjectId, SealedHeader, Table,
 };
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: fuzz::init(), |data: &[u8]| {
     let mut choices = Choices::new(data);
     let version = FormatVersion::ALL[usize::from(choices.byte()) * FormatVersion::ALL.len() / 256];
     join(&mut choices, version);

@@ -2,14 +2,13 @@
 //! file must encode to itself.
 #![no_main]
 
-use fuzz as _;
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use snapshot_format::{
     ContentHasher, DecodeError, Decoded, Decoder, Encoder, Event, Header, Item, Versioned,
     VersionedDecoder,
 };
 
-fuzz_target!(|file: &[u8]| {
+fuzz_target!(init: fuzz::init(), |file: &[u8]| {
     let whole = read([file]);
     // Slices have 1 to 256 bytes.
     let slice = 1 + usize::from(file.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte)));

@@ -28,7 +28,7 @@ use snapshot_tools::table::AnyTable;
 /// The rows of a version 2 snapshot, by the position of their table in a framing, and by key.
 type Snapshot = BTreeMap<(u8, ObjectId), (AnyTable, Vec<u8>)>;
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: fuzz::init(), |data: &[u8]| {
     let mut choices = Choices::new(data);
     let (kind, look) = (choices.byte(), choices.byte());
     let order = [Framing::Sealed, Framing::Counted][usize::from(kind / 4 % 2)];

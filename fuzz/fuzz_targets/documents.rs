@@ -12,7 +12,6 @@ mod transport {
     pub(crate) mod catalog;
 }
 
-use fuzz as _;
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use serde_json::{Map, Value};
 use snapshot_format::{ContentDigest, Epoch, PerTable};
@@ -22,6 +21,11 @@ use snapshot_trust::{
 };
 
 use crate::transport::catalog::Catalog;
+
+fn init() {
+    fuzz::init();
+    check_seeds();
+}
 
 /// Checks that the seeds are valid documents: with other seeds the target might never get past a
 /// refusal.
@@ -37,14 +41,13 @@ fn check_seeds() {
     );
     let info = include_bytes!("../seeds/documents/walrus-committee.json");
     let committee = Committee::from_walrus_info(info, Network::MAINNET, Epoch(7));
-    if are_fingerprints != [true; 3] || catalog.is_err() || committee.is_err() {
-        // A panic would hang, as libFuzzer is not ready for one yet.
-        eprintln!("a seed is none: {are_fingerprints:?} {catalog:?} {committee:?}");
-        std::process::exit(1);
-    }
+    assert!(
+        are_fingerprints == [true; 3] && catalog.is_ok() && committee.is_ok(),
+        "a seed is invalid: {are_fingerprints:?} {catalog:?} {committee:?}"
+    );
 }
 
-fuzz_target!(init: check_seeds(), |data: &[u8]| {
+fuzz_target!(init: init(), |data: &[u8]| {
     let Ok(document) = serde_json::from_slice::<Value>(&plain_text(data)) else {
         read_without_comparing(data);
         return;

@@ -23,7 +23,7 @@ const LAST: u8 = 4;
 /// The type and payload of a fragment, and the number of its block.
 type Fragment = (u8, Vec<u8>, usize);
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: fuzz::init(), |data: &[u8]| {
     let mut choices = Choices::new(data);
     if choices.byte() % 2 == 0 {
         write_ahead_log(&mut choices);

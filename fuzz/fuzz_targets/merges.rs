@@ -15,7 +15,7 @@ use crate::aggregate::Row;
 
 const MOST_OPERANDS: usize = 24;
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: fuzz::init(), |data: &[u8]| {
     let mut choices = Choices::new(data);
     let row = (choices.byte() % 2 == 1).then(|| aggregate::any_row(&mut choices));
     let mut operands = Vec::new();

@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 use snapshot_format::BlobId;
 use snapshot_trust::{BlobMetadata, Statement};
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: fuzz::init(), |data: &[u8]| {
     let mut choices = Choices::new(data);
     if choices.byte() % 4 > 0 {
         statement(&mut choices);

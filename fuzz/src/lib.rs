@@ -2,12 +2,26 @@
 //! decisions.
 
 use std::alloc::System;
+use std::panic;
 
 use cap::Cap;
 
 /// Every target runs in 4 MiB of memory, whatever lengths its input claims.
 #[global_allocator]
 static MEMORY: Cap<System> = Cap::new(System, 4 << 20);
+
+/// Lifts the memory limit when a target panics. Every target must call this first.
+///
+/// A backtrace needs more memory than the limit allows, and the standard library deadlocks if an
+/// allocation fails while it prints one.
+pub fn init() {
+    let report_and_abort = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        // Only a limit below the current usage is rejected.
+        let _ = MEMORY.set_limit(usize::MAX);
+        report_and_abort(info);
+    }));
+}
 
 /// Decisions that a target reads from its input, byte by byte. After the end, each is zero.
 #[derive(Clone, Debug)]

@@ -88,10 +88,13 @@ fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
         let program = programs.join(name);
         failures.extend(inputs.map(|input| format!("{} {input}", program.display())));
     }
+
+    // The processes share a corpus, so each may report the same input.
+    failures.sort();
+    failures.dedup();
     ensure!(
         failures.is_empty(),
-        "{} inputs fail; see how with\n\n    {}\n",
-        failures.len(),
+        "to reproduce each failure, run\n\n    {}\n",
         failures.join("\n    ")
     );
     Ok(())
@@ -134,9 +137,6 @@ fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result
         sh,
         "{program} {corpus} {own_seeds} {seeds...} {time} {failures} {limits...} {speed...}"
     );
-    // A backtrace takes more memory than a target may use, and a target that runs out of memory
-    // while it panics hangs.
-    let command = command.env("RUST_BACKTRACE", "0");
     let output = command.quiet().ignore_status().output()?;
     let printed = String::from_utf8_lossy(&output.stderr);
     let last_line = printed.lines().last().unwrap_or_default();
