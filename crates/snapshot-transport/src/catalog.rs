@@ -114,6 +114,11 @@ impl StoredOrigin {
         FormatVersion::ALL.iter().all(is_older)
     }
 
+    /// This origin as [`Catalog::to_json`] writes it: a digest of a known version is in lowercase.
+    fn normalized(self) -> Self {
+        self.parse().as_ref().map_or(self, Self::from)
+    }
+
     fn parse(&self) -> Option<Origin> {
         Some(Origin {
             modified: self.modified?,
@@ -326,6 +331,7 @@ impl Catalog {
         }
         let origins = self.remove_node(former);
         self.add_node(node).extend(origins);
+        self.unknown.rename_node(former, node);
     }
 
     /// Whether the catalog names no epoch, as after it was lost.

@@ -1,7 +1,8 @@
 //! A catalog as it is written in JSON, with the fields that only a later release knows.
 //!
 //! Operators upgrade on different days, so several releases may write one catalog. Each keeps the
-//! fields that it does not know, for as long as the entry that they belong to.
+//! fields that it does not know, for as long as the entry that they belong to. A new field must
+//! be a string if its number does not fit `u64`, `i64` or `f64`, because such a number is rounded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,8 +112,11 @@ pub(super) struct UnknownFields {
     top_level: Fields,
     snapshots: BTreeMap<(Epoch, BlobId), Fields>,
     lists: BTreeMap<(Epoch, InvalidBlobsDigest), Fields>,
-    origins: BTreeMap<(Epoch, StoredOrigin), Fields>,
+    /// By the node's ID, because the origins of two nodes may differ only in unknown fields.
+    origins: BTreeMap<String, OriginFields>,
 }
+
+type OriginFields = BTreeMap<(Epoch, StoredOrigin), Fields>;
 
 impl UnknownFields {
     pub(super) fn read(json: &[u8]) -> serde_json::Result<Self> {
@@ -131,10 +135,24 @@ impl UnknownFields {
         for Extended { known, unknown } in document.invalid_blobs {
             insert_unless_empty(&mut fields.lists, (known.epoch, known.digest), unknown);
         }
-        for (epoch, Extended { known, unknown }) in document.nodes.into_values().flatten() {
-            insert_unless_empty(&mut fields.origins, (epoch, known), unknown);
+        for (node, origins) in document.nodes {
+            let mut of_node = OriginFields::new();
+            for (epoch, Extended { known, unknown }) in origins {
+                insert_unless_empty(&mut of_node, (epoch, known.normalized()), unknown);
+            }
+            if !of_node.is_empty() {
+                fields.origins.insert(node, of_node);
+            }
         }
         Ok(fields)
+    }
+
+    /// Moves the fields of the origins of `former` to `node`.
+    pub(super) fn rename_node(&mut self, former: &str, node: &str) {
+        if let Some(moved) = self.origins.remove(former) {
+            let of_node = self.origins.entry(node.to_owned()).or_default();
+            of_node.extend(moved);
+        }
     }
 
     /// The JSON of `document`, with these fields in their places.
@@ -146,9 +164,13 @@ impl UnknownFields {
             let unknown = self.lists.get(&(entry.epoch, entry.digest));
             Extended::new(entry, unknown)
         };
-        let origin = |(epoch, origin): (Epoch, StoredOrigin)| {
-            let unknown = self.origins.get(&(epoch, origin.clone()));
-            (epoch, Extended::new(origin, unknown))
+        let node = |(node, origins): (String, BTreeMap<Epoch, StoredOrigin>)| {
+            let of_node = self.origins.get(&node);
+            let origins = origins.into_iter().map(|(epoch, origin)| {
+                let unknown = of_node.and_then(|fields| fields.get(&(epoch, origin.clone())));
+                (epoch, Extended::new(origin, unknown))
+            });
+            (node, origins.collect())
         };
 
         let extended: ExtendedDocument = Document {
@@ -156,11 +178,7 @@ impl UnknownFields {
             snapshots: document.snapshots.into_iter().map(snapshot).collect(),
             invalid_blobs: document.invalid_blobs.into_iter().map(list).collect(),
             out_of_order: document.out_of_order,
-            nodes: document
-                .nodes
-                .into_iter()
-                .map(|(node, origins)| (node, origins.into_iter().map(origin).collect()))
-                .collect(),
+            nodes: document.nodes.into_iter().map(node).collect(),
         };
         let mut json = serde_json::to_vec_pretty(&Extended::new(extended, Some(&self.top_level)))
             .expect("all keys are strings or numbers");

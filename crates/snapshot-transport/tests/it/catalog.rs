@@ -1,6 +1,7 @@
 //! Tests which catalogs are read, and that release 0.1 reads today's.
 
 use serde::Deserialize;
+use serde_json::{Value, json};
 use snapshot_file::Progress;
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{
@@ -51,6 +52,64 @@ fn lists_of_invalid_blobs_stand_where_release_0_1_ignores_them() {
 
     assert_eq!(catalog.remove(Epoch(9)), Some(entry(9)));
     assert_eq!(catalog.invalid_blobs(Epoch(9)), None);
+}
+
+#[test]
+fn catalog_keeps_the_exact_numbers_of_unknown_fields() {
+    for number in [
+        "0.9856906946328695",
+        "1.8222222222222221e+19",
+        "18446744073709551615",
+        "-9223372036854775808",
+    ] {
+        let field = format!(r#""later": {number}"#);
+        let known = serde_json::to_string(&entry(9)).unwrap();
+        let snapshot = known.replace('}', &format!(", {field}}}"));
+        let document = format!(r#"{{"format": "{FORMAT}", "snapshots": [{snapshot}], {field}}}"#);
+
+        let written = Catalog::from_json(document.as_bytes()).unwrap().to_json();
+
+        // The text is compared, because a parser that rounds could hide the change.
+        let written = String::from_utf8(written).unwrap();
+        let kept = written.lines().filter(|line| line.trim() == field);
+        assert_eq!(kept.count(), 2, "{number}: {written}");
+    }
+}
+
+fn catalog_with_nodes(nodes: &Value) -> Catalog {
+    let document = json!({"format": FORMAT, "snapshots": [], "nodes": nodes});
+    Catalog::from_json(document.to_string().as_bytes()).expect("a catalog")
+}
+
+fn written_nodes(catalog: &Catalog) -> Value {
+    let mut document: Value = serde_json::from_slice(&catalog.to_json()).expect("JSON");
+    document["nodes"].take()
+}
+
+#[test]
+fn catalog_keeps_unknown_fields_with_their_node() {
+    let nodes = json!({
+        "a": {"9": {"version": 99, "later": 1}},
+        "b": {"9": {"version": 99, "later": 2}},
+        "c": {"9": {"version": 99}},
+    });
+    let mut catalog = catalog_with_nodes(&nodes);
+    assert_eq!(written_nodes(&catalog), nodes);
+
+    catalog.rename_node("a", "renamed");
+    catalog.rename_node("b", "b");
+    let expected = json!({"renamed": nodes["a"], "b": nodes["b"], "c": nodes["c"]});
+    assert_eq!(written_nodes(&catalog), expected);
+}
+
+#[test]
+fn catalog_keeps_unknown_fields_beside_an_uppercase_digest() {
+    let nodes = |byte: &str| {
+        let origin = json!({"version": 1, "modified": 5, "content": byte.repeat(32), "later": 1});
+        json!({"a": {"9": origin}})
+    };
+    let catalog = catalog_with_nodes(&nodes("AB"));
+    assert_eq!(written_nodes(&catalog), nodes("ab"));
 }
 
 #[test]
