@@ -150,7 +150,12 @@ fn says(read: &Value, written: &Value) -> bool {
             };
             read.len() == written.len() && written.iter().enumerate().all(is_there)
         }
-        (Value::String(read), Value::String(written)) => read.eq_ignore_ascii_case(written),
+        (Value::String(read), Value::String(written)) => {
+            // A network may be given by its name, and is written as its ID.
+            let network = read.parse::<Network>().ok();
+            let is_same_network = network.is_some() && network == written.parse().ok();
+            is_same_network || read.eq_ignore_ascii_case(written)
+        }
         _ => read == written,
     }
 }
