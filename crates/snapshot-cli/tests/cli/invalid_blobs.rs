@@ -454,12 +454,14 @@ fn the_command_that_a_restore_without_a_list_advises_writes_the_list() {
     let advised = advised
         .expect("a command")
         .replace("/path/to/db", "healthy");
-    fs::rename(dir.join("snapshot.bin"), dir.join("snapshot_epoch_6.bin")).expect("renamed");
-    command(dir, &format!("invalid-blobs {advised}")).exits(0);
-    assert_eq!(
-        read(dir, "snapshot_epoch_6.invalid-blobs").epoch(),
-        Epoch(6)
-    );
+    let followed = command(dir, &format!("invalid-blobs {advised}")).exits(0);
+    assert!(!followed.stderr.contains("warning"), "{}", followed.stderr);
+
+    let list = read(dir, "snapshot_epoch_6.invalid-blobs");
+    assert_eq!(list.epoch(), Epoch(6));
+    let with_snapshot = "invalid-blobs healthy --all --snapshot snapshot.bin -o expected";
+    command(dir, with_snapshot).exits(0);
+    assert_eq!(list, read(dir, "expected"));
 }
 
 #[cfg(feature = "database")]

@@ -57,12 +57,12 @@ pub(crate) fn writing_command(db: &Path, snapshot: &Path, list: &Path) -> String
     format!("blob-snapshot invalid-blobs {db} --all --snapshot {snapshot} -o {list}")
 }
 
-/// As [`writing_command`], for the snapshot that nodes write of `epoch`. The path of a healthy
-/// node's database is left to fill in.
+/// The command that writes the list of `epoch` on a healthy node, whose database is left to fill
+/// in. It names no snapshot, because that node may not have the file.
 pub(crate) fn writing_command_of(epoch: Epoch) -> String {
     let snapshot = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
-    let list = invalid_blobs_path(&snapshot);
-    writing_command("/path/to/db".as_ref(), &snapshot, &list)
+    let list = quoted_path(&invalid_blobs_path(&snapshot));
+    format!("blob-snapshot invalid-blobs /path/to/db --all --epoch {epoch} -o {list}")
 }
 
 /// Reads the list in `source`, if that is a file that begins as one. Streams are taken for

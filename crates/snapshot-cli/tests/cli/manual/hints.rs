@@ -142,8 +142,7 @@ fn blob_id(hints: &mut Followed, host: &Host) {
 }
 
 fn invalid_blobs(hints: &mut Followed, host: &Host) {
-    host.succeeds("cp $V1 snapshot_epoch_11.bin");
-    let output = host.succeeds("blob-snapshot restore snapshot_epoch_11.bin --db new");
+    let output = host.succeeds("cp $V1 copy.bin; blob-snapshot restore copy.bin --db new");
     let fill = [("/path/to/db", "/opt/walrus/db")];
     hints.follow(host, &output, "blob-snapshot invalid-blobs", &fill, 0);
     host.succeeds("blob-snapshot verify snapshot_epoch_11.invalid-blobs; rm snapshot_epoch_11.*");

@@ -163,7 +163,6 @@ fn screens_of_likely_mistakes() {
         session.quietly(
             "head -c 999 s.bin > cut.bin
             mkdir copies
-            cp s.bin snapshot_epoch_6.bin
             cp s.bin copies/snapshot_epoch_6.bin",
         );
         let of_healthy_node = [("/path/to/db", "healthy")];
