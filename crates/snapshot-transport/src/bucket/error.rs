@@ -15,6 +15,15 @@ use crate::secrets::Secrets;
 /// The codes of Amazon, Google and Azure for a bucket that does not exist.
 const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 
+/// The codes of Amazon for a request whose body arrived too late, incomplete or changed. They have
+/// the status 400.
+const INTERRUPTED: [&str; 4] = [
+    "RequestTimeout",
+    "IncompleteBody",
+    "BadDigest",
+    "XAmzContentSHA256Mismatch",
+];
+
 /// Part of the library's message when Amazon answers that the bucket is in another region.
 const OTHER_REGION: &str = "redirect without LOCATION";
 
@@ -45,18 +54,29 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     let answer = answer(error);
     let status: Option<u16> = answer.get(..3).and_then(|digits| digits.parse().ok());
     if let Some(status) = status {
-        return matches!(status, 408 | 429 | 500 | 502..);
+        return matches!(status, 408 | 429 | 500 | 502..) || is_interrupted(&answer);
     }
 
     // Without a status, the connection failed. `connection.rs` marks the failures that last.
     !is_own(error) && !answer.contains(OTHER_REGION)
 }
 
+/// Whether the `answer` says that the request did not reach the store completely.
+fn is_interrupted(answer: &str) -> bool {
+    INTERRUPTED.contains(&element(answer, "Code"))
+}
+
+/// Whether the store has answered with the status 400. The library does not retry that, although
+/// some of its causes are transient.
+pub(crate) fn is_bad_request(error: &Error) -> bool {
+    answer(error).starts_with("400")
+}
+
 /// Whether the store does not understand a request, or one of its headers.
 pub(crate) fn is_unsupported(error: &Error) -> bool {
     matches!(error, Error::NotImplemented { .. })
         || last_cause(error).is::<NotImplemented>()
-        || answer(error).starts_with("400")
+        || (is_bad_request(error) && !is_transient(error))
 }
 
 /// Whether the store has no space left, or its quota is used up.

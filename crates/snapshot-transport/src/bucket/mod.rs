@@ -21,7 +21,9 @@ use tokio::time::timeout;
 use url::Url;
 
 use self::connection::{Connector, Observed};
-pub(crate) use self::error::{is_absent, is_full, is_transient, is_unsupported, local};
+pub(crate) use self::error::{
+    is_absent, is_bad_request, is_full, is_transient, is_unsupported, local,
+};
 pub use self::settings::ignored_settings;
 use self::settings::{Access, Settings};
 use crate::net;

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use url::Url;
 
 use super::{Snapshot, Store, StoreError, parse_catalog};
-use crate::bucket::{Bucket, is_absent, is_full, is_unsupported, local};
+use crate::bucket::{Bucket, is_absent, is_bad_request, is_full, is_unsupported, local};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::location::without_secrets;
 use crate::net::{self, runtime};
@@ -49,6 +49,9 @@ const UPDATE_ATTEMPTS: u32 = 50;
 
 /// How often a conditional write of an unchanged catalog may be rejected.
 const MAX_REJECTIONS: u32 = 4;
+
+/// How often a conditional write is repeated after an answer with the status 400.
+const BAD_REQUEST_RETRIES: u32 = 2;
 
 /// The attribute with the blob ID of a snapshot. Azure permits no hyphen in its name.
 const BLOB_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("blobid"));
@@ -210,7 +213,18 @@ impl<'a> BucketStore<'a> {
         self.run("write", CATALOG, async |store| {
             let put =
                 |options: &PutOptions| store.put_opts(&path, json.clone().into(), options.clone());
-            match put(&conditional).await {
+
+            // A write without the condition can lose another writer's change. So one rejection is
+            // not enough to conclude that the store does not support it.
+            let mut written = put(&conditional).await;
+            for _ in 0..BAD_REQUEST_RETRIES {
+                if !written.as_ref().is_err_and(is_bad_request) {
+                    break;
+                }
+                written = put(&conditional).await;
+            }
+
+            match written {
                 Ok(_) => return Ok(true),
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => return Ok(false),
                 // The library itself declines, as the operator's settings tell it to.

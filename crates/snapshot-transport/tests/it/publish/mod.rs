@@ -3,6 +3,7 @@
 mod buckets;
 mod common;
 mod concurrent;
+mod conditions;
 mod directories;
 mod failing;
 mod identity;

@@ -1,0 +1,81 @@
+//! Tests when the catalog of a bucket is written without a condition.
+
+use std::fs;
+use std::process::Output;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use test_support::scripted::{self, Answer, Scripted};
+
+use super::buckets::TO;
+use super::common::Sample;
+use super::program::publishing;
+
+const LISTING: &str = "<ListBucketResult></ListBucketResult>";
+const UPLOAD: &str =
+    "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+const UPLOADED: &str =
+    "<CompleteMultipartUploadResult><ETag>\"1\"</ETag></CompleteMultipartUploadResult>";
+
+/// Publishes to an S3 server that answers the first `rejections` conditional writes with the status
+/// 400 and this error `code`. Also returns whether the catalog was written without a condition.
+fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 1000, 1);
+    let catalog = dir.path().join("catalog.json");
+    let snapshot = sample.path.clone();
+    let conditional_writes = AtomicUsize::new(0);
+
+    let server = Scripted::start(move |request| {
+        let target = request.head.split(' ').nth(1).expect("a target");
+        let is_catalog = target.ends_with("catalog.json");
+        let stored = Answer(200, "ETag: \"1\"\r\n".to_owned(), Vec::new());
+        match request.method.as_str() {
+            "PUT" if is_catalog => {
+                let is_conditional = request.header("if-none-match").is_some();
+                if is_conditional && conditional_writes.fetch_add(1, Ordering::Relaxed) < rejections
+                {
+                    return scripted::answer(400, &format!("<Error><Code>{code}</Code></Error>"));
+                }
+                fs::write(&catalog, &request.body).expect("written");
+                stored
+            }
+            "PUT" | "DELETE" => stored,
+            "POST" if target.contains("uploadId") => scripted::answer(200, UPLOADED),
+            "POST" => scripted::answer(200, UPLOAD),
+            _ if is_catalog => scripted::file(request, &catalog),
+            "HEAD" if target.ends_with(".bin") => scripted::file(request, &snapshot),
+            _ if target.contains("list-type") => scripted::answer(200, LISTING),
+            _ => scripted::answer(404, ""),
+        }
+    });
+
+    let output = publishing(&sample.path, 7, TO, &server.host).output();
+    let is_unconditional = |head: &String| {
+        let head = head.to_lowercase();
+        head.starts_with("put") && head.contains("catalog.json") && !head.contains("if-none-match")
+    };
+    let heads = server.heads();
+    (output.expect("started"), heads.iter().any(is_unconditional))
+}
+
+#[test]
+fn conditional_write_is_repeated_after_one_bad_request() {
+    for code in ["RequestTimeout", "UnheardOf"] {
+        let (output, was_unconditional) = publish_despite(code, 1);
+        assert!(output.status.success(), "{output:?}");
+        assert!(!was_unconditional, "{code}");
+    }
+}
+
+#[test]
+fn conditional_write_that_keeps_timing_out_fails() {
+    let (output, was_unconditional) = publish_despite("RequestTimeout", usize::MAX);
+    assert!(!output.status.success() && !was_unconditional, "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("RequestTimeout"));
+}
+
+#[test]
+fn conditional_write_is_dropped_for_a_store_that_always_rejects_it() {
+    let (output, was_unconditional) = publish_despite("InvalidArgument", usize::MAX);
+    assert!(output.status.success() && was_unconditional, "{output:?}");
+}
