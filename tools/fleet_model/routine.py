@@ -234,6 +234,9 @@ class Routine:
 
     def conditions_hold(self, who: Operator, printed: Advice) -> bool:
         network = self.network
+        # The fleet has no other store that the operator could name in place of this word.
+        if any("STORE" in words for words in printed.commands):
+            return False
         if printed.needs_retirement:
             named = {peer.operator for peer in Count(network, who, printed.commands[0]).peers}
             if not all(peer in named or peer.is_retired for peer in network.peers(who)):
