@@ -15,6 +15,7 @@ use snapshot_store::rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
 use snapshot_store::{Db, options};
 
 use crate::certify::attested;
+use crate::support::databases::db_options;
 use crate::support::ten_shards::command;
 use crate::support::{TempDir, checkpoint, fixture, names, temp_dir};
 
@@ -241,7 +242,7 @@ fn invalid_rows(dir: &Path, name: &str) -> BTreeSet<BlobId> {
         ColumnFamilyDescriptor::new(family.name(), options),
         ColumnFamilyDescriptor::new("default", Options::default()),
     ];
-    let db = Db::open_cf_descriptors_read_only(&Options::default(), &copy, families, false);
+    let db = Db::open_cf_descriptors_read_only(&db_options(), &copy, families, false);
     let db = db.expect("a database");
     let family = db.cf_handle(family.name()).expect("there");
     let rows = db
@@ -427,7 +428,7 @@ fn invalid_blobs_warns_of_incomplete_event_history() {
         first_complete_epoch: Epoch(3),
         epoch_at_start: Epoch(6),
     };
-    let (path, options) = (dir.join("new"), Options::default());
+    let (path, options) = (dir.join("new"), db_options());
     let families = Db::list_cf(&options, &path).expect("a database");
     let db = Db::open_cf(&options, &path, families).expect("a database");
     let family = db.cf_handle(NODE_STATUS_FAMILY).expect("restored");

@@ -128,7 +128,7 @@ pub(crate) fn pool_row(n: u32, prefix: u64) -> Row {
 
 /// A database with all tables of a node, and what else there is.
 pub(crate) fn create_database(path: &Path) -> Db {
-    let mut options = Options::default();
+    let mut options = db_options();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     let failures = MergeFailures::new();
@@ -209,4 +209,12 @@ pub(crate) fn check_v1(
         &progress,
         on_violation,
     )
+}
+
+/// The options to open a database. By default, RocksDB spawns 15 threads for each column family,
+/// and aborts the process if it cannot.
+pub(crate) fn db_options() -> Options {
+    let mut options = Options::default();
+    options.set_max_file_opening_threads(1);
+    options
 }

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
 use node_tables::ColumnFamily;
-use rocksdb::{BlockBasedOptions, ChecksumType, ColumnFamilyDescriptor, Options};
+use rocksdb::{BlockBasedOptions, ChecksumType, ColumnFamilyDescriptor};
 use snapshot_format::Table;
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::{
     Database, Db, KeyRange, OpenError, OpenOptions, ScanError, TableView, options,
 };
 
+use crate::common::db_options;
 use crate::common::pool_row;
 
 /// RocksDB's number of the compression.
@@ -23,7 +24,7 @@ const FOOTER_SIZE: usize = 53;
 
 /// A database with one row in one table file, and that file.
 fn database(path: &Path) -> PathBuf {
-    let mut created = Options::default();
+    let mut created = db_options();
     created.create_if_missing(true);
     created.create_missing_column_families(true);
     let failures = MergeFailures::new();

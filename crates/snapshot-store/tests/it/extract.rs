@@ -10,6 +10,8 @@ use snapshot_store::rocksdb::{
 };
 use snapshot_store::wal::{self, Extract, Keep, Wal};
 
+use crate::common::db_options;
+
 const FAMILIES: [&str; 4] = ["default", "rows", "keys", "slivers"];
 const WANTED: [(&str, Keep); 3] = [
     ("default", Keep::Rows),
@@ -110,7 +112,7 @@ fn extract(path: &Path) -> Option<Extract> {
 
 /// The rows of each column family, if RocksDB replays the logs in `logs`.
 fn rows(path: &Path, logs: &Path) -> [Rows; 4] {
-    let mut options = Options::default();
+    let mut options = db_options();
     options.set_wal_dir(logs);
     let db = Db::open_cf_descriptors_read_only(&options, path, descriptors(), false);
     let db = db.expect("opened");
@@ -127,7 +129,7 @@ proptest! {
     fn extract_gives_the_same_rows_as_the_wal(steps in steps()) {
         let db = tempfile::tempdir().expect("a directory");
         let logs = tempfile::tempdir().expect("a directory");
-        create(db.path(), Options::default(), &steps);
+        create(db.path(), db_options(), &steps);
         extract(db.path()).expect("decoded").write(logs.path()).expect("written");
 
         let expected = rows(db.path(), db.path());
@@ -148,7 +150,7 @@ fn extract_omits_slivers_unwanted_values_and_flushed_writes() {
         Step::Flush(1),
         Step::Write(vec![large(3), (1, 1, Operation::Put(10)), large(2)]),
     ];
-    create(db.path(), Options::default(), &steps);
+    create(db.path(), db_options(), &steps);
     let extract = extract(db.path()).expect("decoded");
     extract.write(logs.path()).expect("written");
 
@@ -166,7 +168,7 @@ fn extract_omits_slivers_unwanted_values_and_flushed_writes() {
 #[test]
 fn extract_is_not_built_from_compressed_logs() {
     let db = tempfile::tempdir().expect("a directory");
-    let mut options = Options::default();
+    let mut options = db_options();
     options.set_wal_compression_type(DBCompressionType::Zstd);
     let steps = [Step::Write(vec![(1, 0, Operation::Put(10))])];
     create(db.path(), options, &steps);

@@ -15,6 +15,7 @@ use snapshot_store::{CreateOptions, Database, Db, OpenOptions};
 use test_support::rows;
 
 use crate::common::create_v1;
+use crate::common::db_options;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -74,7 +75,7 @@ fn the_rows_are_as_a_node_reads_them() {
     let db = dir.path().join("db");
     bulk_load(&fixture("counted.bin"), &db, &Progress::new()).expect("a sound snapshot");
     let names = Db::list_cf(&Options::default(), &db).expect("a database");
-    let read = Db::open_cf_for_read_only(&Options::default(), &db, names, false).expect("opens");
+    let read = Db::open_cf_for_read_only(&db_options(), &db, names, false).expect("opens");
     let mut decoder = VersionedDecoder::new();
     let mut rows = 0;
     let bytes = fs::read(fixture("counted.bin")).expect("a fixture");

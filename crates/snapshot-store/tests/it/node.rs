@@ -5,10 +5,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::common::db_options;
 use crate::common::{create_database, epoch_row, pool_row, write_database};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
 use rocksdb::{
-    ColumnFamilyDescriptor, DBWithThreadMode, MultiThreaded, OptimisticTransactionDB, Options,
+    ColumnFamilyDescriptor, DBWithThreadMode, MultiThreaded, OptimisticTransactionDB,
     SingleThreaded,
 };
 use snapshot_file::with_causes;
@@ -44,7 +45,7 @@ macro_rules! on {
         fn $name() {
             let dir = database();
             let path = dir.path().join("db");
-            let db = <$database>::open_cf_descriptors(&Options::default(), path, families());
+            let db = <$database>::open_cf_descriptors(&db_options(), path, families());
             let db = Arc::new(db.expect("opened"));
             let store = RocksDbStore::new(Arc::clone(&db));
             let index = || store.latest_handled_event_index();
@@ -94,7 +95,7 @@ on!(
 #[test]
 fn a_database_without_the_index_is_named() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut options = Options::default();
+    let mut options = db_options();
     options.create_if_missing(true);
     let db = snapshot_store::Db::open(&options, dir.path().join("db")).expect("opened");
     let store = RocksDbStore::new(Arc::new(db));

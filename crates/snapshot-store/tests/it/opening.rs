@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use crate::common::db_options;
 use crate::common::{
     Fixture, TRASH, create_database, create_v1, epoch_row, pool_row, write_database,
 };
 use node_tables::ColumnFamily;
-use rocksdb::{ColumnFamilyDescriptor, DBPath, Options, WaitForCompactOptions};
+use rocksdb::{ColumnFamilyDescriptor, DBPath, WaitForCompactOptions};
 use snapshot_format::{Header, SealedHeader, Table};
 use snapshot_store::wal::{Fault, WalError, read_manifest};
 use snapshot_store::{
@@ -219,7 +220,7 @@ fn a_database_over_several_directories_is_refused_and_not_called_damaged() {
     drop(create_database(&path));
     let paths = [(path.clone(), 0), (dir.path().join("more"), u64::MAX)];
     let paths = paths.map(|(path, size)| DBPath::new(path, size).expect("a path"));
-    let mut options = Options::default();
+    let mut options = db_options();
     options.set_db_paths(&paths);
     options.set_level_zero_file_num_compaction_trigger(2);
     let families = Db::list_cf(&options, &path).expect("a list").into_iter();

@@ -11,7 +11,7 @@ use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
 use snapshot_file::Progress;
 use snapshot_format::{Epoch, EventId, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
-use snapshot_store::rocksdb::{ColumnFamilyDescriptor, Options};
+use snapshot_store::rocksdb::ColumnFamilyDescriptor;
 use snapshot_store::{Db, OpenStep, Opener, WalRecovery, all_invalid_blobs, options};
 
 const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
@@ -60,7 +60,7 @@ impl Drop for Node {
 }
 
 fn serve(path: &Path) {
-    let mut db_options = Options::default();
+    let mut db_options = crate::common::db_options();
     db_options.create_if_missing(true);
     db_options.create_missing_column_families(true);
     let family = options::writer_options(FAMILY, &MergeFailures::new());

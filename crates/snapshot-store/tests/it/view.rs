@@ -4,6 +4,7 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::common::db_options;
 use crate::common::{create_v1, epoch_row, pool_row, write_database};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
 use rocksdb::{
@@ -68,7 +69,7 @@ macro_rules! on {
             let objects = (0..3000).map(|n| epoch_row(n, u64::from(n) << 50));
             let pools = (0..50).map(|n| pool_row(n, u64::from(n)));
             write_database(&path, objects.chain(pools));
-            let db = <$database>::open_cf_descriptors(&Options::default(), &path, families());
+            let db = <$database>::open_cf_descriptors(&db_options(), &path, families());
             let db = Arc::new(db.expect("opened"));
             let store = RocksDbStore::new(Arc::clone(&db));
             let index = db.cf_handle("latest_handled_event_index").expect("there");
@@ -156,7 +157,7 @@ fn open_lenient(path: &Path, note: Option<fn(&[u8])>) -> DBWithThreadMode<MultiT
         }
         ColumnFamilyDescriptor::new(family.name(), options)
     });
-    DBWithThreadMode::open_cf_descriptors(&Options::default(), path, families).expect("opened")
+    DBWithThreadMode::open_cf_descriptors(&db_options(), path, families).expect("opened")
 }
 
 #[test]
@@ -210,7 +211,7 @@ fn a_database_that_does_not_honour_views_gives_none() {
     let mut in_place = Options::default();
     in_place.set_inplace_update_support(true);
     in_place.set_allow_concurrent_memtable_write(false);
-    let mut options = Options::default();
+    let mut options = db_options();
     options.create_missing_column_families(true);
     options.set_allow_concurrent_memtable_write(false);
     // In any family: the node's own, that no snapshot reads.

@@ -23,7 +23,9 @@ fn with_store() -> TempDir {
 }
 
 fn node_starts(dir: &Path) -> bool {
-    Db::open_default(dir.join("db")).is_ok()
+    let mut options = crate::support::databases::db_options();
+    options.create_if_missing(true);
+    Db::open(&options, dir.join("db")).is_ok()
 }
 
 /// Requires that `bootstrap` refuses the node's database, and that its advice works.

@@ -18,6 +18,7 @@ use snapshot_store::restore::{Destination, RestoreOptions, Source};
 use snapshot_store::rocksdb::{Cache, ColumnFamilyDescriptor, Env, Options, WriteBatch};
 use snapshot_store::{Db, WalRecovery, options};
 
+use crate::support::databases::db_options;
 use crate::support::{TempDir, cleaned, command, fixture, run, temp_dir};
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
@@ -38,7 +39,7 @@ struct Node {
 impl Node {
     /// Starts a node in `dir/db`. Like a real node, it archives its logs.
     fn start(dir: &Path, memtable_bytes: usize, wal_bytes: u64) -> Self {
-        Self::start_with(Options::default(), dir, memtable_bytes, wal_bytes)
+        Self::start_with(db_options(), dir, memtable_bytes, wal_bytes)
     }
 
     fn start_with(

@@ -4,8 +4,8 @@ use std::fs;
 
 use node_tables::ColumnFamily;
 use snapshot_store::Db;
-use snapshot_store::rocksdb::Options;
 
+use crate::support::databases::db_options;
 use crate::support::names;
 use crate::support::real_node::{Host, SNAPSHOT};
 
@@ -121,7 +121,7 @@ fn flush_one_family(host: &Host, family: &str) -> String {
 }
 
 fn rocksdb_refuses_wal(host: &Host) -> bool {
-    let options = Options::default();
+    let options = db_options();
     let families = Db::list_cf(&options, host.path("db")).expect("listed");
     let opened = Db::open_cf_for_read_only(&options, host.path("db"), families, false);
     opened.is_err_and(|error| {

@@ -10,8 +10,8 @@ use node_tables::{ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus}
 use serde_json::{Value, json};
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_store::Db;
-use snapshot_store::rocksdb::Options;
 
+use crate::support::databases::db_options;
 use crate::support::databases::{database_with_wal, make_database};
 use crate::support::stand_in::StandIn;
 use crate::support::ten_shards::command;
@@ -195,7 +195,7 @@ fn publish_config_sends_no_list_of_a_node_that_missed_old_events() {
         first_complete_epoch: Epoch(3),
         epoch_at_start: Epoch(12),
     };
-    let (path, options) = (node.path("db"), Options::default());
+    let (path, options) = (node.path("db"), db_options());
     let families = Db::list_cf(&options, &path).expect("a database");
     let db = Db::open_cf(&options, &path, families).expect("a database");
     let family = db.cf_handle(NODE_STATUS_FAMILY).expect("restored");

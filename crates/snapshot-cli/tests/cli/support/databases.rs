@@ -21,7 +21,7 @@ pub(crate) fn make_database(path: &Path, families: &[ColumnFamily]) -> Db {
 /// Opens all column families for writing as a node does, and creates those of `families`.
 pub(crate) fn try_database(path: &Path, families: &[ColumnFamily]) -> Result<Db, String> {
     let failures = MergeFailures::new();
-    let mut options = Options::default();
+    let mut options = db_options();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     let descriptors = families.iter().map(|family| {
@@ -88,4 +88,12 @@ pub(crate) const EPOCH: u32 = 11;
 /// The database of the fixtures with rows in its WAL, unpacked into `dir`.
 pub(crate) fn database_with_wal(dir: &Path) -> PathBuf {
     unpack("db_boundary_unflushed", dir)
+}
+
+/// The options to open a database. By default, RocksDB spawns 15 threads for each column family,
+/// and aborts the process if it cannot.
+pub(crate) fn db_options() -> Options {
+    let mut options = Options::default();
+    options.set_max_file_opening_threads(1);
+    options
 }

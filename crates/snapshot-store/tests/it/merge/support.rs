@@ -9,6 +9,8 @@ use rocksdb::{
 use snapshot_store::Db;
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options::{reader_options, writer_options};
+
+use crate::common::db_options;
 pub(crate) use test_support::rows::{blob, event, object};
 
 pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
@@ -27,7 +29,7 @@ fn open(
 /// Opens a database as a node does; creates it if there is none.
 pub(crate) fn open_writer(path: &Path, failures: &MergeFailures) -> Db {
     open(path, failures, writer_options, |path, families| {
-        let mut options = Options::default();
+        let mut options = db_options();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         Db::open_cf_descriptors(&options, path, families)
@@ -37,7 +39,7 @@ pub(crate) fn open_writer(path: &Path, failures: &MergeFailures) -> Db {
 /// Opens a database for reading only, its WAL included.
 pub(crate) fn open_reader(path: &Path, failures: &MergeFailures) -> Db {
     open(path, failures, reader_options, |path, families| {
-        Db::open_cf_descriptors_read_only(&Options::default(), path, families, false)
+        Db::open_cf_descriptors_read_only(&db_options(), path, families, false)
     })
 }
 

@@ -14,6 +14,7 @@ use snapshot_store::{Database, Db, OpenError, OpenOptions, options};
 use super::replace::{OTHER, node_database, options, snapshot};
 use super::support::{names, restored};
 use crate::common::check_v1;
+use crate::common::db_options;
 
 const MERGED: &str = "merged";
 const ORDERED: &str = "ordered";
@@ -48,7 +49,7 @@ fn own_options(name: &str) -> Options {
 
 fn open(path: &Path) -> Db {
     let failures = MergeFailures::new();
-    let mut options = Options::default();
+    let mut options = db_options();
     options.create_missing_column_families(true);
     let own = ColumnFamily::ALL.map(|family| {
         ColumnFamilyDescriptor::new(family.name(), options::writer_options(family, &failures))

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 
 use super::replace::snapshot;
 use super::support::{all_rows, names, told};
+use crate::common::db_options;
 
 /// The epoch of the snapshot, and the event that began it.
 const EPOCH: Epoch = Epoch(6);
@@ -250,7 +251,7 @@ fn flushed(db: &Path, family: &str) -> PathBuf {
         });
         ColumnFamilyDescriptor::new(name, options)
     });
-    let writer = Db::open_cf_descriptors(&Options::default(), db, families).unwrap();
+    let writer = Db::open_cf_descriptors(&db_options(), db, families).unwrap();
     for name in &names {
         writer.flush_cf(writer.cf_handle(name).unwrap()).unwrap();
     }

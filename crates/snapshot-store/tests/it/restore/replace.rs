@@ -14,6 +14,7 @@ use snapshot_store::{Database, Db, OpenOptions};
 
 use super::model::{self, Numbers};
 use super::support::{AllRows, all_rows, names, restored, snapshot_file, snapshot_tables, told};
+use crate::common::db_options;
 use crate::common::{Fixture, Row, TRASH, create_database, epoch_row, pool_row, write_database};
 
 /// A column family that is none of ours.
@@ -98,7 +99,7 @@ fn opens_for_writing(target: &Path) -> Result<(), String> {
             fs::copy(entry.path(), copy.path().join(entry.file_name())).unwrap();
         }
     }
-    Db::open_cf(&Options::default(), copy.path(), names)
+    Db::open_cf(&db_options(), copy.path(), names)
         .map(drop)
         .map_err(|error| error.to_string())
 }

@@ -7,9 +7,10 @@ use snapshot_store::Db;
 
 use super::replace::{options, snapshot};
 use super::support::{all_rows, names, restored};
+use crate::common::db_options;
 
 fn creating() -> Options {
-    let mut options = Options::default();
+    let mut options = db_options();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options
@@ -41,7 +42,7 @@ fn restore_resets_flushed_and_unflushed_status_of_every_shard() {
     assert!(fs::read(&log).unwrap() == before);
     // The node replays its log, and must not get the old status back from it.
     let families = Db::list_cf(&Options::default(), &db).unwrap();
-    drop(Db::open_cf(&Options::default(), &db, families).unwrap());
+    drop(Db::open_cf(&db_options(), &db, families).unwrap());
     let rows = all_rows(&db);
     for [slivers, status] in (0..SHARDS).map(of) {
         assert_eq!(rows[&slivers], [(b"blob".to_vec(), b"sliver".to_vec())]);

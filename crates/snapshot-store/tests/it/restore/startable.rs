@@ -17,6 +17,7 @@ use twox_hash::XxHash3_64;
 use super::released::{keep_old, node};
 use super::replace::{OTHER, contents, options, snapshot};
 use super::support::{names, restored};
+use crate::common::db_options;
 
 const STAGING: &str = ".blob-snapshot-restore";
 
@@ -60,7 +61,7 @@ fn database_with_corrupt_log(db: &Path) -> PathBuf {
 }
 
 fn database_with_families_and_corrupt_log(db: &Path, families: &[&str]) -> PathBuf {
-    let mut creating = Options::default();
+    let mut creating = db_options();
     creating.create_if_missing(true);
     let mut writer = Db::open(&creating, db).unwrap();
     for family in families {

@@ -17,6 +17,8 @@ use snapshot_store::restore::{
 };
 use snapshot_store::{Db, options};
 
+use crate::common::db_options;
+
 /// The rows of each column family.
 pub(crate) type AllRows = BTreeMap<String, Vec<(Vec<u8>, Vec<u8>)>>;
 
@@ -30,8 +32,8 @@ pub(crate) fn all_rows(path: &Path) -> AllRows {
         });
         ColumnFamilyDescriptor::new(name, options)
     });
-    let db = Db::open_cf_descriptors_read_only(&Options::default(), path, families, false)
-        .expect("it opens");
+    let db =
+        Db::open_cf_descriptors_read_only(&db_options(), path, families, false).expect("it opens");
     let rows_of = |name: &String| {
         let family = db.cf_handle(name).expect("opened");
         let rows = db.iterator_cf(family, IteratorMode::Start).map(|row| {

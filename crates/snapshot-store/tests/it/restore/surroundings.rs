@@ -26,6 +26,7 @@ use snapshot_store::{Db, OpenError, OpenOptions, WalRecovery};
 use super::replace::{OTHER, contents, node_database, options, snapshot};
 use super::support::{all_rows, names, restored};
 use crate::common::Fixture;
+use crate::common::db_options;
 
 fn findings(file: &Path, target: &Path, options: &RestoreOptions) -> Vec<Finding> {
     match restored(file, target, options) {
@@ -146,8 +147,7 @@ fn a_torn_log_is_refused_unless_it_may_recover_as_a_node_does() {
         });
         rocksdb::ColumnFamilyDescriptor::new(name, options)
     });
-    let db =
-        snapshot_store::Db::open_cf_descriptors(&rocksdb::Options::default(), &target, families);
+    let db = snapshot_store::Db::open_cf_descriptors(&db_options(), &target, families);
     drop(db.unwrap());
     snapshot_store::Database::open(&target, &OpenOptions::default()).unwrap();
 }
@@ -155,7 +155,7 @@ fn a_torn_log_is_refused_unless_it_may_recover_as_a_node_does() {
 /// Makes a database whose logs have rows before and after a flush of the column family `flushed`,
 /// and damages the second.
 fn damage_before_flush(db: &Path, flushed: &str) {
-    let mut creating = Options::default();
+    let mut creating = db_options();
     creating.create_if_missing(true);
     let mut writer = Db::open(&creating, db).unwrap();
     writer.create_cf(OTHER, &Options::default()).unwrap();
@@ -206,7 +206,7 @@ fn files_elsewhere_are_found_before_rocksdb_ends_the_process() {
     let dir = tempfile::tempdir().unwrap();
     let (target, elsewhere) = (dir.path().join("db"), dir.path().join("elsewhere"));
     fs::create_dir(&elsewhere).unwrap();
-    let mut options_elsewhere = Options::default();
+    let mut options_elsewhere = db_options();
     options_elsewhere.create_if_missing(true);
     options_elsewhere.set_db_paths(&[DBPath::new(&elsewhere, 1 << 30).unwrap()]);
     let mut db = Db::open(&options_elsewhere, &target).unwrap();
@@ -261,7 +261,7 @@ fn a_log_whose_loss_was_accepted_is_not_missed_again() {
 fn the_tables_of_a_node_that_was_killed_in_a_write_are_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
-    let mut creating = Options::default();
+    let mut creating = db_options();
     creating.create_if_missing(true);
     let mut writer = Db::open(&creating, &db).unwrap();
     writer.create_cf(OTHER, &Options::default()).unwrap();
