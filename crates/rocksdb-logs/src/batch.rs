@@ -188,7 +188,7 @@ impl BatchFilter {
     fn start_string(&mut self, length: u32) {
         match self.keep {
             Some(Keep::Keys) if self.operation.is_at_put_value() => {
-                append_varint(&mut self.kept, 0);
+                append_varint(&mut self.kept, 0_u32);
                 self.keep = None;
             }
             Some(_) => append_varint(&mut self.kept, length),
@@ -234,7 +234,8 @@ impl Varint {
     }
 }
 
-pub(crate) fn append_varint(bytes: &mut Vec<u8>, mut value: u32) {
+pub(crate) fn append_varint(bytes: &mut Vec<u8>, value: impl Into<u64>) {
+    let mut value = value.into();
     while value >= 0x80 {
         bytes.push(value as u8 | 0x80);
         value >>= 7;

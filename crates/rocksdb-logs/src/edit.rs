@@ -4,6 +4,8 @@
 //! An [`Edit`] keeps only the fields that decide which files belong to the database. Other fields
 //! are skipped.
 
+use crate::accepted::LogSizes;
+
 /// The tags that begin the fields of a record, as RocksDB 8.10 numbers them.
 pub(crate) mod tag {
     /// A reader may skip unknown tags that have this bit.
@@ -14,7 +16,7 @@ pub(crate) mod tag {
     pub(super) const NEXT_FILE_NUMBER: u32 = 3;
     pub(super) const LAST_SEQUENCE: u32 = 4;
     pub(super) const COMPACT_CURSOR: u32 = 5;
-    pub(super) const DELETED_FILE: u32 = 6;
+    pub(crate) const DELETED_FILE: u32 = 6;
     pub(super) const NEW_FILE: u32 = 7;
     pub(super) const PREV_LOG_NUMBER: u32 = 9;
     pub(super) const MIN_LOG_NUMBER_TO_KEEP: u32 = 10;
@@ -36,6 +38,9 @@ pub(crate) mod tag {
     pub(super) const OLD_WAL_DELETION: u32 = SAFE_TO_IGNORE + 5;
     pub(super) const WAL_ADDITION: u32 = SAFE_TO_IGNORE + 7;
     pub(super) const WAL_DELETION: u32 = SAFE_TO_IGNORE + 8;
+    /// This project's own tag, for [`LogSizes`](super::LogSizes). RocksDB numbers its tags upwards
+    /// from the bit, so this number is far above them.
+    pub(crate) const ACCEPTED_LOGS: u32 = SAFE_TO_IGNORE | 0x0b10_0000;
 
     // The tags inside the fields of a new table file, a write-ahead log and a blob file.
     pub(super) const FILE_END: u32 = 1;
@@ -91,6 +96,8 @@ pub(crate) struct Edit {
     pub(crate) added_logs: Vec<(u64, Option<u64>)>,
     /// Logs below this number are no longer tracked.
     pub(crate) deleted_logs: Option<u64>,
+    /// The logs that a repair has left.
+    pub(crate) accepted_logs: Option<LogSizes>,
     /// If the edit belongs to an atomic group: how many edits of the group follow.
     pub(crate) remaining: Option<u32>,
 }
@@ -161,6 +168,7 @@ impl Edit {
             }
             tag::WAL_ADDITION => self.log_added(&mut Fields(fields.slice()?))?,
             tag::WAL_DELETION => self.deleted_logs = Some(Fields(fields.slice()?).u64()?),
+            tag::ACCEPTED_LOGS => self.accepted_logs = LogSizes::decode(fields.slice()?),
             // Tags whose fields have a length replaced these two, so there is no decoder for them.
             tag::OLD_WAL_ADDITION | tag::OLD_WAL_DELETION => return Some(false),
             _ if tag & tag::SAFE_TO_IGNORE == 0 => return Some(false),

@@ -103,6 +103,18 @@ impl<'a> Extractor<'a> {
         }
     }
 
+    /// Whether all records so far were decoded.
+    pub(crate) const fn has_extract(&self) -> bool {
+        self.extract.is_some()
+    }
+
+    /// Removes the writes of the logs after the log `number`.
+    pub(crate) fn discard_after(&mut self, number: u64) {
+        if let Some(extract) = &mut self.extract {
+            extract.logs.retain(|log, _| *log <= number);
+        }
+    }
+
     pub(crate) fn finish(self) -> Option<Extract> {
         self.extract
     }

@@ -10,9 +10,9 @@
 //!
 //! These files are therefore read here before RocksDB opens the database. What RocksDB recovers
 //! completely is accepted here, too; the comments name the functions of RocksDB that decide it.
-//! Nothing here links RocksDB, and only [`cut_torn_tail`] and [`drop_column_families`] change a
-//! database. Verifying needs one block of 32 KiB for write-ahead logs, and one record for the
-//! manifest.
+//! Nothing here links RocksDB, and only [`cut_torn_tail`] and the functions that append to a
+//! manifest, such as [`drop_column_families`], change a database. Verifying needs one block of
+//! 32 KiB for write-ahead logs, and one record for the manifest.
 //!
 //! ```
 //! use std::error::Error;
@@ -33,7 +33,8 @@
 //! ```
 //!
 //! The same pass can extract the writes of some column families (`extract.rs`), also from the files
-//! of a running node (`held.rs`).
+//! of a running node (`held.rs`). For a repair, it continues after a corrupt log (`later_logs.rs`).
+//! The gaps that a repair leaves are not reported again (`accepted.rs`).
 //!
 //! Not detected are:
 //!
@@ -46,12 +47,14 @@
 //! - a block lost from the inside of one record of more than 64 KiB: its operations do not decode
 //!   when RocksDB replays them.
 
+mod accepted;
 mod batch;
 mod edit;
 mod error;
 mod extract;
 mod files;
 mod held;
+mod later_logs;
 mod logs;
 mod manifest;
 mod physical;
@@ -72,11 +75,13 @@ pub use crate::wal::{cut_torn_tail, require_logs, verify_wals};
 /// For `snapshot-store`.
 #[doc(hidden)]
 pub use crate::{
+    accepted::LogSizes,
     batch::Keep,
     error::DamagedPart,
     extract::Extract,
     files::{has_only_failed_starts, reported_logs},
     held::HeldFiles,
-    rewrite::copy_manifest_untracked,
+    later_logs::LaterLogs,
+    rewrite::{accept_logs, copy_manifest_untracked, drop_tables},
     wal::{Cut, Loss, Scan, Wal},
 };

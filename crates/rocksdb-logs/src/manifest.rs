@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use crate::accepted::LogSizes;
 use crate::edit::{Edit, EditError, LiveFile};
 use crate::error::{Fault, WalError, io_error};
 use crate::files::{number, numbered_files};
@@ -50,6 +51,8 @@ pub struct Manifest {
     /// The sequence numbers of table files that held a single one when they were added, as ingested
     /// files do.
     pub(crate) lone_operations: BTreeSet<u64>,
+    /// The logs that the repair which wrote this manifest has left, if they may have gaps.
+    pub(crate) accepted_logs: Option<LogSizes>,
 }
 
 /// A sequence number in a table file.
@@ -108,6 +111,13 @@ impl Manifest {
         !self.has_next_file_number
     }
 
+    /// Whether a repair of a damaged WAL wrote this manifest, and no node has started since.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_accepted_logs(&self) -> bool {
+        self.accepted_logs.is_some()
+    }
+
     /// The first log that RocksDB replays (`DBImpl::RecoverLogFiles`).
     pub(crate) fn first_log(&self) -> u64 {
         let numbers = self.families.values().map(|family| family.log_number);
@@ -153,6 +163,9 @@ impl Manifest {
         }
         if let Some(number) = edit.deleted_logs {
             self.tracked_logs = self.tracked_logs.split_off(&number);
+        }
+        if edit.accepted_logs.is_some() {
+            self.accepted_logs = edit.accepted_logs;
         }
         if edit.drops_column_family {
             self.families.remove(&edit.column_family);

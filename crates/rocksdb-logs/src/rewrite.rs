@@ -1,4 +1,5 @@
-//! Writes manifest records, to rename and drop column families and to stop tracking logs.
+//! Writes manifest records, to rename and drop column families, to drop table files, and to change
+//! what is recorded about the logs.
 //!
 //! RocksDB cannot rename a column family, and rewrites the options of all column families each time
 //! it drops one. Use these functions only on a private copy of a database.
@@ -8,9 +9,10 @@ use std::fs::File;
 use std::io::{self, BufWriter, Read, Write as _};
 use std::path::Path;
 
+use crate::accepted::LogSizes;
 use crate::batch::append_varint;
 use crate::edit::{Edit, tag};
-use crate::manifest::current_manifest;
+use crate::manifest::{Manifest, current_manifest};
 use crate::physical::{Log, append_record};
 use crate::records::read_log;
 
@@ -81,12 +83,62 @@ fn copy_manifest(
 ///
 /// If the manifest cannot be found or written.
 pub fn drop_column_families(dir: &Path, ids: impl IntoIterator<Item = u32>) -> io::Result<()> {
+    let records = ids
+        .into_iter()
+        .map(|id| varints(&[tag::COLUMN_FAMILY, id, tag::COLUMN_FAMILY_DROP]));
+    append_to_manifest(dir, records)
+}
+
+/// Drops the table files that `is_dropped` selects by their number from the column families `names`
+/// of the database in `dir`, which has this `manifest`. The manifest is not synced.
+///
+/// # Errors
+///
+/// As [`drop_column_families`].
+pub fn drop_tables(
+    dir: &Path,
+    manifest: &Manifest,
+    names: &[&str],
+    is_dropped: impl Fn(u64) -> bool,
+) -> io::Result<()> {
+    let mut records = Vec::new();
+    for (id, family) in &manifest.families {
+        if !names.contains(&family.name.as_str()) {
+            continue;
+        }
+
+        let mut record = varints(&[tag::COLUMN_FAMILY, *id]);
+        for (&number, table) in &family.tables {
+            if is_dropped(number) {
+                record.extend(varints(&[tag::DELETED_FILE, table.level]));
+                append_varint(&mut record, number);
+            }
+        }
+        records.push(record);
+    }
+    append_to_manifest(dir, records)
+}
+
+/// Records in the manifest of the database in `dir` that gaps are accepted while its logs have these
+/// `sizes`. The manifest is not synced.
+///
+/// # Errors
+///
+/// As [`drop_column_families`].
+pub fn accept_logs(dir: &Path, sizes: &LogSizes) -> io::Result<()> {
+    let field = sizes.encode();
+    let mut record = varints(&[tag::ACCEPTED_LOGS]);
+    append_varint(&mut record, field.len() as u64);
+    record.extend(field);
+    append_to_manifest(dir, [record])
+}
+
+fn append_to_manifest(dir: &Path, records: impl IntoIterator<Item = Vec<u8>>) -> io::Result<()> {
     let path = current_manifest(dir).map_err(io::Error::other)?;
     let file = File::options().append(true).open(path)?;
     let mut length = file.metadata()?.len();
     let mut out = BufWriter::new(file);
-    for id in ids {
-        let record = varints(&[tag::COLUMN_FAMILY, id, tag::COLUMN_FAMILY_DROP]);
+    for record in records {
         append_record(&mut out, &mut length, &record)?;
     }
     out.flush()

@@ -5,12 +5,14 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use crate::accepted::LogSizes;
 use crate::batch::Keep;
 use crate::error::{WalError, io_error};
 use crate::extract::{Extract, Extractor};
 use crate::files::{
     OpenFile, has_only_failed_starts, log_name, opened_for_writing, reported_logs, wal_files,
 };
+use crate::later_logs::{LaterLogReader, LaterLogs, ValidPart};
 use crate::logs::{WalSummary, WalVerifier};
 use crate::manifest::{Manifest, read_manifest};
 
@@ -37,6 +39,20 @@ impl LogFile {
                 .len()),
         }
     }
+
+    /// Calls `read` with the contents of the log, and reports each piece to `on_read`.
+    fn read_with(
+        &self,
+        on_read: &dyn Fn(u64) -> io::Result<()>,
+        read: impl FnOnce(&mut dyn Read) -> Result<(), WalError>,
+    ) -> Result<(), WalError> {
+        let file = match &self.open {
+            Some(open) => open,
+            None => &OpenFile::open(&self.path)?,
+        };
+        let source = file.reader();
+        read(&mut Observed { source, on_read })
+    }
 }
 
 /// The results of one pass over the WAL.
@@ -45,14 +61,16 @@ impl LogFile {
 pub struct Scan {
     /// The contents of the logs, or their first fault, as from [`verify_wals`].
     pub verified: Result<WalSummary, WalError>,
-    /// The writes that a node drops because a record is corrupt or incomplete.
+    /// The writes that are dropped because a record is corrupt or incomplete.
     pub loss: Option<Loss>,
-    /// The writes of the wanted column families before that record. `None` if no family is wanted,
-    /// or if only RocksDB can decode the logs, for example because they are compressed.
+    /// The sizes of the logs without those writes.
+    pub remaining: LogSizes,
+    /// The remaining writes of the wanted column families. `None` if no family is wanted, or if
+    /// only RocksDB can decode the logs, for example because they are compressed.
     pub extract: Option<Extract>,
 }
 
-/// The part of the WAL from a corrupt or incomplete record on.
+/// The part of the WAL that is dropped, which starts with a corrupt or incomplete record.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Loss {
@@ -60,8 +78,10 @@ pub struct Loss {
     pub log: u64,
     /// Whether the only fault is that the last record is incomplete.
     pub is_torn_tail: bool,
-    /// The cuts of the damaged log and of all later logs.
+    /// The cuts of the damaged log and of all later logs. An intact log may keep its length.
     pub cuts: Vec<Cut>,
+    /// Whether writes in later logs remain, so that the cuts leave a gap.
+    pub keeps_later_writes: bool,
 }
 
 /// How to truncate a log so that it has only valid records.
@@ -141,33 +161,75 @@ impl Wal {
         families: &[(&str, Keep)],
         on_read: &dyn Fn(u64) -> io::Result<()>,
     ) -> Result<Scan, WalError> {
+        self.scan_with(manifest, families, LaterLogs::Discard, on_read)
+    }
+
+    /// As [`Self::scan`], with a choice of what happens to the logs after a corrupt log.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::scan`].
+    pub fn scan_with(
+        &self,
+        manifest: &Manifest,
+        families: &[(&str, Keep)],
+        later_logs: LaterLogs,
+        on_read: &dyn Fn(u64) -> io::Result<()>,
+    ) -> Result<Scan, WalError> {
         let mut pass = Pass {
             manifest,
             verifier: WalVerifier::of_database(&self.dir, manifest),
             extractor: Extractor::new(manifest, families),
             first_path: None,
             corrupt: None,
+            batches: BTreeMap::new(),
         };
         let mut logs = self.logs.range(manifest.first_log()..);
         let read = logs.try_for_each(|(number, log)| {
-            let file = match &log.open {
-                Some(open) => open,
-                None => &OpenFile::open(&log.path)?,
-            };
-            let source = file.reader();
-            pass.read_log(*number, &log.path, Observed { source, on_read })
+            log.read_with(on_read, |source| pass.read_log(*number, &log.path, source))
         });
-        let read = match read {
+        let mut read = match read {
             Err(error @ WalError::Io { .. }) => return Err(error),
             read => read.and_then(|()| pass.finish()),
         };
 
+        let mut parts = pass.valid_parts();
+        if let Some(corrupt) = pass.corrupt
+            && later_logs == LaterLogs::Keep
+        {
+            parts.extend(self.read_later_logs(&mut pass, corrupt, on_read)?);
+        }
+        let remaining = self.sizes_of(&parts)?;
         let is_torn_tail = matches!(read, Err(WalError::TornTail { .. }));
+        let loss = pass
+            .corrupt
+            .map(|corrupt| self.loss(corrupt.log, &parts, is_torn_tail));
+
         let mut extract = pass.extractor.finish();
-        if let (Some(extract), Some(corrupt)) = (&mut extract, pass.corrupt) {
+        if let (Some(extract), Some(corrupt)) = (&mut extract, pass.corrupt)
+            && later_logs == LaterLogs::Discard
+        {
             extract.end_with_torn_record(corrupt.log);
         }
-        let loss = pass.corrupt.map(|corrupt| self.loss(corrupt, is_torn_tail));
+
+        if let Some(accepted) = &manifest.accepted_logs {
+            let first = manifest.first_log();
+            if accepted.matches(&remaining, first) {
+                pass.verifier.gap = None;
+                // `Pass::finish` reports a gap between the last log and the table files in this way.
+                if let Err(WalError::SequenceGap { .. }) = read {
+                    read = Ok(());
+                }
+            } else if read.is_ok()
+                && let Some(number) = accepted.find_shortened(&remaining, first)
+            {
+                // This is the new damage. An accepted gap before it would be misleading.
+                pass.verifier.gap = Some(WalError::MissingLog {
+                    path: self.dir.join(log_name(number)),
+                    manifest: manifest.path.clone(),
+                });
+            }
+        }
 
         // The pass continues after a gap, as RocksDB does, so a gap precedes any other fault.
         let verified = match pass.verifier.gap.take() {
@@ -177,28 +239,94 @@ impl Wal {
         Ok(Scan {
             verified,
             loss: loss.transpose()?,
+            remaining,
             extract,
         })
     }
 
-    fn loss(&self, start: Position, is_torn_tail: bool) -> Result<Loss, WalError> {
+    /// Continues the `pass` after the log that is `corrupt`. Returns the parts that can be kept.
+    fn read_later_logs(
+        &self,
+        pass: &mut Pass<'_>,
+        corrupt: Position,
+        on_read: &dyn Fn(u64) -> io::Result<()>,
+    ) -> Result<BTreeMap<u64, ValidPart>, WalError> {
+        let extractor = &mut pass.extractor;
+        let mut reader = LaterLogReader::new(pass.verifier.summary.last_sequence);
+        for (number, log) in self.logs.range(corrupt.log..).skip(1) {
+            log.read_with(on_read, |source| {
+                reader.read(*number, &log.path, source, extractor)
+            })?;
+        }
+
+        if let Some(parts) = reader.finish()
+            && extractor.has_extract()
+        {
+            return Ok(parts);
+        }
+        extractor.discard_after(corrupt.log);
+        Ok(BTreeMap::new())
+    }
+
+    /// The length of the log `number` if only these `parts` of the logs remain.
+    fn remaining_length(
+        &self,
+        number: u64,
+        parts: &BTreeMap<u64, ValidPart>,
+    ) -> Result<u64, WalError> {
+        match parts.get(&number) {
+            None => Ok(0),
+            Some(ValidPart { end: Some(end), .. }) => Ok(*end),
+            Some(ValidPart { end: None, .. }) => self.logs[&number].length(),
+        }
+    }
+
+    fn sizes_of(&self, parts: &BTreeMap<u64, ValidPart>) -> Result<LogSizes, WalError> {
+        let mut sizes = LogSizes::default();
+        for (number, part) in parts {
+            let bytes = self.remaining_length(*number, parts)?;
+            sizes.insert(*number, bytes, part.batches);
+        }
+        Ok(sizes)
+    }
+
+    /// The loss if the log `corrupt` and all later logs are reduced to these `parts`.
+    fn loss(
+        &self,
+        corrupt: u64,
+        parts: &BTreeMap<u64, ValidPart>,
+        is_torn_tail: bool,
+    ) -> Result<Loss, WalError> {
         let mut cuts = Vec::new();
-        for (number, log) in self.logs.range(start.log..) {
+        for (number, log) in self.logs.range(corrupt..) {
             cuts.push(Cut {
                 path: log.path.clone(),
                 from: log.length()?,
-                to: if *number == start.log {
-                    start.offset
-                } else {
-                    0
-                },
+                to: self.remaining_length(*number, parts)?,
             });
         }
+
+        let keeps_later_writes = parts
+            .iter()
+            .any(|(number, part)| *number > corrupt && part.batches > 0);
         Ok(Loss {
-            log: start.log,
+            log: corrupt,
             is_torn_tail,
             cuts,
+            keeps_later_writes,
         })
+    }
+
+    /// Whether the logs have the lengths with which a repair has left them.
+    fn has_accepted_lengths(&self, manifest: &Manifest) -> Result<bool, WalError> {
+        let Some(accepted) = &manifest.accepted_logs else {
+            return Ok(false);
+        };
+        let mut present = LogSizes::default();
+        for (number, log) in &self.logs {
+            present.insert(*number, log.length()?, 0);
+        }
+        Ok(accepted.matches_lengths(&present, manifest.first_log()))
     }
 
     /// As [`require_logs`]. `reported` has the logs that RocksDB's report mentions.
@@ -207,6 +335,10 @@ impl Wal {
         manifest: &Manifest,
         reported: &BTreeSet<u64>,
     ) -> Result<(), WalError> {
+        if self.has_accepted_lengths(manifest)? {
+            return Ok(());
+        }
+
         let dir = &self.dir;
         let missing = |number, witness: &Path| WalError::MissingLog {
             path: dir.join(log_name(number)),
@@ -268,6 +400,8 @@ struct Pass<'a> {
     first_path: Option<PathBuf>,
     /// The last corrupt record. It is harmless if a later log continues the record before it.
     corrupt: Option<Position>,
+    /// The number of valid batches in each log that was read.
+    batches: BTreeMap<u64, u64>,
 }
 
 impl Pass<'_> {
@@ -284,9 +418,11 @@ impl Pass<'_> {
         let before = self.verifier.summary.clone();
         // The start of a record whose last fragment was not read.
         let mut unfinished = None;
+        let batches = self.batches.entry(number).or_default();
         self.extractor.start_log(number);
         let read = self.verifier.read(path, number, source, |fragment| {
             unfinished = (!fragment.is_last).then_some(fragment.record.offset);
+            *batches += u64::from(fragment.is_last);
             self.extractor.push(fragment);
         });
         let verifier = &mut self.verifier;
@@ -323,6 +459,20 @@ impl Pass<'_> {
             verifier.gap.get_or_insert_with(|| missing(first_path));
         }
         Ok(())
+    }
+
+    /// The logs up to the corrupt record, if there is one.
+    fn valid_parts(&self) -> BTreeMap<u64, ValidPart> {
+        let mut parts = BTreeMap::new();
+        for (&number, &batches) in &self.batches {
+            let corrupt = self.corrupt.filter(|corrupt| corrupt.log == number);
+            let end = corrupt.map(|corrupt| corrupt.offset);
+            parts.insert(number, ValidPart { batches, end });
+            if corrupt.is_some() {
+                break;
+            }
+        }
+        parts
     }
 
     /// Checks the end of the last log.
