@@ -13,7 +13,7 @@ use crate::create_error::CreateError;
 use crate::database::{Database, OpenError, unreadable};
 use crate::node::open_checkpoint_with;
 use crate::options::MergeRules;
-use crate::restore::last_restore;
+use crate::origin::last_restore;
 use crate::writer::{CreateOptions, create_file_versioned, create_versioned};
 
 /// A checkpoint that a node's hook took, and that still has the rows of its epoch boundary.

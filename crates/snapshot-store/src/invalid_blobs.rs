@@ -20,6 +20,7 @@ use snapshot_format::{
 };
 
 use crate::marks::{InvalidBlobsScanError, decode_mark, for_each_mark, row_error, scan_error};
+use crate::origin::read_lacks_marks;
 use crate::plan::KeyRange;
 use crate::scan::TableView;
 
@@ -33,9 +34,12 @@ const BLOBS_PER_PASS: usize = 1 << 17;
 /// `view` must include `aggregate_blob_info`, so open a checkpoint as for format version 2. Its
 /// node must have reached `epoch`, and may have processed any number of events since.
 ///
+/// A database that was restored without all marks cannot know every such blob, so its list is not
+/// labelled [complete](InvalidBlobs::is_complete).
+///
 /// # Errors
 ///
-/// If a row cannot be read.
+/// If a row cannot be read, or the record of the database's restore.
 pub fn all_invalid_blobs(
     view: &dyn TableView,
     epoch: Epoch,
@@ -49,6 +53,14 @@ pub fn all_invalid_blobs(
         }
         Ok::<_, InvalidBlobsScanError>(())
     })?;
+
+    let lacks_marks = read_lacks_marks(view.path()).map_err(|source| {
+        let path = view.path().to_path_buf();
+        InvalidBlobsScanError::Origin { path, source }
+    })?;
+    if lacks_marks {
+        return Ok(InvalidBlobs::new(epoch, blobs)?);
+    }
     Ok(InvalidBlobs::complete(epoch, blobs)?)
 }
 

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Scope, ScopedJoinHandle};
 
 use rustix::process::{Resource, getrlimit};
@@ -52,6 +53,18 @@ impl LimitError {
 pub(crate) fn require_for_reading() -> Result<(), LimitError> {
     require_address_space()?;
     require_threads(ROCKSDB_THREADS + 1)
+}
+
+/// Checks that RocksDB can spawn its background threads, before it opens any database. It does that
+/// once in each process, and they stay.
+pub(crate) fn require_background_threads() -> Result<(), LimitError> {
+    static WAS_CHECKED: AtomicBool = AtomicBool::new(false);
+
+    if !WAS_CHECKED.load(Ordering::Relaxed) {
+        require_threads(ROCKSDB_THREADS)?;
+        WAS_CHECKED.store(true, Ordering::Relaxed);
+    }
+    Ok(())
 }
 
 /// Checks that RocksDB can open a database for writing, with files of up to `needed` bytes, and one

@@ -40,6 +40,8 @@ pub enum InvalidBlobsScanError {
     List(#[from] InvalidBlobsError),
     #[error(transparent)]
     Cancelled(#[from] io::Error),
+    #[error("cannot read whether {path} was restored with all marks of invalid blobs")]
+    Origin { path: PathBuf, source: io::Error },
 }
 
 /// Calls `on_mark` for every invalid blob in `view`, by increasing blob ID. `view` must include

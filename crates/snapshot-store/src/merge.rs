@@ -256,6 +256,7 @@ mod tests {
         let failures = MergeFailures::new();
         let mut options = Options::default();
         options.create_if_missing(true);
+        options.set_max_file_opening_threads(1);
         let panics = |_: Option<&[u8]>, operands: &MergeOperands| {
             let text = operands.iter().map(String::from_utf8_lossy).collect();
             std::panic::panic_any::<String>(text)

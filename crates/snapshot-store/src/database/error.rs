@@ -216,6 +216,13 @@ pub enum OpenError {
     UnrecoverableWal { log: PathBuf, family: String },
     #[error("{manifest} is truncated: it ends within its list of the database's files")]
     TruncatedManifest { manifest: PathBuf },
+    /// The `cause` is RocksDB's message.
+    #[error("RocksDB cannot open {file}, which holds rows of {family}: {cause}")]
+    UnopenableTable {
+        file: PathBuf,
+        family: String,
+        cause: String,
+    },
 }
 
 /// Why an options file cannot be read.
@@ -251,6 +258,7 @@ impl OpenError {
             | Self::MissingColumnFamily { .. }
             | Self::MissingFile { .. }
             | Self::CutTable { .. }
+            | Self::UnopenableTable { .. }
             | Self::WrongSize { .. } => true,
             Self::Log(WalError::UnknownField { .. }) => false,
             // A file that is named and not there is missing.

@@ -6,7 +6,9 @@ use std::fs;
 use std::path::Path;
 
 use rocksdb::DBRecoveryMode;
-use rocksdb_logs::{Extract, Fault, Keep, Loss, Manifest, Scan, TableFiles, Wal, WalError};
+use rocksdb_logs::{
+    Extract, Fault, Keep, LaterLogs, LogSizes, Loss, Manifest, Scan, TableFiles, Wal, WalError,
+};
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Progress, Stage, Unit, with_causes};
 
@@ -134,12 +136,18 @@ fn has_bytes_after_torn_record(error: &WalError) -> bool {
 
 /// The results of the pass over the WAL.
 pub(crate) struct Examined {
+    /// The manifest against which the logs were checked.
+    pub(crate) manifest: Manifest,
     /// The size of the logs that RocksDB replays.
     pub(crate) bytes: u64,
     pub(crate) damage: Damage,
-    /// The writes that a node drops, if the damage is a corrupt or incomplete record.
+    /// The writes that are dropped, if the damage is a corrupt or incomplete record.
     pub(crate) loss: Option<Loss>,
+    /// The sizes of the logs without those writes.
+    pub(crate) remaining: LogSizes,
     pub(crate) ahead_of_wal: AheadOfWal,
+    /// Whether later writes than the lost ones may remain in the logs.
+    pub(crate) has_gap: bool,
     /// Whether one column family may have flushed a write whose part in another one is lost.
     pub(crate) may_have_partial_writes: bool,
     /// `None` if RocksDB has to replay the WAL itself.
@@ -152,6 +160,25 @@ pub(crate) fn examine(
     path: &Path,
     options: &OpenOptions,
     wanted: &[(&str, Keep)],
+    progress: &Progress,
+    warnings: &mut Vec<OpenWarning>,
+) -> Result<Examined, OpenError> {
+    examine_with(
+        path,
+        options,
+        wanted,
+        LaterLogs::Discard,
+        progress,
+        warnings,
+    )
+}
+
+/// As [`examine`], with a choice of what happens to the logs after a corrupt log.
+pub(crate) fn examine_with(
+    path: &Path,
+    options: &OpenOptions,
+    wanted: &[(&str, Keep)],
+    later_logs: LaterLogs,
     progress: &Progress,
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<Examined, OpenError> {
@@ -177,9 +204,10 @@ pub(crate) fn examine(
 
     let examined = verify_logs(
         path,
-        &manifest,
+        manifest,
         options.wal_recovery,
         wanted,
+        later_logs,
         progress,
         warnings,
     )?;
@@ -228,15 +256,16 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
 /// Checks the write-ahead logs in one pass, which also extracts the `wanted` column families.
 fn verify_logs(
     path: &Path,
-    manifest: &Manifest,
+    manifest: Manifest,
     wal_recovery: WalRecovery,
     wanted: &[(&str, Keep)],
+    later_logs: LaterLogs,
     progress: &Progress,
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<Examined, OpenError> {
     let mut tolerate = |error| tolerate(path, error, wal_recovery, warnings);
     // A missing log, or one with an invalid name, is found before the long pass.
-    let listing_damage = match rocksdb_logs::require_logs(path, manifest) {
+    let listing_damage = match rocksdb_logs::require_logs(path, &manifest) {
         Ok(()) => None,
         Err(error) => Some(tolerate(error)?),
     };
@@ -246,10 +275,13 @@ fn verify_logs(
         // The tolerated fault is a log with an invalid name. RocksDB decides what to do with it.
         (Err(WalError::FileName { .. }), Some(damage)) => {
             return Ok(Examined {
+                manifest,
                 bytes: 0,
                 damage,
                 loss: None,
+                remaining: LogSizes::default(),
                 ahead_of_wal: AheadOfWal::default(),
+                has_gap: true,
                 may_have_partial_writes: true,
                 extract: None,
             });
@@ -257,8 +289,12 @@ fn verify_logs(
         (Err(error), _) => return Err(error.into()),
     };
 
-    let scan = scan_wal(&wal, manifest, wanted, progress)?;
+    let scan = scan_wal(&wal, &manifest, wanted, later_logs, progress)?;
     let has_gap = listing_damage.is_some()
+        || scan
+            .loss
+            .as_ref()
+            .is_some_and(|loss| loss.keeps_later_writes)
         || !matches!(
             scan.verified,
             Ok(_) | Err(WalError::Damaged { .. } | WalError::TornTail { .. })
@@ -275,12 +311,15 @@ fn verify_logs(
         (None, Ok(_)) => Damage::NONE,
     };
     Ok(Examined {
-        bytes: wal.size(manifest),
+        bytes: wal.size(&manifest),
         damage,
-        ahead_of_wal: AheadOfWal::find(path, manifest, scan.loss.as_ref()),
+        ahead_of_wal: AheadOfWal::find(path, &manifest, scan.loss.as_ref()),
+        has_gap,
         may_have_partial_writes: has_gap || has_flushed_since_loss,
         loss: scan.loss,
+        remaining: scan.remaining,
         extract: scan.extract,
+        manifest,
     })
 }
 
@@ -289,10 +328,11 @@ pub(super) fn scan_wal(
     wal: &Wal,
     manifest: &Manifest,
     wanted: &[(&str, Keep)],
+    later_logs: LaterLogs,
     progress: &Progress,
 ) -> Result<Scan, WalError> {
     progress.enter(READING_WAL, wal.size(manifest));
-    wal.scan(manifest, wanted, &|bytes| {
+    wal.scan_with(manifest, wanted, later_logs, &|bytes| {
         progress.advance(bytes);
         progress.check()
     })

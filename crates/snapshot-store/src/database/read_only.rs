@@ -12,6 +12,7 @@ use snapshot_file::filesystem::{in_temporary_dir, is_same_file, require_writable
 use tempfile::TempDir;
 
 use super::error::{OpenError, unreadable};
+use crate::limits;
 use crate::rocks::{Db, options_with};
 
 /// The write-ahead logs that RocksDB replays. It reads them only while it opens a database.
@@ -34,10 +35,18 @@ impl Logs<'_> {
         let Some(extract) = extract else {
             return Self::Own;
         };
-        match temporary_dir(path, None, |dir| extract.write(dir)) {
-            Ok((dir, ())) => Self::Extract(dir),
-            Err(_) => Self::Own,
-        }
+        Self::only_extract(path, None, extract).unwrap_or(Self::Own)
+    }
+
+    /// As [`Self::from_extract`], for a caller for whom the complete WAL is no substitute. `spare`
+    /// is as in [`ReadOnlyDb::open`].
+    pub(crate) fn only_extract(
+        path: &Path,
+        spare: Option<&Path>,
+        extract: &Extract,
+    ) -> Result<Self, OpenError> {
+        let (dir, ()) = temporary_dir(path, spare, |dir| extract.write(dir))?;
+        Ok(Self::Extract(dir))
     }
 }
 
@@ -63,6 +72,7 @@ impl ReadOnlyDb {
         spare: Option<&Path>,
         open: impl FnOnce(&Path, Options) -> Result<Db, OpenError>,
     ) -> Result<Self, OpenError> {
+        limits::require_background_threads()?;
         let (links, options) = make_links(path, logs, spare)?.unzip();
         let dir = links.as_ref().map_or(path, TempDir::path);
 
@@ -130,7 +140,7 @@ fn make_links(
 
 /// Creates a private temporary directory for the database in `path`, and calls `fill` with it. If
 /// that fails in all usual locations, the directory is created in `spare`.
-pub(super) fn temporary_dir<T>(
+pub(crate) fn temporary_dir<T>(
     path: &Path,
     spare: Option<&Path>,
     fill: impl Fn(&Path) -> io::Result<T>,

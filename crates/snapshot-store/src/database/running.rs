@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use node_tables::{AnyFamily, ColumnFamily};
-use rocksdb_logs::{Fault, HeldFiles, WalError, WalSummary};
+use rocksdb_logs::{Fault, HeldFiles, LaterLogs, WalError, WalSummary};
 use rustix::io::Errno;
 use snapshot_file::Progress;
 use snapshot_file::lock::{self, LockState};
@@ -154,7 +154,14 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         observe: &mut dyn FnMut(OpenStep),
     ) -> Result<Database, OpenError> {
         let manifest = held.files.manifest();
-        let scan = scan_wal(held.files.wal(), manifest, &self.wanted(), self.progress)?;
+        let wal = held.files.wal();
+        let scan = scan_wal(
+            wal,
+            manifest,
+            &self.wanted(),
+            LaterLogs::Discard,
+            self.progress,
+        )?;
         if may_be_recycled(&scan.verified) && held.files.has_moved_files() {
             let path = self.path.to_path_buf();
             return Err(OpenError::Busy { path });

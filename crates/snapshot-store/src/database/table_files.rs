@@ -12,6 +12,7 @@ use rocksdb_logs::{Family, Manifest};
 use snapshot_file::lock::{self, LockState};
 
 use super::error::{OpenError, unreadable};
+use crate::limits;
 use crate::rocks::Db;
 
 /// Refuses a database if a file of any column family is missing, has another length, or is in
@@ -181,7 +182,13 @@ const MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
 /// Rejects the database in `path` if the linked RocksDB cannot read table files of `format`.
 pub(crate) fn require_known_format(path: &Path, format: u32) -> Result<(), OpenError> {
-    if format <= NEWEST_FORMAT || is_known(format) {
+    if format <= NEWEST_FORMAT {
+        return Ok(());
+    }
+
+    // The question is answered by creating a database in memory.
+    limits::require_for_writing(0)?;
+    if is_known(format) {
         return Ok(());
     }
     let path = path.to_path_buf();
@@ -208,6 +215,7 @@ fn is_known(format: u32) -> bool {
     table.set_format_version(i32::try_from(format).unwrap_or(i32::MAX));
     let mut options = Options::default();
     options.create_if_missing(true);
+    options.set_max_file_opening_threads(1);
     options.set_block_based_table_factory(&table);
     Env::mem_env().is_ok_and(|memory| {
         options.set_env(&memory);
@@ -223,7 +231,10 @@ mod tests {
     fn damaged_file_is_not_one_that_a_compaction_has_just_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
-        let db = Db::open_default(path).unwrap();
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        options.set_max_file_opening_threads(1);
+        let db = Db::open(&options, path).unwrap();
         for value in ["old", "new"] {
             // RocksDB would only move files that have a single key.
             db.put("first", value).unwrap();

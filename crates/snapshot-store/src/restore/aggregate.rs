@@ -35,8 +35,8 @@ pub struct AggregateSummary {
     /// All objects that these rows count.
     pub objects: u64,
     /// Rows in which the event of `permanent_total` may differ from a node's that saw all events
-    /// ([`node_tables::Doubts::permanent_total_event`]). A node reads it only while nothing is
-    /// certified.
+    /// ([`node_tables::Doubts::permanent_total_event`]). A node reads it only while no unexpired
+    /// permanent object is certified.
     pub permanent_total_event_in_doubt: u64,
     /// Rows in which the event of `permanent_certified` may differ
     /// ([`node_tables::Doubts::permanent_certified_event`]).

@@ -137,24 +137,30 @@ impl Inspection {
     pub fn unknown_pool(&self) -> Option<MergeFailure> {
         let logs = Logs::from_extract(&self.path, self.extract.as_ref());
         let database = Database::open_with_logs(&self.path, None, &logs, &[POOLS.into()]).ok()?;
-        database.unknown_pool()
+        database.unknown_pool().ok()?
     }
 }
 
 impl Database {
-    /// The extension of a storage pool that the database lacks, on which a node panics. Any other
-    /// failure proves nothing about the node: it may have no such table, or newer operands.
+    /// The extension of a storage pool that the database lacks, on which a node panics.
+    ///
+    /// # Errors
+    ///
+    /// If a block of the table has a wrong checksum. Any other failure proves nothing about the
+    /// node: it may have no such table, or newer operands.
     #[doc(hidden)]
-    pub fn unknown_pool(&self) -> Option<MergeFailure> {
-        let mut rows = RangeScan::new(self, POOLS, &KeyRange::default()).ok()?;
-        loop {
-            match rows.next() {
-                Ok(Some(_)) => {}
-                Err(ScanError::Merge { failure, .. }) if failure.extends_unknown_pool() => {
-                    return Some(*failure);
-                }
-                Ok(None) | Err(_) => return None,
+    pub fn unknown_pool(&self) -> Result<Option<MergeFailure>, ScanError> {
+        let read_all = || {
+            let mut rows = RangeScan::new(self, POOLS, &KeyRange::default())?;
+            while rows.next()?.is_some() {}
+            Ok(())
+        };
+        match read_all() {
+            Err(ScanError::Merge { failure, .. }) if failure.extends_unknown_pool() => {
+                Ok(Some(*failure))
             }
+            Err(error) if error.is_checksum_mismatch() => Err(error),
+            Ok(()) | Err(_) => Ok(None),
         }
     }
 }

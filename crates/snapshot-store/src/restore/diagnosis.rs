@@ -5,10 +5,11 @@
 //! Nothing here writes.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{ErrorKind, Options};
-use rocksdb_logs::DamagedPart;
+use rocksdb_logs::{DamagedPart, Fault, WalError};
 use snapshot_file::filesystem::parent;
 
 use super::state::is_replaced;
@@ -56,6 +57,8 @@ pub struct Diagnosis {
     families: BTreeSet<String>,
     /// `None` if only a replay of the WAL can tell.
     opens: Option<Opens>,
+    /// Whether RocksDB may replay writes that follow the lost ones.
+    may_replay_after_gap: bool,
 }
 
 impl Diagnosis {
@@ -66,11 +69,16 @@ impl Diagnosis {
         let refused = |db, remedy| Self::new(db, remedy, Some(Opens::No));
 
         // No wildcard: each new error needs a decision.
-        Some(match error {
+        let mut diagnosis = match error {
             OpenError::MissingFile { file, family }
             | OpenError::WrongSize { file, family, .. }
             | OpenError::CutTable { file, family } => {
                 let mut diagnosis = Self::of_files(parent(file), Remedy::ReplaceTables);
+                diagnosis.add_family(family);
+                diagnosis
+            }
+            OpenError::UnopenableTable { file, family, .. } => {
+                let mut diagnosis = refused(parent(file), Remedy::ReplaceTables);
                 diagnosis.add_family(family);
                 diagnosis
             }
@@ -122,7 +130,9 @@ impl Diagnosis {
             | OpenError::TooManyFiles { .. }
             | OpenError::Links { .. }
             | OpenError::RocksDb { .. } => return None,
-        })
+        };
+        diagnosis.may_replay_after_gap = diagnosis.is_wal_damaged && !replays_without_gap(error);
+        Some(diagnosis)
     }
 
     /// The damaged column families that a repair does not replace.
@@ -134,7 +144,13 @@ impl Diagnosis {
     /// Whether RocksDB opens the database. This may take a pass over the WAL.
     #[must_use]
     pub fn opens(&self) -> Opens {
-        self.opens.unwrap_or_else(|| replay_wal(&self.db))
+        let opens = self.opens.unwrap_or_else(|| replay_wal(&self.db));
+        // A node also flushes what it has replayed. That fails with `Merge operator failed` if an
+        // operand after a gap needs a row that is lost.
+        if opens == Opens::Yes && self.may_replay_after_gap {
+            return Opens::Unknown;
+        }
+        opens
     }
 
     fn new(db: &Path, remedy: Remedy, opens: Option<Opens>) -> Self {
@@ -144,6 +160,7 @@ impl Diagnosis {
             is_wal_damaged: remedy == Remedy::CutWal,
             families: BTreeSet::new(),
             opens,
+            may_replay_after_gap: false,
         }
     }
 
@@ -206,6 +223,39 @@ impl Diagnosis {
             self.remedy = Remedy::KeepOtherFiles;
         }
     }
+}
+
+/// Whether RocksDB replays the WAL without a gap, in spite of the damage that `error` reports. It
+/// then stops at the damage, or loses nothing to it.
+fn replays_without_gap(error: &OpenError) -> bool {
+    let OpenError::Log(error) = error else {
+        return false;
+    };
+    match error {
+        WalError::TornTail { .. } => true,
+        WalError::Damaged { fault, path, .. } => match fault {
+            // RocksDB does not read the padding of a block.
+            Fault::Padding => true,
+            // RocksDB skips zeroes, and continues with the next block.
+            Fault::Zeroed => false,
+            // RocksDB takes some damage for the end of a log, and continues with the next log. Of
+            // several corrupt logs, it remembers only the last.
+            _ => !has_other_log(path),
+        },
+        _ => false,
+    }
+}
+
+/// Whether another log than `log` has any bytes, or may have.
+fn has_other_log(log: &Path) -> bool {
+    let dir = parent(log);
+    let Ok(files) = numbered_files(dir) else {
+        return true;
+    };
+    files.iter().any(|(_, name)| {
+        let is_other_log = name.as_encoded_bytes().ends_with(b".log") && !log.ends_with(name);
+        is_other_log && !fs::metadata(dir.join(name)).is_ok_and(|file| file.len() == 0)
+    })
 }
 
 fn has_rocksdb_files(dir: &Path) -> bool {

@@ -1,7 +1,8 @@
 //! Cuts damaged write-ahead logs of a database whose tables are replaced.
 //!
 //! RocksDB recovers logs up to the damage only if no table is newer than that. The tables that a
-//! restore adds are newer, so the logs are cut at the damage.
+//! restore adds are newer, so each damaged log is cut at its damage. RocksDB replays the logs after
+//! the resulting gap.
 //!
 //! A cut cannot be undone. So it comes after every check that can reject the restore, and from then
 //! on the restore ignores a cancellation, and each of its errors reports the cut.
@@ -10,7 +11,6 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rocksdb_logs::Cut;
 use snapshot_file::Progress;
@@ -18,37 +18,7 @@ use snapshot_file::filesystem::{self, Owner};
 
 use super::error::{Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
-use crate::database::OpenWarning;
 use crate::files::{copy_file, if_exists, name_before_restore, numbered_files};
-
-/// Adds to the warning about a corrupt log that the later logs are discarded too. They may be
-/// intact, and RocksDB would even read them after some kinds of damage.
-pub(super) fn mention_later_logs(cuts: &[Cut], warnings: &mut [OpenWarning]) {
-    let [_damaged, .., last] = cuts else {
-        return;
-    };
-    for warning in warnings {
-        if let OpenWarning::DamagedWal { cause } = warning {
-            cause.push_str(&format!(
-                "; a repair also discards the later logs up to {}, so the node must fetch their \
-                 slivers again",
-                last.path.display()
-            ));
-        }
-    }
-}
-
-/// Renames RocksDB's report `LOG`, as RocksDB does when a process opens the database. The report
-/// mentions logs that may be missing. Their loss is accepted now, and must not be reported again at
-/// each start of the node.
-fn retire_report(dir: &Path) -> io::Result<()> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    let old = format!("LOG.old.{}", since.unwrap_or_default().as_micros());
-    match fs::rename(dir.join("LOG"), dir.join(old)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
 
 /// Syncs the logs of the locked database. If a power failure tore one after the switch, the new
 /// tables would be newer than the damage.
@@ -136,15 +106,12 @@ pub(super) fn keep_complete(
 
 /// Cuts the logs of the locked database, durably.
 pub(super) fn cut(lock: &TargetLock, cuts: &[Cut]) -> Result<(), RestoreError> {
-    let dir = lock.directory()?;
-    // The last log is cut first, so that a node drops the same writes after an interruption.
-    for cut in cuts.iter().rev() {
+    lock.directory()?;
+    // The first damage is cut last, so that a node stops there after an interruption too.
+    for cut in cuts.iter().rev().filter(|cut| cut.to < cut.from) {
         truncate_and_sync(&cut.path, cut.to).map_err(cannot("cut", &cut.path))?;
     }
-
-    // This must come after the cuts. The report shows that the node was killed, and without it, a
-    // repeated run would reject an incomplete record that is still in the log.
-    retire_report(dir).map_err(cannot("rename LOG in", dir))
+    Ok(())
 }
 
 fn truncate_and_sync(log: &Path, length: u64) -> io::Result<()> {

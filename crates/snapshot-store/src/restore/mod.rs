@@ -65,6 +65,7 @@ mod error;
 mod install;
 mod legacy;
 mod logs;
+mod lost_metadata;
 mod old_database;
 mod options;
 mod plan;
@@ -79,10 +80,13 @@ mod source;
 mod sst;
 mod staging;
 mod stale;
+mod startup;
 mod state;
+mod subset;
 mod tables;
 mod target;
 mod target_lock;
+mod target_wal;
 mod verified;
 mod wording;
 
@@ -106,7 +110,6 @@ pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions,
 pub use self::plan::{Destination, Plan, Reservation};
 pub use self::preflight::{Preflight, needed_space};
 pub use self::previous::KeptMarks;
-pub use self::record::{lacks_marks, last_restore};
 pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
 pub use self::source::Source;
 pub use self::tables::{Built, Tables};
@@ -114,6 +117,7 @@ pub use self::target::unfinished_wipe;
 #[doc(hidden)]
 pub use self::target_lock::TargetLock;
 pub use self::verified::Verified;
+pub use crate::origin::{lacks_marks, last_restore};
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all
 /// chunks of one snapshot.

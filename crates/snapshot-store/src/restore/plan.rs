@@ -109,7 +109,7 @@ impl Destination {
             replaces_marks: false,
             allows_other_blobs: false,
             chain_epoch: None,
-            lacks_marks: false,
+            target_has_all_marks: false,
             preflight,
         }))
     }
@@ -155,11 +155,8 @@ impl Destination {
             preflight.add_work_findings();
         }
 
-        run.lacks_marks = !source.version().has_marks();
         if let Some(previous) = &target.previous {
-            if previous.has_all_marks(preflight.resume) {
-                run.lacks_marks = false;
-            }
+            run.target_has_all_marks = previous.has_all_marks(preflight.resume);
             target.sample = BlobSample::of(previous, epoch);
             preflight.warnings.extend(previous.goes_back(epoch));
         }
@@ -219,7 +216,6 @@ impl Plan {
         if blobs.is_complete() {
             let size = marks_size(Framing::Counted, blobs.blobs().len() as u64);
             self.run.preflight.add_space_for(size);
-            self.run.lacks_marks = false;
         }
 
         let list = blobs.epoch();
@@ -237,8 +233,6 @@ impl Plan {
     #[must_use]
     pub fn with_only_invalid_blobs(mut self, blobs: InvalidBlobs) -> Self {
         self.run.replaces_marks = true;
-        // The target's own marks no longer make up for an incomplete list.
-        self.run.lacks_marks = !self.source.version().has_marks();
         self.with_invalid_blobs(blobs)
     }
 

@@ -30,6 +30,7 @@ pub struct Preflight {
     pub available: Option<u64>,
     pub(super) wal_bytes: u64,
     pub(super) wal_time: Duration,
+    pub(super) metadata_bytes: u64,
     pub(super) kept: Option<PathBuf>,
     /// All obstacles.
     pub findings: Vec<Finding>,
@@ -50,6 +51,7 @@ impl Preflight {
             available: space::available(&target).ok(),
             wal_bytes: 0,
             wal_time: Duration::ZERO,
+            metadata_bytes: 0,
             kept: None,
             findings: Vec::new(),
             warnings: Vec::new(),
@@ -69,6 +71,13 @@ impl Preflight {
     #[must_use]
     pub const fn wal_time(&self) -> Duration {
         self.wal_time
+    }
+
+    /// The size of the target's blob metadata in bytes if the restore has to read it, and else 0.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn metadata_bytes(&self) -> u64 {
+        self.metadata_bytes
     }
 
     /// Where the old database will be, if it is kept.

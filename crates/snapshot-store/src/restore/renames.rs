@@ -15,9 +15,7 @@ use super::error::{RestoreError, cannot};
 use super::report::RestoreWarning;
 use super::target_lock::TargetLock;
 use crate::files::{exists, if_exists};
-
-/// The directory in which a node keeps its snapshots, below its database.
-pub(super) const DIRECTORY: &str = "blob_info_snapshots";
+use crate::origin::DIRECTORY;
 
 /// The stale files in `warnings`, each with its new path.
 fn renames(warnings: &[RestoreWarning]) -> impl Iterator<Item = (&Path, &Path)> {

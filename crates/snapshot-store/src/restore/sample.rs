@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
 use snapshot_format::{BlobId, CommonFields, Epoch, SectionId, Table};
 
-use super::previous::{METADATA, Previous};
+use super::previous::Previous;
 use super::report::RestoreWarning;
+use super::state::METADATA;
 use crate::objects::prefix;
 
 /// The number of rows that are read from each table. Keys are hashes, so the first rows are as good

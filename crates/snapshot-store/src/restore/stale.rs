@@ -1,9 +1,10 @@
 //! Finds the node's own snapshots that a restore makes stale (`docs/bootstrap.md`, "The files of a
 //! restore").
 //!
-//! A restored node replays every boundary from the snapshot's epoch on. If it finds a file for such
-//! a boundary, it votes for that file without checking it. So [`renames`](super::renames) moves
-//! these files aside, and the node creates them again.
+//! A restored node replays every boundary from the snapshot's epoch on, and writes no snapshot while
+//! it catches up. A file from the old tables would stay, and could be published. After a restart at
+//! the end of the catch-up, the node would even vote for it without checking it. So
+//! [`renames`](super::renames) moves these files aside.
 
 use std::fs;
 use std::path::Path;
@@ -17,11 +18,10 @@ use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
 use super::error::{Obstacle, RestoreError, cannot};
 use super::preflight::Preflight;
-use super::record::last_restore;
-use super::renames::DIRECTORY;
 use super::report::{COMPARING_FILE, RestoreWarning};
 use super::target::Target;
 use crate::files::{if_exists, name_before_restore};
+use crate::origin::{DIRECTORY, last_restore};
 
 /// Adds a [`RestoreWarning::StaleArtifact`] to `preflight` for each file that a restore of
 /// `snapshot` renames.

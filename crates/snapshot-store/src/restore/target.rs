@@ -9,13 +9,13 @@
 //! - `work_findings` stop only a restore that has to write tables. A restore that is repeated finds
 //!   its tables in place and succeeds, so an existing database is no obstacle to it.
 
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use node_tables::{AnyFamily, ColumnFamily, StoredEventCursor};
-use rocksdb_logs::{Cut, Extract, Family, Loss};
+use rocksdb_logs::{Family, Keep, Manifest};
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, InvalidBlob, Versioned};
@@ -23,14 +23,15 @@ use snapshot_format::{FormatVersion, InvalidBlob, Versioned};
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::options::{MAX_THREADS, RestoreOptions};
 use super::preflight::Preflight;
-use super::previous::{LostWrites, Previous};
+use super::previous::Previous;
 use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
-use super::state::{self, BYTEWISE, REVERSE};
+use super::state;
 use super::target_lock::TargetLock;
-use super::{logs, old_database, staging};
+use super::target_wal::TargetWal;
+use super::{old_database, staging, startup};
 use crate::check::{CheckOptions, check_versioned};
-use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning};
+use crate::database::{self, Database, OpenError};
 use crate::files::{exists, if_exists};
 
 #[derive(Debug)]
@@ -45,16 +46,7 @@ pub(super) struct Target {
     pub(super) sample: BlobSample,
     /// The number of shards whose status is replaced.
     shards: usize,
-    /// The end of the WAL that the restore cuts off.
-    loss: Option<Loss>,
-    /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
-    has_corrupt_wal: bool,
-    /// The column families that have flushed since the log with the `loss`.
-    ahead_of_wal: Vec<String>,
-    /// Whether one column family may have flushed a write whose part in another one is lost.
-    may_have_partial_writes: bool,
-    /// The unflushed writes of the column families that are read. It saves a pass over the WAL.
-    extract: Option<Extract>,
+    pub(super) wal: TargetWal,
 }
 
 impl Target {
@@ -72,30 +64,20 @@ impl Target {
             previous: None,
             sample: BlobSample::default(),
             shards: 0,
-            loss: None,
-            has_corrupt_wal: false,
-            ahead_of_wal: Vec::new(),
-            may_have_partial_writes: false,
-            extract: None,
+            wal: TargetWal::default(),
         };
         target.check_directory(preflight, progress)?;
         target.check_resources(preflight)?;
 
         let has_database = preflight.action == Action::Replace;
         if has_database && preflight.findings.is_empty() {
-            let warnings = &mut preflight.warnings;
-            let wal = LostWrites {
-                is_torn_tail: target.loss.as_ref().is_some_and(|loss| loss.is_torn_tail),
-                flushed_since: &target.ahead_of_wal,
-                may_be_partial: target.may_have_partial_writes,
-            };
-            let previous = Previous::open(&target.path, &target.logs(), &wal, warnings, progress);
+            let previous = Previous::open(&target.path, &target.wal, preflight, progress);
             progress.check().map_err(cannot("read", &target.path))?;
             target.previous = preflight.note(previous);
         }
         if !target.looks_already_restored() {
             // The extract is needed again only to compare the tables with the snapshot.
-            target.extract = None;
+            target.wal.drop_extract();
         }
 
         if has_database && !options.replace_tables {
@@ -189,7 +171,7 @@ impl Target {
         let Some(previous) = self.restored_at(resume) else {
             return false;
         };
-        if !previous.has_marks(listed) || self.has_corrupt_wal || self.is_ahead_of_wal() {
+        if !previous.has_marks(listed) || self.wal.is_corrupt || self.wal.is_ahead_of_wal() {
             return false;
         }
         self.open_restored(snapshot.version)
@@ -201,25 +183,8 @@ impl Target {
         let families = AnyFamily::restored_from(version);
         database::require_finished(&self.path)?;
         database::require_files(&self.path, &families)?;
-        Database::open_with_logs(&self.path, Some(&self.path), &self.logs(), &families)
-    }
-
-    fn logs(&self) -> Logs<'static> {
-        Logs::from_extract(&self.path, self.extract.as_ref())
-    }
-
-    /// How the logs must be cut; `None` if the WAL is intact. A missing log needs no cut.
-    pub(super) fn wal_cuts(&self) -> Option<&[Cut]> {
-        match &self.loss {
-            Some(loss) => Some(&loss.cuts),
-            None if self.has_corrupt_wal => Some(&[]),
-            None => None,
-        }
-    }
-
-    /// Whether a column family has flushed since the first log that must be cut.
-    pub(super) const fn is_ahead_of_wal(&self) -> bool {
-        !self.ahead_of_wal.is_empty()
+        let logs = self.wal.logs(&self.path)?;
+        Database::open_with_logs(&self.path, Some(&self.path), &logs, &families)
     }
 
     /// Whether the caller allows changes to the directory when the restore does `action`.
@@ -325,31 +290,13 @@ impl Target {
         preflight: &mut Preflight,
         progress: &Progress,
     ) -> Result<(), Finding> {
-        let path = self.path.clone();
-        let reading = OpenOptions {
-            wal_recovery: self.options.wal_recovery,
-            ..OpenOptions::default()
-        };
-        let mut warnings = Vec::new();
-        let wanted = Previous::families();
-        let start = Instant::now();
-        let examined = database::examine(&path, &reading, &wanted, progress, &mut warnings)?;
-        preflight.wal_time = start.elapsed();
-        preflight.wal_bytes = examined.bytes;
-
-        if let Some(loss) = &examined.loss {
-            logs::mention_later_logs(&loss.cuts, &mut warnings);
-        }
-        self.loss = examined.loss;
-        self.ahead_of_wal = examined.ahead_of_wal.families;
-        self.may_have_partial_writes = examined.may_have_partial_writes;
-        self.extract = examined.extract;
-        self.has_corrupt_wal = warnings
+        let wal_recovery = self.options.wal_recovery;
+        let families = Previous::families(&self.path, wal_recovery);
+        let wanted: Vec<(&str, Keep)> = families
             .iter()
-            .any(|warning| matches!(warning, OpenWarning::DamagedWal { .. }));
-
-        let warnings = warnings.into_iter().map(RestoreWarning::Database);
-        preflight.warnings.extend(warnings);
+            .map(|(name, keep)| (name.as_str(), *keep))
+            .collect();
+        self.wal = TargetWal::examine(&self.path, wal_recovery, &wanted, preflight, progress)?;
 
         if self.options.replace_tables {
             self.check_replacement(preflight)?;
@@ -366,9 +313,9 @@ impl Target {
             }
         }
 
-        preflight.findings.extend(self.find_wal_obstacle());
+        preflight.findings.extend(self.wal.find_obstacle());
 
-        let manifest = rocksdb_logs::read_manifest(path)?;
+        let manifest = &self.wal.manifest;
         let names = manifest.families.values().map(|family| &family.name);
         let unknown: Vec<String> = names
             .filter(|name| !state::is_known(name))
@@ -379,13 +326,36 @@ impl Target {
             preflight.warnings.push(warning);
         }
 
-        let mut newest_format = 0;
-        for family in manifest.families.into_values() {
-            if state::is_shard_status(&family.name) {
-                self.shards += 1;
-            }
+        let statuses = manifest.families.values();
+        self.shards = statuses
+            .filter(|family| state::is_shard_status(&family.name))
+            .count();
 
-            match database::require_family_files(path, &family) {
+        // Both checks take time in proportion to the number of files, so they run side by side.
+        let check_startup = || startup::check(path, manifest, &self.options);
+        let startup = thread::scope(|scope| {
+            let running = thread::Builder::new().spawn_scoped(scope, check_startup);
+            self.check_files(manifest, preflight);
+            match running {
+                Ok(running) => running.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                Err(_) => check_startup(),
+            }
+        });
+
+        // RocksDB would report the other obstacles again, and less clearly.
+        if preflight.findings.is_empty() {
+            preflight.warnings.extend(startup?);
+        }
+        Ok(())
+    }
+
+    /// Checks that the column families that stay have all their files, in a format and an order that
+    /// RocksDB can read.
+    fn check_files(&self, manifest: &Manifest, preflight: &mut Preflight) {
+        let path = &self.path;
+        let mut newest_format = 0;
+        for family in manifest.families.values() {
+            match database::require_family_files(path, family) {
                 Ok(format) => newest_format = newest_format.max(format),
                 // The restore replaces this column family, so its files are not needed.
                 Err(
@@ -396,30 +366,15 @@ impl Target {
                 Err(error) => preflight.findings.push(error.into()),
             }
 
-            if self.lacks_comparator(&family) {
+            if self.lacks_comparator(family) {
                 preflight.findings.push(Finding::Comparator {
                     path: path.to_path_buf(),
-                    family: family.name,
-                    comparator: family.comparator,
+                    family: family.name.clone(),
+                    comparator: family.comparator.clone(),
                 });
             }
         }
         preflight.note(database::require_known_format(path, newest_format));
-        Ok(())
-    }
-
-    /// The obstacle if the rows that a cut of the WAL leaves cannot be read beforehand. Without an
-    /// extract, RocksDB refuses a column family that has flushed since a corrupt record.
-    fn find_wal_obstacle(&self) -> Option<Finding> {
-        let loss = self.loss.as_ref()?;
-        let are_all_replaced = self
-            .ahead_of_wal
-            .iter()
-            .all(|name| state::is_replaced(name));
-        if self.extract.is_some() || loss.is_torn_tail || are_all_replaced {
-            return None;
-        }
-        Some(Obstacle::AheadOfLog.at(&loss.cuts.first()?.path))
     }
 
     /// Checks that the old database can be kept, if the caller asks for that.
@@ -450,22 +405,21 @@ impl Target {
     /// Whether a repair has switched the tables and kept the old database, but has not cut the WAL.
     /// A node that had run since would have writes that the kept database lacks.
     fn is_kept_by_interrupted_repair(&self) -> bool {
-        let Some(loss) = &self.loss else {
+        let Some(cuts) = self.wal.cuts() else {
             return false;
         };
-        if !self.is_ahead_of_wal() {
+        if !self.wal.is_ahead_of_wal() {
             return false;
         }
 
         let kept = staging::unrenamed_database(&self.path)
             .unwrap_or_else(|| old_database::kept(&self.path));
-        old_database::is_from_before_switch(&kept, &self.path, &loss.cuts).unwrap_or(false)
+        old_database::is_from_before_switch(&kept, &self.path, cuts).unwrap_or(false)
     }
 
     /// Whether `family` stays, and needs a comparator that neither RocksDB nor the caller has.
     fn lacks_comparator(&self, family: &Family) -> bool {
-        let is_built_in = ["", BYTEWISE, REVERSE].contains(&family.comparator.as_str());
-        !is_built_in
+        !state::has_built_in_comparator(family)
             && !state::is_replaced(&family.name)
             && self.options.other_families.of(&family.name).is_none()
     }

@@ -26,8 +26,8 @@ pub(super) struct Run {
     pub(super) allows_other_blobs: bool,
     /// The network's current epoch, if the caller knows it.
     pub(super) chain_epoch: Option<Epoch>,
-    /// Whether neither the snapshot, the list nor the target has all marks of invalid blobs.
-    pub(super) lacks_marks: bool,
+    /// Whether the target had all marks of invalid blobs when it was examined.
+    pub(super) target_has_all_marks: bool,
     pub(super) preflight: Preflight,
 }
 
@@ -147,19 +147,22 @@ impl Verified {
         self.report_of(Action::Nothing, has_owner)
     }
 
-    /// Corrects the plan if it relies on the target's own marks, and reading them has failed since.
-    pub(super) fn note_unread_marks(&mut self) {
-        let run = &mut self.run;
-        let is_given = self.snapshot.version.has_marks()
-            || run.list.as_ref().is_some_and(InvalidBlobs::is_complete);
+    /// Whether neither the snapshot, the list nor the target supplies all marks of invalid blobs.
+    fn lacks_marks(&self) -> bool {
+        let run = &self.run;
+        let has_complete_list = run.list.as_ref().is_some_and(InvalidBlobs::is_complete);
+        if self.snapshot.version.has_marks() || has_complete_list {
+            return false;
+        }
+
+        // The target's marks are read again for the new table, which can fail.
         let aggregate = node_tables::ColumnFamily::AggregateBlobInfo.name();
-        let is_unread = run.preflight.warnings.iter().any(|warning| match warning {
+        let are_unread = run.preflight.warnings.iter().any(|warning| match warning {
             RestoreWarning::Unread { family, .. } => *family == aggregate,
             _ => false,
         });
-        if is_unread && !is_given {
-            run.lacks_marks = true;
-        }
+        let keeps_all_marks = run.target_has_all_marks && !run.replaces_marks && !are_unread;
+        !keeps_all_marks
     }
 
     /// The record of this restore, if it happens now.
@@ -170,14 +173,14 @@ impl Verified {
 
         let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
         record.digest = Some(self.snapshot.digest);
-        record.lacks_marks = self.run.lacks_marks;
+        record.lacks_marks = self.lacks_marks();
         record.awaits_snapshot = !keeps_snapshot;
         Some(record)
     }
 
     /// Copies the record to a place that survives the node's own backup and restore.
     pub(super) fn preserve_record(&self, lock: &TargetLock) -> Result<(), RestoreError> {
-        // Without an event cursor, no node runs on the tables.
+        // Without an event cursor, a node cannot use the tables: it erases them or crashes.
         if self.run.preflight.resume.is_none() {
             return Ok(());
         }

@@ -10,6 +10,9 @@ use super::report::RestoreWarning;
 /// The number of unknown column families that a warning names. Each shard may have one.
 const MAX_FAMILIES: usize = 20;
 
+const NOT_FETCHED: &str = "a node does not fetch metadata again if it has the blob's slivers";
+const LOST_METADATA: &str = "(docs/recovery.md, \"Lost metadata\")";
+
 impl fmt::Display for RestoreWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.problem())?;
@@ -43,8 +46,8 @@ impl RestoreWarning {
             ),
             Self::GoesBack { database, snapshot } => format!(
                 "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the \
-                 node goes back by {}, and must replay all later events before it is Active; use \
-                 the snapshot of epoch {database} to avoid this",
+                 node goes back by {}, and must replay the events up to the current epoch before it \
+                 is Active; use the snapshot of epoch {database} to avoid this",
                 counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
             ),
             Self::OtherBlobs { known, found } => format!(
@@ -84,6 +87,16 @@ impl RestoreWarning {
                  probably corrupt: get it from another node",
                 counted(*objects, "row")
             ),
+            Self::MetadataAtRisk => format!(
+                "the lost writes can include the metadata of blobs, and {NOT_FETCHED}; the repair \
+                 counts the blobs that are affected {LOST_METADATA}"
+            ),
+            Self::LostMetadata { blobs, unread } => lost_metadata(*blobs, unread.as_deref()),
+            Self::CorruptFile { cause } => format!(
+                "{cause}; a repair does not replace this file, so the node cannot read its rows, \
+                 and a start fails if RocksDB happens to open it (docs/recovery.md, \"Damage \
+                 outside the tables\")"
+            ),
         }
     }
 
@@ -121,6 +134,20 @@ fn effect_of_unread(family: &str) -> &'static str {
     } else {
         "the restore replaces it"
     }
+}
+
+/// The message about the number of `blobs` without metadata. `unread` is why it may be too low.
+fn lost_metadata(blobs: u64, unread: Option<&str>) -> String {
+    let count = counted(blobs, "blob");
+    let loss = match unread {
+        None if blobs == 0 => return "no blob that has slivers has lost its metadata".to_owned(),
+        None => format!("the metadata of {count} is lost with the damaged WAL"),
+        Some(cause) => format!(
+            "the metadata of at least {count} is lost with the damaged WAL (some rows cannot be \
+             read: {cause})"
+        ),
+    };
+    format!("{loss}, and {NOT_FETCHED}: ask the Walrus team {LOST_METADATA}")
 }
 
 /// The message about the working directory `path`, which may contain the `old_database`.

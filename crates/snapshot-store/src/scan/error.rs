@@ -75,6 +75,20 @@ fn likely_cause(failure: &MergeFailure) -> &'static str {
 }
 
 impl ScanError {
+    /// Whether a block was read completely, and does not match its checksum. Unlike a missing or
+    /// short file, this cannot result from a running node that deletes the file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_checksum_mismatch(&self) -> bool {
+        let (Self::RocksDb { source, .. } | Self::LaterTable { source, .. }) = self else {
+            return false;
+        };
+        source.downcast_ref().is_some_and(|error: &rocksdb::Error| {
+            error.kind() == rocksdb::ErrorKind::Corruption
+                && error.as_ref().contains("checksum mismatch")
+        })
+    }
+
     pub(crate) fn not_opened(family: AnyFamily) -> Self {
         match family.closed() {
             Some(table) => Self::NotOpened { table },

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use node_tables::merge::BlobInfoOperand;
 use node_tables::{BlobInfo, ColumnFamily};
-use rocksdb::{DBCompressionType, Options, WriteBatch};
+use rocksdb::{DBCompressionType, WriteBatch};
 use snapshot_file::Progress;
 use snapshot_format::Epoch;
 use snapshot_store::merge::MergeFailures;
@@ -19,6 +19,7 @@ use snapshot_store::{Db, WalRecovery};
 
 use super::replace::{contents, options, snapshot};
 use super::support::{all_rows, event, names, restored};
+use crate::common::db_options;
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 const METADATA: &str = "metadata";
@@ -30,11 +31,13 @@ const KEPT: [u8; 32] = [0xa1; 32];
 const DELETED: [u8; 32] = [0xa2; 32];
 /// The node stores this blob after the damage.
 const LATE: [u8; 32] = [0xa3; 32];
+/// The node stores this blob in the next log.
+const NEXT: [u8; 32] = [0xa4; 32];
 
 /// Creates a database with two logs, between which the node has `flushed` one column family.
 /// Returns the older log, in which the first write after `DELETED` is corrupt.
 fn corrupt_before_flush(db: &Path, flushed: &str, compression: DBCompressionType) -> PathBuf {
-    let mut creating = Options::default();
+    let mut creating = db_options();
     creating.create_if_missing(true);
     creating.set_wal_compression_type(compression);
     let mut node = Db::open(&creating, db).unwrap();
@@ -73,7 +76,7 @@ fn corrupt_before_flush(db: &Path, flushed: &str, compression: DBCompressionType
         node.delete_cf(family(name), DELETED).unwrap();
     }
     node.flush_cf(family(flushed)).unwrap();
-    store([0xa4; 32]);
+    store(NEXT);
     drop(node);
 
     let mut bytes = fs::read(&log).unwrap();
@@ -84,28 +87,28 @@ fn corrupt_before_flush(db: &Path, flushed: &str, compression: DBCompressionType
 }
 
 fn rocksdb_refuses(db: &Path, family: &str) -> bool {
-    Db::open_cf_for_read_only(&Options::default(), db, [family], false).is_err()
+    Db::open_cf_for_read_only(&db_options(), db, [family], false).is_err()
 }
 
-fn recovering() -> RestoreOptions {
+pub(super) fn recovering() -> RestoreOptions {
     RestoreOptions {
         wal_recovery: WalRecovery::PointInTime,
         ..options(true)
     }
 }
 
-fn keys(db: &Path, family: &str) -> Vec<Vec<u8>> {
+pub(super) fn keys(db: &Path, family: &str) -> Vec<Vec<u8>> {
     let rows = all_rows(db).remove(family).unwrap();
     rows.into_iter().map(|(key, _)| key).collect()
 }
 
-fn blobs_where(db: &Path, holds: fn(&BlobInfo) -> bool) -> Vec<Vec<u8>> {
+pub(super) fn blobs_where(db: &Path, holds: fn(&BlobInfo) -> bool) -> Vec<Vec<u8>> {
     let mut rows = all_rows(db).remove(AGGREGATE).unwrap();
     rows.retain(|(_, row)| holds(&BlobInfo::decode(row).unwrap()));
     rows.into_iter().map(|(key, _)| key).collect()
 }
 
-fn claims_metadata(row: &BlobInfo) -> bool {
+pub(super) fn claims_metadata(row: &BlobInfo) -> bool {
     let mut cleared = *row;
     cleared.set_metadata_stored(false);
     cleared != *row
@@ -126,7 +129,7 @@ fn older_wal_is_cut_and_the_node_claims_only_what_it_has() {
         condition(&db).unwrap();
         for family in [METADATA, SLIVERS] {
             let second = if family == flushed { LATE } else { DELETED };
-            assert_eq!(keys(&db, family), [KEPT, second], "{flushed}");
+            assert_eq!(keys(&db, family), [KEPT, second, NEXT], "{flushed}");
         }
         assert_eq!(
             blobs_where(&db, claims_metadata),
@@ -157,7 +160,7 @@ fn repair_leaves_a_hard_linked_backup_unchanged() {
 
     restored(&snapshot(dir.path()), &db, &recovering()).unwrap();
     assert!(contents(&backup) == before, "the backup has changed");
-    assert_eq!(keys(&db, SLIVERS), [KEPT, DELETED]);
+    assert_eq!(keys(&db, SLIVERS), [KEPT, DELETED, NEXT]);
     assert_eq!(log.metadata().unwrap().permissions().mode() & 0o777, 0o640);
 }
 
@@ -221,7 +224,7 @@ fn older_wal_repair_is_repeated_only_if_the_kept_database_has_its_logs() {
     };
     let report = restored(&file, &db, &keeping).unwrap();
     let warnings = format!("{:?}", report.warnings);
-    assert!(warnings.contains("discards the later logs"), "{warnings}");
+    assert!(warnings.contains("keeps the later logs"), "{warnings}");
     let repaired = all_rows(&db);
     let kept = contents(&dir.path().join("db.old"));
 

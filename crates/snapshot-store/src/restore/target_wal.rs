@@ -1,0 +1,192 @@
+//! The WAL of the database whose tables are replaced: which writes it has lost, and which remain.
+
+use std::path::Path;
+use std::time::Instant;
+
+use rocksdb::DBRecoveryMode;
+use rocksdb_logs::{Cut, Extract, Keep, LaterLogs, LogSizes, Loss, Manifest};
+use snapshot_file::Progress;
+
+use super::error::{Finding, Obstacle};
+use super::preflight::Preflight;
+use super::report::RestoreWarning;
+use super::state;
+use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES};
+use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
+
+/// The results of the pass over the WAL. The default is an intact WAL.
+#[derive(Debug, Default)]
+pub(super) struct TargetWal {
+    /// The manifest against which the logs were checked. It does not change under the lock.
+    pub(super) manifest: Manifest,
+    /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
+    pub(super) is_corrupt: bool,
+    /// Whether one column family may have kept a write whose part in another one is lost. A blob
+    /// can then have its slivers or its flag `is_metadata_stored`, but not its metadata.
+    pub(super) may_have_partial_writes: bool,
+    /// Whether later writes than the lost ones may remain in the logs.
+    pub(super) has_gap: bool,
+    /// The part of the WAL that the restore cuts off.
+    loss: Option<Loss>,
+    /// The sizes of the logs after that cut.
+    remaining: LogSizes,
+    /// The column families that have flushed since the log with the `loss`.
+    ahead_of_wal: Vec<String>,
+    /// The unflushed writes of the column families that are read. It saves a pass over the WAL.
+    extract: Option<Extract>,
+}
+
+impl TargetWal {
+    /// Reads the WAL of the locked database in `path`, and extracts the `wanted` column families.
+    pub(super) fn examine(
+        path: &Path,
+        wal_recovery: WalRecovery,
+        wanted: &[(&str, Keep)],
+        preflight: &mut Preflight,
+        progress: &Progress,
+    ) -> Result<Self, OpenError> {
+        let options = OpenOptions {
+            wal_recovery,
+            ..OpenOptions::default()
+        };
+        // The other modes refuse a corrupt log, so they need not read the logs after it.
+        let later_logs = match wal_recovery {
+            WalRecovery::PointInTime => LaterLogs::Keep,
+            WalRecovery::Absolute | WalRecovery::TolerateTornTail => LaterLogs::Discard,
+        };
+
+        let mut warnings = Vec::new();
+        let start = Instant::now();
+        let examined =
+            database::examine_with(path, &options, wanted, later_logs, progress, &mut warnings)?;
+        preflight.wal_time = start.elapsed();
+        preflight.wal_bytes = examined.bytes;
+
+        let Examined {
+            manifest,
+            loss,
+            remaining,
+            ahead_of_wal,
+            has_gap,
+            may_have_partial_writes,
+            extract,
+            ..
+        } = examined;
+        let mut is_corrupt = false;
+        for mut warning in warnings {
+            if let OpenWarning::DamagedWal { cause } = &mut warning {
+                is_corrupt = true;
+                cause.extend(loss.as_ref().and_then(describe_later_logs));
+            }
+            preflight.warnings.push(RestoreWarning::Database(warning));
+        }
+
+        Ok(Self {
+            manifest,
+            is_corrupt,
+            may_have_partial_writes,
+            has_gap,
+            loss,
+            remaining,
+            ahead_of_wal: ahead_of_wal.families,
+            extract,
+        })
+    }
+
+    /// The logs with the writes that remain, for RocksDB to replay on the database in `path`.
+    pub(super) fn logs(&self, path: &Path) -> Result<Logs<'static>, OpenError> {
+        match &self.extract {
+            // In the original logs, RocksDB would stop at the corrupt record.
+            Some(extract) if self.keeps_later_logs() => {
+                Logs::only_extract(path, Some(path), extract)
+            }
+            extract => Ok(Logs::from_extract(path, extract.as_ref())),
+        }
+    }
+
+    /// The mode in which RocksDB accepts [`Self::logs`].
+    pub(super) fn recovery_mode(&self) -> DBRecoveryMode {
+        // Until an incomplete last record is cut off, a node's mode refuses the column families that
+        // have flushed since.
+        let is_torn_tail = self.loss.as_ref().is_some_and(|loss| loss.is_torn_tail);
+        if is_torn_tail && self.is_ahead_of_wal() {
+            return DBRecoveryMode::TolerateCorruptedTailRecords;
+        }
+        AS_NODE
+    }
+
+    /// Frees the memory of the extract. RocksDB replays the original logs from then on.
+    pub(super) fn drop_extract(&mut self) {
+        self.extract = None;
+    }
+
+    /// How the logs must be cut; `None` if the WAL is intact. A missing log needs no cut.
+    pub(super) fn cuts(&self) -> Option<&[Cut]> {
+        match &self.loss {
+            Some(loss) => Some(&loss.cuts),
+            None if self.is_corrupt => Some(&[]),
+            None => None,
+        }
+    }
+
+    /// The sizes of the logs after the cuts.
+    pub(super) const fn remaining(&self) -> &LogSizes {
+        &self.remaining
+    }
+
+    /// Whether a column family has flushed since the first log that must be cut.
+    pub(super) const fn is_ahead_of_wal(&self) -> bool {
+        !self.ahead_of_wal.is_empty()
+    }
+
+    /// Whether the database keeps writes from after the cut, in its SST files or in later logs.
+    pub(super) fn keeps_writes_after_cut(&self) -> bool {
+        self.is_ahead_of_wal() || self.keeps_later_logs()
+    }
+
+    /// Whether the event cursor may have passed events whose other writes are lost.
+    pub(super) fn may_have_skipped_events(&self) -> bool {
+        let is_cursor_ahead = self
+            .ahead_of_wal
+            .iter()
+            .any(|name| CURSOR_FAMILIES.contains(&name.as_str()));
+        is_cursor_ahead || self.has_gap
+    }
+
+    /// The obstacle if the rows that a cut of the WAL leaves cannot be read beforehand. Without an
+    /// extract, RocksDB refuses a column family that has flushed since a corrupt record.
+    pub(super) fn find_obstacle(&self) -> Option<Finding> {
+        let loss = self.loss.as_ref()?;
+        let are_all_replaced = self
+            .ahead_of_wal
+            .iter()
+            .all(|name| state::is_replaced(name));
+        if self.extract.is_some() || loss.is_torn_tail || are_all_replaced {
+            return None;
+        }
+        Some(Obstacle::AheadOfLog.at(&loss.cuts.first()?.path))
+    }
+
+    fn keeps_later_logs(&self) -> bool {
+        let loss = self.loss.as_ref();
+        loss.is_some_and(|loss| loss.keeps_later_writes)
+    }
+}
+
+/// The end of the warning about a corrupt log, if there are later logs with any bytes.
+fn describe_later_logs(loss: &Loss) -> Option<String> {
+    let later = loss.cuts.get(1..)?;
+    if !loss.keeps_later_writes {
+        let last = later.iter().rfind(|cut| cut.from > 0)?;
+        return Some(format!(
+            "; a repair also discards the later logs up to {}",
+            last.path.display()
+        ));
+    }
+
+    let mut text = "; a repair truncates that log, and keeps the later logs".to_owned();
+    if later.iter().any(|cut| cut.to < cut.from) {
+        text += ", each up to its first corrupt or incomplete record";
+    }
+    Some(text)
+}

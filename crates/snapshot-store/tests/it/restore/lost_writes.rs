@@ -1,0 +1,350 @@
+//! What a repair of a damaged WAL keeps, what it says is lost, and what is refused afterwards.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, Weak};
+
+use node_tables::ColumnFamily;
+use node_tables::merge::BlobInfoOperand;
+use rocksdb::WriteBatch;
+use snapshot_file::Progress;
+use snapshot_store::merge::MergeFailures;
+use snapshot_store::options::writer_options;
+use snapshot_store::restore::{
+    Action, Plan, RestoreReport, RestoreWarning, Source, condition, lacks_marks,
+};
+use snapshot_store::wal::read_manifest;
+use snapshot_store::{Database, Db, WalRecovery};
+use tempfile::TempDir;
+
+use super::older_wal::{blobs_where, claims_metadata, keys, recovering};
+use super::replace::{options, snapshot};
+use super::support::{names, restored};
+use crate::common::{create_database, db_options};
+
+const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
+const METADATA: &str = "metadata";
+const SLIVERS: [&str; 2] = ["shard-1/primary-slivers", "shard-1/secondary-slivers"];
+
+/// The blobs in the order in which the node stores them. No snapshot has them.
+const FLUSHED: u8 = 1;
+const BEFORE_DAMAGE: u8 = 2;
+const AFTER_DAMAGE: [u8; 3] = [3, 4, 5];
+const IN_NEXT_LOG: [u8; 2] = [6, 7];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Damage {
+    FlippedBit,
+    Zeroes,
+    Truncated,
+    Emptied,
+    Missing,
+}
+
+const ALL_DAMAGE: [Damage; 5] = [
+    Damage::FlippedBit,
+    Damage::Zeroes,
+    Damage::Truncated,
+    Damage::Emptied,
+    Damage::Missing,
+];
+
+/// A log, with the offset of a record in its middle.
+struct Log {
+    path: PathBuf,
+    middle: usize,
+}
+
+impl Log {
+    /// The newest log of `db`, whose present end will be its middle.
+    fn newest(db: &Path) -> Self {
+        let name = names(db).into_iter().rfind(|name| name.ends_with(".log"));
+        let path = db.join(name.unwrap());
+        let middle = fs::read(&path).unwrap().len();
+        Self { path, middle }
+    }
+
+    fn damage(&self, damage: Damage) {
+        let mut bytes = fs::read(&self.path).unwrap();
+        match damage {
+            Damage::FlippedBit => bytes[self.middle + 10] ^= 1,
+            Damage::Zeroes => bytes[self.middle..].fill(0),
+            Damage::Truncated => bytes.truncate(self.middle),
+            Damage::Emptied => bytes.clear(),
+            Damage::Missing => return fs::remove_file(&self.path).unwrap(),
+        }
+        fs::write(&self.path, bytes).unwrap();
+    }
+}
+
+/// A stopped node that has flushed its slivers between two logs, but not its metadata.
+struct Node {
+    dir: TempDir,
+    db: PathBuf,
+    older: Log,
+    newer: Log,
+}
+
+impl Node {
+    fn new() -> Self {
+        Self::flushing(&SLIVERS)
+    }
+
+    fn flushing(flushed: &[&str]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let db = dir.path().join("db");
+        let mut creating = db_options();
+        creating.create_if_missing(true);
+        let mut node = Db::open(&creating, &db).unwrap();
+        let all = [AGGREGATE, METADATA, SLIVERS[0], SLIVERS[1]];
+        let merging = writer_options(ColumnFamily::AggregateBlobInfo, &MergeFailures::new());
+        for name in all {
+            node.create_cf(name, &merging).unwrap();
+        }
+
+        let family = |name| node.cf_handle(name).unwrap();
+        let flush = |names: &[&str]| {
+            for name in names {
+                node.flush_cf(node.cf_handle(name).unwrap()).unwrap();
+            }
+        };
+        let store = |blob: u8| {
+            let mut batch = WriteBatch::default();
+            let flag = BlobInfoOperand::MarkMetadataStored(true);
+            batch.put_cf(family(METADATA), [blob; 32], "metadata");
+            batch.merge_cf(family(AGGREGATE), [blob; 32], flag.encode());
+            for name in SLIVERS {
+                batch.put_cf(family(name), [blob; 32], "sliver");
+            }
+            node.write(batch).unwrap();
+        };
+
+        store(FLUSHED);
+        flush(&SLIVERS);
+        // This write makes the next flush begin a log whose number is above the slivers' files.
+        node.put_cf(family(METADATA), [FLUSHED; 32], "metadata")
+            .unwrap();
+        flush(&[AGGREGATE, METADATA]);
+        store(BEFORE_DAMAGE);
+        let older = Log::newest(&db);
+        AFTER_DAMAGE.into_iter().for_each(store);
+        flush(flushed);
+        store(IN_NEXT_LOG[0]);
+        let newer = Log::newest(&db);
+        store(IN_NEXT_LOG[1]);
+        drop(node);
+
+        Self {
+            dir,
+            db,
+            older,
+            newer,
+        }
+    }
+
+    fn repair(&self) -> RestoreReport {
+        restored(&snapshot(self.dir.path()), &self.db, &recovering()).unwrap()
+    }
+
+    /// The blobs that have a row in `family`.
+    fn blobs_in(&self, family: &str) -> Vec<u8> {
+        keys(&self.db, family).iter().map(|key| key[0]).collect()
+    }
+
+    fn assert_claims_only_what_it_has(&self) {
+        let claimed = blobs_where(&self.db, claims_metadata);
+        assert_eq!(claimed, keys(&self.db, METADATA));
+    }
+}
+
+fn lost_metadata(report: &RestoreReport) -> Option<u64> {
+    report.warnings.iter().find_map(|warning| match warning {
+        RestoreWarning::LostMetadata { blobs, unread } => {
+            assert_eq!(*unread, None);
+            Some(*blobs)
+        }
+        _ => None,
+    })
+}
+
+#[test]
+fn lost_writes_repair_keeps_the_later_log_and_counts_the_lost_metadata() {
+    for damage in ALL_DAMAGE {
+        let node = Node::new();
+        node.older.damage(damage);
+        let report = node.repair();
+
+        let (kept, lost): (&[u8], u64) = match damage {
+            Damage::Emptied | Damage::Missing => (&[FLUSHED], 4),
+            _ => (&[FLUSHED, BEFORE_DAMAGE], 3),
+        };
+        assert_eq!(lost_metadata(&report), Some(lost), "{damage:?}");
+        assert!(report.warnings.contains(&RestoreWarning::MetadataAtRisk));
+        let expected = [kept, &IN_NEXT_LOG].concat();
+        assert_eq!(node.blobs_in(METADATA), expected, "{damage:?}");
+        assert_eq!(node.blobs_in(SLIVERS[0]), [1, 2, 3, 4, 5, 6, 7]);
+        node.assert_claims_only_what_it_has();
+        // The lost writes may have had a mark.
+        assert!(lacks_marks(&node.db));
+    }
+}
+
+#[test]
+fn lost_writes_do_not_count_a_blob_that_lacks_a_sliver_too() {
+    let node = Node::flushing(&SLIVERS[..1]);
+    node.older.damage(Damage::FlippedBit);
+    assert_eq!(lost_metadata(&node.repair()), Some(0));
+    assert_eq!(node.blobs_in(SLIVERS[1]), [1, 2, 6, 7]);
+}
+
+#[test]
+fn lost_writes_at_the_end_of_the_wal_lose_no_metadata_of_stored_slivers() {
+    let node = Node::new();
+    node.newer.damage(Damage::FlippedBit);
+    let report = node.repair();
+
+    assert_eq!(lost_metadata(&report), None);
+    assert!(!report.warnings.contains(&RestoreWarning::MetadataAtRisk));
+    assert_eq!(node.blobs_in(METADATA), node.blobs_in(SLIVERS[0]));
+}
+
+#[test]
+fn lost_writes_are_counted_without_reading_older_slivers() {
+    let node = Node::new();
+    let manifest = read_manifest(&node.db).unwrap();
+    let oldest = manifest.family(SLIVERS[0]).unwrap().tables.keys().next();
+    let file = node.db.join(format!("{:06}.sst", oldest.unwrap()));
+    let mut bytes = fs::read(&file).unwrap();
+    bytes[5] ^= 1;
+    fs::write(file, bytes).unwrap();
+
+    node.older.damage(Damage::FlippedBit);
+    assert_eq!(lost_metadata(&node.repair()), Some(3));
+}
+
+#[test]
+fn lost_writes_in_two_logs_leave_the_start_of_each() {
+    let node = Node::new();
+    node.older.damage(Damage::FlippedBit);
+    node.newer.damage(Damage::FlippedBit);
+    node.repair();
+
+    assert_eq!(node.blobs_in(METADATA), [1, 2, 6]);
+    node.assert_claims_only_what_it_has();
+    condition(&node.db).unwrap();
+}
+
+#[test]
+fn lost_writes_repair_keeps_a_later_log_that_a_node_would_drop() {
+    // The node was killed after it had begun a new log, and before its flush was complete.
+    let node = Node::flushing(&[]);
+    let mut log = fs::read(&node.older.path).unwrap();
+    let later = log.split_off(node.newer.middle);
+    fs::write(&node.older.path, log).unwrap();
+    fs::write(node.db.join("000900.log"), later).unwrap();
+    node.older.damage(Damage::FlippedBit);
+    assert_eq!(node.blobs_in(METADATA), [1, 2]);
+
+    // If the switch fails, the WAL is unchanged. A node would replay a gap on its old tables.
+    let source = Source::open(&[snapshot(node.dir.path())]).unwrap();
+    let progress = Progress::new();
+    let plan = Plan::new(source, &node.db, &recovering()).unwrap();
+    let tables = plan.allowing_other_blobs().build(&progress).unwrap();
+    let built = tables.build_aggregate(&progress).unwrap();
+    fs::create_dir(node.db.join(".blob-snapshot-restore/CURRENT")).unwrap();
+    built.install(&progress).unwrap_err();
+    assert_eq!(node.blobs_in(METADATA), [1, 2]);
+
+    node.repair();
+    assert_eq!(node.blobs_in(METADATA), [1, 2, 7]);
+    node.assert_claims_only_what_it_has();
+}
+
+#[test]
+fn lost_writes_repair_discards_later_logs_that_repeat_writes() {
+    let node = Node::new();
+    fs::copy(&node.newer.path, node.db.join("000900.log")).unwrap();
+    node.older.damage(Damage::FlippedBit);
+    let warnings = format!("{:?}", node.repair().warnings);
+
+    assert!(warnings.contains("discards the later logs"), "{warnings}");
+    assert_eq!(node.blobs_in(METADATA), [1, 2]);
+    node.assert_claims_only_what_it_has();
+}
+
+#[test]
+fn lost_writes_are_not_reported_again_after_a_repair() {
+    for damage in ALL_DAMAGE {
+        let node = Node::new();
+        node.older.damage(damage);
+        condition(&node.db).unwrap_err();
+        node.repair();
+        condition(&node.db).unwrap();
+        Database::open_running(&node.db, &[], WalRecovery::Absolute, None, |_| {}).unwrap();
+
+        // Neither a rerun nor a repair with another cursor needs the option again.
+        let file = snapshot(node.dir.path());
+        let again = restored(&file, &node.db, &options(true)).unwrap();
+        assert_eq!(again.action, Action::Nothing, "{damage:?}");
+        let mut other = options(true);
+        other.cursor.next_event_index = Some(2000);
+        let report = restored(&file, &node.db, &other).unwrap();
+        assert_eq!(report.action, Action::Replace, "{damage:?}");
+        condition(&node.db).unwrap();
+
+        let metadata = node.blobs_in(METADATA);
+        drop(create_database(&node.db));
+        assert_eq!(node.blobs_in(METADATA), metadata);
+        assert!(!read_manifest(&node.db).unwrap().has_accepted_logs());
+        condition(&node.db).unwrap();
+    }
+}
+
+#[test]
+fn lost_writes_after_a_repair_are_still_refused() {
+    for first in [Damage::FlippedBit, Damage::Missing] {
+        for second in ALL_DAMAGE {
+            let node = Node::new();
+            node.older.damage(first);
+            node.repair();
+            node.newer.damage(second);
+            assert!(condition(&node.db).is_err(), "{first:?}, then {second:?}");
+        }
+    }
+}
+
+#[test]
+fn lost_writes_repair_announces_the_metadata_and_shows_its_progress() {
+    let node = Node::new();
+    let plan = || {
+        let source = Source::open(&[snapshot(node.dir.path())]).unwrap();
+        Plan::new(source, &node.db, &recovering()).unwrap()
+    };
+    assert_eq!(plan().preflight().metadata_bytes(), 0);
+
+    node.older.damage(Damage::FlippedBit);
+    let manifest = read_manifest(&node.db).unwrap();
+    let files = manifest.family(METADATA).unwrap().tables.values();
+    let size: u64 = files.map(|file| file.size).sum();
+    let plan = plan().allowing_other_blobs();
+    assert_eq!(plan.preflight().metadata_bytes(), size);
+
+    // The restore asks for each row whether it is cancelled.
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let progress = Arc::new_cyclic(|own: &Weak<Progress>| {
+        let (own, seen) = (Weak::clone(own), Arc::clone(&seen));
+        Progress::cancelled_when(move || {
+            let progress = own.upgrade().unwrap();
+            let stage = progress.stage().map(|stage| stage.name);
+            if stage == Some("reading the metadata") {
+                let position = (progress.done(), progress.total());
+                seen.lock().unwrap().push(position);
+            }
+            false
+        })
+    });
+    let tables = plan.build(&progress).unwrap();
+    tables.build_aggregate(&progress).unwrap();
+    let read = "metadata".len() as u64;
+    assert!(seen.lock().unwrap().contains(&(read, size)), "{seen:?}");
+}
