@@ -48,7 +48,7 @@ pub(crate) enum Evidence {
     Inconclusive,
     /// The checks of a repair pass.
     Repairable,
-    /// The checks pass if the WAL is dropped from its first unreadable record on.
+    /// The checks pass if the damaged part of the WAL is given up.
     RepairableWithWalCut,
     /// `CURRENT` does not lead to a manifest.
     NoManifestNamed,
@@ -117,8 +117,8 @@ impl<'a> Procedure<'a> {
             ),
             Self::Repair => format!("replace its tables with {}", command("--replace-tables")),
             Self::CutWalAndRepair => format!(
-                "discard its WAL from the first unreadable record on, and replace its tables, with \
-                 {}",
+                "give up the damaged part of its WAL, which can lose the metadata of blobs for \
+                 good (docs/recovery.md, \"Lost metadata\"), and replace its tables, with {}",
                 command("--replace-tables --wal-recovery point-in-time --keep-old")
             ),
             Self::RewriteCurrent(db) => format!(

@@ -13,13 +13,13 @@ use snapshot_store::restore::Action;
 use snapshot_transport::Found;
 
 use super::fetching::FetchingArgs;
-use super::restore::{RecoveryArgs, RestoreResult, describe_wal, preflight_passed};
+use super::restore::{RecoveryArgs, RestoreResult, describe_costs, preflight_passed};
 use crate::advice::command_line::{self, DATABASE_FLAGS};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{PeersFile, Proof};
 use crate::output::{Escaped, Output, bytes};
-use crate::recovery::{self, Mirrors, Outcome, Request, RestoreInput};
+use crate::recovery::{self, Mirrors, OtherStoragePath, Outcome, Request, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
@@ -96,6 +96,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         out,
     );
     request.reservation = reservation;
+    request.other_storage_path = OtherStoragePath::find(&node.chain, db)?;
     // The options name a chain, but it could not be read.
     request.is_chain_unread = mirrors.chain().is_none() && node.chain.chain()?.is_some();
 
@@ -181,8 +182,8 @@ fn print_plan(
         out.sentence(format_args!(
             "would {verb} the database {shown}: about {needed} needed, {free} free"
         ))?;
-        if let Some(wal_cost) = describe_wal(outcome.wal, request.options.keep_old) {
-            out.sentence(wal_cost)?;
+        for cost in describe_costs(outcome, request.options.keep_old) {
+            out.sentence(cost)?;
         }
         // Only the download shows whether the database already has these tables.
         if let Some(kept) = &outcome.kept {

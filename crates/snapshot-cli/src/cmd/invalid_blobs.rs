@@ -76,7 +76,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
 
     let labels = read_labels(path, out)?;
-    let (database, list) = if args.all {
+    let (database, mut list) = if args.all {
         args.complete_list(&labels, out)?
     } else {
         args.partial_list(&labels, out)?
@@ -100,9 +100,17 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     if let Some(gap) = Gap::of(&database)?
         && !(gap == Gap::CatchingUp && is_covered_by_restore)
     {
+        // Catching up is only a doubt, because the node has reached the epoch.
+        let consequence = if gap == Gap::CatchingUp {
+            "may be incomplete even if it is labeled complete"
+        } else {
+            list = InvalidBlobs::new(list.epoch(), list.blobs().to_vec())
+                .map_err(InvalidBlobsScanError::from)?;
+            "may be incomplete, and is labeled partial"
+        };
         out.warn(format_args!(
-            "the node that uses {} {gap}, so the list may be incomplete even if it is labeled \
-             complete: use the database of another node that is Active",
+            "the node that uses {} {gap}, so the list {consequence}: use the database of another \
+             node that is Active",
             Escaped(path.display())
         ));
     }

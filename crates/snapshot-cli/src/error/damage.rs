@@ -6,13 +6,19 @@ use node_tables::merge::MergeError;
 use snapshot_file::filesystem::parent;
 use snapshot_format::{EntryError, RowError, ValueError};
 use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, RestoreError};
-use snapshot_store::wal::WalError;
+use snapshot_store::wal::{Fault, WalError};
 use snapshot_store::{OpenError, ScanError};
 
 use crate::advice::command_line::{cited, has_any, without};
 use crate::advice::hint::Advice;
 use crate::advice::procedure::{Evidence, Procedure};
 use crate::advice::storage_dir::may_have_manifest;
+
+const LOSS_OF_LAST_WRITE: &str = "a repair with that option keeps all other writes \
+    (docs/recovery.md, \"Wrong tables\")";
+const LOSS_OF_WRITES: &str = "the node fetches lost slivers again, but the metadata of blobs can \
+    be lost too, and the node does not fetch that again if it has their slivers \
+    (docs/recovery.md, \"Lost metadata\")";
 
 /// The advice of a command that only reads the database.
 pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
@@ -32,7 +38,6 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
         describe_start(&diagnosis),
         search_for_log(error),
         Some(&procedure),
-        lasting_gap(error),
     ];
     let steps: Vec<&str> = steps.into_iter().flatten().collect();
     Some(steps.join("; "))
@@ -89,21 +94,29 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
 
 /// The ways to repair a database with a damaged WAL, from the smallest loss to the largest.
 fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
-    let mut advice = Advice::default();
-    // RocksDB reads past some damage, at which a repair would cut the WAL. Asking it would cost a
-    // second pass over the WAL. A start would make the loss of a missing log permanent.
-    if matches!(error, OpenError::Log(_)) && search_for_log(error).is_none() {
+    let mut advice = Advice::from(search_for_log(error).unwrap_or_default());
+    if start_saves_writes(error, diagnosis) {
         advice = advice.and(
-            "to lose the fewest writes, first try to start the node, so that it recovers its log \
-             as far as it can, then stop it and run this again",
+            "to lose the fewest writes, first try to start the node, because RocksDB reads past \
+             this damage, then stop it and run this again",
         );
     }
-    advice = advice.and(advice_on_wal(error, diagnosis)).and(
-        "a repair with that option keeps the flushed slivers, and the node fetches the lost ones \
-         again (docs/recovery.md, \"Wrong tables\")",
-    );
 
-    if let Some((mode, _)) = recovery_mode(error)
+    let mode = recovery_mode(error);
+    if let Some(mode) = mode {
+        let effect = format!(
+            "--wal-recovery {} {}",
+            mode.value(),
+            mode.effect_on_repair()
+        );
+        advice = advice.and(Advice::with("wal-recovery", effect));
+    }
+    advice = advice.and(match mode {
+        Some(RecoveryMode::TornTail) => LOSS_OF_LAST_WRITE,
+        Some(RecoveryMode::PointInTime) | None => LOSS_OF_WRITES,
+    });
+
+    if let Some(mode) = mode.map(RecoveryMode::value)
         && has_any(&["--replace-tables"])
     {
         let repair = without(&["--keep-old"], &["--wal-recovery"]);
@@ -155,7 +168,7 @@ fn outside_tables(diagnosis: &Diagnosis) -> Evidence {
 
 fn describe_start(diagnosis: &Diagnosis) -> Option<&'static str> {
     match diagnosis.opens() {
-        Opens::Yes => Some("a node can still start on this database, but may lack data"),
+        Opens::Yes => Some("a node can still start on this database, but may lack data or crash"),
         Opens::No => Some("no node can open the database as it is"),
         Opens::Unknown => None,
     }
@@ -168,48 +181,80 @@ fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     }
 
     let advice = Advice::from(search_for_log(error).unwrap_or_default());
-    let Some((mode, effect)) = recovery_mode(error) else {
+    let Some(mode) = recovery_mode(error) else {
         return advice;
     };
-    advice.and(Advice::with(
-        "wal-recovery",
-        format!("--wal-recovery {mode} {effect}"),
-    ))
+    let effect = format!(
+        "--wal-recovery {} {}",
+        mode.value(),
+        mode.effect_on_reader()
+    );
+    advice.and(Advice::with("wal-recovery", effect))
 }
 
-/// The value of `--wal-recovery` that accepts a WAL with this `error`, and its effect.
-const fn recovery_mode(error: &OpenError) -> Option<(&'static str, &'static str)> {
-    match error {
-        OpenError::Log(WalError::TornTail { .. }) => {
-            Some(("tolerate-torn-tail", "drops that record, with a warning"))
+/// A value of `--wal-recovery` that accepts damage.
+#[derive(Clone, Copy)]
+enum RecoveryMode {
+    TornTail,
+    PointInTime,
+}
+
+impl RecoveryMode {
+    const fn value(self) -> &'static str {
+        match self {
+            Self::TornTail => "tolerate-torn-tail",
+            Self::PointInTime => "point-in-time",
         }
-        OpenError::AheadOfLogs { torn: true, .. } => Some((
-            "tolerate-torn-tail",
-            "drops only the incomplete last record",
-        )),
-        // RocksDB has refused the logs in spite of that option.
-        OpenError::AheadOfLogs { .. } => None,
-        _ => Some((
-            "point-in-time",
-            "drops all writes from that point on, with a warning",
-        )),
+    }
+
+    const fn effect_on_reader(self) -> &'static str {
+        match self {
+            Self::TornTail => "drops that record, with a warning",
+            Self::PointInTime => "drops all writes from that point on, with a warning",
+        }
+    }
+
+    const fn effect_on_repair(self) -> &'static str {
+        match self {
+            Self::TornTail => self.effect_on_reader(),
+            Self::PointInTime => {
+                "gives up the missing writes and the rest of a corrupt log, and keeps the intact \
+                 logs"
+            }
+        }
     }
 }
 
-/// A node would start without a missing log, and its last writes would be lost.
+/// The mode that accepts a WAL with this `error`.
+const fn recovery_mode(error: &OpenError) -> Option<RecoveryMode> {
+    match error {
+        OpenError::Log(WalError::TornTail { .. }) | OpenError::AheadOfLogs { torn: true, .. } => {
+            Some(RecoveryMode::TornTail)
+        }
+        // RocksDB has refused the logs in spite of that option.
+        OpenError::AheadOfLogs { .. } => None,
+        _ => Some(RecoveryMode::PointInTime),
+    }
+}
+
+/// Whether a node starts on the database, and keeps writes that a repair would cut off.
+///
+/// RocksDB does not read the padding of a block, so that damage costs a node nothing. After any other
+/// damage, a start loses writes too, and erases the evidence that a repair needs to correct
+/// `is_metadata_stored` and to count the lost metadata.
+fn start_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool {
+    let OpenError::Log(WalError::Damaged { fault, .. }) = error else {
+        return false;
+    };
+    *fault == Fault::Padding && diagnosis.opens() == Opens::Yes
+}
+
+/// RocksDB opens a database without a missing log, and its writes are then lost for good.
 const fn search_for_log(error: &OpenError) -> Option<&'static str> {
     if let OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) = error {
         return Some(
             "first look for the log in a `wal_dir` or a backup, because it has the last writes",
         );
-    }
-    None
-}
-
-/// A repair keeps the logs after a gap, because the node replays their slivers.
-const fn lasting_gap(error: &OpenError) -> Option<&'static str> {
-    if let OpenError::Log(WalError::MissingLog { .. } | WalError::SequenceGap { .. }) = error {
-        return Some("if a repair has succeeded, start the node, which ends this report");
     }
     None
 }

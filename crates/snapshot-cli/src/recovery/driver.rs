@@ -35,6 +35,9 @@ use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
 /// every check has passed.
 pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outcome> {
     let mut recovery = Recovery::new(request, reporter);
+    if let Some(other) = &request.other_storage_path {
+        other.report(reporter);
+    }
     if request.dry_run {
         target::require_mounted(request.db)?;
     } else if request.reservation.is_none() {
@@ -72,7 +75,7 @@ struct Recovery<'a> {
     /// When the current stage began.
     start: Instant,
     marks: Marks,
-    /// The library's warnings when the header was read.
+    /// The library's warnings up to the last time that its losses were printed.
     early_warnings: Vec<RestoreWarning>,
     outcome: Outcome,
 }
@@ -94,6 +97,7 @@ impl<'a> Recovery<'a> {
             free: None,
             kept: None,
             wal: Wal::default(),
+            metadata_size: 0,
             seconds: Times::default(),
             obstacles: None,
             actions: Vec::new(),
@@ -314,6 +318,7 @@ impl<'a> Recovery<'a> {
             size: preflight.wal_bytes(),
             read_time: preflight.wal_time(),
         };
+        self.outcome.metadata_size = preflight.metadata_bytes();
         self.outcome.seconds.preflight += self.lap();
         Ok(plan)
     }
@@ -359,6 +364,8 @@ impl<'a> Recovery<'a> {
         let built = self.stage(|progress| tables.build_aggregate(progress))?;
         self.outcome.seconds.aggregate = self.lap();
         self.outcome.blobs = built.blobs();
+        // A run that is killed after its switch must have said what is lost. Its rerun cannot tell.
+        self.warn_of_new_losses(built.warnings());
 
         let on_notice = self.reporter.on_notice;
         let report = if matches!(self.request.origin, RestoreInput::Files(..)) {
@@ -386,16 +393,9 @@ impl<'a> Recovery<'a> {
     /// obstacles.
     fn conclude(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
         let is_proven = self.outcome.proof.is_some();
-        // Rows can become unreadable during the restore.
-        let is_new = |warning: &&RestoreWarning| !self.early_warnings.contains(warning);
-        let mut warnings = wording::of_overlooked(report.warnings.iter().filter(is_new));
-        warnings.extend(wording::after_reading(
-            self.request,
-            &report,
-            &self.marks,
-            is_proven,
-            is_possible,
-        ));
+        self.warn_of_new_losses(&report.warnings);
+        let mut warnings =
+            wording::after_reading(self.request, &report, &self.marks, is_proven, is_possible);
         let boundary = self.request.db.join(BoundaryRecord::FILE);
         if is_possible && boundary.exists() {
             warnings.push(Warning::from(format!(
@@ -410,6 +410,13 @@ impl<'a> Recovery<'a> {
             keep::warn_of_other_files(self.request, &report.snapshot, self.reporter);
         }
         self.outcome.report = Some(report);
+    }
+
+    /// Prints the losses in `warnings` that the restore has found since it last printed any.
+    fn warn_of_new_losses(&mut self, warnings: &[RestoreWarning]) {
+        let is_new = |warning: &&RestoreWarning| !self.early_warnings.contains(warning);
+        self.warn(wording::of_losses(warnings.iter().filter(is_new)));
+        self.early_warnings = warnings.to_vec();
     }
 
     fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {

@@ -132,7 +132,8 @@ fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
     match NodeDatabase::read(db, &[], WalRecovery::TolerateTornTail, reporter.meter) {
         Ok(database) => Ok(check_history(
             database.position.has_incomplete_history,
-            database.unknown_pool(),
+            // A corrupt table shows nothing about the node's history.
+            database.unknown_pool().unwrap_or_default(),
             reporter,
         )),
         Err(error) if signal_behind(&error).is_some() => Err(error),

@@ -6,6 +6,7 @@ use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore::{KeptMarks, Plan};
 
+use super::peer_lists::Offer;
 use super::{ListRequest, Reporter, Request, RestoreInput};
 use crate::advice::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::error::{CliError, FailureKind, Result};
@@ -17,8 +18,8 @@ use crate::output::Escaped;
 pub(super) struct Marks {
     /// `None` if the snapshot or a complete list has all marks.
     pub(super) gap: Option<Gap>,
-    /// The lists that only some peers have: such a peer, and the command that adds its list.
-    pub(super) offers: Vec<(String, String)>,
+    /// The lists that only some peers have, each with the command that adds it.
+    pub(super) offers: Vec<(Offer, String)>,
     /// Whether those lists have marks that the node neither keeps nor gets.
     pub(super) lacks_disputed_marks: bool,
     /// The peers that did not answer, if the node does not get all marks.
@@ -183,9 +184,8 @@ fn for_download(
     };
     let search = mirrors.list(epoch, asked.expected, former, reporter)?;
     for offer in search.offers {
-        marks
-            .offers
-            .push((offer.peer, adding_command(epoch, offer.digest)));
+        let command = adding_command(epoch, offer.digest);
+        marks.offers.push((offer, command));
     }
     marks.lacks_disputed_marks = search.disputed.iter().any(|dispute| !dispute.node_has_it);
     if marks.lacks_disputed_marks || search.found.is_err() {
@@ -231,8 +231,8 @@ fn verify(
         signers.require_certified(certificate, &name, &list, |text| reporter.warn(text))?;
     } else if snapshot_is_proven && expected.is_none() && !asked.accepts_unverified {
         return Err(CliError::unexpected(format!(
-            "{name} is unverified, and a wrong list of invalid blobs makes the node ignore valid \
-             blobs: pass --expect-invalid-blobs or --invalid-blobs-certificate, or accept it with \
+            "{name} is unverified, and a wrong list of invalid blobs makes the node delete the \
+             slivers of valid blobs: pass --expect-invalid-blobs or --invalid-blobs-certificate, or accept it with \
              --unproven-invalid-blobs"
         )));
     }

@@ -6,6 +6,7 @@
 use snapshot_store::restore::{KeptMarks, RestoreWarning};
 
 use super::list::{Gap, Marks, Remedy};
+use super::peer_lists::Offer;
 use super::warning::Warning;
 use super::{Request, RestoreInput};
 use crate::advice::command_line::{cited, has_any};
@@ -64,10 +65,10 @@ fn after_retry(marks: &Marks, action: String) -> String {
 
 /// The commands that add lists which no majority has. Each depends on somebody's confirmation.
 fn how_to_add_offers(marks: &Marks) -> Option<String> {
-    let describe = |(peer, command): &(String, String)| {
-        let peer = Escaped(peer);
+    let describe = |(offer, command): &(Offer, String)| {
+        let peer = Escaped(&offer.peer);
         let command = cited(command);
-        if marks.lacks_disputed_marks {
+        if marks.lacks_disputed_marks && !offer.needs_confirmed_digest {
             format!(
                 "if the committee reports all disputed blobs of {peer} as invalid, add their marks \
                  with {command}"
@@ -93,7 +94,8 @@ fn effect_of_gap(gap: &Gap, marks: &Marks, warnings: &[RestoreWarning]) -> Optio
              nodes once format version 2 is active"
         }
         Remedy::PartialList => {
-            "the node will differ from other nodes once format version 2 is active"
+            "the node will differ from other nodes once format version 2 is active, and may not \
+             become active if the list is from a node that was restored without one"
         }
         Remedy::OwnMarks(_) if own_marks_are_lost => {
             "the node's own marks are lost with the unread rows, so it may keep requesting invalid \

@@ -4,7 +4,7 @@
 //! | modules | job |
 //! | --- | --- |
 //! | `driver` | the steps in order; start here |
-//! | `if_absent`, `target` | the database's directory |
+//! | `if_absent`, `target`, `storage_path` | the database's directory |
 //! | `plan`, `advice` | which snapshots a download may take, or what to do; `status` asks too |
 //! | `mirrors`, `transfer`, `partial` | the transfers, which `fetch` shares |
 //! | `download`, `builder` | building the tables while the snapshot is downloaded |
@@ -36,6 +36,8 @@ pub(crate) mod plan;
 #[cfg(feature = "database")]
 mod request;
 #[cfg(feature = "database")]
+mod storage_path;
+#[cfg(feature = "database")]
 mod target;
 mod transfer;
 #[cfg(feature = "database")]
@@ -52,6 +54,8 @@ pub(crate) use self::mirrors::{ChainSource, Mirrors, read_version};
 pub(crate) use self::partial::require_resumable;
 #[cfg(feature = "database")]
 pub(crate) use self::request::{ListRequest, Outcome, Request, RestoreInput, Times, Wal};
+#[cfg(feature = "database")]
+pub(crate) use self::storage_path::OtherStoragePath;
 #[cfg(feature = "database")]
 pub(crate) use self::target::reserve;
 use crate::output::{Notice, Reporter};

@@ -30,9 +30,12 @@ pub(crate) struct ListPlan {
 }
 
 /// A peer's list that the operator can add with a second command.
-pub(super) struct Offer {
+pub(crate) struct Offer {
     pub(super) peer: String,
     pub(super) digest: InvalidBlobsDigest,
+    /// Whether another operator must confirm the digest, even if the list has disputed marks. The
+    /// committee's word does not suffice if the list may change the event of the node's own mark.
+    pub(super) needs_confirmed_digest: bool,
 }
 
 /// Plans the marks of a recovery. Fails if the missing answers matter too much to go ahead.
@@ -53,7 +56,8 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
     let mut offers = offers_of_disputed_marks(votes, &count);
     // A disputed mark does not make the list incomplete. Otherwise one false mark and one late peer
     // would keep a right node from publishing its list until another repair.
-    let list = if votes.most_are(InvalidBlobs::is_complete) {
+    let is_complete = votes.most_are(InvalidBlobs::is_complete);
+    let list = if is_complete {
         Some(InvalidBlobs::complete(votes.epoch, count.winners))
     } else if votes.most_are(|_| true) {
         Some(InvalidBlobs::new(votes.epoch, count.winners))
@@ -64,11 +68,32 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
         }
         None
     };
+
+    // `status` sends a node without a list here, and does not know the node's own marks.
+    if !is_complete && !offers.iter().any(|offer| is_of_complete_list(votes, offer)) {
+        offers.extend(offer_of_complete_list(votes));
+    }
     Ok(ListPlan {
         list: list.transpose().map_err(CliError::unsound)?,
         disputed: count.disputed,
         offers,
     })
+}
+
+/// A complete list that a recovery offers if too few peers have one, whichever marks the node has.
+pub(crate) fn offer_of_complete_list(votes: PeerLists<'_>) -> Option<Offer> {
+    let offers = addable_lists(votes, &votes.count(OwnMarks::Kept(&[])));
+    let longest = offers
+        .into_iter()
+        .rfind(|offer| is_of_complete_list(votes, offer))?;
+    Some(Offer {
+        needs_confirmed_digest: true,
+        ..longest
+    })
+}
+
+fn is_of_complete_list(votes: PeerLists<'_>, offer: &Offer) -> bool {
+    votes.lists.read[&offer.digest].is_complete()
 }
 
 /// Counts the marks that replace the node's `former` ones. The node loses only marks that `status`
@@ -154,8 +179,11 @@ fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
             && let Some(list) = votes.lists.read.get(&digest)
             && !list.blobs().iter().any(is_unsafe)
         {
-            let peer = vote.voter.clone();
-            offers.push(Offer { peer, digest });
+            offers.push(Offer {
+                peer: vote.voter.clone(),
+                digest,
+                needs_confirmed_digest: false,
+            });
         }
     }
     offers.sort_by_key(|offer| votes.lists.read[&offer.digest].blobs().len());

@@ -16,6 +16,8 @@ use crate::input::{Proof, RequiredBlob, Signers};
 /// The options of `restore` or `bootstrap`, resolved.
 pub(crate) struct Request<'a> {
     pub(crate) db: &'a Path,
+    /// `Some` if the node's configuration names another directory than `db`.
+    pub(crate) other_storage_path: Option<super::OtherStoragePath>,
     pub(crate) origin: RestoreInput<'a>,
     pub(crate) list: ListRequest<'a>,
     pub(crate) options: RestoreOptions,
@@ -66,6 +68,8 @@ pub(crate) struct Outcome {
     /// Where `--keep-old` puts the old database.
     pub(crate) kept: Option<PathBuf>,
     pub(crate) wal: Wal,
+    /// The size of the node's blob metadata in bytes if the restore has to read it, and else 0.
+    pub(crate) metadata_size: u64,
     pub(crate) seconds: Times,
     /// In a dry run: everything that prevents the restore, and the error that the real run would
     /// end with.

@@ -2,6 +2,7 @@
 //! Nothing here does I/O.
 
 use snapshot_format::Versioned;
+use snapshot_store::OpenWarning;
 use snapshot_store::restore::{Preflight, RestoreReport, RestoreWarning};
 
 use super::Request;
@@ -16,7 +17,7 @@ type Report = Versioned<RestoreReport>;
 
 /// The warnings about what the restore will lose or leave out. They come before anything changes.
 pub(super) fn before_change(preflight: &Preflight, marks: &Marks) -> Vec<Warning> {
-    let mut warnings = of_overlooked(preflight.warnings.iter());
+    let mut warnings = of_losses(preflight.warnings.iter());
     for mark in &marks.removed {
         warnings.push(Warning::from(format!(
             "--replace-marks removes the node's mark of the blob {} from epoch {}, which the list \
@@ -28,19 +29,21 @@ pub(super) fn before_change(preflight: &Preflight, marks: &Marks) -> Vec<Warning
 }
 
 /// Words those `warnings` that are about parts of the target which the restore cannot take over.
-pub(super) fn of_overlooked<'a>(
-    warnings: impl Iterator<Item = &'a RestoreWarning>,
-) -> Vec<Warning> {
+pub(super) fn of_losses<'a>(warnings: impl Iterator<Item = &'a RestoreWarning>) -> Vec<Warning> {
     warnings
-        .filter(|warning| is_overlooked(warning))
+        .filter(|warning| is_loss(warning))
         .map(Warning::from)
         .collect()
 }
 
-const fn is_overlooked(warning: &RestoreWarning) -> bool {
+const fn is_loss(warning: &RestoreWarning) -> bool {
     matches!(
         warning,
         RestoreWarning::Unread { .. }
+            | RestoreWarning::Database(OpenWarning::DamagedWal { .. })
+            | RestoreWarning::MetadataAtRisk
+            | RestoreWarning::LostMetadata { .. }
+            | RestoreWarning::CorruptFile { .. }
             | RestoreWarning::UnknownFamilies { .. }
             | RestoreWarning::WrongDirectory { .. }
     )
@@ -92,8 +95,8 @@ pub(super) fn after_reading(
     // A missing event cursor may be one of the obstacles.
     if is_possible && report.next_event_index.is_none() {
         warn(
-            "a node cannot resume from these tables: the snapshot has no event cursor, so \
-             event_cursor and latest_handled_event_index are empty; restore with \
+            "a node cannot resume from these tables: the snapshot has no event cursor, so a node \
+             would erase the tables, or apply old events to them and crash; restore with \
              --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a node \
              wrote"
                 .to_owned(),
@@ -122,7 +125,7 @@ const fn is_reported_elsewhere(request: &Request<'_>, warning: &RestoreWarning) 
         | RestoreWarning::Emptied { .. } => true,
         // Without the option, this is an obstacle.
         RestoreWarning::OtherBlobs { .. } => !request.allow_other_blobs,
-        _ => is_overlooked(warning),
+        _ => is_loss(warning),
     }
 }
 

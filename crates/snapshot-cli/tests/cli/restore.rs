@@ -5,6 +5,7 @@ mod cleanup;
 mod newer_node;
 mod proofs;
 mod service;
+mod storage_path;
 
 use std::ffi::OsStr;
 use std::fs;

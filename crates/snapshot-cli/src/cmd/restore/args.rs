@@ -131,6 +131,7 @@ impl RecoveryArgs {
     ) -> Request<'a> {
         Request {
             db,
+            other_storage_path: None,
             origin,
             is_chain_unread: false,
             prints_next_steps: !self.dry_run && !out.is_json,

@@ -14,12 +14,12 @@ use snapshot_file::with_causes;
 use snapshot_store::restore::{Finding, RestoreError};
 
 pub(super) use self::args::RecoveryArgs;
-pub(super) use self::report::{RestoreResult, describe_wal, preflight_passed};
+pub(super) use self::report::{RestoreResult, describe_costs, preflight_passed};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, InputPath, TrustArgs, sha256};
 use crate::output::Output;
-use crate::recovery::{self, RestoreInput};
+use crate::recovery::{self, OtherStoragePath, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is read once and completely verified before anything is installed, so it can \
@@ -97,6 +97,7 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
         trust.signers(),
         out,
     );
+    request.other_storage_path = OtherStoragePath::find(&trust.chain_of_node(), &args.db)?;
     request.options.expect_content = expect.expect_content;
     request.options.expect_digest = expect.expect_digest;
     request.options.expect_epoch = expect.expect_epoch;

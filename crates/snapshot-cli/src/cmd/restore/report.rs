@@ -17,13 +17,15 @@ use crate::output::{
     Emphasized, Escaped, Gap, Output, SnapshotReport, Tone, bytes, counted, is_screen, joined,
     seconds, write_prose,
 };
-use crate::recovery::{Outcome, Request, Times, Wal};
+use crate::recovery::{OtherStoragePath, Outcome, Request, Times, Wal};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct RestoreResult {
     #[serde(flatten)]
     snapshot: SnapshotReport,
     db: String,
+    /// The directory in the node's configuration; `null` unless it is known to differ from `db`.
+    other_storage_path: Option<String>,
     action: Change,
     dry_run: bool,
     /// Where the previous database is kept, or would be; `null` if it is not.
@@ -50,10 +52,13 @@ pub(crate) struct RestoreResult {
     /// The steps that the operator must take before starting the node.
     #[serde(skip)]
     next_steps: Vec<String>,
+    /// The last step if the node does not use `db`.
+    #[serde(skip)]
+    step_for_other_path: Option<String>,
     #[serde(skip)]
     has_cursor: bool,
     #[serde(skip)]
-    wal_cost: Option<String>,
+    costs: Vec<String>,
     /// The number of warnings that were printed.
     #[serde(skip)]
     warnings: usize,
@@ -111,8 +116,22 @@ fn preflight_passed_but(warnings: usize, reservation: &str) -> String {
     format!("{Gap}{}", Emphasized(tone, line + reservation))
 }
 
-/// The line of a dry run about the time and space that a large WAL takes.
-pub(crate) fn describe_wal(wal: Wal, keep_old: bool) -> Option<String> {
+/// The lines of a dry run about the parts of the database that can make a repair slow.
+pub(crate) fn describe_costs(outcome: &Outcome, keep_old: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    lines.extend(describe_wal(outcome.wal, keep_old));
+    if outcome.metadata_size > 0 {
+        lines.push(format!(
+            "its blob metadata has {}: the restore reads all of it, to find which blobs have \
+             metadata",
+            bytes(outcome.metadata_size)
+        ));
+    }
+    lines
+}
+
+/// The line about the time and space that a large WAL takes.
+fn describe_wal(wal: Wal, keep_old: bool) -> Option<String> {
     const WORTH_MENTIONING: u64 = 1 << 20;
 
     if wal.size < WORTH_MENTIONING {
@@ -214,9 +233,11 @@ impl RestoreResult {
             }
         }
 
+        let other_path = request.other_storage_path.as_ref();
         Some(Self {
             snapshot: snapshot.into(),
             db: report.target.display().to_string(),
+            other_storage_path: other_path.map(|other| other.path.display().to_string()),
             action: Change::new(outcome.action, options.replace_tables),
             dry_run: request.dry_run,
             previous_db: kept.map(|kept| kept.display().to_string()),
@@ -241,8 +262,9 @@ impl RestoreResult {
             // A checksum and a file digest do not detect forgery.
             needs_comparison: matches!(outcome.proof, None | Some(Proof::ExpectedDigest)),
             next_steps: outcome.actions.clone(),
+            step_for_other_path: other_path.map(OtherStoragePath::next_step),
             has_cursor: report.next_event_index.is_some(),
-            wal_cost: describe_wal(outcome.wal, options.keep_old),
+            costs: describe_costs(outcome, options.keep_old),
             warnings: out.warning_count(),
         })
     }
@@ -254,7 +276,7 @@ impl RestoreResult {
 
     /// Tables are a good result only if the node can start on them without a further step.
     const fn tone(&self) -> Tone {
-        if self.has_cursor && self.next_steps.is_empty() {
+        if self.has_cursor && self.next_steps.is_empty() && self.step_for_other_path.is_none() {
             Tone::Good
         } else {
             Tone::Caution
@@ -314,8 +336,8 @@ impl RestoreResult {
         let free = self.free_bytes.map_or_else(|| "unknown".to_owned(), bytes);
         write_prose!(f, "would {change} {db}: about {needed} needed, {free} free")?;
 
-        if let Some(wal_cost) = &self.wal_cost {
-            write_prose!(f, "{wal_cost}")?;
+        for cost in &self.costs {
+            write_prose!(f, "{cost}")?;
         }
         Ok(())
     }
@@ -410,17 +432,19 @@ impl RestoreResult {
     }
 
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let last_step = if self.has_cursor {
-            format!(
-                "start the node, wait until its status is Active (`nodeStatus` in \
-                 https://<NODE>:9185/v1/health), and run `{} status` with your configuration and \
-                 peers after the next epoch boundary",
-                as_this_user()
-            )
-        } else {
+        let last_step = if !self.has_cursor {
             "restore again with --replace-tables and the event cursor, to make a node resume from \
              these tables"
                 .to_owned()
+        } else if let Some(step) = &self.step_for_other_path {
+            step.clone()
+        } else {
+            format!(
+                "start the node, wait until its status is Active (`nodeStatus` in \
+                 https://<NODE>:9185/v1/health; Standby if it is not in the committee), and run \
+                 `{} status` with your configuration and peers after the next epoch boundary",
+                as_this_user()
+            )
         };
         let steps = self.next_steps.iter().chain([&last_step]);
         let separator = if is_screen() { "\n\nthen: " } else { "; then " };

@@ -7,9 +7,13 @@ use std::path::Path;
 use snapshot_file::lock::{self, LockState};
 
 #[cfg(feature = "database")]
-pub(super) use self::with_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
+pub(super) use self::with_rocksdb::{
+    earlier_database, is_checksum_mismatch, lacks_marks, read_list, tables_id,
+};
 #[cfg(not(feature = "database"))]
-pub(super) use self::without_rocksdb::{earlier_database, lacks_marks, read_list, tables_id};
+pub(super) use self::without_rocksdb::{
+    earlier_database, is_checksum_mismatch, lacks_marks, read_list, tables_id,
+};
 use crate::advice::storage_dir::{has_database, is_rocksdb_file, names_in};
 use crate::error::Result;
 use crate::input::NodeDatabase;
@@ -20,6 +24,7 @@ use crate::output::Output;
 pub(super) struct LazyDatabase {
     /// Identifies the node's present run on this database; `None` if there is no database.
     pub(super) run: Option<String>,
+    /// Whether the database could not be opened, or has a corrupt table.
     pub(super) has_failed: bool,
     /// Whether the user has asked only about the snapshots, and may not read the database.
     pub(super) is_withheld: bool,
@@ -81,9 +86,10 @@ mod with_rocksdb {
 
     use node_tables::ColumnFamily;
     use snapshot_format::InvalidBlobs;
+    use snapshot_store::InvalidBlobsScanError;
     pub(crate) use snapshot_store::restore::lacks_marks;
 
-    use crate::error::Result;
+    use crate::error::{CliError, Result};
     use crate::input::{Boundary, NodeDatabase, node_marks};
     use crate::output::Output;
 
@@ -94,6 +100,14 @@ mod with_rocksdb {
         out: &Output,
     ) -> Result<InvalidBlobs> {
         Ok(node_marks::read(database, boundary, out)?.list)
+    }
+
+    /// Whether an `error` of [`read_list`] is evidence that the table is corrupt.
+    pub(crate) fn is_checksum_mismatch(error: &CliError) -> bool {
+        match error.cause() {
+            Some(InvalidBlobsScanError::Scan { source, .. }) => source.is_checksum_mismatch(),
+            _ => false,
+        }
     }
 
     /// A number that changes whenever the table with the marks is replaced: the ID of its column
@@ -124,6 +138,10 @@ mod without_rocksdb {
 
     pub(crate) fn read_list(_: &NodeDatabase, _: Boundary, _: &Output) -> Result<InvalidBlobs> {
         Err(CliError::not_built(FailureKind::Database, "read databases"))
+    }
+
+    pub(crate) const fn is_checksum_mismatch(_: &CliError) -> bool {
+        false
     }
 
     pub(crate) const fn lacks_marks(_: &Path) -> bool {

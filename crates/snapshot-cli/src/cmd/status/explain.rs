@@ -9,7 +9,7 @@ use snapshot_format::{BlobId, Epoch};
 use super::facts::{DatabaseState, SnapshotId};
 use super::gather::Check;
 use super::record::Diff;
-use super::repair::{Repair, Repairs, bootstrap_command};
+use super::repair::{MarksAfterRepair, Repair, Repairs, bootstrap_command};
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
 use crate::advice::command_line::{blanks_in, cited};
@@ -271,14 +271,19 @@ pub(super) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &m
         Some(repair) => {
             warn_of_earlier_database(check, out);
             let command = cited(&repair.bootstrap(check.args));
-            let limit = if repair.has_all_marks { "" } else { FEW_LISTS };
+            let limit = if repair.marks == MarksAfterRepair::All {
+                ""
+            } else {
+                FEW_LISTS
+            };
             format!(
                 "{limit}{}stop the node, and run {command}",
                 caution(repair.witnesses)
             )
         }
-        None => "repair it with all your peers, once most of them agree and have published a list \
-                 (docs/recovery.md, \"Invalid blobs\")"
+        None => "repair it with all your peers, once most of them agree and have published a \
+                 complete list, or get that list from another operator (docs/recovery.md, \
+                 \"Invalid blobs\")"
             .to_owned(),
     };
     out.warn(format_args!(
@@ -301,6 +306,10 @@ fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair
         Status::Pending if facts.epoch.is_none() => repairs(check).of_rows(epoch)?,
         _ => return None,
     };
+    // Such a repair would leave the node as it is, and every later run would print it again.
+    if repair.marks == MarksAfterRepair::Missing {
+        return None;
+    }
     repair.witnesses = Some(lists.min(repair.witnesses.unwrap_or(lists)));
     Some(repair)
 }

@@ -10,6 +10,7 @@
 
 use snapshot_format::{Epoch, InvalidBlobsDigest};
 
+use super::database::is_checksum_mismatch;
 use super::facts::{Facts, MarkFacts};
 use super::kept_marks::own_marks;
 use super::lookups::ListCache;
@@ -66,6 +67,8 @@ pub(super) fn compare(
             return Ok(None);
         }
         Err(error) => {
+            // A node stays `Active` with such a table, but fails the requests that read it.
+            node.database.has_failed |= is_checksum_mismatch(&error);
             warn_of_unreadable_marks(&error, out);
             return Ok(None);
         }

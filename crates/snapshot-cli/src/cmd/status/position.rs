@@ -113,7 +113,8 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     }
 }
 
-/// Warns if the node lacks earlier events; `None` if nothing in `database` shows that.
+/// Warns if the node lacks earlier events, or if its storage pools are corrupt. `None` if nothing in
+/// `database` shows either.
 fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseState> {
     if database.position.has_incomplete_history {
         out.warn(format_args!(
@@ -123,7 +124,10 @@ fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseSt
         return Some(DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}")));
     }
 
-    let cause = database.unknown_pool()?;
+    let cause = match database.unknown_pool() {
+        Ok(cause) => cause?,
+        Err(error) => return Some(unreadable(&error, out)),
+    };
     out.warn(format_args!(
         "the node lacks the event that created a storage pool: {}",
         advice_if_incomplete()

@@ -29,8 +29,17 @@ pub(super) struct Repair {
     peers: Vec<Location>,
     /// The number of peers that prove the rows; `None` if the chain does, or the node's own file.
     pub(super) witnesses: Option<usize>,
-    /// Whether the snapshot or the peers' lists give the node all marks of invalid blobs.
-    pub(super) has_all_marks: bool,
+    pub(super) marks: MarksAfterRepair,
+}
+
+/// Whether a repair gives the node all marks of invalid blobs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MarksAfterRepair {
+    /// The snapshot or the peers' lists have them.
+    All,
+    /// The repair prints a second command, which adds one peer's complete list.
+    Offered,
+    Missing,
 }
 
 /// Finds the repairs of one node.
@@ -166,7 +175,16 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         if chain.why_too_old(snapshot.epoch).is_some() {
             return None;
         }
-        let has_all_marks = self.lookups.has_all_marks(snapshot, &self.peers).ok()?;
+        let marks = if self.lookups.has_all_marks(snapshot, &self.peers).ok()? {
+            MarksAfterRepair::All
+        } else if self
+            .lookups
+            .offers_complete_list(snapshot.epoch, &self.peers)
+        {
+            MarksAfterRepair::Offered
+        } else {
+            MarksAfterRepair::Missing
+        };
         if options.from != [mirror_to_fill_in()]
             && let Delivery::Failed(_) = self.lookups.delivery(snapshot, &options.from)
         {
@@ -176,7 +194,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
             options,
             peers: self.peers.named(),
             witnesses,
-            has_all_marks,
+            marks,
         })
     }
 }

@@ -14,7 +14,7 @@ pub(crate) const INCOMPLETE_HISTORY: &str =
 
 /// No command reads enough to tell whether such an event has come, so none promises a start.
 pub(crate) const RISK_IF_INCOMPLETE: &str =
-    "it fails at every start once an event changes an older storage pool or one of its blobs";
+    "it can fail at every start once an event changes an older storage pool or one of its blobs";
 
 pub(crate) fn advice_if_incomplete() -> String {
     format!(

@@ -34,7 +34,7 @@ mod with_rocksdb {
 
     use node_tables::ColumnFamily::{self, AggregateBlobInfo, StoragePoolInfo};
     use snapshot_store::wal::WalError;
-    use snapshot_store::{OpenError, OpenWarning, Opener, WalRecovery};
+    use snapshot_store::{InvalidBlobsScanError, OpenError, OpenWarning, Opener, WalRecovery};
 
     use super::NodeDatabase;
     use crate::error::{CliError, FailureKind, Result, advice_for_node};
@@ -126,9 +126,14 @@ mod with_rocksdb {
             Ok(())
         }
 
-        /// Describes the extension of an unknown storage pool, if the database has one.
-        pub(crate) fn unknown_pool(&self) -> Option<String> {
-            Some(describe_unknown_pool(&self.opened.unknown_pool()?))
+        /// Describes the extension of an unknown storage pool, if the database has one. Fails only
+        /// if the table of storage pools is corrupt.
+        pub(crate) fn unknown_pool(&self) -> Result<Option<String>> {
+            let row = self.opened.unknown_pool().map_err(|source| {
+                let path = self.opened.path().to_path_buf();
+                InvalidBlobsScanError::Scan { path, source }
+            })?;
+            Ok(row.as_ref().map(describe_unknown_pool))
         }
     }
 
@@ -158,8 +163,8 @@ mod without_rocksdb {
             Err(CliError::database_not_built(db))
         }
 
-        pub(crate) const fn unknown_pool(&self) -> Option<String> {
-            None
+        pub(crate) const fn unknown_pool(&self) -> Result<Option<String>> {
+            Ok(None)
         }
     }
 }

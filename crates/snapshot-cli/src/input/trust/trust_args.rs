@@ -80,6 +80,15 @@ impl TrustArgs {
         Ok(())
     }
 
+    /// The chain's options, with the configuration that [`Self::claim`] reads, if it reads one.
+    #[cfg(feature = "database")]
+    pub(crate) fn chain_of_node(&self) -> crate::input::ChainArgs {
+        if self.certified {
+            return self.chain.or_official_network();
+        }
+        self.chain.clone()
+    }
+
     pub(crate) const fn signers(&self) -> Signers<'_> {
         Signers {
             committees: self.committee.as_slice(),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use node_tables::ColumnFamily;
 use serde_json::{Value, json};
 use snapshot_format::{BlobId, Epoch, InvalidBlob, InvalidBlobs};
+use snapshot_store::rocksdb::checkpoint::Checkpoint;
 
 use crate::bootstrap::peers::follow;
 use crate::support::databases::make_database;
@@ -239,6 +240,75 @@ fn status_says_if_its_repair_alone_adds_no_list() {
 
     follow(fleet.dir.path(), &first.text()).exits(0);
     assert_eq!(fleet.marks_of_node(), [0, 1]);
+}
+
+#[test]
+fn status_prints_no_repair_that_cannot_lead_to_a_list() {
+    let mut fleet = Fleet::new();
+    fleet.peer("b", &[0, 1]);
+    // Two lists that contradict each other cannot be offered.
+    fleet.marks[0].event_id.event_seq += 1;
+    fleet.peer("c", &[0, 1]);
+    fleet.peer_without_list("d", "6.bin");
+    fleet.peer_without_list("e", "6.bin");
+    fleet.run("restore 6.bin --db db").exits(0);
+
+    let warnings = fleet.status("pending", "b c d e")["warnings"].to_string();
+    assert!(warnings.contains("from another operator"), "{warnings}");
+    assert!(!warnings.contains("--replace-tables"), "{warnings}");
+}
+
+#[test]
+fn status_leads_to_a_list_although_the_node_has_a_mark_with_another_event() {
+    let fleet = Fleet::new();
+    let mut own = fleet.marks[0];
+    fleet.peer("b", &[0, 1]);
+    fleet.peer_without_list("c", "6.bin");
+    own.event_id.event_seq += 1;
+    let partial = InvalidBlobs::new(Epoch(6), vec![own]).expect("a list");
+    fs::write(fleet.path("list"), partial.encode()).expect("written");
+    fleet
+        .run("restore 6.bin --db db --invalid-blobs list")
+        .exits(0);
+
+    let warnings = fleet.status("pending", "b c")["warnings"].to_string();
+    let first = follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    assert!(
+        first.text().contains("confirms the digest"),
+        "{}",
+        first.text()
+    );
+    follow(fleet.dir.path(), &first.text()).exits(0);
+    assert_eq!(fleet.marks_of_node(), [0, 1]);
+}
+
+#[test]
+fn invalid_blobs_of_a_node_that_lacks_marks_are_not_labelled_complete() {
+    let fleet = Fleet::new();
+    let is_complete = |db: &str| {
+        fleet
+            .run(&format!(
+                "invalid-blobs {db} --all --epoch 6 -o own --force"
+            ))
+            .exits(0);
+        let list = InvalidBlobs::decode(&fs::read(fleet.path("own")).expect("written"));
+        list.expect("a list").is_complete()
+    };
+
+    for (db, list) in [("without", ""), ("with", " --invalid-blobs list")] {
+        fleet
+            .run(&format!("restore 6.bin --db {db}{list}"))
+            .exits(0);
+        let checkpoint = format!("{db}/blob_info_snapshots/checkpoint_epoch_6");
+        let node = make_database(&fleet.path(db), &ColumnFamily::ALL);
+        let taking = Checkpoint::new(&node).expect("RocksDB takes checkpoints");
+        taking
+            .create_checkpoint(fleet.path(&checkpoint))
+            .expect("taken");
+
+        assert_eq!(is_complete(db), db == "with");
+        assert_eq!(is_complete(&checkpoint), db == "with");
+    }
 }
 
 #[test]

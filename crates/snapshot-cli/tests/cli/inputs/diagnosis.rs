@@ -8,7 +8,7 @@ use std::path::Path;
 use node_tables::ColumnFamily;
 use snapshot_store::OpenError;
 use snapshot_store::restore::Diagnosis;
-use snapshot_store::rocksdb::Options;
+use snapshot_store::rocksdb::{IteratorMode, Options};
 use snapshot_store::wal::read_manifest;
 use test_support::sweep;
 
@@ -169,6 +169,10 @@ fn assert_diagnosis(host: &Host, case: &[(File, Damage)]) {
             assert!(!says(&["can still start"]), "{context}");
             assert!(outcome.code != Some(0) || line == DRY_RUN, "{context}");
         }
+        // A start would hide the lost writes, and may fail on the writes after them.
+        if has(File::OlderLog) {
+            assert!(!says(&["can still start", "try to start"]), "{context}");
+        }
         assert!(
             !says(&["A lost database"]) || has(File::Manifest),
             "{context}"
@@ -201,16 +205,7 @@ fn assert_diagnosis(host: &Host, case: &[(File, Damage)]) {
     if kept_family.is_none() && !has(File::Manifest) && !has(File::Current) {
         host.run(REPAIR).exits(0);
         assert_eq!(start_node(host), Some(true), "{case:?}");
-        if case == [(File::OlderLog, Damage::Empty)] {
-            // A repair does not close a gap between intact records.
-            assert!(
-                host.run(CHECK)
-                    .stderr
-                    .contains("start the node, which ends this")
-            );
-            drop(host.open("db"));
-        }
-        for line in [CHECK, STATUS] {
+        for line in [CHECK, IF_ABSENT, STATUS] {
             let outcome = host.run(line);
             assert_eq!(outcome.code, Some(0), "{case:?}: {}", printed(&outcome));
         }
@@ -348,4 +343,109 @@ fn diagnosis_calls_current_lost_only_if_it_is_missing() {
 
     fs::write(path, "MANIFEST-000001\n").expect("written");
     assert!(Diagnosis::of(&error).is_none());
+}
+
+#[test]
+fn diagnosis_advises_a_start_if_rocksdb_loses_nothing_to_the_damage() {
+    /// The first record leaves three bytes of its block, which are padding.
+    const BLOCK: usize = 32 << 10;
+    const OVERHEAD: usize = 7 + 12 + 1 + 2 + 3;
+
+    let host = stopped_node();
+    let node = host.open("db");
+    node.put("a", vec![7; BLOCK - OVERHEAD - 3])
+        .expect("written");
+    node.put("b", "after the padding").expect("written");
+    drop(node);
+    let log = host
+        .path("db")
+        .join(File::NewestLog.name_in(&host.path("db")));
+    let mut bytes = fs::read(&log).expect("read");
+    bytes[BLOCK - 1] ^= 1;
+    fs::write(log, bytes).expect("written");
+
+    host.run(DRY_RUN)
+        .refused(3, &["padding", "first try to start the node"]);
+    assert!(host.open("db").get("b").expect("read").is_some());
+}
+
+#[test]
+fn diagnosis_of_a_damaged_older_log_says_that_metadata_can_be_lost() {
+    for kind in [Damage::FlippedEnd, Damage::Missing, Damage::Empty] {
+        let host = stopped_node();
+        damage(&host, File::OlderLog, kind);
+        for line in [DRY_RUN, IF_ABSENT] {
+            host.run(line).refused(3, &["Lost metadata"]);
+        }
+
+        let dry_run = printed(&host.run(&format!("{REPAIR} --dry-run")).exits(0));
+        for words in ["does not fetch metadata again", "its blob metadata has"] {
+            assert!(dry_run.contains(words), "{dry_run}");
+        }
+        let repair = host.run(REPAIR).exits(0).stderr;
+        let count = "no blob that has slivers has lost its metadata";
+        assert_eq!(repair.matches(count).count(), 1, "{repair}");
+    }
+}
+
+#[test]
+fn diagnosis_counts_metadata_that_only_its_flags_record() {
+    let host = stopped_node();
+    let node = host.open("db");
+    let metadata = node.cf_handle("metadata").expect("open");
+    let rows: Vec<_> = node
+        .iterator_cf(metadata, IteratorMode::Start)
+        .take(5)
+        .collect();
+    let rows: Vec<_> = rows.into_iter().map(|row| row.expect("read")).collect();
+    for (key, _) in &rows {
+        node.delete_cf(metadata, key).expect("deleted");
+    }
+    node.flush_cf(metadata).expect("flushed");
+
+    // The rows are now only in the log that is lost.
+    for (key, value) in &rows {
+        node.put_cf(metadata, key, value).expect("written");
+    }
+    let log = host
+        .path("db")
+        .join(File::NewestLog.name_in(&host.path("db")));
+    node.put("flushed", "").expect("written");
+    node.flush().expect("flushed");
+    drop(node);
+    fs::remove_file(log).expect("removed");
+
+    let warnings = host.run(REPAIR).exits(0).stderr;
+    assert!(
+        warnings.contains("metadata of 5 blobs is lost"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn diagnosis_of_a_checksum_mismatch_fails_status() {
+    for family in [
+        ColumnFamily::AggregateBlobInfo,
+        ColumnFamily::StoragePoolInfo,
+    ] {
+        for is_running in [false, true] {
+            let host = Host::new(1);
+            host.unpack("healthy", "db");
+            host.copy_snapshot_to(SNAPSHOT);
+            let _node = is_running.then(|| host.open("db"));
+            let name = File::ReplacedTable(family.name()).name_in(&host.path("db"));
+            let file = host.path("db").join(&name);
+            let mut bytes = fs::read(&file).expect("read");
+            bytes[10] ^= 1;
+            fs::write(file, bytes).expect("written");
+
+            // No run may keep a result that hides the damage from the next one.
+            for _ in 0..2 {
+                let text = printed(&host.run(STATUS).exits(3));
+                for words in [&name, "checksum mismatch", "--replace-tables"] {
+                    assert!(text.contains(words), "{text}");
+                }
+            }
+        }
+    }
 }
