@@ -9,6 +9,7 @@ use clap::ValueEnum;
 use nix::errno::Errno;
 use serde_json::Value;
 
+use super::damaged_wal::{self, DamagedWal};
 use super::supervise::Fault;
 use super::syscalls::Class::{self, Change, Make, Name, Open, Read, Sync, Write};
 use crate::node::make_db::{DemoDb, DemoPlan, make_db};
@@ -124,7 +125,9 @@ b-store=store db stale=db
 restore-replace-v2 | restore b.v2 --db db --replace-tables --allow-other-blobs --without-cursor | \
 b.v2 db stale=db
 restore-backup | restore b.bin --db db --replace-tables --allow-other-blobs --keep-old | b.bin \
-backup=db",
+backup=db
+restore-older-wal | restore b.bin --db db --replace-tables --allow-other-blobs --keep-old \
+--wal-recovery point-in-time | b.bin damaged=db",
     ),
     (
         Promise::Answer,
@@ -177,6 +180,11 @@ pub(crate) fn follow(mode: &str, epochs: u32, dir: &str) -> String {
 }
 
 impl Command {
+    /// Whether the command repairs the database of [`DamagedWal`].
+    pub(crate) fn cuts_wal(&self) -> bool {
+        self.inputs.contains(damaged_wal::FIXTURE)
+    }
+
     /// The path below which operations can get this fault. A node can be killed at any operation,
     /// but errors are injected only into the hook's directory.
     pub(crate) fn place(&self, fault: Option<&Fault<'_>>) -> &'static str {
@@ -198,6 +206,7 @@ pub(crate) struct Fixtures {
     pub(crate) dir: PathBuf,
     /// Epoch of the other node's snapshot.
     pub(crate) other_epoch: String,
+    pub(crate) damaged_wal: DamagedWal,
     /// The uppercase placeholders in the arguments of commands, each with its value.
     words: Vec<(&'static str, String)>,
 }
@@ -270,6 +279,7 @@ impl Fixtures {
         Ok(Self {
             blob_snapshot: program,
             reference_node,
+            damaged_wal: DamagedWal::make(&dir)?,
             dir,
             other_epoch: theirs.epoch.to_string(),
             words,

@@ -37,6 +37,10 @@ pub(crate) enum Action {
     Write,
     /// Stores some new slivers.
     Store,
+    /// Stores the metadata of a new blob.
+    StoreMetadata,
+    /// Deletes a blob's metadata.
+    DeleteMetadata,
     /// Flushes all memtables.
     Flush,
     /// Flushes only the primary slivers, so that the present log is still needed.
@@ -232,6 +236,8 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
                 mark_invalid_blob(&mut tables)?;
             }
             Action::Store => store_slivers(&mut tables)?,
+            Action::StoreMetadata => store_new_metadata(&tables)?,
+            Action::DeleteMetadata => delete_some_metadata(&tables)?,
             Flush => tables.flush(tables.families())?,
             Action::FlushPrimary => tables.flush(&of_shard(0)[..1])?,
             Action::FlushMetadataFlag => {
@@ -253,7 +259,7 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
 }
 
 /// Stores slivers that the database does not have yet, each with one write of several pages.
-fn store_slivers(tables: &mut Tables) -> Result<()> {
+pub(super) fn store_slivers(tables: &mut Tables) -> Result<()> {
     const SLIVERS: u64 = 3;
     const BYTES: usize = 10_000;
 
@@ -267,7 +273,7 @@ fn store_slivers(tables: &mut Tables) -> Result<()> {
     Ok(())
 }
 
-fn store_new_metadata(tables: &Tables) -> Result<()> {
+pub(super) fn store_new_metadata(tables: &Tables) -> Result<()> {
     let mut blob_id = [0; 32];
     blob_id[..8].copy_from_slice(&tables.database().latest_sequence_number().to_be_bytes());
     tables.store_metadata(&BlobId::new(blob_id))

@@ -43,7 +43,12 @@ impl Reference {
         let replaces = promise == Promise::Replaced;
         let others = || replaces.then(|| worker.others()).transpose();
         worker.begin(command)?;
-        let (before, others_before) = (worker.tree()?, others()?);
+        let before = worker.tree()?;
+        let others_before = if command.cuts_wal() {
+            Some(worker.fixtures.damaged_wal.others.clone())
+        } else {
+            others()?
+        };
         let ran = worker.command(command, Class::ALL, None)?;
         ensure!(ran.ended == Exit::Code(0), "{name}: {}", ran.last_line());
         let mut reference = Self {
@@ -278,9 +283,20 @@ impl Trial<'_> {
         let now = worker.tree()?;
         let (db, current) = (Path::new("db"), Path::new("db/CURRENT"));
         let is_old = now.0.get(current) == before.0.get(current);
+        let damaged = &worker.fixtures.damaged_wal;
+        let cuts_wal = self.command.cuts_wal();
+        let is_cut = cuts_wal && now.bytes(&damaged.log) == Some(&damaged.intact_part);
+        let is_failure = self.ran.ended != Exit::Code(0);
         if is_old {
-            let is_failure = self.ran.ended != Exit::Code(0);
             self.require(is_failure, || "success, and nothing was done".into());
+            self.require(!is_cut, || {
+                "a node can start on old tables and a gap".into()
+            });
+        } else if cuts_wal && !is_cut {
+            // The cut follows the switch. Until then, RocksDB must keep a node from starting.
+            self.require(is_failure, || "success, and the log is not cut".into());
+            let is_refused = worker.others().is_err();
+            self.require(is_refused, || "RocksDB accepts the corrupt log".into());
         } else {
             self.judge_rows("the database that is there");
         }
@@ -301,7 +317,10 @@ impl Trial<'_> {
         // After a power failure either `CURRENT` can be the durable one, so the files of both
         // databases must stay: only a node may remove old ones.
         let must_stay = |path: &&Path| *path != current && (replaces || !path.starts_with(db));
-        let changed = before.changed(&now).filter(|path| !is_stale(path));
+        let is_cut_log = |path: &&Path| is_cut && *path == damaged.log;
+        let changed = before
+            .changed(&now)
+            .filter(|path| !is_stale(path) && !is_cut_log(path));
         self.forbid(changed.filter(must_stay), "changed");
         if now == *before {
             return Ok(());
@@ -330,6 +349,7 @@ impl Trial<'_> {
             let is_left = path.to_string_lossy().contains("restore");
             !path.starts_with(db) || *path == db || is_left || is_stale(path)
         };
+        let interrupted = now;
         let now = worker.tree()?;
         let what = "is left or changed after the same command again";
         // The copy of the restore's record must exist, but it contains the time of its run.
@@ -338,8 +358,22 @@ impl Trial<'_> {
                 && now.0.contains_key(*path)
                 && after.0.contains_key(*path)
         };
+        // A rerun that finds the log uncut replaces the tables once more, so they get other IDs.
+        let has_other_ids = cuts_wal && !is_old && !is_cut;
+        let is_renamed = |path: &&Path| has_other_ids && name_without_ids(path).is_some();
         let differences = now.differences(after).filter(is_wrong);
-        self.forbid(differences.filter(|path| !is_record_in_both(path)), what);
+        let differences = differences.filter(|path| !is_record_in_both(path) && !is_renamed(path));
+        self.forbid(differences, what);
+        if has_other_ids {
+            let expected: BTreeSet<_> = before.differences(after).map(name_without_ids).collect();
+            let found: BTreeSet<_> = (interrupted.differences(&now))
+                .filter(|path| now.0.contains_key(*path))
+                .map(name_without_ids)
+                .collect();
+            self.require(found == expected, || {
+                format!("the same command again recorded {found:?}, not {expected:?}")
+            });
+        }
         self.succeeds("check", &worker.fixtures.blob_snapshot, "check --db db")?;
         if replaces {
             let line = "node db write flush";
@@ -431,4 +465,13 @@ fn finished(tree: &Tree) -> BTreeMap<ArtifactName, Vec<(&PathBuf, &Entry)>> {
         }
     }
     finished
+}
+
+/// For a record of a restore whose name ends with the IDs of column families, the name's start.
+fn name_without_ids(path: &Path) -> Option<&str> {
+    let name = path.strip_prefix(STALE).ok()?.to_str()?;
+    let (start, _ids) = name.split_once('-')?;
+    [RestoreRecord::FILE, "MARKS_MISSING"]
+        .contains(&start)
+        .then_some(start)
 }

@@ -5,6 +5,7 @@
 
 mod campaign;
 mod commands;
+mod damaged_wal;
 mod interleave;
 mod judge;
 mod power_loss;

@@ -19,7 +19,7 @@ use super::worker::Worker;
 use crate::simulation;
 
 /// The commands whose power is cut.
-const COMMANDS: [&str; 7] = [
+const COMMANDS: [&str; 8] = [
     "create-force",
     "publish",
     "restore",
@@ -27,6 +27,7 @@ const COMMANDS: [&str; 7] = [
     "restore-replace-v2",
     "bootstrap-replace",
     "restore-backup",
+    "restore-older-wal",
 ];
 
 /// The power fails before an operation of these classes. Other operations change nothing durably.

@@ -176,7 +176,7 @@ pub(crate) type Contents = BTreeMap<&'static str, String>;
 /// Reads column families without a merge operator from the closed database in `path`, and changes
 /// no file.
 pub(crate) fn contents(path: &Path, names: &[&'static str]) -> Result<Contents> {
-    let db = Db::open_cf_for_read_only(&Options::default(), path, names, false)?;
+    let db = Db::open_cf_for_read_only(&db_options(), path, names, false)?;
     let mut files = db.live_files()?;
     files.sort_by(|a, b| a.name.cmp(&b.name));
     let mut contents = Contents::new();
@@ -202,4 +202,12 @@ pub(crate) fn other_options(name: &str, tuning: Tuning) -> Options {
         options.set_min_blob_size(MIN_BLOB_SIZE);
     }
     tuning.apply(options)
+}
+
+/// The options to open a database. By default, RocksDB spawns 15 threads for each column family,
+/// and aborts the process if it cannot.
+pub(crate) fn db_options() -> Options {
+    let mut options = Options::default();
+    options.set_max_file_opening_threads(1);
+    options
 }

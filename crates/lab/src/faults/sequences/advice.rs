@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-use rocksdb::{IteratorMode, Options};
+use rocksdb::IteratorMode;
 use snapshot_store::Db;
 
 use super::observe::{ask, files_in, is_log};
 use crate::faults::worker::Worker;
+use crate::node::families::db_options;
 
 const WORDS_THAT_DISCARD: [&str; 4] = [
     "A lost database",
@@ -58,7 +59,7 @@ fn has_readable_slivers(db: &Path) -> Result<bool> {
     for log in files_in(db)?.iter().filter(|file| is_log(file)) {
         fs::remove_file(log)?;
     }
-    let options = Options::default();
+    let options = db_options();
     for name in Db::list_cf(&options, db).unwrap_or_default() {
         if name.ends_with("-slivers")
             && let Ok(opened) = Db::open_cf_for_read_only(&options, db, [&name], false)

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use node_tables::NodeStatus;
 use rocksdb::IteratorMode;
+use snapshot_store::Db;
 
 use crate::faults::interleave::claims_metadata;
 use crate::faults::worker::Worker;
-use crate::node::families::{METADATA, Tuning};
+use crate::node::families::{METADATA, Tuning, db_options};
 use crate::node::shards::ShardStatus;
 use crate::node::tables::Tables;
 
@@ -39,10 +40,10 @@ pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Starts a node on a copy of the database, because a start changes the files.
 pub(super) fn open_copy(worker: &Worker<'_>) -> Result<Tables> {
-    open_copy_without(worker, |_| false)
+    Tables::open(&copy_without(worker, |_| false)?, Tuning::uncompacted())
 }
 
-fn open_copy_without(worker: &Worker<'_>, is_left_out: fn(&Path) -> bool) -> Result<Tables> {
+fn copy_without(worker: &Worker<'_>, is_left_out: impl Fn(&Path) -> bool) -> Result<PathBuf> {
     let db = worker.case().join("db");
     ensure!(db.join("CURRENT").exists(), "there is no database");
     // Root could open the file anyway.
@@ -59,7 +60,7 @@ fn open_copy_without(worker: &Worker<'_>, is_left_out: fn(&Path) -> bool) -> Res
             fs::copy(&file, copy.join(file.strip_prefix(&db)?))?;
         }
     }
-    Tables::open(&copy, Tuning::uncompacted())
+    Ok(copy)
 }
 
 pub(super) fn check_files(worker: &Worker<'_>) -> Result<Outcome<()>> {
@@ -90,9 +91,27 @@ pub(super) fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
         .map_err(|error| format!("{error:#}"))
 }
 
-/// The slivers in the SST and blob files: RocksDB opens a copy without the WAL.
-pub(super) fn flushed_slivers(worker: &Worker<'_>) -> Result<BTreeSet<u64>> {
-    read_slivers(&open_copy_without(worker, is_log)?)
+/// The slivers that a repair must keep. RocksDB opens a copy without the logs for which `is_damaged`
+/// holds, and so finds the slivers in the SST and blob files, and in the intact logs.
+pub(super) fn intact_slivers(
+    worker: &Worker<'_>,
+    is_damaged: impl Fn(&Path) -> bool,
+) -> Result<BTreeSet<u64>> {
+    // RocksDB cannot flush the tables that a repair replaces if their operands have a gap.
+    let copy = copy_without(worker, is_damaged)?;
+    let options = db_options();
+    let mut names = Db::list_cf(&options, &copy)?;
+    names.retain(|name| name.ends_with("-slivers"));
+    let db = Db::open_cf_for_read_only(&options, &copy, &names, false)?;
+
+    let mut slivers = BTreeSet::new();
+    for name in &names {
+        let family = db.cf_handle(name).context("a column family is missing")?;
+        for row in db.iterator_cf(family, IteratorMode::Start) {
+            slivers.insert(hash_of_sliver(name, &row?));
+        }
+    }
+    Ok(slivers)
 }
 
 /// Describes what would keep a node that has lost writes from fetching their data again.
@@ -123,10 +142,14 @@ fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {
         }
         let family = node.family(&name)?;
         for row in node.database().iterator_cf(&family, IteratorMode::Start) {
-            let mut hasher = DefaultHasher::new();
-            (&name, row?).hash(&mut hasher);
-            slivers.insert(hasher.finish());
+            slivers.insert(hash_of_sliver(&name, &row?));
         }
     }
     Ok(slivers)
+}
+
+fn hash_of_sliver(family: &str, row: &(Box<[u8]>, Box<[u8]>)) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (family, row).hash(&mut hasher);
+    hasher.finish()
 }

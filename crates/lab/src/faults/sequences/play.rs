@@ -22,6 +22,7 @@ use crate::node::families::Tuning;
 use crate::node::tables::Tables;
 
 const REPAIR: &str = "--replace-tables --allow-other-blobs";
+const METADATA_CHANGES: &str = "store-metadata delete-metadata";
 
 /// The initial state and the measurements that all sequences share.
 pub(super) struct Setting {
@@ -60,8 +61,8 @@ impl Setting {
     }
 }
 
-/// Compacts the database `db`, which each sequence copies many times, and gives it a short WAL.
-fn shrink(db: &Path) -> Result<()> {
+/// Compacts the database `db`, which is copied many times, and gives it a short WAL.
+pub(crate) fn shrink(db: &Path) -> Result<()> {
     Tables::open(db, Tuning::default())?.compact()?;
     run_node(db, &[Action::Store])?;
     for file in files_in(db)? {
@@ -245,8 +246,9 @@ impl<'a> Player<'a> {
         if state.slivers.is_err() {
             return Ok(());
         }
-        self.worker
-            .run(ITSELF.as_ref(), &format!("node db store {flush} store"))?;
+        // Both logs change slivers and metadata, so that writes after the damage depend on lost ones.
+        let line = format!("node db store store-metadata {flush} store {METADATA_CHANGES}");
+        self.worker.run(ITSELF.as_ref(), &line)?;
         // A result that `status` has kept from before the damage must not hide it.
         let _ = status(self.worker)?;
         match self.logs_with_records()?.first() {

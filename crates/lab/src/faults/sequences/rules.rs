@@ -9,7 +9,7 @@ use snapshot_file::RestoreRecord;
 
 use super::advice;
 use super::observe::{
-    Outcome, check_files, find_false_claim, flushed_slivers, is_log, start_node, status,
+    Outcome, check_files, find_false_claim, intact_slivers, is_log, start_node, status,
 };
 use super::step::{Restore, Step};
 use crate::faults::supervise::{Exit, Run};
@@ -23,8 +23,9 @@ pub(super) enum Rule {
     /// A node that started before a step starts after it.
     NodeStarts,
     SliversStay,
-    /// If a repair lets a node start on a WAL that RocksDB had refused, the node has its flushed
-    /// slivers, and claims no data that it lacks. This holds however the repair ends.
+    /// If a repair lets a node start on a WAL that RocksDB had refused, the node has the slivers
+    /// that were flushed or are in an intact log, and claims no data that it lacks. This holds
+    /// however the repair ends.
     RevivedNodeIsSound,
     /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL, and
     /// a backup with an empty `LOG`.
@@ -57,7 +58,7 @@ pub(super) struct State {
     pub(super) status: Outcome<()>,
     /// The messages that break [`Rule::AdviceKeepsSlivers`].
     wasteful_advice: Option<String>,
-    /// The flushed slivers, while RocksDB refuses the database only because of its WAL.
+    /// The intact slivers, while RocksDB refuses the database only because of its WAL.
     stranded_slivers: Option<BTreeSet<u64>>,
     /// What breaks [`Rule::RevivedNodeIsSound`].
     unsound_revival: Option<String>,
@@ -112,15 +113,19 @@ impl State {
         next.has_corrupt_wal = may_be_corrupt && next.has_database() && next.check.is_err();
 
         match (&self.stranded_slivers, &next.slivers) {
-            (Some(flushed), Ok(has)) if has.is_superset(flushed) => {
+            (Some(intact), Ok(has)) if has.is_superset(intact) => {
                 next.unsound_revival = find_false_claim(worker)?;
             }
-            (Some(_), Ok(_)) => next.unsound_revival = Some("flushed slivers are gone".to_owned()),
-            (Some(flushed), Err(_)) if next.has_database() => {
-                next.stranded_slivers = Some(flushed.clone());
+            (Some(_), Ok(_)) => next.unsound_revival = Some("intact slivers are gone".to_owned()),
+            (Some(intact), Err(_)) if next.has_database() => {
+                next.stranded_slivers = Some(intact.clone());
             }
             (None, Err(_)) if step.corrupts_wal() && self.slivers.is_ok() => {
-                next.stranded_slivers = Some(flushed_slivers(worker)?);
+                // Only a corrupt older log keeps a node from starting, and the step damages the
+                // oldest log that has records.
+                let oldest = next.logs().first().and_then(|(log, _)| log.file_name());
+                let slivers = intact_slivers(worker, |file| file.file_name() == oldest)?;
+                next.stranded_slivers = Some(slivers);
             }
             _ => {}
         }

@@ -22,8 +22,8 @@ pub(super) enum Step {
     Backup { is_read_only: bool },
     /// The disk corrupts a record of the WAL.
     CorruptWal,
-    /// The node flushes some column families and stops. The disk then damages the log before that
-    /// flush, which the other column families still need.
+    /// The node flushes some column families, writes more, and stops. The disk then damages the log
+    /// before that flush, which the other column families still need.
     CorruptOlderWal {
         /// The node's actions that flush.
         flush: &'static str,
