@@ -81,6 +81,8 @@ impl Artifacts {
                     unfinished: true,
                     ..name
                 };
+                // A file that is being removed has the suffix `.old.unfinished`.
+                let snapshot = snapshot.strip_suffix(".old").unwrap_or(snapshot);
                 let snapshot = ArtifactName::parse(snapshot).map(unfinished);
                 artifacts.names.extend(snapshot);
             } else {
