@@ -99,6 +99,11 @@ impl ArtifactLocks {
         lock(&self.state).pinned
     }
 
+    /// The epoch of another boundary that has pinned its checkpoint since `epoch` did.
+    pub(crate) fn overtaken_by(&self, epoch: Epoch) -> Option<Epoch> {
+        self.pinned().filter(|&pinned| pinned != epoch)
+    }
+
     pub(crate) fn unpin(&self, epoch: Epoch) {
         lock(&self.state).pinned.take_if(|pinned| *pinned == epoch);
     }
