@@ -71,7 +71,7 @@ pub enum SnapshotFileError {
     #[error("the snapshot failed in stage {}: {cause}", stage.name())]
     Failed { stage: Stage, cause: String },
     /// After [`snapshot_file`](crate::SnapshotHook::snapshot_file), the hook continues to write the
-    /// file. After [`write_snapshot`](crate::SnapshotHook::write_snapshot), it has given up.
+    /// file. After [`handle_boundary`](crate::SnapshotHook::handle_boundary), it has given up.
     #[error("the snapshot is not complete after {limit:?}; check the disk, or raise the limit")]
     Timeout { limit: Duration },
     #[error(

@@ -89,9 +89,8 @@ pub(super) fn start_hook(
         RocksDB::DB(db) => &db.underlying,
         RocksDB::OptimisticTransactionDB(db) => &db.underlying,
     }));
-    let mut settings = SnapshotHookConfig::default();
-    settings.mode = Mode::Live;
-    let settings = settings.for_node(config.blob_info_snapshot.enabled, 1000);
+    let is_enabled = config.blob_info_snapshot.enabled;
+    let settings = SnapshotHookConfig::new(Mode::Live).for_node(is_enabled, 1000);
     let register = |metric| registry.register(metric);
     let hook = SnapshotHook::builder_with(settings, &config.storage_path, register, store)
         .namespace("walrus")
@@ -122,7 +121,9 @@ async fn try_hook(node: &StorageNodeInner, epoch: Epoch, cursor: EventStreamCurs
         event_index: cursor.element_index - 1, // The cursor points past the boundary's event.
         catching_up: false,                    // The handler has checked this.
     };
-    let file = hook.write_snapshot(boundary, version).await.ok()?;
+    let Ok(Some(file)) = hook.handle_boundary(boundary, version).await else {
+        return None;
+    };
 
     let elapsed = file.took.unwrap_or_default();
     let duration = &node.metrics.blob_info_snapshot_serialize_duration_seconds;

@@ -141,22 +141,21 @@ fn supervise(mode: &str, way: &str, table: &str) -> Result {
 /// abort had come before the event was complete.
 #[tokio::main]
 async fn run_node(path: &Path, mode: &str, way: &str, boundary: EpochBoundary) -> Result {
-    let mut settings = SnapshotHookConfig::default();
-    settings.mode = [Mode::Live, Mode::Snapshot, Mode::Checkpoint]
+    let mode = [Mode::Live, Mode::Snapshot, Mode::Checkpoint]
         .into_iter()
         .find(|known| known.to_string() == mode)
         .ok_or("no such mode")?;
     let store = RocksDbStore::new(Arc::new(open(path)?));
     let store = StoreWithOptions::new(store, TABLES.map(|table| (table, table_options())));
     let registry = Registry::new();
-    let settings = settings.for_node(true, 1000);
+    let settings = SnapshotHookConfig::new(mode).for_node(true, 1000);
     let hook = SnapshotHook::builder(settings, path, &registry, Arc::new(store)).build()?;
     hook.start();
 
     let version = FormatVersion::V1;
     if way == "task" {
         hook.on_epoch_boundary_versioned(boundary, version).await;
-    } else if hook.write_snapshot(boundary, version).await.is_err() {
+    } else if let Ok(None) | Err(_) = hook.handle_boundary(boundary, version).await {
         println!("{OWN_WRITER}");
     }
     hook.idle().await;

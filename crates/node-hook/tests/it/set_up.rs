@@ -1,0 +1,39 @@
+//! The settings of each mode are one expression, and its success is `Ok`.
+
+use node_hook::{FormatVersion, Mode, SnapshotFileError, SnapshotHookConfig};
+
+use crate::common::store::{Act, Wilful};
+use crate::common::{Node, boundary, left};
+
+const MODES: [Mode; 3] = [Mode::Live, Mode::Checkpoint, Mode::Snapshot];
+
+#[tokio::test]
+async fn handle_boundary_succeeds_in_every_mode() {
+    for mode in MODES {
+        let node = Node::new();
+        let settings = SnapshotHookConfig::new(mode).for_node(true, 1000);
+        let hook = node.hook_on(settings, node.store(), None).hook;
+
+        let file = hook.handle_boundary(boundary(7), FormatVersion::V1).await;
+        assert_eq!(file.expect("success").is_none(), mode == Mode::Checkpoint);
+        hook.idle().await;
+        assert_eq!(node.names(), left(mode, 7));
+    }
+}
+
+#[tokio::test]
+async fn handle_boundary_returns_an_error_for_a_failure_or_skip_in_every_mode() {
+    let node = Node::new();
+    let (store, _hanging) = Wilful::new(node.store());
+    store.on_view(Act::Fail);
+    store.on_checkpoint(Act::Fail);
+    for mode in MODES {
+        let settings = SnapshotHookConfig::new(mode).for_node(true, 1000);
+        let hook = node.hook_on(settings, store.clone(), None).hook;
+
+        let skipped = hook.handle_boundary(boundary(0), FormatVersion::V1).await;
+        assert!(matches!(skipped, Err(SnapshotFileError::Skipped(_))));
+        let failed = hook.handle_boundary(boundary(7), FormatVersion::V1).await;
+        assert!(matches!(failed, Err(SnapshotFileError::Failed { .. })));
+    }
+}
