@@ -13,6 +13,21 @@ fn snapshot_file_path(storage_path: &Path, epoch: Epoch) -> PathBuf {
     storage_path.join(format!("blob_info_snapshots/snapshot_epoch_{epoch}.bin"))
 }
 
+/// The boundary of a v1.56 node that encodes in a task.
+pub(super) async fn serialize_snapshot_at_epoch_boundary(
+    node: Arc<StorageNodeInner>,
+    epoch: Epoch,
+    event_cursor: EventStreamCursor,
+) -> Result<()> {
+    // The new file replaces the one that the previous task reads.
+    node.encoding_task.lock().await.join_next().await;
+
+    let final_path = snapshot_file_path(&node.storage_path, epoch);
+    write_snapshot_file(&node, epoch, event_cursor).await?;
+    spawn_encoding(&node, epoch, final_path).await;
+    Ok(())
+}
+
 pub(super) async fn write_snapshot_file(
     node: &Arc<StorageNodeInner>,
     epoch: Epoch,
@@ -30,12 +45,17 @@ pub(super) async fn write_snapshot_file(
     Ok(std::fs::write(path, encode(node, epoch, event_cursor)?)?)
 }
 
-/// Reads the file and votes. A hash stands in for the node's erasure coding.
 pub(super) async fn publish_snapshot_after_epoch_change(
     node: &Arc<StorageNodeInner>,
     epoch: Epoch,
 ) {
     let path = snapshot_file_path(&node.storage_path, epoch);
+    encode_snapshot(node, epoch, &path).await;
+}
+
+/// Reads the file and votes. A hash stands in for the node's erasure coding.
+async fn encode_snapshot(node: &Arc<StorageNodeInner>, epoch: Epoch, path: &Path) {
+    let path = path.to_path_buf();
     let encoding = tokio::task::spawn_blocking(|| {
         let file = std::fs::read(path).ok()?;
         Some(BuildHasherDefault::<DefaultHasher>::default().hash_one(file))
@@ -138,6 +158,22 @@ async fn try_hook(node: &StorageNodeInner, epoch: Epoch, cursor: EventStreamCurs
         digest = %format!("{:016x}", file.digest), "serialized blob info snapshot in-process"
     );
     Some(())
+}
+// end
+
+// hook
+/// For v1.56: encodes the file while the node handles further events.
+async fn spawn_encoding(node: &Arc<StorageNodeInner>, epoch: Epoch, path: PathBuf) {
+    let inner = node.clone();
+    let encode = async move { encode_snapshot(&inner, epoch, &path).await };
+    node.encoding_task.lock().await.spawn(encode);
+}
+
+/// For v1.58 and later: encodes the file and votes while the node handles further events.
+pub(super) async fn spawn_publication(node: &Arc<StorageNodeInner>, epoch: Epoch) {
+    let inner = node.clone();
+    let publish = async move { publish_snapshot_after_epoch_change(&inner, epoch).await };
+    node.encoding_task.lock().await.spawn(publish);
 }
 // end
 

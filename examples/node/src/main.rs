@@ -1,8 +1,9 @@
 //! A minimal storage node with the hook in front of its own snapshot writer.
 //!
-//! `docs/lifecycle.md` shows the parts between `// hook` and `// end`. The rest stands in for code
-//! that a Walrus node already has, under the same names and paths. The program runs a node for each
-//! way to write the file, and compares their votes.
+//! `docs/lifecycle.md` shows the parts between `// hook` and `// end`, and the lines that use
+//! `encoding_task`. The rest stands in for code that a Walrus node already has, under the same
+//! names and paths. The program runs a node for each way to write the file, and compares their
+//! votes.
 
 // Without the hook, some stand-ins are unused.
 #![cfg_attr(not(all(target_os = "linux", not(msim))), allow(unused))]
@@ -20,13 +21,17 @@ pub mod rocks {
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use tokio::task::JoinHandle;
-
-use self::blob_info_snapshot_writer::{publish_snapshot_after_epoch_change, write_snapshot_file};
+use self::blob_info_snapshot_writer::{
+    publish_snapshot_after_epoch_change, serialize_snapshot_at_epoch_boundary, write_snapshot_file,
+};
 use self::node::{
     BlobInfoSnapshotWriterConfig, Digest, EventID, EventStreamCursor, NodeMetricSet, Registry,
     Result, RocksDB, Storage, StorageNodeConfig, StorageNodeInner, consistency_check, storage,
 };
+
+struct EpochChangeStart {
+    epoch: u32,
+}
 
 struct StorageNode {
     inner: Arc<StorageNodeInner>,
@@ -40,6 +45,7 @@ impl StorageNode {
             #[cfg(all(target_os = "linux", not(msim)))]
             snapshot_hook: blob_info_snapshot_writer::start_hook(config, &storage, registry),
             // end
+            encoding_task: Default::default(),
             storage,
             storage_path: config.storage_path.clone(),
             metrics,
@@ -56,32 +62,32 @@ impl StorageNode {
         }
     }
 
-    /// The same, but event processing waits only for the file. Returns the task that encodes it.
-    async fn encode_in_task(
-        &self,
-        epoch: u32,
-        cursor: EventStreamCursor,
-    ) -> Option<JoinHandle<()>> {
-        if write_snapshot_file(&self.inner, epoch, cursor)
-            .await
-            .is_err()
-        {
+    /// The same in v1.56, but event processing waits only for the file.
+    async fn encode_in_task(&self, epoch: u32, cursor: EventStreamCursor) {
+        let written = serialize_snapshot_at_epoch_boundary(self.inner.clone(), epoch, cursor).await;
+        if written.is_err() {
             self.inner.metrics.blob_info_snapshot_error_total.inc();
-            return None;
         }
+    }
 
-        // hook
-        let node = self.inner.clone();
-        let publication = tokio::spawn(async move {
-            blob_info_snapshot_writer::publish_snapshot_after_epoch_change(&node, epoch).await;
-        });
-        // end
-        Some(publication)
+    /// The same in v1.58 and later.
+    async fn publish_in_task(&self, event: &EpochChangeStart, cursor: EventStreamCursor) {
+        // The new file replaces the one that the previous task reads.
+        self.inner.encoding_task.lock().await.join_next().await;
+
+        let written = write_snapshot_file(&self.inner, event.epoch, cursor).await;
+        if written.is_err() {
+            self.inner.metrics.blob_info_snapshot_error_total.inc();
+            return;
+        }
+        blob_info_snapshot_writer::spawn_publication(&self.inner, event.epoch).await;
     }
 
     /// The same, but event processing waits only for the capture.
     #[cfg(all(target_os = "linux", not(msim)))]
-    async fn wait_in_task(&self, epoch: u32, cursor: EventStreamCursor) -> Result<JoinHandle<()>> {
+    async fn wait_in_task(&self, epoch: u32, cursor: EventStreamCursor) -> Result<()> {
+        self.inner.encoding_task.lock().await.join_next().await;
+
         let hook = self.inner.snapshot_hook.as_ref().ok_or("no hook")?;
         let event_id = cursor.event_id.ok_or("no event")?;
         let boundary = node_hook::EpochBoundary {
@@ -101,15 +107,16 @@ impl StorageNode {
         let file = hook.snapshot_file(boundary.epoch, std::time::Duration::from_secs(600));
         // end
         let node = Arc::clone(&self.inner);
-        let publication = tokio::spawn(async move {
+        self.inner.encoding_task.lock().await.spawn(async move {
             if file.await.is_ok() {
                 publish_snapshot_after_epoch_change(&node, epoch).await;
             }
         });
-        Ok(publication)
+        Ok(())
     }
 
     async fn shut_down(&self) {
+        self.inner.encoding_task.lock().await.shutdown().await;
         // hook
         #[cfg(all(target_os = "linux", not(msim)))]
         if let Some(hook) = &self.inner.snapshot_hook {
@@ -124,8 +131,10 @@ enum Way {
     /// The hook is disabled.
     OwnWriter,
     Handler,
-    /// The handler waits for the file, and a task encodes it.
+    /// The handler waits for the file, and a task encodes it, as in v1.56.
     EncodingInTask,
+    /// The same, as in v1.58 and later.
+    PublicationInTask,
     #[cfg(all(target_os = "linux", not(msim)))]
     Task,
 }
@@ -140,17 +149,11 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
     };
     let registry = Registry::default();
     let node = StorageNode::new(&config, Storage::new(db), &registry)?;
-    let mut publication: Option<JoinHandle<()>> = None;
     for epoch in 1..=4 {
         let index = u64::from(epoch) * 100;
         // In the last epoch, the node writes a row that the hook does not know.
         let variant = if epoch == 4 { 127 } else { 0 };
         node.inner.storage.handle_event(epoch, variant, index - 1)?;
-
-        // This boundary removes the previous file, so the task that reads it must have ended.
-        if let Some(previous) = publication.take() {
-            previous.await?;
-        }
 
         let cursor = EventStreamCursor {
             event_id: Some(EventID {
@@ -159,23 +162,29 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
             }),
             element_index: index + 1,
         };
+        let epoch = u32::from(epoch);
         match way {
-            Way::OwnWriter | Way::Handler => node.wait_in_handler(epoch.into(), cursor).await,
-            Way::EncodingInTask => publication = node.encode_in_task(epoch.into(), cursor).await,
+            Way::OwnWriter | Way::Handler => node.wait_in_handler(epoch, cursor).await,
+            Way::EncodingInTask => node.encode_in_task(epoch, cursor).await,
+            Way::PublicationInTask => {
+                let event = EpochChangeStart { epoch };
+                node.publish_in_task(&event, cursor).await;
+            }
             #[cfg(all(target_os = "linux", not(msim)))]
-            Way::Task => publication = Some(node.wait_in_task(epoch.into(), cursor).await?),
+            Way::Task => node.wait_in_task(epoch, cursor).await?,
         }
     }
 
-    // No boundary is replayed for this task, so aborting it would cost the last vote.
-    if let Some(last) = publication {
-        last.await?;
-    }
+    // No boundary is replayed for the last task, so aborting it would cost the last vote.
+    node.inner.encoding_task.lock().await.join_next().await;
     node.shut_down().await;
 
     // Only the patch's code sets this gauge here, so it shows that the hook wrote files.
     let has_hook_files = node.inner.metrics.blob_info_snapshot_size_bytes.get() > 0;
-    let has_hook_in_handler = matches!(way, Way::Handler | Way::EncodingInTask);
+    let has_hook_in_handler = matches!(
+        way,
+        Way::Handler | Way::EncodingInTask | Way::PublicationInTask
+    );
     if cfg!(all(target_os = "linux", not(msim))) && has_hook_files != has_hook_in_handler {
         return Err(format!("{way:?}: the wrong writer has run").into());
     }
@@ -198,11 +207,13 @@ async fn main() -> Result<()> {
         );
     }
 
-    let path = dir.path().join("encoding-in-task");
-    let votes = run(&path, RocksDB::open_optimistic(&path)?, Way::EncodingInTask).await?;
-    // Its own writer steps in when the hook fails, so it also votes in the last epoch.
-    if votes != expected {
-        return Err("the node that encodes in a task missed a vote, or voted differently".into());
+    for way in [Way::EncodingInTask, Way::PublicationInTask] {
+        let path = dir.path().join(format!("{way:?}"));
+        let votes = run(&path, RocksDB::open_optimistic(&path)?, way).await?;
+        // Its own writer steps in when the hook fails, so it also votes in the last epoch.
+        if votes != expected {
+            return Err(format!("{way:?}: the node missed a vote, or voted differently").into());
+        }
     }
 
     #[cfg(all(target_os = "linux", not(msim)))]

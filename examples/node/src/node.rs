@@ -167,6 +167,7 @@ pub struct StorageNodeInner {
     #[cfg(all(target_os = "linux", not(msim)))]
     pub(crate) snapshot_hook: Option<node_hook::SnapshotHook>,
     // end
+    pub(crate) encoding_task: tokio::sync::Mutex<tokio::task::JoinSet<()>>,
     pub storage: Storage,
     pub storage_path: PathBuf,
     pub metrics: NodeMetricSet,

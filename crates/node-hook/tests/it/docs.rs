@@ -49,6 +49,25 @@ fn the_code_in_the_docs_is_that_of_the_example() {
 }
 
 #[test]
+fn guide_lines_that_encode_in_a_task_are_in_the_example() {
+    let sources = ["main.rs", "node.rs", "blob_info_snapshot_writer.rs"];
+    let example = sources.map(|name| file(&format!("examples/node/src/{name}")));
+    let example = example.concat();
+
+    let guide = file("docs/lifecycle.md");
+    let (_, step) = guide.split_once("### 6. ").expect("the step");
+    let (step, _) = step.split_once("\n## ").expect("the next section");
+    let last_cells = step
+        .lines()
+        .filter_map(|row| row.strip_suffix("` |")?.rsplit('`').next());
+    let lines: Vec<&str> = last_cells.collect();
+    assert_eq!(lines.len(), 7, "{lines:?}");
+    for line in lines {
+        assert!(example.lines().any(|code| code.trim() == line), "{line}");
+    }
+}
+
+#[test]
 fn the_dependencies_in_the_docs_are_those_of_the_example() {
     let example = file("examples/node/Cargo.toml");
     let added = example
