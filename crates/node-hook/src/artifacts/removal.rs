@@ -99,6 +99,11 @@ impl Artifacts {
 
         let mut renamed = path.as_os_str().to_owned();
         renamed.push(BEING_REMOVED);
+        let renamed = PathBuf::from(renamed);
+        // A crash may have left this name. Renaming onto it would free its blocks under the lock,
+        // or do nothing if both names are links to one file.
+        self.remove_all(&renamed)?;
+
         let rename = || match fs::rename(path, &renamed) {
             // A full disk may have no room for the new name.
             Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
@@ -112,7 +117,7 @@ impl Artifacts {
         };
         if_exists(result).map_err(fail)?;
 
-        self.remove_all(Path::new(&renamed))?;
+        self.remove_all(&renamed)?;
         Ok(true)
     }
 
