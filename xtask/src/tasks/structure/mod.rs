@@ -9,6 +9,7 @@ mod dependencies;
 mod fence;
 mod imports;
 mod interface;
+mod node_code;
 mod one_rocksdb;
 mod requirements;
 
@@ -121,6 +122,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     mistakes.extend(one_rocksdb::check(sh)?);
     mistakes.extend(cycles::check(sh)?);
     mistakes.extend(fence::check(sh)?);
+    mistakes.extend(node_code::check(sh)?);
     mistakes.extend(forbidden(sh)?);
     ensure!(mistakes.is_empty(), "\n{}", mistakes.join("\n"));
     Ok(())

@@ -1,0 +1,157 @@
+//! Checks that a node never calls the code that restores or checks databases, although it compiles
+//! that code with `snapshot-store`. A reviewer of the hook can then skip it.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use xshell::Shell;
+
+use super::imports::{Crate, Module, ModulePath};
+
+const HOOK: &str = "crates/node-hook/src/lib.rs";
+const STORE: &str = "crates/snapshot-store/src/lib.rs";
+
+/// The modules of `snapshot-store` that only commands and other programs use. All its other modules
+/// count as the writing path. ARCHITECTURE.md has the same list.
+const NOT_FOR_NODES: [&str; 6] = [
+    "restore",
+    "check",
+    "objects",
+    "load",
+    "checkpoint",
+    "compat",
+];
+
+pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
+    let store = Crate::read(sh, STORE.as_ref())?;
+    let hook = Crate::read(sh, HOOK.as_ref())?;
+    let mut mistakes = Vec::new();
+
+    for (path, module) in &store.modules {
+        // The root only declares modules and re-exports their names.
+        if path.first().is_none_or(|name| is_excluded(name)) {
+            continue;
+        }
+        for name in &module.imports {
+            if leads_to_excluded(&store, path, name) {
+                mistakes.push(mistake(module, name));
+            }
+        }
+    }
+
+    for module in hook.modules.values() {
+        // A node can call what the hook re-exports, so aliases count too.
+        let aliases = module.aliases.values();
+        let names: BTreeSet<_> = module.imports.iter().chain(aliases).collect();
+        for name in names {
+            if let Some(in_store) = path_in_store(module, name)
+                && leads_to_excluded(&store, &[], &in_store)
+            {
+                mistakes.push(mistake(module, name));
+            }
+        }
+    }
+    Ok(mistakes)
+}
+
+fn is_excluded(module: &str) -> bool {
+    NOT_FOR_NODES.contains(&module)
+}
+
+/// Whether `name`, as written in the store's module `from`, is or is in an excluded module.
+fn leads_to_excluded(store: &Crate, from: &[String], name: &[String]) -> bool {
+    match store.definition(from, name) {
+        // A glob of the root brings in all that the root re-exports.
+        Some(defining) => defining.first().is_none_or(|first| is_excluded(first)),
+        // A module itself has no definition.
+        None => match name {
+            [start, .., last] => (start == "crate" || start == "super") && is_excluded(last),
+            _ => false,
+        },
+    }
+}
+
+/// How the store would write `name`, which a `module` of the hook uses, if it is in the store.
+fn path_in_store(module: &Module, name: &[String]) -> Option<ModulePath> {
+    let (first, rest) = name.split_first()?;
+    // After `use snapshot_store::node`, the name `node::f` is in the store too.
+    let mut path = match module.aliases.get(first) {
+        Some(alias) if !rest.is_empty() => [alias, rest].concat(),
+        _ => name.to_vec(),
+    };
+    if path[0] != "snapshot_store" {
+        return None;
+    }
+    "crate".clone_into(&mut path[0]);
+    Some(path)
+}
+
+fn mistake(module: &Module, name: &[String]) -> String {
+    format!(
+        "{} uses {}: the hook and the store's writing path must not import {}; move what they \
+         need into another module",
+        module.file.display(),
+        name.join("::"),
+        NOT_FOR_NODES.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::mistakes;
+    use super::*;
+
+    /// The mistakes if the hook and the store's module `writer` have this code.
+    fn found(hook: &str, writer: &str) -> Vec<String> {
+        let root = "pub mod check; pub mod restore; pub mod writer; pub use restore::Report;";
+        let files = [
+            (HOOK, hook),
+            (STORE, root),
+            ("crates/snapshot-store/src/check.rs", "use crate::Report;"),
+            (
+                "crates/snapshot-store/src/restore.rs",
+                "use crate::writer::write;",
+            ),
+            ("crates/snapshot-store/src/writer.rs", writer),
+        ];
+        mistakes(check, &files)
+    }
+
+    #[test]
+    fn writing_path_must_not_import_restore_or_check() {
+        for writer in [
+            "use crate::restore::Plan;",
+            "use crate::check;",
+            "use super::Report;",
+            "use crate::*;",
+            "fn f() { crate::check::run(); }",
+        ] {
+            let found = found("", writer);
+            assert_eq!(found.len(), 1, "{writer}: {found:?}");
+            assert!(found[0].contains("src/writer.rs uses "), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn hook_must_not_import_restore_or_check() {
+        for hook in [
+            "use snapshot_store::restore::Plan;",
+            "use snapshot_store::check;",
+            "pub use snapshot_store::Report;",
+            "use snapshot_store::*;",
+            "fn f() { snapshot_store::check::run(); }",
+            "use snapshot_store::writer; fn f() { writer::old(); }",
+        ] {
+            let found = found(hook, "pub use crate::restore::old;");
+            assert_eq!(found.len(), 1, "{hook}: {found:?}");
+            assert!(found[0].starts_with(HOOK), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn hook_may_import_the_writing_path_and_use_the_same_words() {
+        let hook = "use snapshot_store::writer::write; use crate::checkpoint; fn f() { check(); }";
+        let writer = "/// [`crate::Report`]\npub fn write(check: bool) { drop(check); }";
+        assert_eq!(found(hook, writer), [""; 0]);
+    }
+}
