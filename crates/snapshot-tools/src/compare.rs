@@ -224,8 +224,35 @@ pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch>
     largest_first(&mut groups);
     groups
         .iter()
-        .map(|it| of_epoch(it.key, &it.members))
+        .map(|it| of_epoch(it.key, &it.members, &count_inputs))
         .collect()
+}
+
+/// Puts groups of inputs in order, the winner first, and returns whether that has a majority.
+type Count<'a> = &'a dyn Fn(&mut [Vec<usize>]) -> bool;
+
+/// Compares the `inputs` among `prints`, which the caller has found to be comparable. `count` puts
+/// groups of inputs in order, the winner first, and returns whether that has a majority.
+#[doc(hidden)]
+#[must_use]
+pub fn compare_counting(
+    prints: &[VersionedFingerprint],
+    epoch: Option<Epoch>,
+    inputs: &[usize],
+    count: impl Fn(&mut [Vec<usize>]) -> bool,
+) -> VersionedEpoch {
+    let members: Vec<Member<'_>> = inputs
+        .iter()
+        .filter_map(|input| Some((*input, prints.get(*input)?)))
+        .collect();
+    of_epoch(epoch, &members, &count)
+}
+
+/// The [`Count`] in which each input has one vote.
+fn count_inputs(groups: &mut [Vec<usize>]) -> bool {
+    groups.sort_by_key(|group| Reverse(group.len()));
+    let all: usize = groups.iter().map(Vec::len).sum();
+    groups.first().is_some_and(|first| first.len() * 2 > all)
 }
 
 /// The index of an input, and its fingerprint.
@@ -240,9 +267,9 @@ fn facts(print: &VersionedFingerprint) -> HeaderFacts {
     HeaderFacts::of(print.versioned.map(|()| print.header), origin)
 }
 
-fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
+fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>], count: Count<'_>) -> VersionedEpoch {
     let versions_differ = by_key(members, |(_, print)| print.version()).len() > 1;
-    let (rows, first) = vote(members);
+    let (rows, first) = vote(members, count);
     let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
     let mut unsaid = Vec::new();
     for (&(input, _), facts) in members.iter().zip(&all) {
@@ -266,7 +293,7 @@ fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>]) -> VersionedEpoch {
         any_headers: headers,
         unsaid,
         versions_differ,
-        marks: split_in_newer_tables(first, oldest_version(members)),
+        marks: split_in_newer_tables(first, oldest_version(members), count),
     }
 }
 
@@ -301,14 +328,18 @@ fn header_outliers(headers: &[(usize, HeaderFacts)]) -> Vec<AnyHeaderOutlier> {
 
 /// The first vote that is not unanimous, among those `members` that are newer than the version in
 /// which all have `agreed`. Each round leaves out the oldest inputs, and so compares more tables.
-fn split_in_newer_tables(mut members: Vec<Member<'_>>, mut agreed: FormatVersion) -> Option<Vote> {
+fn split_in_newer_tables(
+    mut members: Vec<Member<'_>>,
+    mut agreed: FormatVersion,
+    count: Count<'_>,
+) -> Option<Vote> {
     loop {
         members.retain(|(_, print)| print.version() > agreed);
         if members.is_empty() {
             return None;
         }
 
-        let (newer, _) = vote(&members);
+        let (newer, _) = vote(&members, count);
         if newer.groups.len() > 1 {
             return Some(newer);
         }
@@ -323,7 +354,7 @@ fn oldest_version(members: &[Member<'_>]) -> FormatVersion {
 
 /// Groups inputs by their rows in the tables that all of them have. Also returns the members of the
 /// first group.
-fn vote<'a>(members: &[Member<'a>]) -> (Vote, Vec<Member<'a>>) {
+fn vote<'a>(members: &[Member<'a>], count: Count<'_>) -> (Vote, Vec<Member<'a>>) {
     let version = oldest_version(members);
     let mut by_content = by_key(members.iter().copied(), |(_, print)| {
         if print.version() == version {
@@ -332,16 +363,27 @@ fn vote<'a>(members: &[Member<'a>]) -> (Vote, Vec<Member<'a>>) {
             content_of(&print.tables, version)
         }
     });
-    largest_first(&mut by_content);
+
+    let inputs_of = |members: &[Member<'_>]| members.iter().map(|(input, _)| *input).collect();
+    let mut order: Vec<Vec<usize>> = by_content
+        .iter()
+        .map(|group| inputs_of(&group.members))
+        .collect();
+    let has_majority = count(&mut order);
+    by_content.sort_by_cached_key(|group| {
+        let inputs = inputs_of(&group.members);
+        order.iter().position(|other| *other == inputs)
+    });
+
     let first = by_content.first().map_or(&[][..], |group| &group.members);
     let groups = by_content.iter().map(|group| VersionedGroup {
         content: group.key,
-        members: group.members.iter().map(|(input, _)| *input).collect(),
+        members: inputs_of(&group.members),
         tables: tables(first, &group.members, version),
     });
     let vote = Vote {
         groups: groups.collect(),
-        has_majority: first.len() * 2 > members.len(),
+        has_majority,
     };
     (vote, first.to_vec())
 }

@@ -17,13 +17,16 @@ pub(crate) use snapshot_file::labels::Labels;
 pub(crate) use snapshot_file::position::{Boundary, Position};
 
 pub(crate) use self::comparison::causes::{CauseReport, Causes, Others, describe_versions};
+pub(crate) use self::comparison::participant::Participant;
+pub(crate) use self::comparison::polls::{Poll, Polls};
 pub(crate) use self::comparison::row_diff::{DiffEvent, diff_rows, not_comparable};
+pub(crate) use self::comparison::votes::Votes;
 #[cfg(feature = "database")]
 pub(crate) use self::database::files::{FilesCondition, check_files};
 pub(crate) use self::database::header::{CursorArgs, HeaderArgs, WITHOUT_CURSOR};
 pub(crate) use self::database::history;
 pub(crate) use self::database::labels::read_labels;
-pub(crate) use self::database::moment::{Moment, describe_different_events};
+pub(crate) use self::database::moment::Moment;
 #[cfg(feature = "database")]
 pub(crate) use self::database::opened::{Access, Database, open_families};
 pub(crate) use self::database::resolve::{Basis, Purpose, Request, Resolved, resolve};

@@ -1,12 +1,12 @@
 //! Keeps a node from voting twice: with its snapshot, and with the fingerprint of that snapshot.
 //!
 //! A fingerprint records a path, but no node, and most nodes use the same paths. So it is only a
-//! guess that a fingerprint is an input's own. A majority must hold even if the guess is wrong.
+//! guess that a fingerprint is an input's own. The count of the votes allows for a wrong guess.
 
 use std::path::Path;
 
 use snapshot_file::filesystem::is_same_file;
-use snapshot_tools::compare::{VersionedEpoch, compare_versioned};
+use snapshot_tools::compare::compare_versioned;
 
 use super::inputs::{InputReport, Inputs};
 use crate::output::{Escaped, Output};
@@ -16,7 +16,7 @@ pub(super) fn remove_own_fingerprints(inputs: &mut Inputs, out: &mut Output) {
     // Going backwards keeps the remaining indices valid.
     for document in (0..inputs.reports.len()).rev() {
         let snapshot = (0..inputs.reports.len()).find(|&snapshot| {
-            !inputs.reports[snapshot].may_be_two_nodes
+            !inputs.participants[snapshot].may_be_two_nodes
                 && names_snapshot(&inputs.reports[document], &inputs.reports[snapshot])
                 && agree(inputs, [document, snapshot])
         });
@@ -31,7 +31,8 @@ pub(super) fn remove_own_fingerprints(inputs: &mut Inputs, out: &mut Output) {
             Escaped(&inputs.reports[document].path),
             Escaped(&inputs.reports[snapshot].path)
         ));
-        inputs.reports[snapshot].may_be_two_nodes = true;
+        inputs.participants[snapshot].may_be_two_nodes = true;
+        inputs.participants.remove(document);
         inputs.reports.remove(document);
         inputs.fingerprints.remove(document);
     }
@@ -53,21 +54,4 @@ fn names_snapshot(document: &InputReport, snapshot: &InputReport) -> bool {
 fn agree(inputs: &Inputs, pair: [usize; 2]) -> bool {
     let fingerprints = pair.map(|index| inputs.fingerprints[index].clone());
     matches!(&compare_versioned(&fingerprints)[..], [epoch] if epoch.agree())
-}
-
-/// Withdraws each majority that would be lost if the removed documents were from other nodes.
-pub(super) fn withdraw_doubtful_majorities(epoch: &mut VersionedEpoch, inputs: &[InputReport]) {
-    for vote in [&mut epoch.vote].into_iter().chain(&mut epoch.marks) {
-        let Some((largest, others)) = vote.groups.split_first() else {
-            continue;
-        };
-        let most_opponents: usize = others
-            .iter()
-            .flat_map(|group| &group.members)
-            .map(|input| 1 + usize::from(inputs[*input].may_be_two_nodes))
-            .sum();
-        if most_opponents >= largest.members.len() {
-            vote.has_majority = false;
-        }
-    }
 }

@@ -10,9 +10,7 @@ use snapshot_tools::fingerprint::{AnyFocus, InputKind, MAX_DOCUMENT, VersionedFi
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::cmd::fingerprint::fingerprint_of;
 use crate::error::{Cause, CliError, FailureKind, Result};
-use crate::input::{
-    Input, InputPath, Moment, Purpose, ReadArgs, describe_different_events, require_whole,
-};
+use crate::input::{Input, InputPath, Participant, Purpose, ReadArgs, require_whole};
 use crate::output::{Output, UnreadableInput};
 
 #[derive(Default)]
@@ -21,9 +19,9 @@ pub(super) struct Inputs {
     pub(super) reports: Vec<InputReport>,
     /// The fingerprint of each usable input, at the same index.
     pub(super) fingerprints: Vec<VersionedFingerprint>,
+    /// The moment and the node of each usable input, at the same index.
+    pub(super) participants: Vec<Participant>,
     pub(super) unusable: Vec<UnreadableInput>,
-    /// Whether an input is a database at another event than some other input.
-    pub(super) are_apart: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -40,9 +38,6 @@ pub(super) struct InputReport {
     /// machine.
     #[serde(skip)]
     pub(super) is_document: bool,
-    /// Whether a document was left out because it may be this input's own fingerprint.
-    #[serde(skip)]
-    pub(super) may_be_two_nodes: bool,
 }
 
 fn is_version_1(version: &FormatVersion) -> bool {
@@ -67,23 +62,15 @@ impl Inputs {
         // The documents decide which keys the other inputs must cover.
         let focus = common_focus(&opened);
 
-        let mut moments = Vec::new();
-        for (source, opened) in sources.iter().zip(&opened) {
-            if let Ok(input) = opened {
-                moments.push((source.name(), input.moment()));
-            }
-        }
-        let different_events = describe_different_events(&moments);
-        let mut inputs = Self {
-            are_apart: different_events.is_some(),
-            ..Self::default()
-        };
-        out.warn_all(different_events);
-
+        let mut inputs = Self::default();
         for (source, opened) in sources.iter().zip(opened) {
             let is_document = matches!(opened, Ok(OpenedInput::Document(_)));
-            match opened.and_then(|input| input.into_fingerprint(focus, accepts_chunk, out)) {
-                Ok(fingerprint) => inputs.add(source, fingerprint, is_document),
+            match opened.and_then(|input| input.into_fingerprint(source, focus, accepts_chunk, out))
+            {
+                Ok((fingerprint, participant)) => {
+                    inputs.add(source, fingerprint, is_document);
+                    inputs.participants.push(participant);
+                }
                 Err(error) => inputs.unusable.push(UnreadableInput {
                     path: source.name(),
                     error: out.failed(&error),
@@ -102,7 +89,6 @@ impl Inputs {
             content: fingerprint.content,
             version: fingerprint.version(),
             is_document,
-            may_be_two_nodes: false,
         });
         self.fingerprints.push(fingerprint);
     }
@@ -143,27 +129,25 @@ impl OpenedInput {
         }
     }
 
-    fn moment(&self) -> Moment {
-        match self {
-            Self::Document(fingerprint) => Moment::of_snapshot((&fingerprint.header).into()),
-            Self::Snapshot(input) => input.moment(),
-        }
-    }
-
     fn into_fingerprint(
         self,
+        source: &InputPath,
         focus: AnyFocus,
         accepts_chunk: bool,
         out: &Output,
-    ) -> Result<VersionedFingerprint> {
+    ) -> Result<(VersionedFingerprint, Participant)> {
         match self {
-            Self::Document(fingerprint) => Ok(*fingerprint),
+            Self::Document(fingerprint) => {
+                let participant = Participant::of_document(source, &fingerprint);
+                Ok((*fingerprint, participant))
+            }
             Self::Snapshot(mut input) => {
                 let (fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
                 if !accepts_chunk {
                     require_whole(&summary.header, &input.source.name())?;
                 }
-                Ok(fingerprint)
+                let participant = Participant::new(source, summary.header, input.moment());
+                Ok((fingerprint, participant))
             }
         }
     }

@@ -4,7 +4,8 @@
 //! A *fingerprint* is a small JSON document with a digest for each range of keys.
 //!
 //! 1. `inputs` reads the given fingerprints, and takes a fingerprint of each other input.
-//! 2. `snapshot_tools::compare` finds the differences. `duplicates` lets no node vote twice.
+//! 2. `duplicates` leaves out a snapshot's own fingerprint, and [`Polls`] decides which inputs vote
+//!    together. `snapshot_tools::compare` finds their differences.
 //! 3. `next` suggests the commands that narrow the differences down.
 //! 4. `report` prints the differences and the commands.
 
@@ -13,23 +14,26 @@ mod inputs;
 mod next;
 mod report;
 
-use clap::{Args, ValueHint};
-use snapshot_tools::compare::{Unsaid, VersionedEpoch, compare_versioned};
+use std::cmp::Reverse;
 
-use self::duplicates::{remove_own_fingerprints, withdraw_doubtful_majorities};
+use clap::{Args, ValueHint};
+use snapshot_tools::compare::{Unsaid, VersionedEpoch, compare_counting};
+
+use self::duplicates::remove_own_fingerprints;
 use self::inputs::Inputs;
 use self::next::NextCommands;
-use self::report::CompareReport;
+use self::report::{CompareReport, count};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{Exit, Result, with_exit_codes};
-use crate::input::{InputPath, ReadArgs, distinct_nodes, note_not_compared};
+use crate::input::{InputPath, Poll, Polls, ReadArgs, distinct_nodes, note_not_compared};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, \
      and ",
     "so are the header fields that both sides have. A file that is named twice, through a link, or \
-     with its own fingerprint counts as one node. ",
+     with its own fingerprint counts as one node, and so does a checkpoint with the snapshot \
+     beside it. Only inputs of the same epoch, event and chunk are compared. ",
     "If fingerprints cover only a range of keys, other inputs are ",
     "compared in that range. Run the suggested commands and repeat until one key remains; if you \
      have both ",
@@ -65,9 +69,24 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     let mut inputs = Inputs::read(&sources, &args.read, args.chunk, out);
     remove_own_fingerprints(&mut inputs, out);
 
-    let mut epochs = compare_versioned(&inputs.fingerprints);
-    for epoch in &mut epochs {
-        withdraw_doubtful_majorities(epoch, &inputs.reports);
+    let prints = &inputs.fingerprints;
+    let mut polls = Polls::new(inputs.participants, |a, b| {
+        let pair = compare_counting(prints, None, &[a, b], |_| false);
+        pair.vote.groups.len() == 1
+    });
+    polls.all.sort_by_key(|poll| Reverse(poll.members.len()));
+    out.warn_all(polls.separations.iter().map(|apart| &apart.reason));
+
+    let compare = |poll: &Poll| {
+        compare_counting(prints, poll.epoch, &poll.members, |groups| {
+            polls.count(groups).has_majority
+        })
+    };
+    let epochs: Vec<VersionedEpoch> = polls.all.iter().map(compare).collect();
+    for epoch in &epochs {
+        for vote in [&epoch.vote].into_iter().chain(&epoch.marks) {
+            count(&polls, vote).print_remarks(out);
+        }
     }
     for Unsaid { input, fields } in epochs.iter().flat_map(|epoch| &epoch.unsaid) {
         note_not_compared(&inputs.reports[*input].path, fields, out);
@@ -77,7 +96,7 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     out.result(&CompareReport {
         agree: out.exit == Exit::Ok,
         commands: NextCommands::new(&epochs, &inputs.reports, &args.read),
-        are_apart: inputs.are_apart,
+        polls,
         inputs: inputs.reports,
         unusable: inputs.unusable,
         epochs,

@@ -1,6 +1,6 @@
 //! The result of `compare`, as JSON and as text.
 //!
-//! Each epoch has a *vote*: its inputs, grouped by their rows, with the largest group first. The
+//! Each poll has a *vote*: its inputs, grouped by their rows, with the most votes first. The
 //! text lists the groups, then how each other group (side B) differs from the first (side A), and
 //! ends with the commands to run next. *Marks* are the rows of `invalid_blobs`, which only format
 //! version 2 has.
@@ -19,7 +19,7 @@ use snapshot_tools::table::AnyTable;
 
 use super::inputs::InputReport;
 use super::next::NextCommands;
-use crate::input::describe_versions;
+use crate::input::{Polls, Votes, describe_versions};
 use crate::output::{
     Commands, Emphasized, Escaped, Gap, Tone, UnreadableInput, counted, is_screen, joined,
     write_prose,
@@ -31,11 +31,11 @@ const MAX_RANGES: usize = 8;
 #[derive(Debug, Serialize)]
 pub(super) struct CompareReport {
     pub(super) agree: bool,
-    /// Whether an input is a database at another event than some other input.
     #[serde(skip)]
-    pub(super) are_apart: bool,
+    pub(super) polls: Polls,
     pub(super) inputs: Vec<InputReport>,
     pub(super) unusable: Vec<UnreadableInput>,
+    /// The result of each of the `polls`, in the same order.
     pub(super) epochs: Vec<VersionedEpoch>,
     #[serde(flatten)]
     pub(super) commands: NextCommands,
@@ -43,18 +43,23 @@ pub(super) struct CompareReport {
 
 impl Display for CompareReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if self.are_apart && !self.agree {
+        if !self.polls.separations.is_empty() {
             let caveat = "the inputs are at different events, so a difference does not show that a \
-                          node is wrong";
+                          node is wrong; only inputs at the same event are compared";
             writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
         }
-        if self.epochs.len() > 1 {
+        if self.polls.has_several_epochs() {
             let caveat = "the inputs are from different epochs, so their rows are expected to \
                           differ; only inputs of the same epoch are compared";
             writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
         }
-        for compared in &self.epochs {
-            self.write_epoch(compared, f)?;
+        if self.polls.has_several_chunks() {
+            let caveat = "the inputs are different chunks, so their rows are expected to differ; \
+                          a chunk is compared only with the same chunk of other nodes";
+            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
+        }
+        for (poll, compared) in self.polls.all.iter().zip(&self.epochs) {
+            self.write_poll(&self.polls.heading(poll), compared, f)?;
         }
 
         write_commands("next:", &self.commands.diffs, f)?;
@@ -71,27 +76,33 @@ impl Display for CompareReport {
     }
 }
 
+/// The votes behind the groups of `vote`.
+pub(super) fn count(polls: &Polls, vote: &Vote) -> Votes {
+    let groups = vote.groups.iter().map(|group| group.members.clone());
+    polls.count(&mut groups.collect::<Vec<_>>())
+}
+
 impl CompareReport {
     fn name(&self, index: usize) -> Escaped<&str> {
         Escaped(&self.inputs[index].path)
     }
 
-    fn write_epoch(&self, compared: &VersionedEpoch, f: &mut Formatter<'_>) -> fmt::Result {
-        let epoch = match compared.epoch {
-            Some(epoch) => format!("epoch {epoch}"),
-            None => "epoch unknown".to_owned(),
-        };
-
+    fn write_poll(
+        &self,
+        heading: &str,
+        compared: &VersionedEpoch,
+        f: &mut Formatter<'_>,
+    ) -> fmt::Result {
         // If the versions differ, the common tables and the newer tables have separate votes.
         if compared.versions_differ {
             write_prose!(
                 f,
-                "{Gap}{epoch}: {}",
+                "{Gap}{heading}: {}",
                 self.describe_versions(&compared.vote)
             )?;
             self.write_vote("", &compared.vote, "tables", f)?;
         } else {
-            self.write_vote(&format!("{epoch}: "), &compared.vote, "rows", f)?;
+            self.write_vote(&format!("{heading}: "), &compared.vote, "rows", f)?;
         }
         if let Some(newer) = &compared.marks {
             self.write_vote("newer inputs of the largest group: ", newer, "rows", f)?;
@@ -127,21 +138,25 @@ impl CompareReport {
         };
         let members: usize = vote.groups.iter().map(|group| group.members.len()).sum();
         let is_unanimous = others.is_empty();
+        let votes = count(&self.polls, vote);
 
         let verdict = if is_unanimous && members == 1 {
             "one input, nothing to compare it with".to_owned()
         } else if is_unanimous {
             format!("all {members} inputs have the same {what}")
         } else if vote.has_majority {
-            let agree = first.members.len();
-            format!("{agree} of {members} inputs have the same {what}, the others differ")
+            let Votes {
+                supporters, nodes, ..
+            } = votes;
+            let voters = if nodes == members { "inputs" } else { "nodes" };
+            format!("{supporters} of {nodes} {voters} have the same {what}, the others differ")
         } else {
             format!("{members} inputs differ, with no majority")
         };
         // Equal rows are not a success if a header differs, or another input cannot be compared.
         let tone = if self.agree && members > 1 {
             Tone::Good
-        } else if is_unanimous || self.are_apart {
+        } else if is_unanimous {
             Tone::Caution
         } else {
             Tone::Bad
@@ -152,7 +167,9 @@ impl CompareReport {
             Emphasized(tone, format!("{label}{verdict}"))
         )?;
 
-        let first_role = if is_unanimous || vote.has_majority {
+        let first_role = if members == 1 {
+            "alone"
+        } else if is_unanimous || vote.has_majority {
             "agree"
         } else {
             "first"
@@ -173,7 +190,7 @@ impl CompareReport {
             for table in &group.tables {
                 write_table(table, &names, f)?;
                 // Only a majority shows whose marks are wrong.
-                if table.table == AnyTable::Marks && vote.has_majority && !self.are_apart {
+                if table.table == AnyTable::Marks && vote.has_majority {
                     write_causes_of_marks(table, &names, f)?;
                 }
             }

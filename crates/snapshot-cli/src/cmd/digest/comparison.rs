@@ -1,17 +1,17 @@
 //! Compares the inputs of `digest` with each other.
 //!
-//! Each comparison first groups the inputs whose digests should be equal, such as the snapshots of
-//! one epoch. It returns one error for each group in which they are not.
+//! [`Polls`] decides which snapshots are compared, and counts their votes. Each comparison returns
+//! one error for each poll in which the digests are not equal.
 
 use std::collections::BTreeSet;
 
-use snapshot_format::Epoch;
+use snapshot_format::{Epoch, FormatVersion};
 use snapshot_tools::groups::{by_epoch, by_key, largest_first};
 use snapshot_tools::header::HeaderField;
 
 use super::report::InputReport;
 use crate::error::CliError;
-use crate::input::describe_different_events;
+use crate::input::{Poll, Polls};
 use crate::output::{Escaped, Output, joined};
 
 /// Compares the lists of invalid blobs among `inputs`, within each epoch.
@@ -24,112 +24,156 @@ pub(super) fn compare_lists(inputs: &[&InputReport]) -> Vec<CliError> {
     let mut differences = Vec::new();
     for epoch in by_epoch(lists, |list| list.epoch) {
         let headline = format!("the lists of invalid blobs{} differ", of_epoch(epoch.key));
-        differences.extend(compare_digests(&epoch.members, &headline));
+        let digest = |list: &InputReport| list.digest.clone();
+        differences.extend(disagreement(&epoch.members, digest, &headline));
     }
     differences
 }
 
-/// Compares the snapshots among `inputs` by their content digests.
-///
-/// Content digests can be equal only within one epoch, chunk and format version. Different epochs
-/// and versions are errors too; different chunks only get a warning.
-pub(super) fn compare_rows(inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
-    let snapshots = snapshots(inputs);
-    let mut differences = Vec::new();
-    differences.extend(compare_epochs(&snapshots));
+/// The inputs that are snapshots or databases, and could be read. The polls refer to them by their
+/// index.
+pub(super) struct Snapshots<'a> {
+    pub(super) inputs: Vec<&'a InputReport>,
+    pub(super) polls: Polls,
+}
 
-    for epoch in by_epoch(snapshots, |input| input.epoch) {
-        let chunks = by_key(epoch.members, |input| {
-            input.snapshot.map(|snapshot| snapshot.header.chunk())
-        });
-        if chunks.len() > 1 {
+impl<'a> Snapshots<'a> {
+    pub(super) fn among(all: &[&'a InputReport]) -> Self {
+        let (inputs, participants): (Vec<&InputReport>, _) = all
+            .iter()
+            .filter_map(|input| Some((*input, input.participant.clone()?)))
+            .unzip();
+        let polls = Polls::new(participants, |a, b| inputs[a].has_rows_of(inputs[b]));
+        Self { inputs, polls }
+    }
+
+    pub(super) fn reports(&self, inputs: &[usize]) -> Vec<&'a InputReport> {
+        inputs.iter().map(|input| self.inputs[*input]).collect()
+    }
+
+    /// Compares the snapshots by their content digests.
+    ///
+    /// Different epochs, events and versions are errors too; different chunks only get a warning.
+    pub(super) fn compare_rows(&self, out: &mut Output) -> Vec<CliError> {
+        let mut differences = Vec::new();
+        differences.extend(compare_epochs(&self.inputs));
+        for apart in &self.polls.separations {
+            differences.push(CliError::unexpected(apart.reason.clone()));
+        }
+        if self.polls.has_several_chunks() {
             out.warn(
                 "a chunk is compared only with the same chunk of other nodes; to compare complete \
                  snapshots, run `blob-snapshot join` first",
             );
         }
 
-        for chunk in chunks {
-            differences.extend(compare_versions(&chunk.members, epoch.key));
-            for version in by_key(chunk.members, |input| input.version()) {
-                differences.extend(compare_at_same_event(&version.members, |snapshots| {
-                    compare_contents(snapshots, epoch.key)
-                }));
-                for same_rows in by_key(version.members, |input| input.digest.clone()) {
-                    out.warn_all(describe_different_cursors(&same_rows.members, epoch.key));
-                }
-            }
+        for poll in &self.polls.all {
+            differences.extend(self.compare_contents(poll, out));
+            out.warn_all(self.describe_different_headers(poll));
         }
+        differences
     }
-    differences
+
+    /// Checks that the members of `poll` have the same format version and the same rows.
+    pub(super) fn compare_contents(&self, poll: &Poll, out: &mut Output) -> Vec<CliError> {
+        let mut differences = Vec::new();
+        differences.extend(compare_versions(&self.reports(&poll.members), poll.epoch));
+
+        // All vote on the tables that all have. Then the winners vote on their newer tables.
+        let mut voters = poll.members.clone();
+        while let Some(version) = oldest_version(&self.reports(&voters)) {
+            let counts = differing_counts(&self.reports(&voters))
+                .unwrap_or_else(|| "the same number in each table".to_owned());
+            let headline = format!(
+                "the rows{} differ ({counts}); `blob-snapshot diff` shows which",
+                of_epoch(poll.epoch)
+            );
+            let content = |input: usize| self.inputs[input].content_in(version);
+            let (winners, difference) = self.vote(&voters, content, &headline, out);
+            differences.extend(difference);
+
+            voters = winners;
+            voters.retain(|input| self.inputs[*input].version() > Some(version));
+        }
+        differences
+    }
+
+    /// Lets the `voters` vote on their `digest`. Returns the first group, and an error unless that
+    /// group has all voters: the `headline`, and a line for each digest, the most votes first.
+    pub(super) fn vote(
+        &self,
+        voters: &[usize],
+        digest: impl Fn(usize) -> String,
+        headline: &str,
+        out: &mut Output,
+    ) -> (Vec<usize>, Option<CliError>) {
+        let by_digest = by_key(voters.iter().copied(), |input| digest(*input));
+        let mut groups: Vec<Vec<usize>> =
+            by_digest.into_iter().map(|group| group.members).collect();
+        if groups.len() < 2 {
+            return (voters.to_vec(), None);
+        }
+        self.polls.count(&mut groups).print_remarks(out);
+
+        let mut message = headline.to_owned();
+        for group in &groups {
+            let nodes = self.polls.nodes(group);
+            let names = nodes.iter().map(|node| match node.len() {
+                1 => self.polls.names(node),
+                _ => format!("{} (one node)", self.polls.names(node)),
+            });
+            message += &format!("\n  {}: {}", digest(group[0]), joined(names, ", "));
+        }
+        (groups.swap_remove(0), Some(CliError::unexpected(message)))
+    }
+
+    /// Describes each set of members of `poll` that have the same rows, but different headers.
+    pub(super) fn describe_different_headers(&self, poll: &Poll) -> Vec<String> {
+        let by_rows = by_key(self.reports(&poll.members), |input| input.content());
+        by_rows
+            .iter()
+            .filter_map(|same_rows| describe_different_field(&same_rows.members, poll.epoch))
+            .collect()
+    }
 }
 
-/// Says that snapshots with the `same_rows` have different event cursors; `None` if the known
-/// cursors are equal.
-pub(super) fn describe_different_cursors(
-    same_rows: &[&InputReport],
-    epoch: Option<Epoch>,
-) -> Option<String> {
-    for field in [HeaderField::EventId, HeaderField::NextEventIndex] {
-        let known = same_rows
-            .iter()
-            .filter_map(|input| Some((input.header_field(field)?, Escaped(&input.path))));
-        let groups = by_key(known, |(value, _)| value.clone());
+/// Describes the first header field in which snapshots with the `same_rows` differ. A field is
+/// compared only among the headers that have it.
+fn describe_different_field(same_rows: &[&InputReport], epoch: Option<Epoch>) -> Option<String> {
+    let mut known = Vec::new();
+    for input in same_rows {
+        for (field, value) in input.header_fields() {
+            known.push((field, value, Escaped(&input.path)));
+        }
+    }
+    // The known epochs of a poll are equal, and a database without one has a placeholder.
+    known.retain(|(field, ..)| *field != HeaderField::Epoch.as_str());
+
+    for field in by_key(known, |(field, ..)| *field) {
+        let groups = by_key(field.members, |(_, value, _)| value.clone());
         if groups.len() < 2 {
             continue;
         }
 
+        let cursor = [HeaderField::EventId, HeaderField::NextEventIndex];
+        let subject = if cursor.iter().any(|part| part.as_str() == field.key) {
+            "event cursors"
+        } else {
+            "headers"
+        };
         let values = groups.iter().map(|group| {
-            let names = joined(group.members.iter().map(|(_, name)| name), " and ");
+            let names = joined(group.members.iter().map(|(.., name)| name), " and ");
             format!("{} in {names}", group.key)
         });
         return Some(format!(
-            "the rows{} are equal, but the event cursors differ, so these nodes write different \
-             files: {field} is {}",
+            "the rows{} are equal, but the {subject} differ, so these nodes write different \
+             files: {} is {}",
             of_epoch(epoch),
+            field.key,
             joined(values, ", ")
         ));
     }
     None
-}
-
-/// Calls `compare` for each group of `inputs` that are at the same event. Several groups are an
-/// error too, which comes first, unless all digests are equal.
-pub(super) fn compare_at_same_event(
-    inputs: &[&InputReport],
-    compare: impl Fn(&[&InputReport]) -> Option<CliError>,
-) -> Vec<CliError> {
-    if by_key(inputs, |input| &input.digest).len() < 2 {
-        return Vec::new();
-    }
-
-    let mut differences = Vec::new();
-    differences.extend(describe_events(inputs).map(CliError::unexpected));
-    for group in group_by_event(inputs) {
-        differences.extend(compare(&group));
-    }
-    differences
-}
-
-/// Says at which events the `inputs` are; `None` unless they are at different events.
-pub(super) fn describe_events(inputs: &[&InputReport]) -> Option<String> {
-    let moments: Vec<_> = inputs
-        .iter()
-        .map(|input| (input.path.clone(), input.moment))
-        .collect();
-    describe_different_events(&moments)
-}
-
-pub(super) fn group_by_event<'a>(inputs: &[&'a InputReport]) -> Vec<Vec<&'a InputReport>> {
-    let mut groups: Vec<Vec<&InputReport>> = Vec::new();
-    for &input in inputs {
-        let is_apart = |other: &&InputReport| input.moment.is_apart_from(other.moment);
-        match groups.iter_mut().find(|group| !group.iter().any(is_apart)) {
-            Some(group) => group.push(input),
-            None => groups.push(vec![input]),
-        }
-    }
-    groups
 }
 
 /// Checks that all snapshots whose epoch is known have the same epoch.
@@ -145,21 +189,10 @@ fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
 
 /// Checks that snapshots of one epoch have the same format version. If not, the error says whether
 /// the tables that both versions have are equal.
-pub(super) fn compare_versions(
-    snapshots: &[&InputReport],
-    epoch: Option<Epoch>,
-) -> Option<CliError> {
-    // Each version but the newest is shared by the snapshots that have it or a newer one.
-    let mut shared: BTreeSet<_> = snapshots
-        .iter()
-        .filter_map(|input| input.version())
-        .collect();
-    shared.pop_last();
-    let are_tables_equal = shared.iter().all(|version| {
-        let sharing = snapshots
-            .iter()
-            .filter(|input| input.version() >= Some(*version));
-        by_key(sharing, |input| input.contents.get(version)).len() == 1
+fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
+    let are_tables_equal = snapshots.iter().all(|a| {
+        let mut of_other_versions = snapshots.iter().filter(|b| a.version() != b.version());
+        of_other_versions.all(|b| a.has_rows_of(b))
     });
     let tables = if are_tables_equal {
         "the tables that both versions have are equal; upgrade the older node, or check the \
@@ -170,27 +203,22 @@ pub(super) fn compare_versions(
     };
 
     let epoch = of_epoch(epoch);
-    disagreement(
-        snapshots,
-        |input| format!("version {}", input.version().unwrap_or_default()),
-        &format!("the format versions{epoch} differ, and {tables}"),
-    )
+    let headline = format!("the format versions{epoch} differ, and {tables}");
+    different_versions(snapshots, &headline)
 }
 
-/// Checks that snapshots of one epoch, chunk and format version have the same rows.
-pub(super) fn compare_contents(
-    snapshots: &[&InputReport],
-    epoch: Option<Epoch>,
-) -> Option<CliError> {
-    let epoch = of_epoch(epoch);
-    let counts =
-        differing_counts(snapshots).unwrap_or_else(|| "the same number in each table".to_owned());
-    let headline = format!("the rows{epoch} differ ({counts}); `blob-snapshot diff` shows which");
-    compare_digests(snapshots, &headline)
+/// The error of `snapshots` that have different format versions, if they do.
+pub(super) fn different_versions(snapshots: &[&InputReport], headline: &str) -> Option<CliError> {
+    let version = |input: &InputReport| format!("version {}", input.version().unwrap_or_default());
+    disagreement(snapshots, version, headline)
 }
 
-/// The tables whose numbers of rows differ, as in "storage_pool_info: 7 or 8"; `None` if there is
-/// no such table.
+fn oldest_version(inputs: &[&InputReport]) -> Option<FormatVersion> {
+    inputs.iter().filter_map(|input| input.version()).min()
+}
+
+/// The common tables whose numbers of rows differ, as in "storage_pool_info: 7 or 8"; `None` if
+/// there is no such table.
 pub(super) fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
     let counts = inputs
         .iter()
@@ -199,8 +227,9 @@ pub(super) fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
 
     let mut differing = Vec::new();
     for table in by_key(counts, |(name, _)| *name) {
+        let is_common = table.members.len() == inputs.len();
         let distinct: BTreeSet<u64> = table.members.iter().map(|(_, rows)| *rows).collect();
-        if distinct.len() > 1 {
+        if is_common && distinct.len() > 1 {
             differing.push(format!("{}: {}", table.key, joined(distinct, " or ")));
         }
     }
@@ -209,10 +238,6 @@ pub(super) fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
         return None;
     }
     Some(differing.join("; "))
-}
-
-pub(super) fn compare_digests(inputs: &[&InputReport], headline: &str) -> Option<CliError> {
-    disagreement(inputs, |input| input.digest.clone(), headline)
 }
 
 /// Checks that all inputs have the same `value`. If not, the error is the `headline`, and a line
@@ -234,15 +259,6 @@ fn disagreement(
         message.push_str(&format!("\n  {}: {names}", group.key));
     }
     Some(CliError::unexpected(message))
-}
-
-/// The inputs that are snapshots or databases, and could be read.
-pub(super) fn snapshots<'a>(inputs: &[&'a InputReport]) -> Vec<&'a InputReport> {
-    inputs
-        .iter()
-        .copied()
-        .filter(|input| input.snapshot.is_some())
-        .collect()
 }
 
 /// The words " of epoch 11", or nothing if the epoch is unknown.

@@ -1,77 +1,125 @@
 //! The comparison of `digest --files`: by bytes where they can be equal, and otherwise by rows.
 
 use snapshot_format::{Epoch, EventCursor, Framing};
-use snapshot_tools::groups::{KeyGroup, by_epoch, by_key};
+use snapshot_tools::groups::{KeyGroup, by_key};
 
-use super::comparison::{
-    compare_at_same_event, compare_contents, compare_digests, compare_versions,
-    describe_different_cursors, describe_events, differing_counts, group_by_event, of_epoch,
-    snapshots,
-};
+use super::comparison::{Snapshots, different_versions, differing_counts, of_epoch};
 use super::report::InputReport;
 use crate::error::CliError;
-use crate::output::{Escaped, Output, joined};
+use crate::input::Poll;
+use crate::output::{Output, joined};
 
-/// Inputs that have the same bytes if their nodes agree.
-type Comparable<'a> = KeyGroup<(Framing, Epoch), &'a InputReport>;
+/// The index of an input, and the input as a file. A checkpoint can be two files.
+type AsFile<'a> = (usize, &'a InputReport);
 
-/// Compares the snapshots among `inputs`, within each epoch and chunk.
-pub(super) fn compare_files(inputs: &[&InputReport], out: &mut Output) -> Vec<CliError> {
-    let snapshots = snapshots(inputs);
-    let comparable = group_by_comparable_bytes(&snapshots);
+/// Files that have the same bytes if their nodes agree.
+type Comparable<'a> = KeyGroup<(Framing, Epoch), AsFile<'a>>;
+
+/// Compares the `snapshots` within each poll.
+pub(super) fn compare_files(snapshots: &Snapshots<'_>, out: &mut Output) -> Vec<CliError> {
     let mut differences = Vec::new();
-    for group in &comparable {
-        let (framing, epoch) = group.key;
-        differences.extend(compare_at_same_event(&group.members, |files| {
-            let how = how_files_differ(files);
-            let headline = format!("{framing} snapshots of epoch {epoch} differ {how}");
-            compare_digests(files, &headline)
-        }));
-    }
-    if comparable.len() < 2 {
-        return differences;
-    }
-
-    let mut parts = Vec::new();
-    for epoch in by_epoch(snapshots, |input| input.epoch_of_rows()) {
-        let chunks = by_key(epoch.members, |input| {
-            input.snapshot.map(|snapshot| snapshot.header.chunk())
-        });
-        for chunk in chunks {
-            if !do_bytes_decide(&chunk.members) {
-                differences.extend(compare_rows_instead(&chunk.members, epoch.key, out));
-            }
-            parts.push(chunk.members);
+    for apart in &snapshots.polls.separations {
+        if apart.is_contradiction || separates_equals(snapshots, &apart.parts) {
+            differences.push(CliError::unexpected(apart.reason.clone()));
+        } else {
+            out.warn(&apart.reason);
         }
     }
-    if parts.len() > 1 {
-        out.warn(describe_uncompared(&parts));
+
+    for poll in &snapshots.polls.all {
+        differences.extend(compare_poll(snapshots, poll, out));
+    }
+    if snapshots.polls.has_several_epochs() || snapshots.polls.has_several_chunks() {
+        out.warn(describe_uncompared(snapshots));
     }
     differences
 }
 
-fn group_by_comparable_bytes<'a>(snapshots: &[&'a InputReport]) -> Vec<Comparable<'a>> {
-    let as_counted = snapshots
+/// Whether two inputs of one kind have different rows, and are in different `parts`. A correct
+/// node's database moves on from its snapshot, so a difference between those two is no error.
+fn separates_equals(snapshots: &Snapshots<'_>, parts: &[Vec<usize>]) -> bool {
+    let differ = |a: &InputReport, b: &InputReport| {
+        a.epoch.is_some() == b.epoch.is_some() && !a.has_rows_of(b)
+    };
+    parts.iter().enumerate().any(|(index, part)| {
+        let later = snapshots.reports(&parts[index + 1..].concat());
+        let mut inputs = snapshots.reports(part).into_iter();
+        inputs.any(|a| later.iter().any(|b| differ(a, b)))
+    })
+}
+
+fn compare_poll(snapshots: &Snapshots<'_>, poll: &Poll, out: &mut Output) -> Vec<CliError> {
+    let comparable = group_by_comparable_bytes(snapshots, &poll.members);
+    if let [all] = &comparable[..] {
+        return Vec::from_iter(compare_bytes(snapshots, all.key, &all.members, out));
+    }
+
+    // Each group has only some of the nodes, and their majority may be a minority of all. So the
+    // rows decide first, and bytes are compared only where the rows are equal.
+    let mut differences = snapshots.compare_contents(poll, out);
+    for group in &comparable {
+        for same_rows in by_key(group.members.iter().copied(), |(input, _)| {
+            snapshots.inputs[*input].content()
+        }) {
+            differences.extend(compare_bytes(snapshots, group.key, &same_rows.members, out));
+        }
+    }
+
+    // A checkpoint that was read in both framings is in both groups.
+    let has_link = snapshots
+        .reports(&poll.members)
         .iter()
-        .filter_map(|input| input.as_counted.as_deref());
-    let groups = by_key(snapshots.iter().copied().chain(as_counted), |input| {
-        let snapshot = input.snapshot?;
-        Some(((snapshot.framing, snapshot.epoch), snapshot.header.chunk()))
+        .any(|input| input.as_counted.is_some());
+    if comparable.len() == 2 && has_link {
+        return differences;
+    }
+
+    let headers = snapshots.describe_different_headers(poll);
+    differences.extend(headers.into_iter().map(CliError::unexpected));
+    // The printed digests differ in any case, so equal rows must be stated.
+    let result = if differences.is_empty() {
+        "are equal"
+    } else {
+        "were compared"
+    };
+    out.note_once(&format!(
+        "the rows{} {result}; file digests can be equal only with the same framing and a known \
+         event cursor",
+        of_epoch(poll.epoch)
+    ));
+    differences
+}
+
+fn group_by_comparable_bytes<'a>(
+    snapshots: &Snapshots<'a>,
+    inputs: &[usize],
+) -> Vec<Comparable<'a>> {
+    let mut files: Vec<AsFile<'a>> = Vec::new();
+    for &index in inputs {
+        let input = snapshots.inputs[index];
+        files.push((index, input));
+        if let Some(counted) = &input.as_counted {
+            files.push((index, counted));
+        }
+    }
+    let groups = by_key(files, |(_, file)| {
+        let snapshot = file.snapshot?;
+        Some((snapshot.framing, snapshot.epoch))
     });
 
     let mut comparable = Vec::new();
     for group in groups {
-        let Some((key, _chunk)) = group.key else {
+        let Some(key) = group.key else {
             continue;
         };
         // An unknown cursor is written as a placeholder, which differs from every real cursor.
         let has_real_cursor = group
             .members
             .iter()
-            .filter_map(|input| input.snapshot)
+            .filter_map(|(_, file)| file.snapshot)
             .any(|snapshot| snapshot.header.event_cursor() != EventCursor::default());
-        for KeyGroup { members, .. } in by_key(group.members, |input| {
-            has_real_cursor && input.is_cursor_unknown
+        for KeyGroup { members, .. } in by_key(group.members, |(_, file)| {
+            has_real_cursor && file.is_cursor_unknown
         }) {
             comparable.push(KeyGroup { key, members });
         }
@@ -79,75 +127,38 @@ fn group_by_comparable_bytes<'a>(snapshots: &[&'a InputReport]) -> Vec<Comparabl
     comparable
 }
 
-/// Whether their file digests show if all `snapshots` of one epoch and chunk agree.
-fn do_bytes_decide(snapshots: &[&InputReport]) -> bool {
-    match group_by_comparable_bytes(snapshots).len() {
-        1 => true,
-        // A checkpoint that was read in both framings is in both groups.
-        2 => snapshots.iter().any(|input| input.as_counted.is_some()),
-        _ => false,
-    }
-}
-
-/// Compares the versions, rows and known event cursors of `snapshots` of one epoch and chunk.
-fn compare_rows_instead(
-    snapshots: &[&InputReport],
-    epoch: Option<Epoch>,
+/// Checks that `files` of one framing and epoch have the same bytes.
+fn compare_bytes(
+    snapshots: &Snapshots<'_>,
+    (framing, epoch): (Framing, Epoch),
+    files: &[AsFile<'_>],
     out: &mut Output,
-) -> Vec<CliError> {
-    let by_rows: Vec<InputReport> = snapshots.iter().map(|input| input.by_rows()).collect();
-    let by_rows: Vec<&InputReport> = by_rows.iter().collect();
+) -> Option<CliError> {
+    let (voters, reports): (Vec<usize>, Vec<&InputReport>) = files.iter().copied().unzip();
+    let subject = format!("{framing} snapshots of epoch {epoch}");
 
-    // A correct node's database moves on from its snapshot. So different events are an error only
-    // between inputs that claim to be at the start of the epoch.
-    let mut at_boundary = by_rows.clone();
-    at_boundary.retain(|input| input.epoch.is_some());
-    let mut differences = compare_at_same_event(&at_boundary, |_| None);
-    if differences.is_empty() {
-        out.warn_all(describe_events(&by_rows));
+    // Correct nodes of different versions have different digests, so these are not listed.
+    let headline = format!(
+        "{subject} differ in their format versions: omit --files to compare their common tables"
+    );
+    if let Some(error) = different_versions(&reports, &headline) {
+        return Some(error);
     }
 
-    for same_event in group_by_event(&by_rows) {
-        if do_bytes_decide(&same_event) {
-            continue;
-        }
-
-        let found = compare_at_one_event(same_event, epoch);
-        // The printed digests differ in any case, so equal rows must be stated.
-        let result = if found.is_empty() {
-            "are equal"
-        } else {
-            "were compared"
-        };
-        out.note_once(&format!(
-            "the rows{} {result}; file digests can be equal only with the same framing and a \
-             known event cursor",
-            of_epoch(epoch)
-        ));
-        differences.extend(found);
-    }
-    differences
+    let digest = |input: usize| {
+        let file = files.iter().find(|(index, _)| *index == input);
+        file.map(|(_, file)| file.digest.clone())
+            .unwrap_or_default()
+    };
+    let headline = format!("{subject} differ {}", how_files_differ(&reports));
+    let (_, difference) = snapshots.vote(&voters, digest, &headline, out);
+    difference
 }
 
-fn compare_at_one_event(inputs: Vec<&InputReport>, epoch: Option<Epoch>) -> Vec<CliError> {
-    let mut differences = Vec::new();
-    differences.extend(compare_versions(&inputs, epoch));
-    for version in by_key(inputs, |input| input.version()) {
-        differences.extend(compare_contents(&version.members, epoch));
-        for same_rows in by_key(version.members, |input| input.digest.clone()) {
-            let cursors = describe_different_cursors(&same_rows.members, epoch);
-            differences.extend(cursors.map(CliError::unexpected));
-        }
-    }
-    differences
-}
-
-/// The warning for inputs that fall into several `parts`, each of one epoch and chunk.
-fn describe_uncompared(parts: &[Vec<&InputReport>]) -> String {
-    let has_chunk = parts
-        .iter()
-        .filter_map(|part| part[0].snapshot)
-        .any(|snapshot| !snapshot.header.chunk().is_whole());
+/// The warning for inputs of several epochs or chunks.
+fn describe_uncompared(snapshots: &Snapshots<'_>) -> String {
+    let polls = &snapshots.polls;
+    let has_chunk = polls.all.iter().any(|poll| !poll.chunk.is_whole());
     let same = if has_chunk {
         "epoch and chunk"
     } else {
@@ -155,8 +166,8 @@ fn describe_uncompared(parts: &[Vec<&InputReport>]) -> String {
     };
     let mut warning = format!("only files of the same {same} are compared");
 
-    let alone = parts.iter().filter(|part| part.len() == 1);
-    let names = joined(alone.map(|part| Escaped(&part[0].path)), ", ");
+    let alone = polls.all.iter().filter(|poll| poll.members.len() == 1);
+    let names = joined(alone.map(|poll| polls.names(&poll.members)), ", ");
     if !names.is_empty() {
         warning += &format!(", so nothing is compared with {names}");
     }
@@ -165,11 +176,6 @@ fn describe_uncompared(parts: &[Vec<&InputReport>]) -> String {
 
 /// The first explanation that fits `files`, if their file digests differ.
 fn how_files_differ(files: &[&InputReport]) -> String {
-    let versions = by_key(files, |file| file.version());
-    if versions.len() > 1 {
-        return "in their format versions: omit --files to compare their common tables".to_owned();
-    }
-
     if let Some(counts) = differing_counts(files) {
         return format!("in the number of rows ({counts})");
     }

@@ -21,13 +21,13 @@ use snapshot_format::{ContentDigest, ContentHasher, EventCursor, FormatVersion, 
 use snapshot_tools::groups::by_key;
 use snapshot_tools::header::{HeaderFacts, Origin, reframed};
 
-use self::comparison::{compare_lists, compare_rows};
+use self::comparison::{Snapshots, compare_lists};
 use self::files::compare_files;
 use self::report::InputReport;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    Among, ExpectArgs, Input, InputPath, InputsArgs, Purpose, Summary, distinct_nodes,
+    Among, ExpectArgs, Input, InputPath, InputsArgs, Participant, Purpose, Summary, distinct_nodes,
     read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output};
@@ -39,7 +39,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
      is the same for a checkpoint ",
     "and for files of either framing, with or without an event cursor. Exit code 1 means that rows \
      or epochs ",
-    "differ. Equal rows with different event cursors cause a warning.\n",
+    "differ. Equal rows with different headers cause a warning.\n",
     "\n",
     "The content digest also depends on the format version. A database that records none gets the \
      version of the inputs that it is ",
@@ -91,10 +91,11 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
 
     let nodes = one_per_node(sources, &inputs, out);
     differences.extend(compare_lists(&nodes));
+    let snapshots = Snapshots::among(&nodes);
     if args.files {
-        differences.extend(compare_files(&nodes, out));
+        differences.extend(compare_files(&snapshots, out));
     } else {
-        differences.extend(compare_rows(&nodes, out));
+        differences.extend(snapshots.compare_rows(out));
     }
 
     out.unexpected(&differences);
@@ -229,7 +230,7 @@ fn read_input(
         snapshot: Some((&summary).into()),
         digest,
         epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
-        moment: input.moment(),
+        participant: Some(Participant::new(source, summary.header, input.moment())),
         contents: hashed.contents,
         ..InputReport::new(source)
     })
@@ -253,7 +254,6 @@ fn report_as_counted(
     Ok(Some(Box::new(InputReport {
         snapshot: Some((&counted).into()),
         digest: counted.digest.to_string(),
-        moment: input.moment(),
         ..InputReport::new(&input.source)
     })))
 }

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, InvalidBlobs};
-use snapshot_tools::header::HeaderField;
 
-use crate::input::{InputPath, ListReport, Moment};
+use crate::input::{InputPath, ListReport, Participant};
 use crate::output::{Escaped, SnapshotReport};
 
 /// One input after it was read. Exactly one of `snapshot`, `invalid_blobs` and `error` is set.
@@ -31,8 +30,9 @@ pub(super) struct InputReport {
     /// `None` for a database if neither its name nor an option has the epoch.
     #[serde(skip)]
     pub(super) epoch: Option<Epoch>,
+    /// `None` unless the input is a snapshot or a database.
     #[serde(skip)]
-    pub(super) moment: Moment,
+    pub(super) participant: Option<Participant>,
     /// The content digest in each format version up to the input's own. Older versions are left
     /// out if no comparison needs them.
     #[serde(skip)]
@@ -73,40 +73,33 @@ impl InputReport {
         self.snapshot.map(|snapshot| snapshot.version)
     }
 
-    /// The input's epoch, or else the epoch that its database records.
-    pub(super) fn epoch_of_rows(&self) -> Option<Epoch> {
-        match self.moment {
-            Moment::Database(position) => self.epoch.or(position.epoch()),
-            _ => self.epoch,
-        }
+    /// The content digest in `version`, which must not be newer than the input's own.
+    pub(super) fn content_in(&self, version: FormatVersion) -> String {
+        // `--files` omits the content digest where the file digests are certain to decide.
+        let content = self.contents.get(&version);
+        content.map_or_else(|| self.digest.clone(), ToString::to_string)
     }
 
-    /// The same snapshot, with its content digest as the digest to compare.
-    pub(super) fn by_rows(&self) -> Self {
-        let content = self
-            .version()
-            .and_then(|version| self.contents.get(&version));
-        Self {
-            path: self.path.clone(),
-            is_cursor_unknown: self.is_cursor_unknown,
-            snapshot: self.snapshot,
-            // Only a file that was replaced during the run has no content digest here. Its file
-            // digest matches no other rows.
-            digest: content.map_or_else(|| self.digest.clone(), ToString::to_string),
-            epoch: self.epoch,
-            moment: self.moment,
-            contents: self.contents.clone(),
-            ..Self::default()
-        }
+    /// The content digest in the input's own version.
+    pub(super) fn content(&self) -> String {
+        self.content_in(self.version().unwrap_or_default())
     }
 
-    /// The value of `field`, if the input has a header in which it is known.
-    pub(super) fn header_field(&self, field: HeaderField) -> Option<String> {
-        let fields = self.snapshot?.versioned_header().fields();
-        let (_, value) = fields
-            .into_iter()
-            .find(|(name, _)| *name == field.as_str())?;
-        value
+    /// Whether the tables that both inputs have are equal.
+    pub(super) fn has_rows_of(&self, other: &Self) -> bool {
+        let common = self.version().min(other.version()).unwrap_or_default();
+        self.content_in(common) == other.content_in(common)
+    }
+
+    /// The names and values of the header fields that are known.
+    pub(super) fn header_fields(&self) -> Vec<(&'static str, String)> {
+        let fields = self
+            .snapshot
+            .iter()
+            .flat_map(|snapshot| snapshot.versioned_header().fields());
+        fields
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect()
     }
 
     /// The input's line: the digest, the file digest, the epoch and the path. With `--files`, the

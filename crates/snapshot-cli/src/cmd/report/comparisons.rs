@@ -28,7 +28,7 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
             @if compared.versions.is_some() { ", in the common tables" }
         }
         (groups(compared, &inputs))
-        @if let Some(note) = compared.note() { p.quiet { "Note: " (note) } }
+        @for note in compared.notes() { p.quiet { "Note: " (Plain(&note)) } }
         @for pair in &compared.differences {
             @let names = paths(pair.of, &findings.inputs);
             h3 { (Plain(names.b)) " compared with " (Plain(names.a)) }

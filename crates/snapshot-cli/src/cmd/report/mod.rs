@@ -1,8 +1,8 @@
 //! `report`: writes an HTML health report of snapshots.
 //!
 //! 1. Each input is read, which gives an overview and the checks of that input alone.
-//! 2. `findings` groups the inputs by epoch and reaches the verdict. It chooses pairs of inputs,
-//!    which this file reads again to compare them row by row.
+//! 2. `findings` compares the inputs that may vote together, and reaches the verdict. It chooses
+//!    pairs of inputs, which this file reads again to compare them row by row.
 //! 3. `page` renders the findings, using `snapshot`, `comparisons` and `charts`.
 
 mod charts;
@@ -32,8 +32,8 @@ use crate::args::short_help::ShortHelp as _;
 use crate::cmd::diff::differences;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{
-    DiffEvent, Input, InputPath, InputsArgs, Others, Purpose, blob_id, diff_rows, distinct_nodes,
-    not_comparable, note_unproven, shards, warn_of_different_events,
+    DiffEvent, Input, InputPath, InputsArgs, Others, Participant, Purpose, blob_id, diff_rows,
+    distinct_nodes, not_comparable, note_unproven, shards,
 };
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, UnreadableInput, joined,
@@ -41,8 +41,8 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch are \
-     compared: ",
+    "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch and \
+     event are compared, and each node has one vote: ",
     "the page shows which nodes and rows differ, and the likely cause. Inputs of different epochs \
      are checked for ",
     "impossible changes. The exit code is 1 if a problem is found. Inputs that cannot be read ",
@@ -120,11 +120,7 @@ impl Display for PageReport {
             }
         }
 
-        for note in findings
-            .comparisons
-            .iter()
-            .filter_map(EpochComparison::note)
-        {
+        for note in findings.comparisons.iter().flat_map(EpochComparison::notes) {
             writeln!(f, "note: {note}")?;
         }
         if findings.series.is_some() {
@@ -185,10 +181,10 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         return Ok(());
     }
 
-    warn_of_different_events(&inputs, out);
     let findings = Findings::new(found, unusable, |pair, others, found| {
         compare(&mut inputs, pair, others, found, out)
     })?;
+    out.warn_all(findings.apart.iter().map(|check| &check.text));
     let made = now();
     let page = page::render(&findings, made);
     args.output.write_whole(page.as_bytes(), args.force, out)?;
@@ -231,6 +227,7 @@ fn inspect(
         _ => None,
     };
     let findings = InputFindings {
+        participant: Participant::new(source, summary.header, input.moment()),
         path: source.name(),
         kind: source.kind(),
         blob_id,

@@ -20,7 +20,7 @@ pub(super) fn verdict(findings: &Findings) -> &'static str {
         findings
             .comparisons
             .iter()
-            .any(|epoch| epoch.members.contains(&input))
+            .any(|epoch| epoch.members.contains(&input) && epoch.votes.nodes > 1)
     };
     match findings.verdict {
         Level::Good if (0..findings.inputs.len()).all(is_compared) => "healthy",

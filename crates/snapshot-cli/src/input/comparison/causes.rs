@@ -16,6 +16,7 @@ use crate::input::database::moment::Moment;
 use crate::output::counted;
 
 const NO_MAJORITY: &str = "there is no majority, so compare with more nodes";
+const UNPLACED: &str = "the inputs may be at different events, so repair no node yet";
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Causes {
@@ -37,6 +38,8 @@ pub(crate) enum Others {
     Unknown,
     /// More than two nodes were compared, and no group has the majority.
     Split,
+    /// Nothing shows that the two inputs are at the same event.
+    Unplaced,
     Majority(Side),
     /// The format versions differ, so the majority does not decide about the marks.
     MajorityOfTables(Side),
@@ -57,7 +60,12 @@ impl Others {
     }
 
     /// The advice that replaces a repair of `side`, if that repair would copy a minority's rows.
-    fn advice_against_repair_of(self, side: Side, names: &Sides<&str>) -> Option<String> {
+    fn advice_against_repair_of(
+        self,
+        side: Side,
+        names: &Sides<&str>,
+        nodes: &Sides<String>,
+    ) -> Option<String> {
         match self {
             Self::Majority(majority) | Self::MajorityOfTables(majority) if majority == side => {
                 // The minority may have the only complete tables, so they are not given up either.
@@ -65,10 +73,11 @@ impl Others {
                     "the majority agrees with {}, so keep its tables, and compare with more nodes \
                      before you repair {}",
                     names[side],
-                    names[side.other()]
+                    nodes[side.other()]
                 ))
             }
             Self::Split => Some(NO_MAJORITY.to_owned()),
+            Self::Unplaced => Some(UNPLACED.to_owned()),
             Self::Status { certified: true } if side == Side::B => {
                 Some(format!("{} is certified", names[side]))
             }
@@ -77,15 +86,16 @@ impl Others {
     }
 
     /// The text to append to a cause that does not show which side is wrong.
-    fn advice(self, names: &Sides<&str>) -> String {
+    fn advice(self, names: &Sides<&str>, nodes: &Sides<String>) -> String {
         match self {
             Self::Unknown => {
                 "; compare with a third node to find out which side is correct".to_owned()
             }
             Self::Split => format!("; {NO_MAJORITY}"),
+            Self::Unplaced => format!("; {UNPLACED}"),
             Self::Majority(side) => {
                 let right = names[side];
-                let wrong = names[side.other()];
+                let wrong = &nodes[side.other()];
                 format!("; the majority agrees with {right}, so replace the tables of {wrong}")
             }
             Self::MajorityOfTables(side) => {
@@ -149,8 +159,9 @@ impl ComparedRows {
             return describe_outdated(names[side], last_registration, others);
         }
 
+        let nodes = self.nodes_to_repair(names);
         if let Some((side, text)) = describe_without_repair(cause, names)
-            && let Some(advice) = others.advice_against_repair_of(side, names)
+            && let Some(advice) = others.advice_against_repair_of(side, names, &nodes)
         {
             return format!("{text}; {advice}");
         }
@@ -164,7 +175,7 @@ impl ComparedRows {
         );
         let mut text = cause.named(names).to_string();
         if needs_advice {
-            text += &others.advice(names);
+            text += &others.advice(names, &nodes);
         }
         if matches!(cause, Cause::TakenAfterBoundary { .. })
             && let Some(doubt) = self.describe_unknown_event(names)
@@ -174,10 +185,23 @@ impl ComparedRows {
         text
     }
 
+    /// How advice names the node of each side. A checkpoint has tables too, but replacing them
+    /// would leave its node wrong, and would hide that from the next comparison.
+    fn nodes_to_repair(&self, names: &Sides<&str>) -> Sides<String> {
+        let [a, b] = Side::ALL.map(|side| {
+            if self.is_checkpoint[side] {
+                return format!("the node that took {}", names[side]);
+            }
+            names[side].to_owned()
+        });
+        Sides { a, b }
+    }
+
     /// Says that a node's database may be at another event than an input that records none.
     fn describe_unknown_event(&self, names: &Sides<&str>) -> Option<String> {
         let database = [Side::A, Side::B].into_iter().find(|&side| {
-            self.is_node_database[side] && matches!(self.moments[side.other()], Moment::Unknown)
+            let other = self.moments[side.other()];
+            self.is_node_database[side] && matches!(other, Moment::Unknown | Moment::StartOf(_))
         })?;
         Some(format!(
             "the inputs may be at different events, because {} is {}, and the event of {} is \

@@ -41,6 +41,7 @@ pub(crate) struct ComparedRows {
     pub(super) moments: Sides<Moment>,
     /// Whether an input is a node's database, which may be at any event without a fault.
     pub(super) is_node_database: Sides<bool>,
+    pub(super) is_checkpoint: Sides<bool>,
 }
 
 /// The framing in whose order both inputs send their tables. A stream decides it, because a stream
@@ -133,6 +134,10 @@ pub(crate) fn diff_rows(
         is_node_database: Sides {
             a: inputs.a.is_node_database(),
             b: inputs.b.is_node_database(),
+        },
+        is_checkpoint: Sides {
+            a: inputs.a.is_checkpoint(),
+            b: inputs.b.is_checkpoint(),
         },
         outdated: outdated(&mut inputs, statistics, &differences, progress)?,
         snapshots,

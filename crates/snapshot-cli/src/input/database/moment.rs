@@ -18,6 +18,9 @@ pub(crate) enum Moment {
     Unknown,
     /// A snapshot, or a checkpoint whose database confirms its `BOUNDARY` file.
     Boundary(Boundary),
+    /// A snapshot without an event cursor. It may have been created from a database at any event
+    /// of its epoch.
+    StartOf(Epoch),
     /// A checkpoint without that file, whose database does not contradict its name. It claims to be
     /// at a boundary, so missing events are a fault.
     NamedCheckpoint(Position),
@@ -26,12 +29,12 @@ pub(crate) enum Moment {
 }
 
 impl Moment {
-    /// The moment of a snapshot. Without an event cursor, it may have been created from a database
-    /// at any event.
+    /// The moment of a snapshot. Epoch 0 is the placeholder for an unknown epoch.
     pub(crate) const fn of_snapshot(boundary: Boundary) -> Self {
-        match boundary.next_event {
-            Some(_) => Self::Boundary(boundary),
-            None => Self::Unknown,
+        match (boundary.next_event, boundary.epoch) {
+            (Some(_), _) => Self::Boundary(boundary),
+            (None, Epoch(0)) => Self::Unknown,
+            (None, epoch) => Self::StartOf(epoch),
         }
     }
 
@@ -53,6 +56,19 @@ impl Moment {
         }
     }
 
+    /// The index after the last event, if that is known.
+    pub(crate) const fn next_event(self) -> Option<u64> {
+        match self {
+            Self::Unknown | Self::StartOf(_) => None,
+            Self::Boundary(boundary) => boundary.next_event,
+            Self::NamedCheckpoint(position) | Self::Database(position) => position.next_event,
+        }
+    }
+
+    pub(crate) const fn has_event(self) -> bool {
+        self.next_event().is_some()
+    }
+
     /// Whether one input is a database at another event than the other input. Garbage collection
     /// changes rows before its event counts as handled, so the epochs are compared too.
     pub(crate) fn is_apart_from(self, other: Self) -> bool {
@@ -66,36 +82,28 @@ impl Moment {
             | (Self::Boundary(boundary), Self::Database(position)) => {
                 position.is_at_other_event(boundary) || !position.can_be_in(boundary.epoch)
             }
+            (Self::Database(position), Self::StartOf(epoch))
+            | (Self::StartOf(epoch), Self::Database(position)) => !position.can_be_in(epoch),
             // Two boundaries are compared as header fields.
             _ => false,
         }
     }
 }
 
-/// Says at which events the named `inputs` are; `None` unless any two of them are apart.
-pub(crate) fn describe_different_events(inputs: &[(String, Moment)]) -> Option<String> {
-    let is_apart_from_any = |moment: Moment| {
-        let mut others = inputs.iter();
-        others.any(|(_, other)| moment.is_apart_from(*other))
-    };
-    let mut apart = inputs.to_vec();
-    apart.retain(|(_, moment)| is_apart_from_any(*moment));
-    if apart.is_empty() {
-        return None;
-    }
-
-    let are_databases = apart
+/// Says at which events the named `inputs` are, some of which are apart.
+pub(crate) fn describe_places(inputs: &[(String, Moment)]) -> String {
+    let are_databases = inputs
         .iter()
-        .all(|(_, moment)| !matches!(moment, Moment::Boundary(_)));
+        .all(|(_, moment)| matches!(moment, Moment::Database(_) | Moment::NamedCheckpoint(_)));
     let subject = if are_databases { "databases" } else { "inputs" };
-    let places = apart
+    let places = inputs
         .iter()
         .map(|(name, moment)| format!("{} is {moment}", Escaped(name)));
-    Some(format!(
+    format!(
         "the {subject} are at different events, so their rows can differ without a fault: {}; \
          compare the snapshots or checkpoints of one epoch instead",
         joined(places, ", ")
-    ))
+    )
 }
 
 /// Completes the sentence "the input is ...".
@@ -103,6 +111,7 @@ impl Display for Moment {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown => f.write_str("at an unknown event"),
+            Self::StartOf(epoch) => write!(f, "at the start of epoch {epoch}"),
             Self::Boundary(boundary) => write!(f, "at the start of {boundary}"),
             Self::NamedCheckpoint(position) | Self::Database(position) => position.fmt(f),
         }

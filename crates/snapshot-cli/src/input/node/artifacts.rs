@@ -22,6 +22,9 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Input, InputPath, Request};
 use crate::output::Output;
 
+/// A restore appends this to the names of the artifacts that describe the replaced tables.
+pub(crate) const RENAMED_BY_RESTORE: &str = ".before-restore";
+
 /// The finished artifacts in `dir`. A snapshot replaces the checkpoint of its epoch.
 ///
 /// Fails if `dir` has no artifacts and appears to be a directory above the right one.

@@ -1,5 +1,9 @@
 //! Whether two nodes write the same bytes has one answer, in whichever form their snapshots come.
 
+mod fleet;
+mod random_sets;
+mod votes;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -53,10 +53,13 @@ fn screens_of_checkpoints() {
             dir,
         );
         lose_first_row(&dir.join("snapshot_epoch_7.bin"), &dir.join("wrong.bin"));
+        fs::copy(dir.join("snapshot_epoch_7.bin"), dir.join("node-b.bin")).expect("copied");
 
         session.show("blob-id checkpoint_epoch_7 wrong.bin --n-shards 13");
         session.show("compare checkpoint_epoch_7 snapshot_epoch_7.bin");
         session.show("compare checkpoint_epoch_7 snapshot_epoch_7.bin wrong.bin");
+        session.show_suggested();
+        session.show("compare checkpoint_epoch_7 node-b.bin wrong.bin");
         session.show_suggested();
         session.show("create checkpoint_epoch_7 --framing counted --output node.bin");
         session.show("inspect checkpoint_epoch_7");
