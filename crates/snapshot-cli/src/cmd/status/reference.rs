@@ -5,6 +5,7 @@ mod choice;
 mod claims;
 mod line;
 mod numbers;
+mod table;
 mod word;
 
 use std::fs::File;

@@ -165,7 +165,7 @@ fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_o
         ("12,OWN,11", "agrees"),
         ("11,OTHER,4679", "differs"),
         ("Staking Node: 11 OTHER 4679", "differs"),
-        ("name epoch id\nnode 3 OTHER 11", "differs"),
+        ("name epoch id\nb 11 OWN\nnode 3 OTHER 11", "unchecked"),
         ("10,OTHER,4679", "pending"),
         ("11 OWN\n13,OTHER,3", "behind"),
         ("11 OWN\n3,OTHER,4679\n3 9 OTHER", "agrees"),
@@ -194,9 +194,11 @@ fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
             "agrees",
         ),
         ("11 OWN until epoch 12\n6 OTHER same as epoch 5", "agrees"),
-        ("11 OWN until epoch 48\n3 OTHER until epoch 40", "agrees"),
-        ("11 OWN\n3 node-b OTHER until epoch 40", "agrees"),
-        ("11 OWN\n3. OTHER (epoch 40 expiry)", "agrees"),
+        ("11 OWN until epoch 48\n3,OTHER,until epoch 40", "agrees"),
+        ("11 OWN\n3 node-b OTHER until epoch 40", "unchecked"),
+        ("11 OWN\n3. OTHER (epoch 40 expiry)", "unchecked"),
+        ("11 OWN\n2 OTHER in epoch 14", "unchecked"),
+        ("11 OWN\n2 OTHER 14", "unchecked"),
         ("Digests per epoch\n9 OTHER node-b\n11 OWN node-b", "agrees"),
         ("11 OWN\n2 OTHER epoch 14", "unchecked"),
         ("11 OWN\n2 OTHER in epoch 11", "unchecked"),
@@ -209,6 +211,7 @@ fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
         ("name,epoch,id,size\nb,n/a,OWN,4679,late", "unchecked"),
         ("name,epoch,id,size\nb,11,OWN,3\nc,?,OTHER,3", "unchecked"),
         ("name epoch id size\nb - OTHER 11", "unchecked"),
+        ("date epoch id\nx 11 OWN\nDec 2 14 OTHER", "unchecked"),
         ("name epoch id size\nb   OWN 4679", "unchecked"),
         // In an aligned table, a single space does not end a cell.
         ("name  epoch  id\nStudio 54  11  OWN", "agrees"),
@@ -233,6 +236,47 @@ fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
         assert_eq!(report["status"], verdict, "{text}\n{report}");
         let is_rejected = report["problems"].to_string().contains("reference, line");
         assert_eq!(is_rejected, verdict == "unchecked", "{text}\n{report}");
+    }
+}
+
+#[test]
+fn reference_line_is_not_filed_under_a_guessed_epoch() {
+    let node = Node::new();
+    let own = node.blob_id(OWN, 10);
+    for (heading, line, verdict) in [
+        ("", "epoch 10 -> 11 @", "unchecked"),
+        ("", "epoch 10 to 11: @", "unchecked"),
+        ("", "epoch 10 -> 11,@", "unchecked"),
+        ("", "epoch 11 -> 12,@", "unchecked"),
+        ("", "epoch 11 -> epoch 12,@", "unchecked"),
+        ("date epoch id", "Dec  2  11  @", "unchecked"),
+        ("", "epoch 10 @ -> 11", "unchecked"),
+        ("", "11 after epoch 10 @", "unchecked"),
+        ("", "Dec 2 epoch 10/11 @", "unchecked"),
+        ("", "epoch=10 next_epoch=11 id=@", "unchecked"),
+        ("", "2 @ north 11", "unchecked"),
+        ("", "11 @ peer 2", "unchecked"),
+        ("date epoch id", "Dec 2 11 @", "unchecked"),
+        ("date epoch id", "Dec 11 9 @", "unchecked"),
+        ("date epoch id", "Dec 14 11 @", "unchecked"),
+        ("Blob ID per epoch", "11 @ peer 2", "unchecked"),
+        ("Blob ID per epoch", "11,@,peer,2", "unchecked"),
+        ("name epoch id size", "b 11 @ 4679", "differs"),
+        ("date,epoch,id", "\"Dec 2, 9\",11,@", "differs"),
+        ("n  epoch  id  note", "3  11     @", "differs"),
+        ("", "11,@,3", "differs"),
+        ("", "epoch 11,Studio 12,@", "differs"),
+        ("", "Dec 2 09:00 alice: epoch 11: @", "differs"),
+    ] {
+        // The node's own value shows its epoch.
+        for (value, verdict) in [(WRONG, verdict), (&own, "agrees")] {
+            let text = format!("{heading}\n11 {own}\n{}", line.replace('@', value));
+            node.write("reference", &text);
+            let report = node.status(&format!("--json {REFERENCE}")).json();
+            assert_eq!(report["status"], verdict, "{text}\n{report}");
+            let is_rejected = report["problems"].to_string().contains("reference, line 3");
+            assert_eq!(is_rejected, verdict == "unchecked", "{text}\n{report}");
+        }
     }
 }
 

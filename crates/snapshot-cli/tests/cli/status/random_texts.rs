@@ -160,6 +160,8 @@ fn reference_file(numbers: &mut Numbers, entries: &[(usize, String)]) -> String 
     let separator = pick(numbers, &[",", ";", "\t", " ", " | "]);
     let has_heading = numbers.below(2) == 0;
     let mut lines = Vec::new();
+    // Single spaces do not show which number is below the heading.
+    let has_rows = has_heading && separator != " ";
     if has_heading {
         lines.push(["rows", "Epoch", "digest"].join(separator));
     }
@@ -175,6 +177,7 @@ fn reference_file(numbers: &mut Numbers, entries: &[(usize, String)]) -> String 
         let epoch = epoch.to_string();
         let rows = numbers.below(30).to_string();
         let cells = match numbers.below(3) {
+            _ if has_heading && !has_rows => ["many", &epoch, &digest],
             _ if has_heading => [rows.as_str(), &epoch, &digest],
             0 => [&epoch, &digest, "node-b"],
             1 => ["epoch", &epoch, &digest],

@@ -1,12 +1,14 @@
 //! Chooses the epoch of a line that has several numbers. Nothing here does I/O.
 //!
-//! A value that the node has too shows its own epoch. Any other value takes the likely epoch,
-//! unless another of the line's numbers could change the verdict. Only then is the line an error.
-//! If a line names its epoch, no other number may decide the verdict against the node.
+//! A value that the node has too shows its own epoch. Any other value gets an epoch only if each of
+//! the line's numbers would give the same verdict, or if it has the usual column of a row.
+//! Otherwise the line is an error.
 
 use std::collections::BTreeSet;
 
 use snapshot_format::Epoch;
+
+use crate::cmd::status::node::KEPT_EPOCHS;
 
 /// The numbers of a line that could be its epoch.
 #[derive(Clone, Default)]
@@ -17,9 +19,10 @@ pub(super) struct Epochs {
     /// The epochs that a label or a file's name gives. They may belong to a remark, as in
     /// `11 BLOB_ID same as epoch 10`, so the other numbers stay possible.
     pub(super) named: BTreeSet<Epoch>,
-    /// Whether the label stands in a remark, as in `3 BLOB_ID until epoch 40`. Such a line must not
-    /// become an error when its own epoch has passed.
-    pub(super) has_remark: bool,
+    /// The other numbers that stand where an epoch may: before the value, last, or below a heading.
+    pub(super) prominent: BTreeSet<Epoch>,
+    /// Whether the line has columns or fields, so that the place of a number means something.
+    pub(super) is_row: bool,
     /// Whether the line is in a table with a column `epoch`, but its cells do not line up.
     pub(super) is_misaligned: bool,
 }
@@ -30,6 +33,17 @@ pub(super) struct Stakes {
     pub(super) ours: Epoch,
     /// The epochs in which another value would make the node differ.
     pub(super) compared: BTreeSet<Epoch>,
+    /// The previous epoch, if a line for it would make the node pending.
+    pub(super) awaited: Option<Epoch>,
+}
+
+/// What a value that the node does not have does to the verdict.
+#[derive(PartialEq, Eq)]
+enum Effect {
+    Nothing,
+    Pending,
+    Differs(Epoch),
+    Behind,
 }
 
 impl Stakes {
@@ -45,32 +59,40 @@ impl Stakes {
 }
 
 impl Epochs {
-    pub(super) fn likeliest_first(epochs: impl IntoIterator<Item = Epoch>) -> Self {
-        let mut epochs = epochs.into_iter().peekable();
-        Self {
-            likely: epochs.peek().copied(),
-            possible: epochs.collect(),
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn any_of(epochs: Vec<Epoch>) -> Self {
+    pub(super) fn any_of(epochs: impl IntoIterator<Item = Epoch>) -> Self {
         Self {
             possible: epochs.into_iter().collect(),
             ..Self::default()
         }
     }
 
+    pub(super) fn in_row(epochs: impl IntoIterator<Item = Epoch>, likely: Option<Epoch>) -> Self {
+        Self {
+            likely,
+            is_row: true,
+            ..Self::any_of(epochs)
+        }
+    }
+
+    pub(super) fn naming(mut self, named: &[Epoch]) -> Self {
+        self.named.extend(named);
+        self
+    }
+
+    /// Adds a number that is as likely to be the epoch as any other.
+    pub(super) fn add_rival(&mut self, epoch: Epoch) {
+        self.possible.insert(epoch);
+        self.prominent.insert(epoch);
+        self.is_row = false;
+    }
+
     pub(super) fn certain(&self) -> Option<Epoch> {
         let first = *self.possible.first()?;
-        if self.possible.len() > 1 || self.is_misaligned || self.names_other_than(first) {
+        let names_another = self.named.iter().any(|named| *named != first);
+        if self.possible.len() > 1 || self.is_misaligned || names_another {
             return None;
         }
         Some(first)
-    }
-
-    fn names_other_than(&self, epoch: Epoch) -> bool {
-        !self.named.is_empty() && !self.named.contains(&epoch)
     }
 
     /// The epoch in which the node `has_value` too. A value that `may_repeat` in later epochs does
@@ -84,22 +106,14 @@ impl Epochs {
         let newest_first = self.possible.iter().rev();
         let mut epochs = self.likely.iter().chain(newest_first).copied();
         let found = epochs.find(|epoch| has_value(*epoch))?;
-        if !may_repeat {
+        if !may_repeat || self.likely == Some(found) {
             return Some(found);
         }
 
         let is_rival = |likely: Epoch| likely > found && stakes.include(likely);
-        if self.likely.is_some_and(is_rival) {
+        let is_compared_later = |named: &Epoch| *named > found && stakes.compared.contains(named);
+        if self.likely.is_some_and(is_rival) || self.named.iter().any(is_compared_later) {
             return None;
-        }
-        if self.names_other_than(found)
-            && !self.has_remark
-            && let Some(&named) = self
-                .named
-                .range(found..)
-                .find(|named| stakes.compared.contains(named))
-        {
-            return has_value(named).then_some(named);
         }
         Some(found)
     }
@@ -107,29 +121,16 @@ impl Epochs {
     /// The epoch of a value that the node does not have; `None` if the choice could change the
     /// verdict.
     pub(super) fn by_place(&self, stakes: &Stakes) -> Option<Epoch> {
-        let guess = self.guess(stakes)?;
-        let is_out_of_reach = guess > stakes.next();
-        if self.is_misaligned && is_out_of_reach {
-            return None;
-        }
-        if !self.names_other_than(guess) {
-            return Some(guess);
-        }
-
-        // The guess may be the number of a row, as in `21. BLOB_ID epoch 6`.
-        let named = *self.named.last()?;
-        let is_past = |epoch: Epoch| epoch < stakes.ours && !stakes.include(epoch);
-        if self.has_remark && is_past(guess) {
-            return Some(guess);
-        }
-        let is_harmless = is_past(named) && (is_past(guess) || is_out_of_reach);
-        is_harmless.then_some(named)
+        let epoch = match self.likely {
+            Some(likely) if self.is_row => self.by_column(likely, stakes)?,
+            _ => self.by_common_effect(stakes)?,
+        };
+        let may_be_other_column = self.is_misaligned && epoch > stakes.next();
+        (!may_be_other_column).then_some(epoch)
     }
 
-    fn guess(&self, stakes: &Stakes) -> Option<Epoch> {
-        let Some(likely) = self.likely else {
-            return self.without_likely(stakes);
-        };
+    /// The `likely` epoch of a row, unless that would hide a difference or a later epoch.
+    fn by_column(&self, likely: Epoch, stakes: &Stakes) -> Option<Epoch> {
         // The value is compared at once, so nothing is lost in silence.
         if likely == stakes.ours {
             return Some(likely);
@@ -145,14 +146,51 @@ impl Epochs {
         Some(likely)
     }
 
-    fn without_likely(&self, stakes: &Stakes) -> Option<Epoch> {
-        let reachable: Vec<Epoch> = self.possible.range(..=stakes.next()).copied().collect();
-        match reachable[..] {
+    /// One of the line's numbers, if all have the same effect on the verdict.
+    fn by_common_effect(&self, stakes: &Stakes) -> Option<Epoch> {
+        let mut epochs = self.possible.clone();
+        epochs.retain(|epoch| self.is_plausible(*epoch, stakes));
+        // Outside of a remark, a named epoch counts even if the chain has not reached it.
+        if self.likely.is_none() {
+            epochs.extend(&self.named);
+        }
+        let (Some(&oldest), Some(&newest)) = (epochs.first(), epochs.last()) else {
             // The node is behind in any case.
-            [] => self.possible.first().copied(),
-            [only] => Some(only),
-            _ if reachable.iter().any(|epoch| stakes.include(*epoch)) => None,
-            [.., newest] => Some(newest),
+            return self.possible.first().copied();
+        };
+
+        let effect = self.effect(oldest, stakes);
+        if epochs
+            .iter()
+            .any(|epoch| self.effect(*epoch, stakes) != effect)
+        {
+            return None;
+        }
+        Some(if effect == Effect::Behind {
+            oldest
+        } else {
+            newest
+        })
+    }
+
+    /// A number beyond the next epoch is a size or a date, unless it stands where an epoch may.
+    fn is_plausible(&self, epoch: Epoch, stakes: &Stakes) -> bool {
+        let is_near = epoch.0.saturating_sub(stakes.ours.0) <= KEPT_EPOCHS;
+        epoch <= stakes.next()
+            || self.likely == Some(epoch)
+            || self.named.contains(&epoch)
+            || (is_near && self.prominent.contains(&epoch))
+    }
+
+    fn effect(&self, epoch: Epoch, stakes: &Stakes) -> Effect {
+        if epoch > stakes.ours {
+            Effect::Behind
+        } else if stakes.compared.contains(&epoch) {
+            Effect::Differs(epoch)
+        } else if stakes.awaited == Some(epoch) && !self.is_row {
+            Effect::Pending
+        } else {
+            Effect::Nothing
         }
     }
 }

@@ -133,5 +133,12 @@ fn stakes_of(node: &Node, facts: &Facts) -> Stakes {
     }
 
     let ours = facts.epoch.or(facts.restored).unwrap_or_default();
-    Stakes { ours, compared }
+    let previous = Epoch(ours.0.saturating_sub(1));
+    let is_answered =
+        facts.claims_about(ours).next().is_some() || facts.newest_in_reference() >= Some(previous);
+    Stakes {
+        ours,
+        compared,
+        awaited: (!is_answered).then_some(previous),
+    }
 }

@@ -26,9 +26,10 @@
 use snapshot_format::Epoch;
 
 use super::choice::Epochs;
-use super::numbers::{EpochColumn, find_epochs, labeled_epochs, parse_epoch};
+use super::numbers::{find_epochs, labeled_epochs};
+use super::table::EpochColumn;
 use super::word::{
-    Value, is_cell_error, is_mistyped, parse_value, values, without_other_ids, words,
+    Value, is_cell_error, is_mistyped, parse_epoch, parse_value, values, without_other_ids, words,
 };
 
 /// The longest line in bytes: enough for the digests of 200 nodes. The time to find the epoch can
@@ -72,8 +73,8 @@ impl Problem {
             }
             Self::Mistyped => "has an invalid digest or blob ID: copy it again",
             Self::SeveralNumbers => {
-                "has several numbers that could be the epoch: write `epoch N` directly before the \
-                 value, start the file with a heading that names the column `epoch`"
+                "has several numbers that could be the epoch: remove the others, separate the \
+                 columns with commas below a heading that names the column `epoch`"
             }
             Self::TooLong => "is longer than the limit of 16 KiB: split it",
             Self::OtherSubject => {
@@ -237,7 +238,6 @@ mod tests {
             "node-c: 11 -> @",
             "@ node-b 11",
             "node 3 11 @",
-            "node 3 @ 11",
             "11 @ and the same list of invalid blobs",
         ] {
             assert_blob_id_of_epoch_11(line);
@@ -248,10 +248,12 @@ mod tests {
     fn reference_keeps_each_number_that_could_be_the_epoch() {
         for (line, likely, possible) in [
             ("11,@,4679", Some(11), [11, 4679]),
-            ("11 @ 30 Dec 2026", Some(11), [11, 30]),
-            ("epoch 11 node-b @ 4679", Some(11), [11, 4679]),
-            ("4679 INFO epoch=11 rows=3 b=@", Some(11), [11, 4679]),
-            ("@ 11 same as before epoch 12", Some(12), [11, 12]),
+            ("11 @ 30 Dec", Some(11), [11, 30]),
+            ("node 3 @ 11", None, [3, 11]),
+            ("epoch 10 -> 11 @", None, [10, 11]),
+            ("epoch 11 node-b @ 4679", None, [11, 4679]),
+            ("4679 INFO epoch=11 rows=3 b=@", None, [11, 4679]),
+            ("@ 11 same as before epoch 12", None, [11, 12]),
             ("3 @ in epoch 11", Some(3), [3, 11]),
             ("11 @ replaced at epoch=12", Some(11), [11, 12]),
             ("11 b=@ size=1234 until epoch 12", Some(11), [11, 12]),
@@ -259,11 +261,11 @@ mod tests {
             ("11,node-b,b=@,since epoch=10", Some(11), [10, 11]),
             ("node-b,11,@,restored in epoch 5", Some(11), [5, 11]),
             ("- 11 @ until epoch 12", Some(11), [11, 12]),
-            ("1. @ snapshot_epoch_11.bin", Some(1), [1, 11]),
-            ("11 (was epoch 10) @", Some(10), [10, 11]),
+            ("1. @ snapshot_epoch_11.bin", None, [1, 11]),
+            ("11 (was epoch 10) @", None, [10, 11]),
             ("3,@,11", Some(3), [3, 11]),
             ("@ 3 11", Some(3), [3, 11]),
-            ("unlike epoch 10, epoch 11 has @", Some(10), [10, 11]),
+            ("unlike epoch 10, epoch 11 has @", None, [10, 11]),
             ("epoch 10 @, epoch 11 @", None, [10, 11]),
             ("3 11 @", None, [3, 11]),
             ("3. @ 11", None, [3, 11]),

@@ -1,143 +1,74 @@
 //! Finds the numbers in a line of the reference file that could be its epoch.
 //!
 //! A value under the wrong epoch would never be compared, so a line keeps all of these numbers, and
-//! `choice` decides between them.
+//! `choice` decides between them. Only columns and the fields of a log show what a number means.
+//! Single spaces do not: any cell may contain one, and a title looks like a heading.
 
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 
 use super::choice::Epochs;
-use super::word::{is_cell_error, parse_value, separates_words, values, words};
+use super::table::{COLUMN_SEPARATORS, EpochColumn, is_cell};
+use super::word::{
+    around, is_cell_error, parse_epoch, parse_value, separates_words, values, words,
+};
 
-/// The characters that separate the columns of a table.
-const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
 /// The words that name the epoch. Walrus's log uses the first one.
 const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
 /// The words by which our commands say that the number after them is not an epoch.
 const OTHER_LABELS: [&str; 4] = ["version", "line", "size", "rows"];
 /// The words that say that the number before them is not an epoch.
-const UNITS: [&str; 6] = ["rows", "bytes", "shards", "peers", "nodes", "votes"];
-
-/// The column `epoch` of a heading, and the shape of the heading's table.
-#[derive(Clone, Copy)]
-pub(super) struct EpochColumn {
-    position: usize,
-    columns: usize,
-    has_separators: bool,
-    /// The position and the number of columns among the [`aligned_cells`].
-    aligned: Option<(usize, usize)>,
-}
-
-impl EpochColumn {
-    pub(super) fn of(heading: &str) -> Option<Self> {
-        let is_epoch = |cell: &str| cell.eq_ignore_ascii_case("epoch");
-        let aligned = aligned_cells(heading);
-        let aligned_position = aligned.iter().position(|cell| cells(cell).any(is_epoch));
-        Some(Self {
-            position: cells(heading).position(is_epoch)?,
-            columns: cells(heading).count(),
-            has_separators: heading.contains(COLUMN_SEPARATORS),
-            aligned: aligned_position.map(|position| (position, aligned.len())),
-        })
-    }
-
-    /// This column's cell in `line`. Counting words would take the 54 of `Studio 54  11  BLOB_ID`.
-    fn cell(self, line: &str) -> Option<&str> {
-        self.aligned_cell(line)
-            .or_else(|| cells(line).nth(self.position))
-    }
-
-    /// The cell of an aligned row, if it has an epoch or says that the epoch is missing.
-    fn aligned_cell(self, line: &str) -> Option<&str> {
-        let (position, columns) = self.aligned?;
-        let row = aligned_cells(line);
-        if row.len() != columns {
-            return None;
-        }
-        let cell = row[position];
-        let is_missing = is_placeholder(cell) || is_cell_error(cell);
-        (parse_epoch(cell).is_some() || is_missing).then_some(cell)
-    }
-}
-
-/// The columns of a table that separates them with at least two spaces, as `column -t` does.
-fn aligned_cells(line: &str) -> Vec<&str> {
-    if line.contains(COLUMN_SEPARATORS) {
-        return Vec::new();
-    }
-    let cells = line.split("  ").map(str::trim);
-    cells.filter(|cell| !cell.is_empty()).collect()
-}
-
-/// The columns of a table. With separators, they can be empty or contain spaces.
-fn cells(line: &str) -> impl Iterator<Item = &str> {
-    let cells: Vec<&str> = if line.contains(COLUMN_SEPARATORS) {
-        line.split(COLUMN_SEPARATORS).collect()
-    } else {
-        line.split(' ').filter(|cell| !cell.is_empty()).collect()
-    };
-    cells.into_iter().map(|cell| cell.trim_matches([' ', '"']))
-}
+const UNITS: [&str; 7] = ["row", "rows", "bytes", "shards", "peers", "nodes", "votes"];
 
 /// The cell in the `column` with the heading `epoch`, or else the numbers that could be the epoch.
 pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epochs {
     let mut named = labeled_epochs(words);
-    let cell = column.and_then(|column| column.cell(line));
-    let in_column = cell
-        .filter(|cell| could_be_epoch(line, cell) && is_plain(line, cell))
-        .and_then(parse_epoch);
-
-    // Any text has columns between its spaces, so there a label shows that it may not be a row.
     let has_separators = line.contains(COLUMN_SEPARATORS);
-    let is_row = has_separators || named.is_empty();
-    let is_missing = cell.is_some_and(|cell| cell.is_empty() || is_cell_error(cell));
-    if is_row && (in_column.is_some() || is_missing) {
-        return Epochs::likeliest_first(in_column);
-    }
+    let as_epoch = |cell: &str| {
+        parse_epoch(cell).filter(|_| could_be_epoch(line, cell) && is_plain(line, cell))
+    };
 
-    let layout = Layout::new(line, words);
+    // Any text can have wide spaces, so there a label shows that it may not be a row.
+    if let Some(cell) = column.and_then(|column| column.cell(line))
+        && (has_separators || named.is_empty())
+        && (as_epoch(cell).is_some() || cell.is_empty() || is_cell_error(cell))
+    {
+        return Epochs::any_of(as_epoch(cell));
+    }
     if named.is_empty() {
         named.extend(words.iter().rev().find_map(|word| epoch_in_path(word)));
-    }
-    if !named.is_empty() {
-        return Epochs {
-            named: named.iter().copied().collect(),
-            has_remark: layout.has_remark(),
-            ..layout.epochs_with(named, in_column)
-        };
     }
 
     // People also append lines in other layouts to a table, and comment out its rows.
     let is_comment = words
         .first()
         .is_some_and(|word| word.starts_with('#') && !is_cell_error(word));
-    let Some(column) =
-        column.filter(|column| column.has_separators == has_separators && !is_comment)
-    else {
-        return layout.epochs_without_label();
-    };
-    let in_cell = self::words(cell.unwrap_or_default());
-    // Without separators, a title such as `Digests per epoch` looks like a heading.
-    let is_in_table = has_separators || cell.is_some_and(is_placeholder);
-    let lines_up = cells(line).count() == column.columns || column.aligned_cell(line).is_some();
-    if is_in_table && lines_up && values(&in_cell).is_empty() {
-        // No other column may stand in for a cell such as `n/a`.
+    let table = column.filter(|column| {
+        column.has_separators == has_separators && named.is_empty() && !is_comment
+    });
+    let layout = Layout::new(line, words);
+    if let Some(in_cell) = table.and_then(|column| column.words_in_cell(line)) {
         return Epochs::any_of(parse_epochs(&layout.numbers_in(&in_cell)));
     }
-    Epochs {
-        is_misaligned: true,
-        ..layout.epochs_without_label()
-    }
-}
 
-/// Whether `cell` stands for a missing value, as `-`, `?` and `n/a` do.
-fn is_placeholder(cell: &str) -> bool {
-    !cell.contains(char::is_alphanumeric) || cell.eq_ignore_ascii_case("n/a")
+    let mut epochs = layout.epochs(&named);
+    match column.and_then(|column| as_epoch(column.by_position(line)?)) {
+        // The heading may be right after all, so the place of the other numbers shows nothing.
+        Some(below_heading) if named.is_empty() || !epochs.is_row => {
+            epochs.is_row &= epochs.likely == Some(below_heading);
+            epochs.possible.insert(below_heading);
+            epochs.prominent.insert(below_heading);
+        }
+        Some(_) => {}
+        None => epochs.is_misaligned = table.is_some(),
+    }
+    epochs
 }
 
 /// The words of a line, split at its first value.
 struct Layout<'a> {
     line: &'a str,
+    words: &'a [&'a str],
     /// If that value is a field, as in a log, its name is left out.
     before: &'a [&'a str],
     from_values: &'a [&'a str],
@@ -158,50 +89,174 @@ impl<'a> Layout<'a> {
         };
         Self {
             line,
+            words,
             before,
             from_values,
         }
     }
 
-    /// The epochs of a line in which a label or a file's name has `named` some.
-    fn epochs_with(&self, named: Vec<Epoch>, in_column: Option<Epoch>) -> Epochs {
+    /// The numbers that could be the epoch. A label or a file's name has `named` some.
+    fn epochs(&self, named: &[Epoch]) -> Epochs {
+        let is_log = self.is_log();
+        let is_row = self
+            .from_values
+            .first()
+            .is_some_and(|value| is_cell(self.line, value));
+
+        let mut epochs = if let Some(epoch) = self.stated_epoch() {
+            Epochs::in_row([epoch], Some(epoch))
+        } else if is_log || is_row {
+            self.epochs_of_row(named)
+        } else {
+            self.epochs_of_text(named)
+        };
+        if epochs.possible.is_empty() {
+            return self.epochs_of_text(named);
+        }
+
+        self.add_successors(&mut epochs, is_log || is_row);
+        let mut previous = "";
+        for &word in self.words {
+            let follows_label = is_label(previous);
+            if (follows_label || !epochs.is_row) && parse_epoch(word).is_none() {
+                for epoch in epochs_inside(word, follows_label) {
+                    epochs.add_rival(epoch);
+                }
+            }
+            previous = word;
+        }
+        epochs
+    }
+
+    /// Adds the later epoch of a boundary that is named by both, as in `epoch 10 -> 11` or
+    /// `epoch=10 next_epoch=11`. In a line that `has_cells`, both must be in one cell.
+    fn add_successors(&self, epochs: &mut Epochs, has_cells: bool) {
+        let mut numbers = Vec::new();
+        let mut previous = "";
+        for &word in self.words {
+            let may_be_epoch = is_plain(self.line, word) || previous.ends_with("epoch");
+            if may_be_epoch && could_be_epoch(self.line, word) {
+                numbers.push(word);
+            }
+            previous = word;
+        }
+
+        for pair in numbers.windows(2) {
+            let (_, rest) = around(self.line, pair[0]);
+            let (between, _) = around(rest, pair[1]);
+            // Sentences have commas too, but with a space after them.
+            let between = between.replace(", ", " ");
+            let ends_cell = between.contains(COLUMN_SEPARATORS)
+                || between.contains("  ")
+                || !values(&words(&between)).is_empty();
+
+            let pair = parse_epochs(pair);
+            if are_successive(&pair)
+                && epochs.possible.contains(&pair[0])
+                && !(has_cells && ends_cell)
+            {
+                epochs.add_rival(pair[1]);
+            }
+        }
+    }
+
+    /// The epoch of a line such as `09:00 node 3: epoch 11: BLOB_ID`.
+    fn stated_epoch(&self) -> Option<Epoch> {
+        let [earlier @ .., label, number] = self.before else {
+            return None;
+        };
+        let epoch = labeled_epoch(label, number)?;
+
         // `epoch 10 BLOB_ID, epoch 11 BLOB_ID`
-        let has_label_after_value = !labeled_epochs(self.from_values).is_empty();
-        if named.len() > 1 && has_label_after_value && values(self.from_values).len() > 1 {
-            return Epochs::any_of(named);
+        if values(self.from_values).len() > 1 && !labeled_epochs(self.from_values).is_empty() {
+            return None;
         }
 
-        // `epoch 11: BLOB_ID, unlike epoch 10`
-        if let [.., label, number] = self.before
-            && let Some(epoch) = labeled_epoch(label, number)
-        {
-            // `11 (previous epoch 10) BLOB_ID`, but also `operator 3 (epoch 11) BLOB_ID`
-            if around(self.line, number).1.starts_with(')') {
-                let others = parse_epochs(&self.plain_numbers_before());
-                return Epochs::likeliest_first([vec![epoch], others].concat());
-            }
-            return Epochs::likeliest_first([epoch]);
+        // In `11 after epoch 10 BLOB_ID`, the label belongs to a remark.
+        let (text_before, _) = around(self.line, label);
+        let starts_clause = text_before.ends_with("  ")
+            || text_before
+                .trim_end_matches([' ', '"'])
+                .ends_with([':', ',', ';', '|', '\t']);
+        let is_first_number = self.plain_numbers_in(earlier).is_empty();
+        (starts_clause || is_first_number || is_field(self.line, number)).then_some(epoch)
+    }
+
+    /// The epochs of a row or of a log line, in which the other cells and fields have their own
+    /// meanings.
+    fn epochs_of_row(&self, named: &[Epoch]) -> Epochs {
+        let after = self.epochs_after();
+        let mut before = self.numbers_before();
+        // `node 3,BLOB_ID,11`
+        before.retain(|number| !starts_with_node(self.line, number));
+
+        if named.is_empty() {
+            // `BLOB_ID,11,4679` and `11,BLOB_ID,4679`, but not `3,11,BLOB_ID`.
+            let likely = match before[..] {
+                [] => after.first().copied(),
+                _ => self.only_number_before(),
+            };
+            return Epochs::in_row([parse_epochs(&before), after].concat(), likely);
         }
 
-        let mut epochs = named;
-        epochs.extend(in_column);
-        epochs.extend(self.epochs_after());
+        // `epoch 10,BLOB_ID,epoch 11,BLOB_ID`
+        if values(self.from_values).len() > 1 && named.len() > 1 {
+            return Epochs::any_of(named.to_vec()).naming(named);
+        }
 
-        // `11 BLOB_ID until epoch 12` looks like `3 BLOB_ID in epoch 11`.
-        if let [number] = self.numbers_before()[..]
-            && let Some(epoch) = parse_epoch(number)
+        let mut possible = [named, &after].concat();
+        let at_edges = [self.before.first(), self.before.last()];
+        if let [number] = before[..]
             && !is_field(self.line, number)
-            && !starts_with_node(self.line, number)
+            && (at_edges.contains(&Some(&number)) || is_cell(self.line, number))
         {
-            let is_at_edge = [self.before.first(), self.before.last()].contains(&Some(&number));
-            let is_alone = parse_epochs(self.before).len() == 1;
-            if is_at_edge && is_alone && is_plain(self.line, number) {
-                epochs.insert(0, epoch);
-            } else if is_at_edge || self.is_cell(number) {
-                epochs.push(epoch);
+            possible.extend(parse_epoch(number));
+            // `11,BLOB_ID,until epoch 12` looks like `3,BLOB_ID,in epoch 11`.
+            if self.has_remark() {
+                return Epochs {
+                    likely: parse_epoch(number),
+                    ..Epochs::any_of(possible)
+                };
             }
+            return Epochs::any_of(possible).naming(named);
         }
-        Epochs::likeliest_first(epochs)
+
+        Epochs::in_row(possible, named.first().copied()).naming(named)
+    }
+
+    /// The epochs of any other line, in which every number counts.
+    fn epochs_of_text(&self, named: &[Epoch]) -> Epochs {
+        let mut before = self.numbers_in(self.before);
+        // `node 3 has BLOB_ID in epoch 11`, `node 3: 11 BLOB_ID`
+        if !named.is_empty() || before.len() > 1 {
+            before.retain(|number| !starts_with_node(self.line, number));
+        }
+        let before = parse_epochs(&before);
+        let after = parse_epochs(&self.numbers_in(self.from_values));
+        let mut epochs = Epochs::any_of([named, &before, &after].concat()).naming(named);
+
+        if named.is_empty() {
+            let ends_with_number = self.words.last().and_then(|word| parse_epoch(word));
+            epochs.prominent.extend(&before);
+            epochs.prominent.extend(ends_with_number);
+            epochs.likely = match before[..] {
+                [] => after.first().copied(),
+                _ => self.only_number_before(),
+            };
+        } else if self.has_remark() {
+            epochs.likely = self.only_number_before();
+        }
+        epochs
+    }
+
+    /// Whether the value and an epoch are both fields.
+    fn is_log(&self) -> bool {
+        let is_epoch_field = |pair: &[&str]| {
+            labeled_epoch(pair[0], pair[1]).is_some() && is_field(self.line, pair[1])
+        };
+        let mut pairs = self.words.windows(2);
+        let value = self.from_values.first();
+        value.is_some_and(|value| is_field(self.line, value)) && pairs.any(is_epoch_field)
     }
 
     /// Whether a label after the value stands among other words, unlike in `BLOB_ID epoch 11`.
@@ -213,27 +268,11 @@ impl<'a> Layout<'a> {
         words_after.count() > 2 && !labeled_epochs(self.from_values).is_empty()
     }
 
-    fn epochs_without_label(&self) -> Epochs {
-        let before = self.numbers_before();
-        let after = self.epochs_after();
-        let all = [parse_epochs(&before), after.clone()].concat();
-        match before[..] {
-            // `BLOB_ID node-b 11`
-            [] if after.is_empty() => {
-                Epochs::likeliest_first(parse_epochs(&self.numbers_in(self.from_values)))
-            }
-            // `BLOB_ID 11 4679`
-            [] => Epochs::likeliest_first(after),
-            // `node 3: BLOB_ID 11`
-            [only] if starts_with_node(self.line, only) && !after.is_empty() => {
-                Epochs::likeliest_first(after)
-            }
-            // `11,BLOB_ID,4679`
-            [only] if is_plain(self.line, only) && !is_item_number(self.line, only) => {
-                Epochs::likeliest_first(all)
-            }
-            // `3 11 BLOB_ID`; and `11. BLOB_ID 4679` looks like `3. BLOB_ID 11`.
-            _ => Epochs::any_of(all),
+    /// The number in `11 BLOB_ID`, but not in `3. BLOB_ID` or `3 11 BLOB_ID`.
+    fn only_number_before(&self) -> Option<Epoch> {
+        match self.plain_numbers_in(self.before)[..] {
+            [only] if !is_item_number(self.line, only) => parse_epoch(only),
+            _ => None,
         }
     }
 
@@ -243,15 +282,15 @@ impl<'a> Layout<'a> {
         numbers
     }
 
-    fn plain_numbers_before(&self) -> Vec<&'a str> {
-        let mut numbers = self.numbers_in(self.before);
+    fn plain_numbers_in(&self, words: &[&'a str]) -> Vec<&'a str> {
+        let mut numbers = self.numbers_in(words);
         numbers.retain(|word| is_plain(self.line, word));
         numbers
     }
 
     /// The numbers before the value. One with a name counts only if none is plain.
     fn numbers_before(&self) -> Vec<&'a str> {
-        let plain = self.plain_numbers_before();
+        let plain = self.plain_numbers_in(self.before);
         if plain.is_empty() {
             return self.numbers_in(self.before);
         }
@@ -265,7 +304,7 @@ impl<'a> Layout<'a> {
         for &word in self.from_values {
             let is_candidate = could_be_epoch(self.line, word) && is_plain(self.line, word);
             match parse_epoch(word) {
-                Some(epoch) if is_candidate && (follows_value || self.is_cell(word)) => {
+                Some(epoch) if is_candidate && (follows_value || is_cell(self.line, word)) => {
                     epochs.push(epoch);
                 }
                 // `digest` prints this in place of a database's file digest.
@@ -275,10 +314,22 @@ impl<'a> Layout<'a> {
         }
         epochs
     }
+}
 
-    fn is_cell(&self, word: &str) -> bool {
-        self.line.contains(COLUMN_SEPARATORS) && cells(self.line).any(|cell| cell == word)
+fn are_successive(epochs: &[Epoch]) -> bool {
+    matches!(epochs, [first, second] if first.0.checked_add(1) == Some(second.0))
+}
+
+/// The numbers inside a `word` such as `10/11` or `epoch-11`, which may be epochs too.
+fn epochs_inside(word: &str, follows_label: bool) -> Vec<Epoch> {
+    let digits = word.split(|c: char| !c.is_ascii_digit());
+    let epochs: Vec<Epoch> = digits.filter_map(parse_epoch).collect();
+    let is_range = are_successive(&epochs) && word.starts_with(|c: char| c.is_ascii_digit());
+    let is_name = word.to_lowercase().contains("epoch") && epoch_in_path(word).is_none();
+    if parse_value(word).is_none() && (follows_label || is_range || is_name) {
+        return epochs;
     }
+    Vec::new()
 }
 
 /// Whether `number`, a slice of `line`, numbers an item of a list, as in `3. BLOB_ID`.
@@ -369,16 +420,6 @@ fn parse_epochs(words: &[&str]) -> Vec<Epoch> {
     words.iter().filter_map(|word| parse_epoch(word)).collect()
 }
 
-pub(super) fn parse_epoch(word: &str) -> Option<Epoch> {
-    // A spreadsheet may write 11 as 11.0.
-    let digits = word.strip_suffix(".0").unwrap_or(word);
-    // A longer word is a digest that happens to begin with zeros.
-    if digits.len() > 10 {
-        return None;
-    }
-    digits.parse().ok().map(Epoch)
-}
-
 /// Whether `word`, a slice of `line`, is the value of a named field, as in `name=word`,
 /// `name=Some(word)` or `"name": "word"`.
 fn is_field(line: &str, word: &str) -> bool {
@@ -387,12 +428,6 @@ fn is_field(line: &str, word: &str) -> bool {
         .trim_end_matches("Some(")
         .trim_end_matches([' ', '"']);
     name.ends_with('=') || name.ends_with("\":")
-}
-
-/// The text before and after `word`, which is a slice of `line`.
-fn around<'a>(line: &'a str, word: &str) -> (&'a str, &'a str) {
-    let start = word.as_ptr().addr() - line.as_ptr().addr();
-    (&line[..start], &line[start + word.len()..])
 }
 
 /// The numbers that follow one of the [`EPOCH_LABELS`].
@@ -404,13 +439,13 @@ pub(super) fn labeled_epochs(words: &[&str]) -> Vec<Epoch> {
 }
 
 fn labeled_epoch(label: &str, number: &str) -> Option<Epoch> {
-    if !EPOCH_LABELS
+    parse_epoch(number).filter(|_| is_label(label))
+}
+
+fn is_label(word: &str) -> bool {
+    EPOCH_LABELS
         .iter()
-        .any(|known| label.eq_ignore_ascii_case(known))
-    {
-        return None;
-    }
-    parse_epoch(number)
+        .any(|known| word.eq_ignore_ascii_case(known))
 }
 
 /// `blob-id` and `sha256sum` print the epoch only as a part of the path.

@@ -1,8 +1,8 @@
-//! Splits a line of the reference file into words, and recognizes digests and blob IDs among them.
+//! Splits a line of the reference file into words, and recognizes their shapes.
 
 use std::ops::Range;
 
-use snapshot_format::{BlobId, ContentDigest, Digest};
+use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 
 use crate::input::parse_pasted_blob_id;
 
@@ -111,4 +111,20 @@ pub(super) fn is_mistyped(word: &str) -> bool {
         48..=63 | 65..=69 => is_hex,
         _ => false,
     }
+}
+
+pub(super) fn parse_epoch(word: &str) -> Option<Epoch> {
+    // A spreadsheet may write 11 as 11.0.
+    let digits = word.strip_suffix(".0").unwrap_or(word);
+    // A longer word is a digest that happens to begin with zeros.
+    if digits.len() > 10 {
+        return None;
+    }
+    digits.parse().ok().map(Epoch)
+}
+
+/// The text before and after `word`, which is a slice of `line`.
+pub(super) fn around<'a>(line: &'a str, word: &str) -> (&'a str, &'a str) {
+    let start = word.as_ptr().addr() - line.as_ptr().addr();
+    (&line[..start], &line[start + word.len()..])
 }
