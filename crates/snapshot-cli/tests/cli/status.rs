@@ -3,6 +3,7 @@
 mod boundary;
 #[cfg(feature = "database")]
 mod container;
+mod copies;
 mod evidence;
 #[cfg(feature = "database")]
 mod installation;

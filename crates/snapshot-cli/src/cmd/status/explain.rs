@@ -10,6 +10,7 @@ use super::facts::{DatabaseState, SnapshotId};
 use super::gather::Check;
 use super::record::Diff;
 use super::repair::{Repair, Repairs, bootstrap_command};
+use super::skipped::HOW_TO_RENAME;
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
 use crate::advice::command_line::{blanks_in, cited};
@@ -215,6 +216,9 @@ impl Explanation {
 }
 
 fn advice_without_snapshot(check: &Check<'_>) -> String {
+    if !check.node.skipped.is_empty() {
+        return HOW_TO_RENAME.to_owned();
+    }
     match Procedure::of(&check.node.db) {
         // A node that has caught up no longer records how it began.
         repair @ Procedure::DryRun => {

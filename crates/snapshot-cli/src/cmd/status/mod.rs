@@ -33,7 +33,9 @@ mod recall;
 mod record;
 mod reference;
 mod repair;
+mod replaced;
 mod report;
+mod skipped;
 mod sources;
 mod state_dir;
 #[cfg(test)]
@@ -98,6 +100,8 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     let mut written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
 
     let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
+    check.node.warn_of_replaced_snapshot(verdict.compared, out);
+    check.node.skipped.mention(verdict.status, out);
     // These risks do not change the verdict, but will matter later.
     if let Readiness::NotRecoverable(warning) = &readiness {
         out.warn(report.absent.omitted_from(warning));
