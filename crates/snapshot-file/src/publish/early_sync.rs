@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 /// begin to make bytes durable only when a sync asks for it. On the 2-core machine of the
 /// measurements, `create` takes 0.60 s with this value for 248 MiB, and 0.77 s without early syncs;
 /// 16, 64 and 128 MiB take 0.64 to 0.65 s.
-const STRIDE: u64 = 32 << 20;
+pub(super) const STRIDE: u64 = 32 << 20;
 
 /// Syncs a file on another thread, one sync at a time.
 #[derive(Debug, Default)]

@@ -412,3 +412,35 @@ impl Drop for AtomicFile {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error;
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+    use crate::publish::early_sync::STRIDE;
+
+    /// The kernel reports a failed write to the disk only once, so the final sync would succeed.
+    #[test]
+    fn commit_fails_after_a_failed_early_sync() -> Result<(), Box<dyn Error>> {
+        let stride = usize::try_from(STRIDE)?;
+        // The error surfaces in the commit, or in the write that starts the next early sync.
+        for later_bytes in [1, stride] {
+            let dir = tempfile::tempdir()?;
+            let path = dir.path().join("output");
+            let mut output = AtomicFile::create(&path, Replace::Refuse)?;
+
+            // A pipe cannot be synced.
+            let (_reader, writer) = io::pipe()?;
+            let pipe = File::from(OwnedFd::from(writer));
+            output.early_sync.count(&pipe, stride)?;
+
+            let appended = output.append(&vec![0; later_bytes]);
+            let committed = output.commit();
+            assert!(committed.is_err(), "{later_bytes}: {appended:?}");
+            assert!(!path.exists());
+        }
+        Ok(())
+    }
+}

@@ -87,3 +87,15 @@ fn compare_names_the_messages_of_a_terminal_in_a_fingerprint() {
     let stderr = compare(&quiet.repeat(2)).exits(3).stderr;
     assert!(!stderr.contains("terminal"), "{stderr}");
 }
+
+/// A raw carriage return would let a file's name overwrite the start of the message.
+#[test]
+fn error_escapes_the_control_characters_of_a_path() {
+    let dir = temp_dir();
+    let name = "gone\rall is well\x1b[2K";
+    let outcome = run(blob_snapshot().current_dir(&dir).args(["verify", name]));
+
+    let stderr = outcome.exits(3).stderr.clone();
+    assert!(stderr.contains(r"gone\rall is well\u{1b}[2K"), "{stderr:?}");
+    assert!(!stderr.contains(['\r', '\x1b']), "{stderr:?}");
+}
