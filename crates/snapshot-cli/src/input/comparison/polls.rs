@@ -55,7 +55,7 @@ impl Polls {
         let inputs = 0..polls.participants.len();
         for epoch in by_epoch(inputs, |input| polls.participants[*input].epoch) {
             for chunk in by_key(epoch.members, |input| polls.participants[*input].chunk()) {
-                for same_event in polls.split_by_event(chunk.members, &has_same_rows) {
+                for same_event in polls.split_by_event(&chunk.members, &has_same_rows) {
                     for members in polls.split_by_cursor(same_event, &has_same_rows) {
                         let epoch = members
                             .iter()
@@ -115,11 +115,11 @@ impl Polls {
     /// Separates databases from the inputs that are at other events.
     fn split_by_event(
         &mut self,
-        inputs: Vec<usize>,
+        inputs: &[usize],
         has_same_rows: &impl Fn(usize, usize) -> bool,
     ) -> Vec<Vec<usize>> {
         let is_apart = |a: &Participant, b: &Participant| a.moment.is_apart_from(b.moment);
-        let parts = self.split(&inputs, is_apart, has_same_rows);
+        let parts = self.split(inputs, is_apart, has_same_rows);
         if parts.len() > 1 {
             let places: Vec<_> = inputs
                 .iter()

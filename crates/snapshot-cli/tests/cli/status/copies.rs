@@ -58,6 +58,22 @@ fn status_takes_a_renamed_snapshot_for_a_restore_if_it_cannot_see_the_database()
     assert!(!node.status(REFERENCE).exits(0).stderr.contains(CHANGED));
 }
 
+#[test]
+fn status_does_not_warn_of_the_snapshot_of_a_new_database() {
+    let node = Node::new();
+    node.write("reference", format!("11 {}", node.content("11.bin")));
+    for (identity, file, warns) in [
+        ("first", "wrong.bin", false),
+        ("second", "11.bin", false),
+        ("second", "wrong.bin", true),
+    ] {
+        node.write("db/IDENTITY", identity);
+        node.has(11, file);
+        let options = format!("{REFERENCE} {}", super::ONLY_SNAPSHOTS);
+        assert_eq!(node.status(&options).stderr.contains(CHANGED), warns);
+    }
+}
+
 #[cfg(feature = "database")]
 #[test]
 fn status_does_not_warn_of_the_snapshot_of_a_repaired_node() {
