@@ -76,6 +76,7 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     });
     polls.all.sort_by_key(|poll| Reverse(poll.members.len()));
     out.warn_all(polls.separations.iter().map(|apart| &apart.reason));
+    out.warn_all(polls.describe_chunks());
 
     let compare = |poll: &Poll| {
         compare_counting(prints, poll.epoch, &poll.members, |groups| {

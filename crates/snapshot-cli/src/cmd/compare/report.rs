@@ -53,11 +53,6 @@ impl Display for CompareReport {
                           differ; only inputs of the same epoch are compared";
             writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
         }
-        if self.polls.has_several_chunks() {
-            let caveat = "the inputs are different chunks, so their rows are expected to differ; \
-                          a chunk is compared only with the same chunk of other nodes";
-            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
-        }
         for (poll, compared) in self.polls.all.iter().zip(&self.epochs) {
             self.write_poll(&self.polls.heading(poll), compared, f)?;
         }

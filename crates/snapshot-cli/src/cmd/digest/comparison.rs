@@ -60,12 +60,7 @@ impl<'a> Snapshots<'a> {
         for apart in &self.polls.separations {
             differences.push(CliError::unexpected(apart.reason.clone()));
         }
-        if self.polls.has_several_chunks() {
-            out.warn(
-                "a chunk is compared only with the same chunk of other nodes; to compare complete \
-                 snapshots, run `blob-snapshot join` first",
-            );
-        }
+        out.warn_all(self.polls.describe_chunks());
 
         for poll in &self.polls.all {
             differences.extend(self.compare_contents(poll, out));

@@ -87,6 +87,25 @@ impl Polls {
             .any(|epoch| by_key(&epoch.members, |poll| poll.chunk).len() > 1)
     }
 
+    /// Names the chunk of each input; `None` unless inputs of one epoch are different chunks.
+    pub(crate) fn describe_chunks(&self) -> Option<String> {
+        if !self.has_several_chunks() {
+            return None;
+        }
+        let chunks = self.participants.iter().map(|input| {
+            let name = Escaped(&input.name);
+            if input.chunk().is_whole() {
+                return format!("{name} is complete");
+            }
+            format!("{name} is chunk {}", input.chunk())
+        });
+        Some(format!(
+            "a chunk is compared only with the same chunk of other nodes: {}; to compare complete \
+             snapshots, run `blob-snapshot join` first",
+            joined(chunks, ", ")
+        ))
+    }
+
     /// A heading that tells `poll` from the others, such as "epoch 6".
     pub(crate) fn heading(&self, poll: &Poll) -> String {
         let mut heading = match poll.epoch {
