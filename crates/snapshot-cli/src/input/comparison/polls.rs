@@ -55,7 +55,7 @@ impl Polls {
         let inputs = 0..polls.participants.len();
         for epoch in by_epoch(inputs, |input| polls.participants[*input].epoch) {
             for chunk in by_key(epoch.members, |input| polls.participants[*input].chunk()) {
-                for same_event in polls.split_by_event(chunk.members, &has_same_rows) {
+                for same_event in polls.split_by_event(&chunk.members, &has_same_rows) {
                     for members in polls.split_by_cursor(same_event, &has_same_rows) {
                         let epoch = members
                             .iter()
@@ -87,6 +87,25 @@ impl Polls {
             .any(|epoch| by_key(&epoch.members, |poll| poll.chunk).len() > 1)
     }
 
+    /// Names the chunk of each input; `None` unless inputs of one epoch are different chunks.
+    pub(crate) fn describe_chunks(&self) -> Option<String> {
+        if !self.has_several_chunks() {
+            return None;
+        }
+        let chunks = self.participants.iter().map(|input| {
+            let name = Escaped(&input.name);
+            if input.chunk().is_whole() {
+                return format!("{name} is complete");
+            }
+            format!("{name} is chunk {}", input.chunk())
+        });
+        Some(format!(
+            "a chunk is compared only with the same chunk of other nodes: {}; to compare complete \
+             snapshots, run `blob-snapshot join` first",
+            joined(chunks, ", ")
+        ))
+    }
+
     /// A heading that tells `poll` from the others, such as "epoch 6".
     pub(crate) fn heading(&self, poll: &Poll) -> String {
         let mut heading = match poll.epoch {
@@ -115,11 +134,11 @@ impl Polls {
     /// Separates databases from the inputs that are at other events.
     fn split_by_event(
         &mut self,
-        inputs: Vec<usize>,
+        inputs: &[usize],
         has_same_rows: &impl Fn(usize, usize) -> bool,
     ) -> Vec<Vec<usize>> {
         let is_apart = |a: &Participant, b: &Participant| a.moment.is_apart_from(b.moment);
-        let parts = self.split(&inputs, is_apart, has_same_rows);
+        let parts = self.split(inputs, is_apart, has_same_rows);
         if parts.len() > 1 {
             let places: Vec<_> = inputs
                 .iter()
