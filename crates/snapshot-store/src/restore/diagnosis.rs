@@ -147,10 +147,22 @@ impl Diagnosis {
         let opens = self.opens.unwrap_or_else(|| replay_wal(&self.db));
         // A node also flushes what it has replayed. That fails with `Merge operator failed` if an
         // operand after a gap needs a row that is lost.
-        if opens == Opens::Yes && self.may_replay_after_gap {
+        if opens == Opens::Yes && (self.may_replay_after_gap || self.has_unreported_wal_damage()) {
             return Opens::Unknown;
         }
         opens
+    }
+
+    /// Whether the WAL is damaged too, although the error is about another file.
+    fn has_unreported_wal_damage(&self) -> bool {
+        if self.is_wal_damaged {
+            return false;
+        }
+        let Some(manifest) = manifest_if_stopped(&self.db) else {
+            return true;
+        };
+        rocksdb_logs::require_logs(&self.db, &manifest).is_err()
+            || rocksdb_logs::verify_wals(&self.db).is_err()
     }
 
     fn new(db: &Path, remedy: Remedy, opens: Option<Opens>) -> Self {
