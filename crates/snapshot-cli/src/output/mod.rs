@@ -112,6 +112,8 @@ pub(crate) struct Output {
     has_results_on_screen: bool,
     /// Whether the last line on the screen has text, so that a blank line may follow.
     is_after_text: Cell<bool>,
+    /// The number of lines that were printed on the screen.
+    lines_on_screen: Cell<usize>,
 }
 
 impl Output {
@@ -156,6 +158,11 @@ impl Output {
     /// Whether the result and the messages appear together, so that they need not repeat a fact.
     pub(crate) fn is_one_screen(&self) -> bool {
         self.has_results_on_screen && terminal_width(io::stderr()).is_some()
+    }
+
+    /// The number of lines printed on a screen so far. A line that the terminal wraps counts once.
+    pub(crate) fn lines_on_screen(&self) -> usize {
+        self.lines_on_screen.get()
     }
 
     /// A [`Gap`] before the next message.
@@ -489,6 +496,7 @@ impl Output {
             let has_text = line != "\n";
             if has_text || self.is_after_text.get() {
                 shown += line;
+                self.lines_on_screen.update(|lines| lines + 1);
             }
             self.is_after_text.set(has_text);
         }

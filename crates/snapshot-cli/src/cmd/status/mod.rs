@@ -128,6 +128,7 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         }
     }
     out.line(&report.explanation)?;
+    report.repeat_verdict(out)?;
     out.json_result(&report)?;
     written
 }
@@ -190,6 +191,7 @@ fn report_without_node(
     let written = write_metrics(textfile, verdict.status, &Gauges::default(), out);
     let mut report = Report::new(&Facts::default(), verdict, None, errors, out);
     report.print(out)?;
+    report.repeat_verdict(out)?;
     out.json_result(&report)?;
     written
 }

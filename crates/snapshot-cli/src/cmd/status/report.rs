@@ -22,6 +22,9 @@ use crate::output::{
 };
 use crate::peers::{ADVICE_IF_NEWER, Dispute};
 
+/// A result with more lines than this may not fit a terminal of 24 rows, which wraps the long ones.
+const MAX_LINES_OF_SHORT_RESULT: usize = 16;
+
 #[derive(Serialize)]
 pub(super) struct Report {
     status: Status,
@@ -46,6 +49,9 @@ pub(super) struct Report {
     pub(super) absent: AbsentPeers,
     #[serde(skip)]
     errors_below: Vec<CliError>,
+    /// The number of lines on the screen before the verdict.
+    #[serde(skip)]
+    lines_above: usize,
 }
 
 #[derive(Serialize)]
@@ -151,17 +157,37 @@ impl Report {
             problems,
             absent,
             errors_below,
+            lines_above: 0,
         }
     }
 
     /// Prints the verdict and its evidence as text.
     pub(super) fn print(&mut self, out: &mut Output) -> Result<()> {
+        self.lines_above = out.lines_on_screen();
         out.line(&self)?;
         for error in self.errors_below.drain(..) {
             out.gap();
             print_problem(error, self.status, out);
         }
         Ok(())
+    }
+
+    /// Ends a long result on a screen with its verdict, which has scrolled away by then.
+    pub(super) fn repeat_verdict(&self, out: &mut Output) -> Result<()> {
+        let lines = out.lines_on_screen() - self.lines_above;
+        if !is_screen() || lines <= MAX_LINES_OF_SHORT_RESULT {
+            return Ok(());
+        }
+
+        let predicate = match self.status {
+            Status::Agrees => "agrees",
+            Status::Pending => "is pending",
+            Status::Differs => "differs",
+            Status::Behind => "is behind",
+            Status::Unchecked => "is unchecked",
+        };
+        let verdict = Emphasized(self.tone(), format!("verdict: this node {predicate}"));
+        out.line(format_args!("{Gap}{verdict}"))
     }
 
     fn headline(&self) -> Emphasized<String> {
@@ -174,12 +200,15 @@ impl Report {
             Status::Unchecked => "is unchecked",
             _ => &self.reason,
         };
-        let tone = match self.status {
+        Emphasized(self.tone(), format!("{epoch}this node {predicate}"))
+    }
+
+    const fn tone(&self) -> Tone {
+        match self.status {
             Status::Agrees => Tone::Good,
             Status::Pending | Status::Unchecked => Tone::Caution,
             Status::Differs | Status::Behind => Tone::Bad,
-        };
-        Emphasized(tone, format!("{epoch}this node {predicate}"))
+        }
     }
 
     /// Writes what the sources have that the node does not.
