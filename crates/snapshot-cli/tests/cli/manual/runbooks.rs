@@ -122,6 +122,7 @@ fn manual_recovery() {
     play("docs/recovery.md", Layout::all(), |page, layout| {
         wrong_tables_and_back(page, &Host::with_ten_shards(layout));
         lost_database(page, &Host::with_ten_shards(layout));
+        rehearsal(page, &Host::with_ten_shards(layout));
         without_peers(page, &Host::with_ten_shards(layout));
         page.skip("Start the node", 0, "curl", "needs a running Walrus node");
     });
@@ -196,6 +197,25 @@ fn lost_database(page: &mut Page, host: &Host) {
     page.run(host, "If the node does not recover", 0);
     host.succeeds("node_was stop stop start; test ! -e db/events; test -d db/event_blob_writer");
     assert_eq!(host.succeeds("files_in db"), restored);
+}
+
+fn rehearsal(page: &mut Page, host: &Host) {
+    host.become_like_mainnet();
+    let node = "files_in db; ls -R db/ config";
+    let before = host.succeeds(node);
+
+    let restored = page.run(host, "Rehearse a recovery", 0);
+    assert!(
+        restored.contains("unless this was a rehearsal"),
+        "{restored}"
+    );
+    assert!(!restored.contains("start the node"), "{restored}");
+    page.run(host, "Rehearse a recovery", 1);
+    host.succeeds("blob-snapshot digest /srv/rehearsal/db $V2");
+    page.run(host, "Rehearse a recovery", 2);
+
+    host.succeeds("test ! -e /srv/rehearsal; test ! -e $ROOT/walrus-node.log");
+    assert_eq!(host.succeeds(node), before);
 }
 
 fn without_peers(page: &mut Page, host: &Host) {
