@@ -16,11 +16,12 @@ mod source;
 use std::path::{Path, PathBuf};
 
 /// The pages that operators read.
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "README.md",
     "docs/bootstrap.md",
     "docs/certificates.md",
     "docs/chain.md",
+    "docs/concepts.md",
     "docs/divergence.md",
     "docs/operations.md",
     "docs/peers.md",

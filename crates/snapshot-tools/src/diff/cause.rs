@@ -1,4 +1,4 @@
-//! Names the likely causes of the differences between two snapshots (`docs/fingerprint.md`, "What a
+//! Names the likely causes of the differences between two snapshots (`docs/divergence.md`, "What a
 //! difference means").
 //!
 //! Each cause explains some of the differing rows, and no row is explained twice.

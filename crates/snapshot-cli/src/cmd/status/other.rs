@@ -201,7 +201,7 @@ impl Other {
         }
         if found.unexplained > 0 {
             lines.push(format!(
-                "cause unknown for {}; docs/fingerprint.md lists the known causes",
+                "cause unknown for {}; docs/divergence.md lists the known causes",
                 differences(found.unexplained)
             ));
         }

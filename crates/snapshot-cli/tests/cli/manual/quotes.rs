@@ -44,23 +44,22 @@ fn manual_readme_quotes_the_measured_times() {
 }
 
 #[test]
-fn manual_quotes_the_ratios_beside_walrus() {
-    fn bold_numbers(text: &str) -> Vec<&str> {
-        let bold = text.split("**").skip(1).step_by(2);
-        bold.filter(|text| text.parse::<f64>().is_ok()).collect()
+fn manual_readme_quotes_the_waits_beside_walrus() {
+    /// The times in the row of a table that starts with `label`.
+    fn seconds(page: &str, label: &str) -> Vec<f64> {
+        let row = page.lines().find(|line| line.starts_with(label));
+        let cells = row.expect(label).split('|');
+        let times = cells.filter_map(|cell| cell.trim().strip_suffix(" s"));
+        times.map(|time| time.parse().expect("a time")).collect()
     }
-    let performance = read("docs/performance.md");
-    let row = performance
-        .lines()
-        .find(|line| line.starts_with("| the hook"));
-    let measured = bold_numbers(row.expect("the hook's row"));
-    assert_eq!(measured.len(), 3, "{measured:?}");
+    let (readme, performance) = (read("README.md"), read("docs/performance.md"));
+    let own = seconds(&performance, "| Walrus's own");
+    let hook = seconds(&performance, "| the hook");
 
-    assert_eq!(bold_numbers(&read("README.md")), measured);
-    let guide = read("docs/lifecycle.md");
-    let (introduction, _) = guide.split_once("\n## ").expect("a section");
-    for ratio in measured {
-        assert!(introduction.contains(ratio), "{ratio}");
+    // The first column is the time to write the file.
+    for (column, label) in [(1, "| in its event handler"), (2, "| [in a task]")] {
+        let rounded = [own[column], hook[column]].map(|time| (time * 10.0).round() / 10.0);
+        assert_eq!(seconds(&readme, label), rounded, "{label}");
     }
 }
 
