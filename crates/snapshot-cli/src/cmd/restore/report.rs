@@ -24,7 +24,8 @@ pub(crate) struct RestoreResult {
     #[serde(flatten)]
     snapshot: SnapshotReport,
     db: String,
-    /// The directory in the node's configuration; `null` unless it is known to differ from `db`.
+    /// The directory in the node's configuration, if it is known to differ from `db`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     other_storage_path: Option<String>,
     action: Change,
     dry_run: bool,

@@ -67,6 +67,7 @@ const RUNS: &[&str] = &[
     "status --config named/node.yaml --snapshot-dir 11 --state state",
     "fetch --config named/node.yaml -o none.bin --dry-run",
     "bootstrap --config named/node.yaml --dry-run",
+    "bootstrap --config named/node.yaml --db rehearsal",
     "inspect .",
     "inspect 11",
     "inspect s.bin",
