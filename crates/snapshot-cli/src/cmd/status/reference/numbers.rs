@@ -19,6 +19,20 @@ const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
 const OTHER_LABELS: [&str; 4] = ["version", "line", "size", "rows"];
 /// The words that say that the number before them is not an epoch.
 const UNITS: [&str; 7] = ["row", "rows", "bytes", "shards", "peers", "nodes", "votes"];
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
 
 /// The cell in the `column` with the heading `epoch`, or else the numbers that could be the epoch.
 pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epochs {
@@ -178,7 +192,8 @@ impl<'a> Layout<'a> {
             || text_before
                 .trim_end_matches([' ', '"'])
                 .ends_with([':', ',', ';', '|', '\t']);
-        let is_first_number = self.plain_numbers_in(earlier).is_empty();
+        let earlier_numbers = self.plain_numbers_in(earlier);
+        let is_first_number = earlier_numbers.iter().all(|it| is_in_date(self.line, it));
         (starts_clause || is_first_number || is_field(self.line, number)).then_some(epoch)
     }
 
@@ -336,6 +351,20 @@ fn epochs_inside(word: &str, follows_label: bool) -> Vec<Epoch> {
 fn is_item_number(line: &str, number: &str) -> bool {
     let (before, after) = around(line, number);
     before.trim().is_empty() && after.starts_with(['.', ')'])
+}
+
+/// Whether `number`, a slice of `line`, is the day or the year in `2 Dec 2026` or `Dec 2, 2026`.
+fn is_in_date(line: &str, number: &str) -> bool {
+    let is_month = |word: &str| {
+        let word = word.trim_end_matches([',', '.']).to_ascii_lowercase();
+        word.len() >= 3 && MONTHS.iter().any(|month| month.starts_with(&word))
+    };
+    let (before, after) = around(line, number);
+    let is_year = number.len() == 4;
+    if is_year {
+        return before.split_whitespace().any(is_month);
+    }
+    is_month(last_word(before)) || after.split_whitespace().next().is_some_and(is_month)
 }
 
 /// Whether `number`, a slice of `line`, stands as in `node 3 has BLOB_ID`.
