@@ -26,10 +26,10 @@ impl OtherStoragePath {
     /// Compares `db` with the configuration in `chain`. `None` if there is no configuration, or if
     /// its path is relative, seems to be a container's, or cannot be examined.
     pub(crate) fn find(chain: &ChainArgs, db: &Path) -> Result<Option<Self>> {
-        let Some(path) = chain
-            .config()?
-            .and_then(|config| config.known_storage_path())
-        else {
+        let Some(config) = chain.config()? else {
+            return Ok(None);
+        };
+        let Some(path) = config.known_storage_path() else {
             return Ok(None);
         };
         let Ok(exists) = path.try_exists() else {
