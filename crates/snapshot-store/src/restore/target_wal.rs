@@ -8,10 +8,11 @@ use rocksdb_logs::{Cut, Extract, Keep, LaterLogs, LogSizes, Loss, Manifest};
 use snapshot_file::Progress;
 
 use super::error::{Finding, Obstacle};
+use super::lost_metadata::RecentSlivers;
 use super::preflight::Preflight;
 use super::report::RestoreWarning;
 use super::state;
-use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES};
+use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES, open_families};
 use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 
 /// The results of the pass over the WAL. The default is an intact WAL.
@@ -19,6 +20,8 @@ use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning,
 pub(super) struct TargetWal {
     /// The manifest against which the logs were checked. It does not change under the lock.
     pub(super) manifest: Manifest,
+    /// The size of the logs that RocksDB replays.
+    bytes: u64,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
     pub(super) is_corrupt: bool,
     /// Whether one column family may have kept a write whose part in another one is lost. A blob
@@ -55,42 +58,53 @@ impl TargetWal {
             WalRecovery::Absolute | WalRecovery::TolerateTornTail => LaterLogs::Discard,
         };
 
-        let mut warnings = Vec::new();
         let start = Instant::now();
-        let examined =
-            database::examine_with(path, &options, wanted, later_logs, progress, &mut warnings)?;
-        preflight.wal_time = start.elapsed();
-        preflight.wal_bytes = examined.bytes;
+        let mut warnings = Vec::new();
+        let read = |later_logs, warnings: &mut Vec<OpenWarning>| {
+            database::examine_with(path, &options, wanted, later_logs, progress, warnings)
+                .map(Self::new)
+        };
+        let mut wal = read(later_logs, &mut warnings)?;
 
-        let Examined {
-            manifest,
-            loss,
-            remaining,
-            ahead_of_wal,
-            has_gap,
-            may_have_partial_writes,
-            extract,
-            ..
-        } = examined;
-        let mut is_corrupt = false;
+        // A node fetches a blob's metadata only with a missing sliver. If no sliver from after the
+        // damage was flushed, it fetches everything that the later logs had. That is better than
+        // keeping a sliver whose metadata is lost for good.
+        let would_lose_metadata = wal.keeps_later_logs()
+            && !wal.has_flushed_slivers_since_cut()
+            && wal.has_slivers_without_metadata(path, progress);
+        if would_lose_metadata {
+            warnings.clear();
+            wal = read(LaterLogs::Discard, &mut warnings)?;
+        }
+        preflight.wal_time = start.elapsed();
+        preflight.wal_bytes = wal.bytes;
+
         for mut warning in warnings {
             if let OpenWarning::DamagedWal { cause } = &mut warning {
-                is_corrupt = true;
-                cause.extend(loss.as_ref().and_then(describe_later_logs));
+                wal.is_corrupt = true;
+                cause.extend(wal.loss.as_ref().and_then(describe_later_logs));
+                if would_lose_metadata {
+                    *cause +=
+                        ", so that the node fetches their slivers again with the lost metadata";
+                }
             }
             preflight.warnings.push(RestoreWarning::Database(warning));
         }
+        Ok(wal)
+    }
 
-        Ok(Self {
-            manifest,
-            is_corrupt,
-            may_have_partial_writes,
-            has_gap,
-            loss,
-            remaining,
-            ahead_of_wal: ahead_of_wal.families,
-            extract,
-        })
+    fn new(examined: Examined) -> Self {
+        Self {
+            manifest: examined.manifest,
+            bytes: examined.bytes,
+            is_corrupt: false,
+            may_have_partial_writes: examined.may_have_partial_writes,
+            has_gap: examined.has_gap,
+            loss: examined.loss,
+            remaining: examined.remaining,
+            ahead_of_wal: examined.ahead_of_wal.families,
+            extract: examined.extract,
+        }
     }
 
     /// The logs with the writes that remain, for RocksDB to replay on the database in `path`.
@@ -165,6 +179,30 @@ impl TargetWal {
             return None;
         }
         Some(Obstacle::AheadOfLog.at(&loss.cuts.first()?.path))
+    }
+
+    fn has_flushed_slivers_since_cut(&self) -> bool {
+        self.ahead_of_wal
+            .iter()
+            .any(|name| name.ends_with("-slivers"))
+    }
+
+    /// Whether the remaining writes are known to leave a blob with its slivers, but no metadata.
+    fn has_slivers_without_metadata(&self, path: &Path, progress: &Progress) -> bool {
+        let mode = self.recovery_mode();
+        let Ok(logs) = self.logs(path) else {
+            return false;
+        };
+        let Ok(db) = open_families(path, &logs, mode, Some(path), [state::METADATA]) else {
+            return false;
+        };
+        let Some(metadata) = db.cf_handle(state::METADATA) else {
+            return false;
+        };
+
+        let slivers = RecentSlivers::open(path, &self.manifest, &logs, mode);
+        let mut blobs = slivers.blobs(progress);
+        blobs.any(|blob_id| matches!(db.get_pinned_cf(metadata, blob_id.as_bytes()), Ok(None)))
     }
 
     fn keeps_later_logs(&self) -> bool {

@@ -91,6 +91,11 @@ impl Node {
     }
 
     fn flushing(flushed: &[&str]) -> Self {
+        Self::with_late_slivers(flushed, None)
+    }
+
+    /// The newer log ends with the slivers of the `late` blob, without its metadata.
+    fn with_late_slivers(flushed: &[&str], late: Option<u8>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let db = dir.path().join("db");
         let mut creating = db_options();
@@ -132,6 +137,11 @@ impl Node {
         store(IN_NEXT_LOG[0]);
         let newer = Log::newest(&db);
         store(IN_NEXT_LOG[1]);
+        if let Some(blob) = late {
+            for name in SLIVERS {
+                node.put_cf(family(name), [blob; 32], "sliver").unwrap();
+            }
+        }
         drop(node);
 
         Self {
@@ -258,6 +268,29 @@ fn lost_writes_repair_keeps_a_later_log_that_a_node_would_drop() {
     node.repair();
     assert_eq!(node.blobs_in(METADATA), [1, 2, 7]);
     node.assert_claims_only_what_it_has();
+}
+
+#[test]
+fn lost_writes_repair_discards_later_logs_only_if_that_saves_metadata() {
+    // The metadata of this blob is lost with the older log.
+    let late = AFTER_DAMAGE[0];
+    for (flushed, late_slivers, with_slivers) in [
+        (AGGREGATE, None, &[1, 2, 6, 7][..]),
+        (AGGREGATE, Some(late), &[1, 2]),
+        // With flushed slivers, discarding the later log would not undo all later writes.
+        (SLIVERS[0], Some(late), &[1, 2, 3, 6, 7]),
+    ] {
+        let node = Node::with_late_slivers(&[flushed], late_slivers);
+        node.older.damage(Damage::FlippedBit);
+        let report = node.repair();
+
+        let context = format!("{flushed}, {late_slivers:?}: {:?}", report.warnings);
+        assert_eq!(node.blobs_in(SLIVERS[1]), with_slivers, "{context}");
+        let is_discarded = with_slivers == [1, 2];
+        assert_eq!(context.contains("discards the later logs"), is_discarded);
+        node.assert_claims_only_what_it_has();
+        condition(&node.db).unwrap();
+    }
 }
 
 #[test]
