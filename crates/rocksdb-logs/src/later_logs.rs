@@ -1,7 +1,8 @@
 //! Reads the logs after a corrupt log, to find what a repair can keep of them.
 //!
-//! RocksDB drops all writes after a corrupt record, but it replays the logs after a gap. So a repair
-//! that truncates the corrupt log can keep the later logs, each up to its own first corrupt record.
+//! RocksDB drops all writes after a corrupt record, but it replays the logs after a gap. So a
+//! repair that truncates the corrupt log can keep the later logs, each up to its own first corrupt
+//! record.
 
 use std::collections::BTreeMap;
 use std::io::Read;

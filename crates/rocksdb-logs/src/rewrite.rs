@@ -119,8 +119,8 @@ pub fn drop_tables(
     append_to_manifest(dir, records)
 }
 
-/// Records in the manifest of the database in `dir` that gaps are accepted while its logs have these
-/// `sizes`. The manifest is not synced.
+/// Records in the manifest of the database in `dir` that gaps are accepted while its logs have
+/// these `sizes`. The manifest is not synced.
 ///
 /// # Errors
 ///

@@ -216,7 +216,8 @@ impl Wal {
             let first = manifest.first_log();
             if accepted.matches(&remaining, first) {
                 pass.verifier.gap = None;
-                // `Pass::finish` reports a gap between the last log and the table files in this way.
+                // `Pass::finish` reports a gap between the last log and the table files in this
+                // way.
                 if let Err(WalError::SequenceGap { .. }) = read {
                     read = Ok(());
                 }

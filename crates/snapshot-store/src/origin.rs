@@ -1,9 +1,9 @@
 //! Finds the [`RestoreRecord`] of the restore that installed the present tables of a database.
 //!
-//! The node's own backup and restore keep only RocksDB's files and the subdirectories, so the record
-//! has a copy among the node's snapshots. That copy also stays if the operator returns to other
-//! tables, from an older backup or by going back. So its name has the IDs of the column families
-//! that the restore created, and it applies only while the manifest has those IDs.
+//! The node's own backup and restore keep only RocksDB's files and the subdirectories, so the
+//! record has a copy among the node's snapshots. That copy also stays if the operator returns to
+//! other tables, from an older backup or by going back. So its name has the IDs of the column
+//! families that the restore created, and it applies only while the manifest has those IDs.
 //!
 //! Release 0.4 kept only one fact in this way, as the empty file `MARKS_MISSING-<ID>`.
 

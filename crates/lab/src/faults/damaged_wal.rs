@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use node_tables::ColumnFamily;
 
-use super::interleave::{store_new_metadata, store_slivers};
-use super::sequences::shrink;
+use super::node_writes::{shrink, store_new_metadata, store_slivers};
 use crate::node::families::{Contents, OTHERS, Tuning, contents, of_shard};
 use crate::node::tables::Tables;
 

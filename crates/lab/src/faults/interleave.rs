@@ -17,6 +17,7 @@ use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 use self::Action::{Flush, Wait, Write};
 use super::commands::Command;
 use super::judge::Violations;
+use super::node_writes::{store_new_metadata, store_slivers};
 use super::supervise::{Exit, Fault, ITSELF, Run};
 use super::syscalls::Class;
 use super::worker::Worker;
@@ -256,27 +257,6 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Stores slivers that the database does not have yet, each with one write of several pages.
-pub(super) fn store_slivers(tables: &mut Tables) -> Result<()> {
-    const SLIVERS: u64 = 3;
-    const BYTES: usize = 10_000;
-
-    tables.create_shard(0)?;
-    for family in &of_shard(0)[..2] {
-        for _ in 0..SLIVERS {
-            let key = tables.database().latest_sequence_number().to_be_bytes();
-            tables.put(family, &key, &[7; BYTES])?;
-        }
-    }
-    Ok(())
-}
-
-pub(super) fn store_new_metadata(tables: &Tables) -> Result<()> {
-    let mut blob_id = [0; 32];
-    blob_id[..8].copy_from_slice(&tables.database().latest_sequence_number().to_be_bytes());
-    tables.store_metadata(&BlobId::new(blob_id))
 }
 
 /// Deletes a blob's metadata together with its aggregate row, as garbage collection does.

@@ -8,6 +8,7 @@ mod commands;
 mod damaged_wal;
 mod interleave;
 mod judge;
+mod node_writes;
 mod power_loss;
 mod sequences;
 mod starting_node;

@@ -239,8 +239,8 @@ const fn recovery_mode(error: &OpenError) -> Option<RecoveryMode> {
 
 /// Whether a node starts on the database, and keeps writes that a repair would cut off.
 ///
-/// RocksDB does not read the padding of a block, so that damage costs a node nothing. After any other
-/// damage, a start loses writes too, and erases the evidence that a repair needs to correct
+/// RocksDB does not read the padding of a block, so that damage costs a node nothing. After any
+/// other damage, a start loses writes too, and erases the evidence that a repair needs to correct
 /// `is_metadata_stored` and to count the lost metadata.
 fn start_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool {
     let OpenError::Log(WalError::Damaged { fault, .. }) = error else {

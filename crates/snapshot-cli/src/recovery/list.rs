@@ -232,8 +232,8 @@ fn verify(
     } else if snapshot_is_proven && expected.is_none() && !asked.accepts_unverified {
         return Err(CliError::unexpected(format!(
             "{name} is unverified, and a wrong list of invalid blobs makes the node delete the \
-             slivers of valid blobs: pass --expect-invalid-blobs or --invalid-blobs-certificate, or accept it with \
-             --unproven-invalid-blobs"
+             slivers of valid blobs: pass --expect-invalid-blobs or --invalid-blobs-certificate, \
+             or accept it with --unproven-invalid-blobs"
         )));
     }
     Ok(list)

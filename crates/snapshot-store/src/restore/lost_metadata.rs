@@ -135,8 +135,8 @@ fn first_log_with_metadata(manifest: &Manifest) -> u64 {
     first_unflushed.max(manifest.min_log_number)
 }
 
-/// Compares the blobs that should have metadata with the rows of `metadata`. All three sequences are
-/// ordered by blob ID, so this needs no memory.
+/// Compares the blobs that should have metadata with the rows of `metadata`. All three sequences
+/// are ordered by blob ID, so this needs no memory.
 pub(super) struct LossCounter<F: Iterator, S: Iterator> {
     flagged: Peekable<F>,
     with_slivers: Peekable<S>,

@@ -62,6 +62,7 @@ mod build;
 mod condition;
 mod diagnosis;
 mod error;
+mod family_options;
 mod install;
 mod legacy;
 mod logs;

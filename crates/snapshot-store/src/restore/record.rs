@@ -1,5 +1,5 @@
-//! Makes the [`RestoreRecord`] survive the node's own backup and restore, by a copy among the node's
-//! snapshots. [`origin`](crate::origin) explains the copy's name, and reads it.
+//! Makes the [`RestoreRecord`] survive the node's own backup and restore, by a copy among the
+//! node's snapshots. [`origin`](crate::origin) explains the copy's name, and reads it.
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher as _};

@@ -1,9 +1,9 @@
 //! Finds the node's own snapshots that a restore makes stale (`docs/bootstrap.md`, "The files of a
 //! restore").
 //!
-//! A restored node replays every boundary from the snapshot's epoch on, and writes no snapshot while
-//! it catches up. A file from the old tables would stay, and could be published. After a restart at
-//! the end of the catch-up, the node would even vote for it without checking it. So
+//! A restored node replays every boundary from the snapshot's epoch on, and writes no snapshot
+//! while it catches up. A file from the old tables would stay, and could be published. After a
+//! restart at the end of the catch-up, the node would even vote for it without checking it. So
 //! [`renames`](super::renames) moves these files aside.
 
 use std::fs;

@@ -1,9 +1,9 @@
 //! Lets RocksDB open the SST files that a node opens when it starts on the repaired database.
 //!
 //! With Walrus's `max_open_files`, RocksDB opens only the first 16 files, in the order of column
-//! families and levels (`VersionBuilder::LoadTableHandlers`). It reads their footers and properties,
-//! and fails if one is corrupt. The new tables come last in that order, so the files that matter are
-//! in the first column families that a repair keeps.
+//! families and levels (`VersionBuilder::LoadTableHandlers`). It reads their footers and
+//! properties, and fails if one is corrupt. The new tables come last in that order, so the files
+//! that matter are in the first column families that a repair keeps.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +12,7 @@ use rocksdb::{ColumnFamilyDescriptor, ErrorKind};
 use rocksdb_logs::{Extract, Family, Manifest};
 use snapshot_file::with_causes;
 
-use super::install::{existing_family_options, placeholder_options};
+use super::family_options::{existing_family_options, placeholder_options};
 use super::options::RestoreOptions;
 use super::report::RestoreWarning;
 use super::state;

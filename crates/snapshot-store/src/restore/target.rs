@@ -349,8 +349,8 @@ impl Target {
         Ok(())
     }
 
-    /// Checks that the column families that stay have all their files, in a format and an order that
-    /// RocksDB can read.
+    /// Checks that the column families that stay have all their files, in a format and an order
+    /// that RocksDB can read.
     fn check_files(&self, manifest: &Manifest, preflight: &mut Preflight) {
         let path = &self.path;
         let mut newest_format = 0;

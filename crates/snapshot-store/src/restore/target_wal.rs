@@ -120,8 +120,8 @@ impl TargetWal {
 
     /// The mode in which RocksDB accepts [`Self::logs`].
     pub(super) fn recovery_mode(&self) -> DBRecoveryMode {
-        // Until an incomplete last record is cut off, a node's mode refuses the column families that
-        // have flushed since.
+        // Until an incomplete last record is cut off, a node's mode refuses the column families
+        // that have flushed since.
         let is_torn_tail = self.loss.as_ref().is_some_and(|loss| loss.is_torn_tail);
         if is_torn_tail && self.is_ahead_of_wal() {
             return DBRecoveryMode::TolerateCorruptedTailRecords;

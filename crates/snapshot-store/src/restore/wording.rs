@@ -46,8 +46,8 @@ impl RestoreWarning {
             ),
             Self::GoesBack { database, snapshot } => format!(
                 "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the \
-                 node goes back by {}, and must replay the events up to the current epoch before it \
-                 is Active; use the snapshot of epoch {database} to avoid this",
+                 node goes back by {}, and must replay the events up to the current epoch before \
+                 it is Active; use the snapshot of epoch {database} to avoid this",
                 counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
             ),
             Self::OtherBlobs { known, found } => format!(

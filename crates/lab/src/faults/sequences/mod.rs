@@ -18,7 +18,6 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-pub(crate) use self::play::shrink;
 use self::play::{Player, Setting};
 use self::rules::Rule;
 use super::commands::Fixtures;

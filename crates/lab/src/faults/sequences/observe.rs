@@ -91,8 +91,8 @@ pub(super) fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
         .map_err(|error| format!("{error:#}"))
 }
 
-/// The slivers that a repair must keep. RocksDB opens a copy without the logs for which `is_damaged`
-/// holds, and so finds the slivers in the SST and blob files, and in the intact logs.
+/// The slivers that a repair must keep. RocksDB opens a copy without the logs for which
+/// `is_damaged` holds, and so finds the slivers in the SST and blob files, and in the intact logs.
 pub(super) fn intact_slivers(
     worker: &Worker<'_>,
     is_damaged: impl Fn(&Path) -> bool,

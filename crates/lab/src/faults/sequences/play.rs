@@ -15,11 +15,9 @@ use super::advice::replace_current;
 use super::observe::{files_in, is_log, open_copy, status};
 use super::rules::State;
 use super::step::{Mishap, MishapKind, Phase, Restore, Step};
-use crate::faults::interleave::{Action, run_node};
+use crate::faults::node_writes::shrink;
 use crate::faults::supervise::{Exit, Fault, ITSELF, Run, TIME_LIMIT};
 use crate::faults::worker::Worker;
-use crate::node::families::Tuning;
-use crate::node::tables::Tables;
 
 const REPAIR: &str = "--replace-tables --allow-other-blobs";
 const METADATA_CHANGES: &str = "store-metadata delete-metadata";
@@ -59,18 +57,6 @@ impl Setting {
             node_operations: count(ITSELF.as_ref(), "node db store")?,
         })
     }
-}
-
-/// Compacts the database `db`, which is copied many times, and gives it a short WAL.
-pub(crate) fn shrink(db: &Path) -> Result<()> {
-    Tables::open(db, Tuning::default())?.compact()?;
-    run_node(db, &[Action::Store])?;
-    for file in files_in(db)? {
-        if file.to_string_lossy().contains("/LOG.old.") {
-            fs::remove_file(file)?;
-        }
-    }
-    Ok(())
 }
 
 /// Gives the node of the fixtures a snapshot, and a reference with which `status` succeeds.
@@ -246,7 +232,8 @@ impl<'a> Player<'a> {
         if state.slivers.is_err() {
             return Ok(());
         }
-        // Both logs change slivers and metadata, so that writes after the damage depend on lost ones.
+        // Both logs change slivers and metadata, so that writes after the damage depend on lost
+        // ones.
         let line = format!("node db store store-metadata {flush} store {METADATA_CHANGES}");
         self.worker.run(ITSELF.as_ref(), &line)?;
         // A result that `status` has kept from before the damage must not hide it.

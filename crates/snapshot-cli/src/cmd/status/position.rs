@@ -113,8 +113,8 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     }
 }
 
-/// Warns if the node lacks earlier events, or if its storage pools are corrupt. `None` if nothing in
-/// `database` shows either.
+/// Warns if the node lacks earlier events, or if its storage pools are corrupt. `None` if nothing
+/// in `database` shows either.
 fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseState> {
     if database.position.has_incomplete_history {
         out.warn(format_args!(

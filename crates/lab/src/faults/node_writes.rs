@@ -1,0 +1,44 @@
+//! The writes with which the fixtures and the scripted node fill a WAL.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+use snapshot_format::BlobId;
+
+use crate::node::families::{Tuning, of_shard};
+use crate::node::tables::Tables;
+
+/// Stores slivers that the database does not have yet, each with one write of several pages.
+pub(super) fn store_slivers(tables: &mut Tables) -> Result<()> {
+    const SLIVERS: u64 = 3;
+    const BYTES: usize = 10_000;
+
+    tables.create_shard(0)?;
+    for family in &of_shard(0)[..2] {
+        for _ in 0..SLIVERS {
+            let key = tables.database().latest_sequence_number().to_be_bytes();
+            tables.put(family, &key, &[7; BYTES])?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn store_new_metadata(tables: &Tables) -> Result<()> {
+    let mut blob_id = [0; 32];
+    blob_id[..8].copy_from_slice(&tables.database().latest_sequence_number().to_be_bytes());
+    tables.store_metadata(&BlobId::new(blob_id))
+}
+
+/// Compacts the database `db`, which is copied many times, and gives it a short WAL.
+pub(super) fn shrink(db: &Path) -> Result<()> {
+    Tables::open(db, Tuning::default())?.compact()?;
+    store_slivers(&mut Tables::open(db, Tuning::default())?)?;
+    for entry in fs::read_dir(db)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with("LOG.old.") {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
