@@ -15,6 +15,7 @@ use snapshot_store::rocksdb::{ColumnFamilyDescriptor, IteratorMode, Options};
 use snapshot_store::{Db, options};
 
 use crate::certify::attested;
+#[cfg(feature = "database")]
 use crate::support::databases::db_options;
 use crate::support::ten_shards::command;
 use crate::support::{TempDir, checkpoint, fixture, names, temp_dir};
