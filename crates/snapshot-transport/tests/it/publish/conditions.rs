@@ -21,31 +21,30 @@ const UPLOADED: &str =
 fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
-    let catalog = dir.path().join("catalog.json");
-    let snapshot = sample.path.clone();
+    let objects = dir.path().to_path_buf();
     let conditional_writes = AtomicUsize::new(0);
 
     let server = Scripted::start(move |request| {
-        let target = request.head.split(' ').nth(1).expect("a target");
-        let is_catalog = target.ends_with("catalog.json");
+        let name = request.path.rsplit('/').next().expect("a name");
+        let object = objects.join(name);
         let stored = Answer(200, "ETag: \"1\"\r\n".to_owned(), Vec::new());
         match request.method.as_str() {
-            "PUT" if is_catalog => {
-                let is_conditional = request.header("if-none-match").is_some();
+            // The snapshot is small, so its upload has only one part.
+            "PUT" => {
+                let is_conditional =
+                    name == "catalog.json" && request.header("if-none-match").is_some();
                 if is_conditional && conditional_writes.fetch_add(1, Ordering::Relaxed) < rejections
                 {
                     return scripted::answer(400, &format!("<Error><Code>{code}</Code></Error>"));
                 }
-                fs::write(&catalog, &request.body).expect("written");
+                fs::write(object, &request.body).expect("written");
                 stored
             }
-            "PUT" | "DELETE" => stored,
-            "POST" if target.contains("uploadId") => scripted::answer(200, UPLOADED),
+            "DELETE" => stored,
+            "POST" if request.query.contains("uploadId") => scripted::answer(200, UPLOADED),
             "POST" => scripted::answer(200, UPLOAD),
-            _ if is_catalog => scripted::file(request, &catalog),
-            "HEAD" if target.ends_with(".bin") => scripted::file(request, &snapshot),
-            _ if target.contains("list-type") => scripted::answer(200, LISTING),
-            _ => scripted::answer(404, ""),
+            _ if request.query.contains("list-type") => scripted::answer(200, LISTING),
+            _ => scripted::file(request, &object),
         }
     });
 
