@@ -30,8 +30,8 @@ struct State {
 pub(crate) enum Reason {
     /// The file of another epoch replaces it. This never applies to the node's current epoch.
     Superseded,
-    /// It is corrupt, partial or not durable. The node's writer does not check that, so this never
-    /// applies to an epoch that was left to the writer.
+    /// The file is corrupt, partial or not durable. The node's writer does not check that, so this
+    /// never applies to an epoch that was left to the writer.
     Unusable,
 }
 

@@ -14,7 +14,7 @@ use crate::node::tables::Tables;
 /// The name of the fixture.
 pub(crate) const FIXTURE: &str = "damaged";
 
-/// What a repair must leave of the fixture.
+/// The expected state of the fixture after a repair.
 pub(crate) struct DamagedWal {
     /// The corrupt log, below the directory of a case.
     pub(crate) log: PathBuf,
