@@ -126,7 +126,8 @@ pub(crate) enum WalMode {
     Absolute,
     /// Drop an incomplete last record, with a warning
     TolerateTornTail,
-    /// Drop everything from the first corrupt record on, with a warning
+    /// Drop the writes from the first corrupt record on, with a warning; a repair usually keeps the
+    /// later logs
     PointInTime,
 }
 

@@ -1,4 +1,4 @@
-//! Describes each cause in a sentence for operators (`docs/fingerprint.md`, "What a difference
+//! Describes each cause in a sentence for operators (`docs/divergence.md`, "What a difference
 //! means").
 
 use std::collections::BTreeMap;

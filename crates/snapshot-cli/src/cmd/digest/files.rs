@@ -51,7 +51,8 @@ fn separates_equals(snapshots: &Snapshots<'_>, parts: &[Vec<usize>]) -> bool {
 fn compare_poll(snapshots: &Snapshots<'_>, poll: &Poll, out: &mut Output) -> Vec<CliError> {
     let comparable = group_by_comparable_bytes(snapshots, &poll.members);
     if let [all] = &comparable[..] {
-        return Vec::from_iter(compare_bytes(snapshots, all.key, &all.members, out));
+        let difference = compare_bytes(snapshots, all.key, &all.members, out);
+        return difference.into_iter().collect();
     }
 
     // Each group has only some of the nodes, and their majority may be a minority of all. So the

@@ -39,7 +39,11 @@ pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn
     let mut named = labeled_epochs(words);
     let has_separators = line.contains(COLUMN_SEPARATORS);
     let as_epoch = |cell: &str| {
-        parse_epoch(cell).filter(|_| could_be_epoch(line, cell) && is_plain(line, cell))
+        let epoch = parse_epoch(cell)?;
+        if !could_be_epoch(line, cell) || !is_plain(line, cell) {
+            return None;
+        }
+        Some(epoch)
     };
 
     // Any text can have wide spaces, so there a label shows that it may not be a row.
@@ -468,7 +472,10 @@ pub(super) fn labeled_epochs(words: &[&str]) -> Vec<Epoch> {
 }
 
 fn labeled_epoch(label: &str, number: &str) -> Option<Epoch> {
-    parse_epoch(number).filter(|_| is_label(label))
+    if !is_label(label) {
+        return None;
+    }
+    parse_epoch(number)
 }
 
 fn is_label(word: &str) -> bool {
