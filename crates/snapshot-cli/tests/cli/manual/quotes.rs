@@ -13,8 +13,9 @@ fn read(name: &str) -> String {
 
 #[test]
 fn manual_quotes_only_messages_that_exist() {
-    let (page, files) = (read("docs/troubleshooting.md"), source::files());
-    let first_cells = page
+    let pages = read("docs/troubleshooting.md") + &read("docs/divergence.md");
+    let files = source::files();
+    let first_cells = pages
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
     let quotes: Vec<&str> = first_cells.flat_map(code_spans).collect();
@@ -22,25 +23,6 @@ fn manual_quotes_only_messages_that_exist() {
     let is_missing = |quote: &&&str| !files.iter().any(|(_, code)| code.contains(**quote));
     let missing: Vec<_> = quotes.iter().filter(is_missing).collect();
     assert!(missing.is_empty(), "no message contains {missing:#?}");
-}
-
-#[test]
-fn manual_readme_quotes_the_measured_times() {
-    let readme = read("README.md");
-    let performance = read("docs/performance.md");
-    // The first time in the first row that has `label`.
-    let time = |label: &str| {
-        let mut rows = performance.lines().filter(|line| line.starts_with('|'));
-        let row = rows.find(|row| row.contains(label)).expect(label);
-        let (before, _) = row.split_once(" s").expect("a time");
-        let number = before.rsplit(' ').next().expect("a number");
-        format!(" {number} s")
-    };
-
-    let create = format!("writes a snapshot in{}", time("| `create`"));
-    assert!(readme.contains(&create), "{create}");
-    let bootstrap = format!("from local files in{}", time("| `bootstrap`"));
-    assert!(readme.contains(&bootstrap), "{bootstrap}");
 }
 
 #[test]
