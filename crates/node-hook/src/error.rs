@@ -166,7 +166,7 @@ pub(crate) enum HookError {
     Misconfigured(Box<BuildError>),
     #[error(
         "{0} was not written by this hook: the node's own serializer ran too; call it only if \
-         the hook's write_snapshot fails"
+         the hook returns no file"
     )]
     OtherWriter(PathBuf),
     #[error("cannot write {0}: the path exists and is not a regular file; move it away")]
