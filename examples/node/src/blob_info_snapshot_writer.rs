@@ -95,7 +95,7 @@ fn append_field(file: &mut Vec<u8>, field: &[u8]) -> Result<()> {
 }
 
 // hook
-/// Starts the hook that writes snapshots in front of this module's own writer.
+/// Starts the hook, which runs before this module's own writer at each epoch boundary.
 #[cfg(all(target_os = "linux", not(msim)))]
 pub(super) fn start_hook(
     config: &super::StorageNodeConfig,
