@@ -185,6 +185,7 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         compare(&mut inputs, pair, others, found, out)
     })?;
     out.warn_all(findings.apart.iter().map(|check| &check.text));
+    out.warn_all(&findings.without_epoch);
     let made = now();
     let page = page::render(&findings, made);
     args.output.write_whole(page.as_bytes(), args.force, out)?;

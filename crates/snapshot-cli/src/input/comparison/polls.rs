@@ -106,6 +106,28 @@ impl Polls {
         ))
     }
 
+    /// Names the databases that fit none of several epochs; `None` if there is no such database.
+    pub(crate) fn describe_inputs_without_epoch(&self) -> Option<String> {
+        if !self.has_several_epochs() {
+            return None;
+        }
+
+        let mut places = Vec::new();
+        for poll in self.all.iter().filter(|poll| poll.epoch.is_none()) {
+            for input in poll.members.iter().map(|input| &self.participants[*input]) {
+                places.push(format!("{} is {}", Escaped(&input.name), input.moment));
+            }
+        }
+        if places.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "a database is compared only with snapshots of the same event, and none was given: {}; \
+             compare the snapshots or checkpoints of one epoch instead",
+            joined(places, ", ")
+        ))
+    }
+
     /// A heading that tells `poll` from the others, such as "epoch 6".
     pub(crate) fn heading(&self, poll: &Poll) -> String {
         let mut heading = match poll.epoch {

@@ -79,6 +79,22 @@ fn vote_places_a_database_among_snapshots_of_several_epochs() {
 }
 
 #[test]
+fn report_names_a_database_that_fits_none_of_several_epochs() {
+    let fleet = Fleet::new();
+    let series = fleet.arguments(&[("old", State::Old, "sealed"), ("a", State::Right, FILE)]);
+    let warning = "compared only with snapshots of the same event";
+
+    let late = fleet.add("late", State::Late, "db");
+    let printed = fleet.printed(REPORT, &format!("{series} {late}"), 1);
+    assert!(printed.contains(warning), "{printed}");
+    assert!(printed.contains("late/db is at event 240"), "{printed}");
+
+    let at_boundary = fleet.add("right", State::Right, "db");
+    let printed = fleet.printed(REPORT, &format!("{series} {at_boundary}"), 1);
+    assert!(!printed.contains(warning), "{printed}");
+}
+
+#[test]
 fn vote_counts_a_node_once_and_still_compares_its_inputs() {
     let fleet = Fleet::new();
     let right = fleet.add("right", State::Right, FILE);
