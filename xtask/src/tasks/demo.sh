@@ -119,6 +119,8 @@ if [ "$1" = story ]; then
     blob-snapshot restore lost-row.bin --db node-a/db --replace-tables > /dev/null 2> .errors || fail "$(cat .errors)"
     rm node-a/db/TABLES_ORIGIN node-a/db/blob_info_snapshots/*
     cp lost-row.bin "node-a/db/blob_info_snapshots/$snapshot"
+    # A real node would write the wrong file in a new epoch. Here status would see a file that was replaced, and warn.
+    rm -r "$STATE_DIRECTORY"
     show_refusal blob-snapshot status --config a.yaml
 
     heading "6. bootstrap repairs the node, and keeps its slivers"
