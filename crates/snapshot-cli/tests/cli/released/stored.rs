@@ -191,6 +191,19 @@ fn stored_by(release: &str) -> TempDir {
     dir
 }
 
+/// Since release 0.11.0, a repair records in the manifest that the operator has accepted a gap.
+#[test]
+fn stored_repair_of_a_gap_in_the_wal_lets_the_node_start() {
+    let dir = stored_by("6e3fddda");
+    command(dir.path(), "check repaired-gap/db --files").exits(0);
+
+    // The gap still exists: it is reported once the logs are no longer those of the record.
+    let log = dir.path().join("repaired-gap/db/000112.log");
+    let log = fs::File::options().write(true).open(log).expect("recorded");
+    log.set_len(0).expect("emptied");
+    command(dir.path(), "check repaired-gap/db --files").exits(1);
+}
+
 #[test]
 fn stored_fingerprint_is_read_and_reproduced() {
     let dir = stored_documents();
@@ -419,8 +432,9 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 7] = [
+    const RELEASES: [&str; 8] = [
         "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1", "4860f2d5",
+        "6e3fddda",
     ];
 
     fn read_json(path: &Path) -> Value {
