@@ -197,7 +197,7 @@ fn stored_repair_of_a_gap_in_the_wal_lets_the_node_start() {
     let dir = stored_by("6e3fddda");
     command(dir.path(), "check repaired-gap/db --files").exits(0);
 
-    // The gap still exists: it is reported once the logs are no longer those of the record.
+    // The record accepts only the logs that the repair left, so a changed log is reported.
     let log = dir.path().join("repaired-gap/db/000112.log");
     let log = fs::File::options().write(true).open(log).expect("recorded");
     log.set_len(0).expect("emptied");
