@@ -64,6 +64,17 @@ pub(crate) fn largest_number(target: &Path) -> io::Result<u64> {
     Ok(files.map(|(number, _)| number).max().unwrap_or(0))
 }
 
+/// The write-ahead logs in `dir`, oldest first.
+pub(crate) fn logs_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut logs = Vec::new();
+    for (_, name) in numbered_files(dir)? {
+        if name.as_encoded_bytes().ends_with(b".log") {
+            logs.push(dir.join(name));
+        }
+    }
+    Ok(logs)
+}
+
 /// The files in `dir` whose names RocksDB numbers, in the order of these numbers. A directory that
 /// is missing has none.
 pub(crate) fn numbered_files(dir: &Path) -> io::Result<Vec<(u64, OsString)>> {

@@ -117,8 +117,8 @@ impl<'a> Procedure<'a> {
             ),
             Self::Repair => format!("replace its tables with {}", command("--replace-tables")),
             Self::CutWalAndRepair => format!(
-                "give up the damaged part of its WAL, which can lose the metadata of blobs for \
-                 good (docs/recovery.md, \"Lost metadata\"), and replace its tables, with {}",
+                "give up the damaged part of its WAL, which can lose the metadata of blobs \
+                 (docs/recovery.md, \"Lost metadata\"), and replace its tables, with {}",
                 command("--replace-tables --wal-recovery point-in-time --keep-old")
             ),
             Self::RewriteCurrent(db) => format!(

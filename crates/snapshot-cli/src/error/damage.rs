@@ -17,8 +17,7 @@ use crate::advice::storage_dir::may_have_manifest;
 const LOSS_OF_LAST_WRITE: &str = "a repair with that option keeps all other writes \
     (docs/recovery.md, \"Wrong tables\")";
 const LOSS_OF_WRITES: &str = "the node fetches lost slivers again, but the metadata of blobs can \
-    be lost too, and the node does not fetch that again if it has their slivers \
-    (docs/recovery.md, \"Lost metadata\")";
+    be lost too, and you must then copy it from a peer (docs/recovery.md, \"Lost metadata\")";
 
 /// The advice of a command that only reads the database.
 pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
@@ -241,7 +240,7 @@ const fn recovery_mode(error: &OpenError) -> Option<RecoveryMode> {
 ///
 /// RocksDB does not read the padding of a block, so that damage costs a node nothing. After any
 /// other damage, a start loses writes too, and erases the evidence that a repair needs to correct
-/// `is_metadata_stored` and to count the lost metadata.
+/// `is_metadata_stored`.
 fn start_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool {
     let OpenError::Log(WalError::Damaged { fault, .. }) = error else {
         return false;

@@ -42,7 +42,6 @@ const fn is_loss(warning: &RestoreWarning) -> bool {
         RestoreWarning::Unread { .. }
             | RestoreWarning::Database(OpenWarning::DamagedWal { .. })
             | RestoreWarning::MetadataAtRisk
-            | RestoreWarning::LostMetadata { .. }
             | RestoreWarning::CorruptFile { .. }
             | RestoreWarning::UnknownFamilies { .. }
             | RestoreWarning::WrongDirectory { .. }

@@ -1,17 +1,18 @@
 //! Lets RocksDB open a database for reading, without any change to the database's directory.
 
 use std::fs::{self, File, Permissions};
-use std::io;
+use std::io::{self, Read as _};
 use std::ops::Deref;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
 use rocksdb::Options;
-use rocksdb_logs::Extract;
+use rocksdb_logs::{Cut, Extract};
 use snapshot_file::filesystem::{in_temporary_dir, is_same_file, require_writable_dir};
 use tempfile::TempDir;
 
 use super::error::{OpenError, unreadable};
+use crate::files::logs_in;
 use crate::limits;
 use crate::rocks::{Db, options_with};
 
@@ -22,7 +23,7 @@ pub(crate) enum Logs<'a> {
     Own,
     /// The logs of the database in this directory.
     Of(&'a Path),
-    /// An extract of the database's logs.
+    /// A part of the database's logs, in a temporary directory.
     Extract(TempDir),
 }
 
@@ -46,6 +47,25 @@ impl Logs<'_> {
         extract: &Extract,
     ) -> Result<Self, OpenError> {
         let (dir, ()) = temporary_dir(path, spare, |dir| extract.write(dir))?;
+        Ok(Self::Extract(dir))
+    }
+
+    /// The logs of the database in `path` as a repair's `cuts` will leave them. This is for logs
+    /// that have no extract because only RocksDB can decode them, such as compressed logs.
+    pub(crate) fn after_cuts(path: &Path, cuts: &[Cut]) -> Result<Self, OpenError> {
+        let logs = logs_in(path).map_err(unreadable(path))?;
+        let (dir, ()) = temporary_dir(path, Some(path), |dir| {
+            for log in &logs {
+                let substitute = dir.join(log.file_name().unwrap_or_default());
+                if let Some(cut) = cuts.iter().find(|cut| cut.path == *log) {
+                    let mut valid_start = File::open(log)?.take(cut.to);
+                    io::copy(&mut valid_start, &mut File::create_new(substitute)?)?;
+                } else {
+                    symlink(fs::canonicalize(log)?, substitute)?;
+                }
+            }
+            Ok(())
+        })?;
         Ok(Self::Extract(dir))
     }
 }

@@ -15,7 +15,7 @@ use snapshot_file::filesystem::parent;
 use super::state::is_replaced;
 use crate::database::node_state::{AS_NODE, open_families};
 use crate::database::{Logs, OpenError, damaged_files, manifest_if_stopped};
-use crate::files::numbered_files;
+use crate::files::{logs_in, numbered_files};
 use crate::rocks::Db;
 
 /// The way out that keeps the most of a damaged database.
@@ -260,13 +260,12 @@ fn replays_without_gap(error: &OpenError) -> bool {
 
 /// Whether another log than `log` has any bytes, or may have.
 fn has_other_log(log: &Path) -> bool {
-    let dir = parent(log);
-    let Ok(files) = numbered_files(dir) else {
+    let Ok(logs) = logs_in(parent(log)) else {
         return true;
     };
-    files.iter().any(|(_, name)| {
-        let is_other_log = name.as_encoded_bytes().ends_with(b".log") && !log.ends_with(name);
-        is_other_log && !fs::metadata(dir.join(name)).is_ok_and(|file| file.len() == 0)
+    logs.iter().any(|other| {
+        let is_empty = fs::metadata(other).is_ok_and(|file| file.len() == 0);
+        other.file_name() != log.file_name() && !is_empty
     })
 }
 

@@ -222,9 +222,9 @@ obstacles! {
     Interrupted: "contains the database that an interrupted restore was replacing: run the same \
         command without a dry run to move it back",
     NothingToReplace: "holds no database, so there are no tables to replace: check the path",
-    AheadOfLog: "is corrupt, and other column families have flushed rows from after the \
-        corruption; a repair cannot truncate this WAL, because it is compressed or has unknown \
-        records: keep all files, and see docs/recovery.md, \"Damage outside the tables\"",
+    #[doc(hidden)]
+    #[deprecated = "never returned: a repair truncates such a log too"]
+    AheadOfLog: "is corrupt, and other column families have flushed rows from after the corruption",
     Immutable: "is immutable or append-only, so it cannot be linked, replaced or removed: clear \
         the attribute (`chattr -i -a`)",
     Kept: "already exists, so the previous database cannot be kept there: move it aside",

@@ -18,18 +18,15 @@ use snapshot_file::filesystem::{self, Owner};
 
 use super::error::{Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
-use crate::files::{copy_file, if_exists, name_before_restore, numbered_files};
+use crate::files::{copy_file, if_exists, logs_in, name_before_restore};
 
 /// Syncs the logs of the locked database. If a power failure tore one after the switch, the new
 /// tables would be newer than the damage.
 pub(super) fn sync(lock: &TargetLock) -> Result<(), RestoreError> {
     let dir = lock.directory()?;
-    for (_, name) in numbered_files(dir).map_err(cannot("read", dir))? {
-        if name.as_encoded_bytes().ends_with(b".log") {
-            let log = dir.join(name);
-            let synced = File::open(&log).and_then(|file| file.sync_all());
-            synced.map_err(cannot("sync", &log))?;
-        }
+    for log in logs_in(dir).map_err(cannot("read", dir))? {
+        let synced = File::open(&log).and_then(|file| file.sync_all());
+        synced.map_err(cannot("sync", &log))?;
     }
     Ok(())
 }

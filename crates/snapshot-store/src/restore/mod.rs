@@ -66,7 +66,6 @@ mod family_options;
 mod install;
 mod legacy;
 mod logs;
-mod lost_metadata;
 mod old_database;
 mod options;
 mod plan;

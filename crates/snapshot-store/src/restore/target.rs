@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::{fs, io, thread};
 
 use node_tables::{AnyFamily, ColumnFamily, StoredEventCursor};
-use rocksdb_logs::{Family, Keep, Manifest};
+use rocksdb_logs::{Family, Manifest};
 use snapshot_file::filesystem::is_immutable;
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, InvalidBlob, Versioned};
@@ -291,11 +291,7 @@ impl Target {
         progress: &Progress,
     ) -> Result<(), Finding> {
         let wal_recovery = self.options.wal_recovery;
-        let families = Previous::families(&self.path, wal_recovery);
-        let wanted: Vec<(&str, Keep)> = families
-            .iter()
-            .map(|(name, keep)| (name.as_str(), *keep))
-            .collect();
+        let wanted = Previous::families();
         self.wal = TargetWal::examine(&self.path, wal_recovery, &wanted, preflight, progress)?;
 
         if self.options.replace_tables {
@@ -312,8 +308,6 @@ impl Target {
                 preflight.findings.push(Obstacle::Immutable.at(&replaced));
             }
         }
-
-        preflight.findings.extend(self.wal.find_obstacle());
 
         let manifest = &self.wal.manifest;
         let names = manifest.families.values().map(|family| &family.name);

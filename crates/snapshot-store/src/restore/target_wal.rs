@@ -7,12 +7,9 @@ use rocksdb::DBRecoveryMode;
 use rocksdb_logs::{Cut, Extract, Keep, LaterLogs, LogSizes, Loss, Manifest};
 use snapshot_file::Progress;
 
-use super::error::{Finding, Obstacle};
-use super::lost_metadata::RecentSlivers;
 use super::preflight::Preflight;
 use super::report::RestoreWarning;
-use super::state;
-use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES, open_families};
+use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES};
 use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 
 /// The results of the pass over the WAL. The default is an intact WAL.
@@ -24,9 +21,8 @@ pub(super) struct TargetWal {
     bytes: u64,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
     pub(super) is_corrupt: bool,
-    /// Whether one column family may have kept a write whose part in another one is lost. A blob
-    /// can then have its slivers or its flag `is_metadata_stored`, but not its metadata.
-    pub(super) may_have_partial_writes: bool,
+    /// Whether one column family may have kept a write whose part in another one is lost.
+    may_have_partial_writes: bool,
     /// Whether later writes than the lost ones may remain in the logs.
     pub(super) has_gap: bool,
     /// The part of the WAL that the restore cuts off.
@@ -60,22 +56,9 @@ impl TargetWal {
 
         let start = Instant::now();
         let mut warnings = Vec::new();
-        let read = |later_logs, warnings: &mut Vec<OpenWarning>| {
-            database::examine_with(path, &options, wanted, later_logs, progress, warnings)
-                .map(Self::new)
-        };
-        let mut wal = read(later_logs, &mut warnings)?;
-
-        // A node fetches a blob's metadata only with a missing sliver. If no sliver from after the
-        // damage was flushed, it fetches everything that the later logs had. That is better than
-        // keeping a sliver whose metadata is lost for good.
-        let would_lose_metadata = wal.keeps_later_logs()
-            && !wal.has_flushed_slivers_since_cut()
-            && wal.has_slivers_without_metadata(path, progress);
-        if would_lose_metadata {
-            warnings.clear();
-            wal = read(LaterLogs::Discard, &mut warnings)?;
-        }
+        let examined =
+            database::examine_with(path, &options, wanted, later_logs, progress, &mut warnings)?;
+        let mut wal = Self::new(examined);
         preflight.wal_time = start.elapsed();
         preflight.wal_bytes = wal.bytes;
 
@@ -83,10 +66,6 @@ impl TargetWal {
             if let OpenWarning::DamagedWal { cause } = &mut warning {
                 wal.is_corrupt = true;
                 cause.extend(wal.loss.as_ref().and_then(describe_later_logs));
-                if would_lose_metadata {
-                    *cause +=
-                        ", so that the node fetches their slivers again with the lost metadata";
-                }
             }
             preflight.warnings.push(RestoreWarning::Database(warning));
         }
@@ -109,12 +88,20 @@ impl TargetWal {
 
     /// The logs with the writes that remain, for RocksDB to replay on the database in `path`.
     pub(super) fn logs(&self, path: &Path) -> Result<Logs<'static>, OpenError> {
-        match &self.extract {
-            // In the original logs, RocksDB would stop at the corrupt record.
-            Some(extract) if self.keeps_later_logs() => {
-                Logs::only_extract(path, Some(path), extract)
-            }
-            extract => Ok(Logs::from_extract(path, extract.as_ref())),
+        let extract = self.extract.as_ref();
+        let Some(loss) = &self.loss else {
+            return Ok(Logs::from_extract(path, extract));
+        };
+        if !self.is_corrupt {
+            // The loss is a killed node's incomplete last record, which RocksDB drops by itself.
+            return Ok(Logs::from_extract(path, extract));
+        }
+
+        // RocksDB must not see the original logs. It would stop at the corrupt record, and then
+        // refuse each column family that has flushed since.
+        match extract {
+            Some(extract) => Logs::only_extract(path, Some(path), extract),
+            None => Logs::after_cuts(path, &loss.cuts),
         }
     }
 
@@ -148,6 +135,12 @@ impl TargetWal {
         &self.remaining
     }
 
+    /// Whether the restore gives up writes that the node may have acknowledged. A blob can then
+    /// have its slivers or its flag `is_metadata_stored`, but not its metadata.
+    pub(super) const fn gives_up_writes(&self) -> bool {
+        self.is_corrupt || self.may_have_partial_writes
+    }
+
     /// Whether a column family has flushed since the first log that must be cut.
     pub(super) const fn is_ahead_of_wal(&self) -> bool {
         !self.ahead_of_wal.is_empty()
@@ -165,44 +158,6 @@ impl TargetWal {
             .iter()
             .any(|name| CURSOR_FAMILIES.contains(&name.as_str()));
         is_cursor_ahead || self.has_gap
-    }
-
-    /// The obstacle if the rows that a cut of the WAL leaves cannot be read beforehand. Without an
-    /// extract, RocksDB refuses a column family that has flushed since a corrupt record.
-    pub(super) fn find_obstacle(&self) -> Option<Finding> {
-        let loss = self.loss.as_ref()?;
-        let are_all_replaced = self
-            .ahead_of_wal
-            .iter()
-            .all(|name| state::is_replaced(name));
-        if self.extract.is_some() || loss.is_torn_tail || are_all_replaced {
-            return None;
-        }
-        Some(Obstacle::AheadOfLog.at(&loss.cuts.first()?.path))
-    }
-
-    fn has_flushed_slivers_since_cut(&self) -> bool {
-        self.ahead_of_wal
-            .iter()
-            .any(|name| name.ends_with("-slivers"))
-    }
-
-    /// Whether the remaining writes are known to leave a blob with its slivers, but no metadata.
-    fn has_slivers_without_metadata(&self, path: &Path, progress: &Progress) -> bool {
-        let mode = self.recovery_mode();
-        let Ok(logs) = self.logs(path) else {
-            return false;
-        };
-        let Ok(db) = open_families(path, &logs, mode, Some(path), [state::METADATA]) else {
-            return false;
-        };
-        let Some(metadata) = db.cf_handle(state::METADATA) else {
-            return false;
-        };
-
-        let slivers = RecentSlivers::open(path, &self.manifest, &logs, mode);
-        let mut blobs = slivers.blobs(progress);
-        blobs.any(|blob_id| matches!(db.get_pinned_cf(metadata, blob_id.as_bytes()), Ok(None)))
     }
 
     fn keeps_later_logs(&self) -> bool {

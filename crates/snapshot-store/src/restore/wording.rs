@@ -10,9 +10,6 @@ use super::report::RestoreWarning;
 /// The number of unknown column families that a warning names. Each shard may have one.
 const MAX_FAMILIES: usize = 20;
 
-const NOT_FETCHED: &str = "a node does not fetch metadata again if it has the blob's slivers";
-const LOST_METADATA: &str = "(docs/recovery.md, \"Lost metadata\")";
-
 impl fmt::Display for RestoreWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.problem())?;
@@ -87,11 +84,12 @@ impl RestoreWarning {
                  probably corrupt: get it from another node",
                 counted(*objects, "row")
             ),
-            Self::MetadataAtRisk => format!(
-                "the lost writes can include the metadata of blobs, and {NOT_FETCHED}; the repair \
-                 counts the blobs that are affected {LOST_METADATA}"
+            #[expect(deprecated, reason = "a caller can still construct this variant")]
+            Self::MetadataAtRisk | Self::LostMetadata { .. } => String::from(
+                "the metadata of some blobs may be missing, because the WAL has lost writes, and a \
+                 node does not fetch metadata again if it has the blob's slivers; you can copy it \
+                 from a peer after the recovery (docs/recovery.md, \"Lost metadata\")",
             ),
-            Self::LostMetadata { blobs, unread } => lost_metadata(*blobs, unread.as_deref()),
             Self::CorruptFile { cause } => format!(
                 "{cause}; a repair does not replace this file, so the node cannot read its rows, \
                  and a start fails if RocksDB happens to open it (docs/recovery.md, \"Damage \
@@ -134,20 +132,6 @@ fn effect_of_unread(family: &str) -> &'static str {
     } else {
         "the restore replaces it"
     }
-}
-
-/// The message about the number of `blobs` without metadata. `unread` is why it may be too low.
-fn lost_metadata(blobs: u64, unread: Option<&str>) -> String {
-    let count = counted(blobs, "blob");
-    let loss = match unread {
-        None if blobs == 0 => return "no blob that has slivers has lost its metadata".to_owned(),
-        None => format!("the metadata of {count} is lost with the damaged WAL"),
-        Some(cause) => format!(
-            "the metadata of at least {count} is lost with the damaged WAL (some rows cannot be \
-             read: {cause})"
-        ),
-    };
-    format!("{loss}, and {NOT_FETCHED}: ask the Walrus team {LOST_METADATA}")
 }
 
 /// The message about the working directory `path`, which may contain the `old_database`.

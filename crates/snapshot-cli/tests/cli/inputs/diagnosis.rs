@@ -8,7 +8,7 @@ use std::path::Path;
 use node_tables::ColumnFamily;
 use snapshot_store::OpenError;
 use snapshot_store::restore::Diagnosis;
-use snapshot_store::rocksdb::{IteratorMode, Options};
+use snapshot_store::rocksdb::Options;
 use snapshot_store::wal::read_manifest;
 use test_support::sweep;
 
@@ -383,43 +383,9 @@ fn diagnosis_of_a_damaged_older_log_says_that_metadata_can_be_lost() {
             assert!(dry_run.contains(words), "{dry_run}");
         }
         let repair = host.run(REPAIR).exits(0).stderr;
-        let count = "no blob that has slivers has lost its metadata";
-        assert_eq!(repair.matches(count).count(), 1, "{repair}");
+        let warning = "the metadata of some blobs may be missing";
+        assert_eq!(repair.matches(warning).count(), 1, "{repair}");
     }
-}
-
-#[test]
-fn diagnosis_counts_metadata_that_only_its_flags_record() {
-    let host = stopped_node();
-    let node = host.open("db");
-    let metadata = node.cf_handle("metadata").expect("open");
-    let rows: Vec<_> = node
-        .iterator_cf(metadata, IteratorMode::Start)
-        .take(5)
-        .collect();
-    let rows: Vec<_> = rows.into_iter().map(|row| row.expect("read")).collect();
-    for (key, _) in &rows {
-        node.delete_cf(metadata, key).expect("deleted");
-    }
-    node.flush_cf(metadata).expect("flushed");
-
-    // The rows are now only in the log that is lost.
-    for (key, value) in &rows {
-        node.put_cf(metadata, key, value).expect("written");
-    }
-    let log = host
-        .path("db")
-        .join(File::NewestLog.name_in(&host.path("db")));
-    node.put("flushed", "").expect("written");
-    node.flush().expect("flushed");
-    drop(node);
-    fs::remove_file(log).expect("removed");
-
-    let warnings = host.run(REPAIR).exits(0).stderr;
-    assert!(
-        warnings.contains("metadata of 5 blobs is lost"),
-        "{warnings}"
-    );
 }
 
 #[test]

@@ -167,29 +167,22 @@ impl Node {
     }
 }
 
-fn lost_metadata(report: &RestoreReport) -> Option<u64> {
-    report.warnings.iter().find_map(|warning| match warning {
-        RestoreWarning::LostMetadata { blobs, unread } => {
-            assert_eq!(*unread, None);
-            Some(*blobs)
-        }
-        _ => None,
-    })
+fn warns_of_metadata(report: &RestoreReport) -> bool {
+    report.warnings.contains(&RestoreWarning::MetadataAtRisk)
 }
 
 #[test]
-fn lost_writes_repair_keeps_the_later_log_and_counts_the_lost_metadata() {
+fn lost_writes_repair_keeps_the_later_log_and_warns_of_missing_metadata() {
     for damage in ALL_DAMAGE {
         let node = Node::new();
         node.older.damage(damage);
         let report = node.repair();
 
-        let (kept, lost): (&[u8], u64) = match damage {
-            Damage::Emptied | Damage::Missing => (&[FLUSHED], 4),
-            _ => (&[FLUSHED, BEFORE_DAMAGE], 3),
+        let kept: &[u8] = match damage {
+            Damage::Emptied | Damage::Missing => &[FLUSHED],
+            _ => &[FLUSHED, BEFORE_DAMAGE],
         };
-        assert_eq!(lost_metadata(&report), Some(lost), "{damage:?}");
-        assert!(report.warnings.contains(&RestoreWarning::MetadataAtRisk));
+        assert!(warns_of_metadata(&report), "{damage:?}");
         let expected = [kept, &IN_NEXT_LOG].concat();
         assert_eq!(node.blobs_in(METADATA), expected, "{damage:?}");
         assert_eq!(node.blobs_in(SLIVERS[0]), [1, 2, 3, 4, 5, 6, 7]);
@@ -200,36 +193,45 @@ fn lost_writes_repair_keeps_the_later_log_and_counts_the_lost_metadata() {
 }
 
 #[test]
-fn lost_writes_do_not_count_a_blob_that_lacks_a_sliver_too() {
-    let node = Node::flushing(&SLIVERS[..1]);
-    node.older.damage(Damage::FlippedBit);
-    assert_eq!(lost_metadata(&node.repair()), Some(0));
-    assert_eq!(node.blobs_in(SLIVERS[1]), [1, 2, 6, 7]);
+fn lost_writes_warning_needs_damage_and_not_only_the_option() {
+    assert!(!warns_of_metadata(&Node::new().repair()));
 }
 
+/// Ingested slivers bypass the WAL, so they can be newer than even its last write.
 #[test]
-fn lost_writes_at_the_end_of_the_wal_lose_no_metadata_of_stored_slivers() {
+fn lost_writes_at_the_end_of_the_wal_cause_the_warning_too() {
     let node = Node::new();
     node.newer.damage(Damage::FlippedBit);
-    let report = node.repair();
 
-    assert_eq!(lost_metadata(&report), None);
-    assert!(!report.warnings.contains(&RestoreWarning::MetadataAtRisk));
+    assert!(warns_of_metadata(&node.repair()));
     assert_eq!(node.blobs_in(METADATA), node.blobs_in(SLIVERS[0]));
 }
 
 #[test]
-fn lost_writes_are_counted_without_reading_older_slivers() {
+fn lost_writes_warning_is_repeated_until_the_node_has_started() {
+    let node = Node::new();
+    node.older.damage(Damage::FlippedBit);
+    node.repair();
+    assert!(warns_of_metadata(&node.repair()));
+
+    drop(create_database(&node.db));
+    assert!(!warns_of_metadata(&node.repair()));
+}
+
+#[test]
+fn lost_writes_repair_reads_no_slivers() {
     let node = Node::new();
     let manifest = read_manifest(&node.db).unwrap();
-    let oldest = manifest.family(SLIVERS[0]).unwrap().tables.keys().next();
-    let file = node.db.join(format!("{:06}.sst", oldest.unwrap()));
-    let mut bytes = fs::read(&file).unwrap();
-    bytes[5] ^= 1;
-    fs::write(file, bytes).unwrap();
+    for number in manifest.family(SLIVERS[0]).unwrap().tables.keys() {
+        let file = node.db.join(format!("{number:06}.sst"));
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[5] ^= 1;
+        fs::write(file, bytes).unwrap();
+    }
 
     node.older.damage(Damage::FlippedBit);
-    assert_eq!(lost_metadata(&node.repair()), Some(3));
+    let warnings = format!("{:?}", node.repair().warnings);
+    assert!(!warnings.contains(".sst"), "{warnings}");
 }
 
 #[test]
@@ -271,13 +273,14 @@ fn lost_writes_repair_keeps_a_later_log_that_a_node_would_drop() {
 }
 
 #[test]
-fn lost_writes_repair_discards_later_logs_only_if_that_saves_metadata() {
+fn lost_writes_repair_keeps_later_slivers_whose_metadata_is_lost() {
     // The metadata of this blob is lost with the older log.
     let late = AFTER_DAMAGE[0];
     for (flushed, late_slivers, with_slivers) in [
         (AGGREGATE, None, &[1, 2, 6, 7][..]),
-        (AGGREGATE, Some(late), &[1, 2]),
-        // With flushed slivers, discarding the later log would not undo all later writes.
+        (AGGREGATE, Some(late), &[1, 2, 3, 6, 7]),
+        (METADATA, Some(late), &[1, 2, 3, 6, 7]),
+        (SLIVERS[0], None, &[1, 2, 6, 7]),
         (SLIVERS[0], Some(late), &[1, 2, 3, 6, 7]),
     ] {
         let node = Node::with_late_slivers(&[flushed], late_slivers);
@@ -286,8 +289,7 @@ fn lost_writes_repair_discards_later_logs_only_if_that_saves_metadata() {
 
         let context = format!("{flushed}, {late_slivers:?}: {:?}", report.warnings);
         assert_eq!(node.blobs_in(SLIVERS[1]), with_slivers, "{context}");
-        let is_discarded = with_slivers == [1, 2];
-        assert_eq!(context.contains("discards the later logs"), is_discarded);
+        assert!(context.contains("keeps the later logs"), "{context}");
         node.assert_claims_only_what_it_has();
         condition(&node.db).unwrap();
     }

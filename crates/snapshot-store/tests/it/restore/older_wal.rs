@@ -12,9 +12,7 @@ use snapshot_file::Progress;
 use snapshot_format::Epoch;
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options::writer_options;
-use snapshot_store::restore::{
-    Built, Finding, Obstacle, Plan, RestoreError, RestoreOptions, Source, condition,
-};
+use snapshot_store::restore::{Built, Plan, RestoreOptions, Source, condition};
 use snapshot_store::{Db, WalRecovery};
 
 use super::replace::{contents, options, snapshot};
@@ -242,25 +240,46 @@ fn older_wal_repair_is_repeated_only_if_the_kept_database_has_its_logs() {
 }
 
 #[test]
-fn older_wal_that_only_rocksdb_can_decode_is_not_cut() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db");
-    corrupt_before_flush(&db, SLIVERS, DBCompressionType::Zstd);
-    let before = contents(&db);
+fn older_wal_repair_keeps_the_marks_if_it_discards_compressed_logs() {
+    for flushed in [AGGREGATE, METADATA, SLIVERS] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = dir.path().join("db");
+        corrupt_before_flush(&db, flushed, DBCompressionType::Zstd);
+        assert_repair_discards_only_later_logs(&snapshot(dir.path()), &db, flushed);
+    }
+}
 
-    let error = restored(&snapshot(dir.path()), &db, &recovering()).unwrap_err();
-    let RestoreError::Refused { findings } = &error else {
-        panic!("{error}");
-    };
-    assert!(
-        matches!(
-            findings[..],
-            [Finding::Path {
-                what: Obstacle::AheadOfLog,
-                ..
-            }]
-        ),
-        "{error}"
+#[test]
+fn older_wal_repair_keeps_the_marks_if_it_discards_overlapping_logs() {
+    for flushed in [AGGREGATE, METADATA, SLIVERS] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = dir.path().join("db");
+        corrupt_before_flush(&db, flushed, DBCompressionType::None);
+        let newest = names(&db).into_iter().rfind(|name| name.ends_with(".log"));
+        fs::copy(db.join(newest.unwrap()), db.join("000900.log")).unwrap();
+        assert_repair_discards_only_later_logs(&snapshot(dir.path()), &db, flushed);
+    }
+}
+
+fn assert_repair_discards_only_later_logs(file: &Path, db: &Path, flushed: &str) {
+    let report = restored(file, db, &recovering()).unwrap();
+    let context = format!("{flushed}: {:?}", report.warnings);
+    assert!(context.contains("discards the later logs"), "{context}");
+    assert!(!context.contains("Unread"), "{context}");
+
+    condition(db).unwrap();
+    for family in [METADATA, SLIVERS] {
+        let second = if family == flushed { LATE } else { DELETED };
+        assert_eq!(keys(db, family), [KEPT, second], "{context}");
+    }
+    assert_eq!(
+        blobs_where(db, claims_metadata),
+        keys(db, METADATA),
+        "{context}"
     );
-    assert_eq!(contents(&db), before);
+    assert_eq!(
+        blobs_where(db, BlobInfo::is_invalid),
+        [INVALID],
+        "{context}"
+    );
 }

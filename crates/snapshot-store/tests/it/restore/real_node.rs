@@ -225,7 +225,10 @@ fn a_database_with_a_damaged_log_keeps_what_a_node_would_recover() {
         };
         let report = restored_as(&db, &replacing, Some(list(&healthy))).unwrap();
         assert!(
-            matches!(report.warnings[..], [RestoreWarning::Database(_)]),
+            matches!(
+                report.warnings[..],
+                [RestoreWarning::Database(_), RestoreWarning::MetadataAtRisk]
+            ),
             "{:?}",
             report.warnings
         );
