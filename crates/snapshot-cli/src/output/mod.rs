@@ -248,6 +248,18 @@ impl Output {
         self.line(Prose(sentence))
     }
 
+    /// Prints complete `lines` on standard output without searching them for secrets or colors.
+    /// This is for millions of lines that have no text from outside, such as IDs.
+    #[cfg(feature = "database")]
+    pub(crate) fn unfiltered_lines(&mut self, lines: &str) -> Result<()> {
+        if self.is_silenced {
+            return Ok(());
+        }
+        let mut stdout = io::stdout().lock();
+        let printed = stdout.write_all(lines.as_bytes());
+        self.check_printed("output", printed.and_then(|()| stdout.flush()))
+    }
+
     /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a
     /// part: an error.
     pub(crate) fn document(&mut self, document: &impl Serialize) -> Result<()> {
@@ -454,6 +466,11 @@ impl Output {
             let printed = stdout.write_all(text.as_bytes());
             ("output", printed.and_then(|()| stdout.flush()))
         };
+        self.check_printed(stream, printed)
+    }
+
+    /// Handles the result of a write to standard output or standard error, as `stream` says.
+    fn check_printed(&mut self, stream: &str, printed: io::Result<()>) -> Result<()> {
         let Err(error) = printed else {
             return Ok(());
         };

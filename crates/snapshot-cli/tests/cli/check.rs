@@ -1,5 +1,7 @@
 //! `check`: whether tables agree, and each place where they do not.
 
+pub(crate) mod missing_metadata;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

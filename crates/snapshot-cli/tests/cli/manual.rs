@@ -7,6 +7,7 @@
 mod checkpoints;
 mod hints;
 mod host;
+mod lost_metadata;
 mod page;
 mod quotes;
 mod runbooks;

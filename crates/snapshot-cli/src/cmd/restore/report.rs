@@ -12,6 +12,8 @@ use snapshot_store::restore::{
 };
 
 use crate::advice::command_line::as_this_user;
+use crate::advice::hint::quoted;
+use crate::advice::verbatim::suggested;
 use crate::input::Proof;
 use crate::output::{
     Emphasized, Escaped, Gap, Output, SnapshotReport, Tone, bytes, counted, is_screen, joined,
@@ -58,6 +60,9 @@ pub(crate) struct RestoreResult {
     step_for_other_path: Option<String>,
     #[serde(skip)]
     has_cursor: bool,
+    /// Whether the WAL has lost writes, so that the operator must look for missing metadata.
+    #[serde(skip)]
+    may_lack_metadata: bool,
     #[serde(skip)]
     costs: Vec<String>,
     /// The number of warnings that were printed.
@@ -265,6 +270,7 @@ impl RestoreResult {
             next_steps: outcome.actions.clone(),
             step_for_other_path: other_path.map(OtherStoragePath::next_step),
             has_cursor: report.next_event_index.is_some(),
+            may_lack_metadata: report.warnings.contains(&RestoreWarning::MetadataAtRisk),
             costs: describe_costs(outcome, options.keep_old),
             warnings: out.warning_count(),
         })
@@ -433,24 +439,48 @@ impl RestoreResult {
     }
 
     fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let last_step = if !self.has_cursor {
-            "restore again with --replace-tables and the event cursor, to make a node resume from \
-             these tables"
-                .to_owned()
+        let mut steps = self.next_steps.clone();
+        if !self.has_cursor {
+            steps.push(String::from(
+                "restore again with --replace-tables and the event cursor, to make a node resume \
+                 from these tables",
+            ));
         } else if let Some(step) = &self.step_for_other_path {
-            step.clone()
+            steps.push(step.clone());
+            steps.extend(self.step_for_metadata());
         } else {
-            format!(
-                "start the node, wait until its status is Active (`nodeStatus` in \
-                 https://<NODE>:9185/v1/health; Standby if it is not in the committee), and run \
-                 `{} status` with your configuration and peers after the next epoch boundary",
-                as_this_user()
-            )
-        };
-        let steps = self.next_steps.iter().chain([&last_step]);
+            steps.extend(self.steps_from_start());
+        }
+
         let separator = if is_screen() { "\n\nthen: " } else { "; then " };
         let next = format!("next: {}", joined(steps, separator));
         writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, next))
+    }
+
+    /// The steps from the start of the node on.
+    fn steps_from_start(&self) -> Vec<String> {
+        let wait = "wait until the recovery is complete (docs/recovery.md, \"Start the node\")";
+        let run_status = format!(
+            "run `{} status` with your configuration and peers after the next epoch boundary",
+            as_this_user()
+        );
+        match self.step_for_metadata() {
+            Some(list) => vec![format!("start the node, and {wait}"), list, run_status],
+            None => vec![format!("start the node, {wait}, and {run_status}")],
+        }
+    }
+
+    fn step_for_metadata(&self) -> Option<String> {
+        if !self.may_lack_metadata {
+            return None;
+        }
+        let db = quoted(&self.db);
+        let command = format!("{} check {db} --missing-metadata", as_this_user());
+        Some(format!(
+            "list the metadata that the recovered node lacks with {}, and copy it from a peer \
+             (docs/recovery.md, \"Lost metadata\")",
+            Escaped(suggested(&command))
+        ))
     }
 }
 

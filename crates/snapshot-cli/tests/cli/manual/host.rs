@@ -186,7 +186,10 @@ impl Host {
         let peers = PEERS.map(|it| (format!("https://{it}.example.com"), format!("{root}/{it}")));
         let mut script =
             (peers.iter()).fold(script.to_owned(), |it, (url, dir)| it.replace(url, dir));
-        assert!(!script.contains("https://"), "a public address: {script}");
+        // The prelude sends all requests of curl to loopback.
+        for line in script.lines().filter(|line| !line.contains(" curl ")) {
+            assert!(!line.contains("https://"), "a public address: {script}");
+        }
         for name in DIRECTORIES {
             script = script.replace(name, &format!("{root}{name}"));
         }

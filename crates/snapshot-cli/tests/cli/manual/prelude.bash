@@ -21,6 +21,13 @@ chown() { command chown "${@/#walrus:walrus/$(id -u):$(id -g)}"; }
 install() { command install "${@/#walrus/$(id -u)}"; }
 apt() { [ "$1" = install ]; }
 
+# Sends every request to the test's own server, whose port is in a file.
+curl() {
+    local port
+    port=$(cat port) || return 1
+    command curl --connect-to "::127.0.0.1:$port" "$@"
+}
+
 # Records what happens to the node. Enabling a timer runs its service's command once.
 systemctl() {
     case $* in

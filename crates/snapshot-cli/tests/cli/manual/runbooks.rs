@@ -5,9 +5,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::PAGES;
 use super::host::{Host, Layout, STORE, TESTNET};
 use super::page::Page;
+use super::{PAGES, lost_metadata};
 
 const DIST: &str = "needs the release files and root; `cargo xtask dist --test` installs them";
 
@@ -121,6 +121,7 @@ fn manual_divergence() {
 fn manual_recovery() {
     play("docs/recovery.md", Layout::all(), |page, layout| {
         wrong_tables_and_back(page, &Host::with_ten_shards(layout));
+        lost_metadata::play(page, &Host::with_ten_shards(layout));
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
         without_peers(page, &Host::with_ten_shards(layout));

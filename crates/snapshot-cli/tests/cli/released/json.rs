@@ -107,6 +107,7 @@ const RUNS: &[&str] = &[
     "check --db checkpoint_epoch_11 --files",
     "check --db . --files",
     "check --db damaged --files",
+    "check --db restored --missing-metadata",
     "check --db checkpoint_epoch_11 --format-version 2",
     "bench --db checkpoint_epoch_11",
     "bench --db checkpoint_epoch_11 --output kept.bin --skip-bulk-load",

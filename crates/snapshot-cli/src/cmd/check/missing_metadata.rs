@@ -1,0 +1,198 @@
+//! `check --missing-metadata`: lists the certified blobs whose metadata a node lacks.
+//!
+//! A node does not fetch metadata that was lost with a damaged WAL, so the operator copies it from
+//! a peer (`docs/recovery.md`, "Lost metadata").
+//!
+//! Each blob's row in `aggregate_blob_info` has the flag `is_metadata_stored`. A repair corrects
+//! these flags, and the node updates them whenever it stores or deletes metadata. So this check
+//! need not read the column family `metadata`, which can have 100 GB.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, NodeStatus};
+use serde::Serialize;
+use snapshot_file::{Progress, Unit};
+use snapshot_format::{BlobId, Epoch};
+use snapshot_store::{Database, InvalidBlobsScanError, TableView as _};
+
+use crate::args::OpenArgs;
+use crate::error::Result;
+use crate::input::{Access, open_families, read_labels};
+use crate::output::{Escaped, Output, counted, one_line};
+
+const AGGREGATE: ColumnFamily = ColumnFamily::AggregateBlobInfo;
+
+/// The maximum number of blob IDs in the JSON result, which is held in memory.
+const MAX_IDS_IN_JSON: usize = 10_000;
+
+/// The number of bytes that are printed at once. A write for each line would take longer than the
+/// scan.
+const PRINT_BUFFER_SIZE: usize = 64 << 10;
+
+#[derive(Debug, Serialize)]
+struct MetadataReport {
+    ok: bool,
+    db: String,
+    epoch: Option<Epoch>,
+    missing_metadata: u64,
+    blob_ids: Vec<BlobId>,
+}
+
+pub(super) fn run(path: &Path, open: &OpenArgs, out: &mut Output) -> Result<()> {
+    let labels = read_labels(path, out)?;
+    let (database, position) =
+        open_families(path, &labels, &[AGGREGATE], Access::Running, open, out)?;
+    let position = position?;
+    let epoch = position.epoch().or_else(|| labels.true_epoch(&position));
+
+    let mut missing = 0;
+    let mut blob_ids = Vec::new();
+    let mut lines = String::new();
+    out.meter().during("checking", Unit::Rows, |progress| {
+        for_each_missing(&database, epoch, progress, |blob_id| {
+            missing += 1;
+            if out.is_json {
+                if blob_ids.len() < MAX_IDS_IN_JSON {
+                    blob_ids.push(blob_id);
+                }
+                return Ok(());
+            }
+
+            // Writing to a `String` cannot fail.
+            let _ = writeln!(lines, "{blob_id}");
+            if lines.len() >= PRINT_BUFFER_SIZE {
+                out.unfiltered_lines(&lines)?;
+                lines.clear();
+            }
+            Ok(())
+        })
+    })?;
+    out.unfiltered_lines(&lines)?;
+
+    let report = MetadataReport {
+        ok: missing == 0,
+        db: path.display().to_string(),
+        epoch,
+        missing_metadata: missing,
+        blob_ids,
+    };
+    explain(&report, &database, out);
+    out.check(report.ok);
+    out.json_result(&report)
+}
+
+/// Calls `on_missing` for each certified blob without metadata, in the order of their IDs.
+fn for_each_missing(
+    database: &Database,
+    epoch: Option<Epoch>,
+    progress: &Progress,
+    mut on_missing: impl FnMut(BlobId) -> Result<()>,
+) -> Result<()> {
+    // These errors describe any scan of this table, and not only a scan for invalid blobs.
+    let scan_error = |source| InvalidBlobsScanError::Scan {
+        path: database.path().to_path_buf(),
+        source,
+    };
+    let row_error = |key: &[u8], source| InvalidBlobsScanError::Row {
+        path: database.path().to_path_buf(),
+        family: AGGREGATE,
+        key: key.to_vec(),
+        source,
+    };
+
+    let mut rows = database.scan_aggregate().map_err(scan_error)?;
+    while let Some((key, value)) = rows.next().map_err(scan_error)? {
+        progress.check().map_err(InvalidBlobsScanError::Cancelled)?;
+        progress.advance(1);
+
+        let blob_id = BlobId::new(key.try_into().map_err(|_| row_error(key, None))?);
+        let row = BlobInfo::decode(value).map_err(|cause| row_error(key, Some(cause)))?;
+        if is_certified_without_metadata(&row, epoch) {
+            on_missing(blob_id)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_certified_without_metadata(row: &BlobInfo, recorded_epoch: Option<Epoch>) -> bool {
+    let (has_metadata, certified_since) = match row {
+        BlobInfo::V1(BlobInfoV1::Valid(row)) => {
+            (row.is_metadata_stored, row.initial_certified_epoch)
+        }
+        BlobInfo::V2(BlobInfoV2::Valid(row)) => {
+            (row.is_metadata_stored, row.initial_certified_epoch)
+        }
+        // A node deletes the metadata of an invalid blob.
+        BlobInfo::V1(BlobInfoV1::Invalid { .. }) | BlobInfo::V2(BlobInfoV2::Invalid { .. }) => {
+            return false;
+        }
+    };
+    if has_metadata {
+        return false;
+    }
+
+    // The database records an epoch only when it collects garbage, so that record can be missing
+    // or old. A later certification shows that the node is in a later epoch. `None` is below every
+    // epoch.
+    let current_epoch = recorded_epoch.max(certified_since);
+    current_epoch.is_some_and(|epoch| row.is_certified_at(epoch))
+}
+
+/// Says on standard error what the list means.
+fn explain(report: &MetadataReport, database: &Database, out: &mut Output) {
+    let db = Escaped(&report.db);
+    if report.epoch.is_none() && !report.ok {
+        out.warn(format_args!(
+            "{db} does not record its epoch, so the list may include expired blobs"
+        ));
+    }
+    if out.is_json && report.missing_metadata > MAX_IDS_IN_JSON as u64 {
+        out.warn(format_args!(
+            "blob_ids has only the first {MAX_IDS_IN_JSON} blobs: omit --json to list all"
+        ));
+    }
+
+    if let Some(warning) = warning_about_status(database, report) {
+        out.warn(warning);
+    } else if report.ok {
+        out.note(format_args!("{db}: no certified blob lacks its metadata"));
+    } else {
+        out.note(format_args!(
+            "{db} lacks the metadata of {}: copy it from a peer (docs/recovery.md, \"Lost \
+             metadata\")",
+            counted(report.missing_metadata, "certified blob")
+        ));
+    }
+}
+
+/// The warning if the node is not `Active`, and so need not have all metadata.
+fn warning_about_status(database: &Database, report: &MetadataReport) -> Option<String> {
+    const WAIT: &str =
+        "check again when the recovery is complete (docs/recovery.md, \"Start the node\")";
+
+    let status = match database.node_state().status() {
+        // A node that has recorded no status is in `Standby`.
+        Ok(status) => status.unwrap_or(NodeStatus::Standby),
+        Err(error) => {
+            let cause = one_line(&error);
+            return Some(format!("the node may still be recovering: {cause}"));
+        }
+    };
+
+    match status {
+        NodeStatus::Active => None,
+        NodeStatus::Standby if report.ok => None,
+        NodeStatus::Standby => Some(String::from(
+            "the list is too long because the node is in Standby, where it stores no metadata of \
+             new blobs; it fetches all metadata when it joins the committee",
+        )),
+        _ if report.ok => Some(format!(
+            "the node is still recovering, so the empty list is not final: {WAIT}"
+        )),
+        _ => Some(format!(
+            "the list is too long because the node is still recovering, and has yet to fetch some \
+             metadata by itself: {WAIT}"
+        )),
+    }
+}
