@@ -101,6 +101,12 @@ pub fn program_name(_pid: u32) -> Option<String> {
     None
 }
 
+/// Unknown, so only the lock file shows that a node is running.
+#[must_use]
+pub fn database_writer(_dir: &Path) -> Option<u32> {
+    None
+}
+
 /// Unknown, so the lock of a killed process counts as held until the kernel releases it.
 pub(crate) fn is_dying(_pid: u32) -> bool {
     false

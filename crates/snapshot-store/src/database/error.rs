@@ -65,7 +65,11 @@ pub enum OpenError {
          restore a backup from it first, then specify the restored directory"
     )]
     BackupRepository { path: PathBuf },
-    #[error("{path} is in use{}: stop the node, or use a checkpoint", by(*pid))]
+    #[error(
+        "{path} is in use{}: stop the node, or use a checkpoint; do not delete the file LOCK, \
+         which protects the database",
+        by(*pid)
+    )]
     InUse { path: PathBuf, pid: Option<u32> },
     /// An earlier version was interrupted when it replaced tables of the database.
     #[error(

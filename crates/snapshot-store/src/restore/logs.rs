@@ -7,6 +7,7 @@
 //! A cut cannot be undone. So it comes after every check that can reject the restore, and from then
 //! on the restore ignores a cancellation, and each of its errors reports the cut.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -31,19 +32,34 @@ pub(super) fn sync(lock: &TargetLock) -> Result<(), RestoreError> {
     Ok(())
 }
 
-/// Fails if a log has changed since the `cuts` were computed, at the start of the restore.
-///
-/// The lock does not reach a node on another machine on every network file system, and that node's
-/// writes must not be cut.
-pub(super) fn require_unchanged(lock: &TargetLock, cuts: &[Cut]) -> Result<(), RestoreError> {
-    let dir = lock.directory()?;
-    for cut in cuts {
-        let log = if_exists(fs::metadata(&cut.path)).map_err(cannot("read", &cut.path))?;
-        if log.is_none_or(|log| log.len() != cut.from) {
+/// The length of each log that is not empty. Restores add and remove empty logs themselves.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct LogLengths(BTreeMap<PathBuf, u64>);
+
+impl LogLengths {
+    pub(super) fn read(dir: &Path) -> io::Result<Self> {
+        let mut lengths = BTreeMap::new();
+        for log in logs_in(dir)? {
+            if let Some(metadata) = if_exists(fs::metadata(&log))?
+                && metadata.len() > 0
+            {
+                lengths.insert(log, metadata.len());
+            }
+        }
+        Ok(Self(lengths))
+    }
+
+    /// Fails if the logs of the locked database no longer have these lengths.
+    ///
+    /// This reveals a node that the lock does not reach: a node on another machine on some network
+    /// file systems, or a node in another container whose lock file was deleted.
+    pub(super) fn require_unchanged(&self, lock: &TargetLock) -> Result<(), RestoreError> {
+        let dir = lock.directory()?;
+        if Self::read(dir).map_err(cannot("read", dir))? != *self {
             return Err(Obstacle::Started.at(dir).into());
         }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Replaces each hard-linked log that the `cuts` shorten by an equal copy, durably. Otherwise the

@@ -42,9 +42,14 @@ impl TargetLock {
     ///
     /// # Errors
     ///
-    /// [`RestoreError::Refused`] if another process has the lock, or another error if the lock file
-    /// cannot be created.
+    /// [`RestoreError::Refused`] if another process has the lock or is writing to the database, or
+    /// another error if the lock file cannot be created.
     pub fn take(target: &Path) -> Result<Self, RestoreError> {
+        // If the lock file of a running node was deleted or replaced, the lock below is free.
+        if let Some(pid) = os::database_writer(target) {
+            return Err(held_by(target, Some(pid)).into());
+        }
+
         let read = cannot("read", target);
         let has_database = exists(&target.join("CURRENT")).map_err(&read)?;
         let has_lock_file = exists(&target.join(LOCK)).map_err(&read)?;

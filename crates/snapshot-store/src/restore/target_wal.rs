@@ -7,6 +7,7 @@ use rocksdb::DBRecoveryMode;
 use rocksdb_logs::{Cut, Extract, Keep, LaterLogs, LogSizes, Loss, Manifest};
 use snapshot_file::Progress;
 
+use super::logs::LogLengths;
 use super::preflight::Preflight;
 use super::report::RestoreWarning;
 use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES};
@@ -17,6 +18,8 @@ use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning,
 pub(super) struct TargetWal {
     /// The manifest against which the logs were checked. It does not change under the lock.
     pub(super) manifest: Manifest,
+    /// The lengths of the logs before the pass.
+    pub(super) lengths: LogLengths,
     /// The size of the logs that RocksDB replays.
     bytes: u64,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
@@ -54,11 +57,12 @@ impl TargetWal {
             WalRecovery::Absolute | WalRecovery::TolerateTornTail => LaterLogs::Discard,
         };
 
+        let lengths = LogLengths::read(path).map_err(database::unreadable(path))?;
         let start = Instant::now();
         let mut warnings = Vec::new();
         let examined =
             database::examine_with(path, &options, wanted, later_logs, progress, &mut warnings)?;
-        let mut wal = Self::new(examined);
+        let mut wal = Self::new(examined, lengths);
         preflight.wal_time = start.elapsed();
         preflight.wal_bytes = wal.bytes;
 
@@ -72,9 +76,10 @@ impl TargetWal {
         Ok(wal)
     }
 
-    fn new(examined: Examined) -> Self {
+    fn new(examined: Examined, lengths: LogLengths) -> Self {
         Self {
             manifest: examined.manifest,
+            lengths,
             bytes: examined.bytes,
             is_corrupt: false,
             may_have_partial_writes: examined.may_have_partial_writes,

@@ -6,6 +6,7 @@ mod aggregate;
 mod check;
 mod checked;
 mod chunks;
+mod deleted_lock;
 mod fixtures;
 mod lost_writes;
 mod marks;

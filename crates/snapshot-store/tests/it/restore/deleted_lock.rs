@@ -1,0 +1,95 @@
+//! A repair must not run under a node whose file `LOCK` was deleted, but must accept a copy of the
+//! database without that file.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+
+use snapshot_file::Progress;
+use snapshot_store::restore::{Plan, Source};
+
+use super::replace::{assert_replaced, node_database, options, snapshot};
+use super::support::{names, restored};
+use crate::common::create_database;
+
+#[cfg(all(target_os = "linux", not(portable_os)))]
+#[test]
+fn deleted_lock_does_not_hide_a_running_node() {
+    for is_recreated in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = snapshot(dir.path());
+        let db = dir.path().join("db");
+        node_database(&db);
+        let node = create_database(&db);
+        fs::remove_file(db.join("LOCK")).unwrap();
+        if is_recreated {
+            fs::write(db.join("LOCK"), "").unwrap();
+        }
+
+        let error = restored(&file, &db, &options(true))
+            .unwrap_err()
+            .to_string();
+        let in_use = format!("is in use by process {}", std::process::id());
+        assert!(error.contains(&in_use), "{error}");
+        assert!(error.contains("do not delete the file LOCK"), "{error}");
+        assert_eq!(db.join("LOCK").exists(), is_recreated);
+
+        drop(node);
+        restored(&file, &db, &options(true)).unwrap();
+        assert_replaced(&db);
+    }
+}
+
+#[test]
+fn deleted_lock_is_no_obstacle_in_a_hard_linked_copy_of_a_running_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    node_database(&db);
+    let _node = create_database(&db);
+
+    let copy = dir.path().join("copy");
+    fs::create_dir(&copy).unwrap();
+    for name in names(&db).iter().filter(|name| *name != "LOCK") {
+        fs::hard_link(db.join(name), copy.join(name)).unwrap();
+    }
+    restored(&snapshot(dir.path()), &copy, &options(true)).unwrap();
+    assert_replaced(&copy);
+}
+
+#[test]
+fn deleted_lock_is_no_obstacle_while_a_backup_reads_the_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    node_database(&db);
+    fs::remove_file(db.join("LOCK")).unwrap();
+
+    let mut open_files = vec![File::open(&db).unwrap()];
+    for name in names(&db) {
+        open_files.push(File::open(db.join(name)).unwrap());
+    }
+    restored(&snapshot(dir.path()), &db, &options(true)).unwrap();
+    assert_replaced(&db);
+}
+
+#[test]
+fn deleted_lock_of_a_node_in_another_container_is_noticed_by_its_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    node_database(&db);
+    let name = names(&db).into_iter().rfind(|name| name.ends_with(".log"));
+    let log = db.join(name.unwrap());
+    let current = fs::read(db.join("CURRENT")).unwrap();
+
+    // The node's writes reach this log only after the repair has examined it.
+    let writes = fs::read(&log).unwrap();
+    let mut log = File::create(log).unwrap();
+    let source = Source::open(&[snapshot(dir.path())]).unwrap();
+    let plan = Plan::new(source, &db, &options(true)).unwrap();
+    log.write_all(&writes).unwrap();
+
+    let progress = Progress::new();
+    let tables = plan.allowing_other_blobs().build(&progress).unwrap();
+    let built = tables.build_aggregate(&progress).unwrap();
+    let error = built.install(&progress).unwrap_err().to_string();
+    assert!(error.contains("its file LOCK was deleted"), "{error}");
+    assert_eq!(fs::read(db.join("CURRENT")).unwrap(), current);
+}
