@@ -20,7 +20,7 @@ use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 
 use super::damage::{advice_for_reader, advice_for_restore, advice_on_rows};
 use super::{CliError, Exit, FailureKind};
-use crate::advice::command_line::as_this_user;
+use crate::advice::command_line::{as_this_user, has_any};
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{
     Advice, OTHER_BLOBS, advice_on_access, advice_on_mode, advice_on_mounting,
@@ -325,6 +325,10 @@ fn advice_on_finding(finding: &Finding) -> Advice {
         Finding::Cursor(CursorError::NoIndex) => on_cursor("add --next-event-index"),
         Finding::Cursor(CursorError::NoEvent) => on_cursor("add --event-tx-digest and --event-seq"),
         Finding::Database(error) => advice_on_opening(error),
+        Finding::Space(_) if has_any(&["--keep-old"]) => Advice::from(
+            "the needed space includes the copies that --keep-old makes: of the WAL, and of any \
+             file in the database's directory that this user cannot hard-link",
+        ),
         Finding::OtherBlobs { .. } => OTHER_BLOBS.into(),
         _ => Advice::default(),
     }

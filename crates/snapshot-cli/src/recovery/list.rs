@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
-use snapshot_store::restore::{KeptMarks, Plan};
+use snapshot_store::restore::{Action, KeptMarks, Plan};
 
 use super::peer_lists::Offer;
 use super::{ListRequest, Reporter, Request, RestoreInput};
@@ -16,7 +16,7 @@ use crate::output::Escaped;
 /// What the restored database will lack of the marks of invalid blobs.
 #[derive(Default)]
 pub(super) struct Marks {
-    /// `None` if the snapshot or a complete list has all marks.
+    /// `None` if the snapshot or a complete list has all marks, or if nothing is known.
     pub(super) gap: Option<Gap>,
     /// The lists that only some peers have, each with the command that adds it.
     pub(super) offers: Vec<(Offer, String)>,
@@ -101,6 +101,7 @@ pub(super) fn add(
             // The library checks the epoch of the list.
             Ok((plan.with_invalid_blobs(list), marks))
         }
+        Choice::None(_) if are_own_marks_unknown(&plan) => Ok((plan, marks)),
         Choice::None(cause) => {
             marks.gap = Some(Gap {
                 epoch,
@@ -110,6 +111,13 @@ pub(super) fn add(
             Ok((plan, marks))
         }
     }
+}
+
+/// Whether an obstacle, such as a full disk or a running node, may have kept the restore from
+/// reading the database's marks. The restore then fails, and cannot say that any mark is missing.
+fn are_own_marks_unknown(plan: &Plan) -> bool {
+    let preflight = plan.preflight();
+    preflight.action == Action::Replace && !preflight.findings.is_empty()
 }
 
 /// Any other list would remove true marks along with the false ones.

@@ -2,6 +2,7 @@
 
 mod checks;
 mod cleanup;
+mod disk_space;
 mod newer_node;
 mod proofs;
 mod service;

@@ -15,7 +15,7 @@ use snapshot_file::{Progress, filesystem};
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::report::KEEPING;
 use super::target_lock::TargetLock;
-use crate::files::{copy_file, exists, if_exists};
+use crate::files::{copy_file, exists, if_exists, number};
 
 /// The name of the directory with which a rename and a hard link are tried.
 const TRIAL: &str = ".blob-snapshot-trial";
@@ -45,7 +45,7 @@ pub(super) fn is_from_before_switch(kept: &Path, target: &Path, cuts: &[Cut]) ->
         if fs::metadata(&cut.path)?.len() == 0 {
             continue;
         }
-        let copy = kept.join(cut.path.file_name().unwrap_or_default());
+        let copy = same_name_in(kept, &cut.path);
         if !starts_with_file(&copy, &cut.path)? {
             return Ok(false);
         }
@@ -134,34 +134,47 @@ fn new_trial(target: &Path) -> io::Result<PathBuf> {
     Ok(trial)
 }
 
-/// Tries what keeping the locked database needs, and adds the obstacles to `findings`. Returns the
-/// path that the old database will have.
+/// How the old database will be kept.
+pub(super) struct Keeping {
+    /// The path that it will have.
+    pub(super) place: PathBuf,
+    pub(super) bytes_to_copy: u64,
+}
+
+/// Tries what keeping the locked database needs, and adds the obstacles to `findings`.
 pub(super) fn try_keeping(
     lock: &TargetLock,
     findings: &mut Vec<Finding>,
-) -> Result<PathBuf, RestoreError> {
+) -> Result<Keeping, RestoreError> {
     let target = lock.directory()?;
-    try_place_and_link(target, findings).map_err(cannot("prepare to keep", target))
+    try_place_and_links(target, findings).map_err(cannot("prepare to keep", target))
 }
 
-fn try_place_and_link(target: &Path, findings: &mut Vec<Finding>) -> io::Result<PathBuf> {
+fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result<Keeping> {
     let place = find_place(target)?;
     if exists(&place)? {
         findings.push(Obstacle::Kept.at(&place));
     }
 
-    let shared = files_to_keep(target)?
-        .into_iter()
-        .filter(|file| is_shared(file));
-    let (immutable, others): (Vec<_>, Vec<_>) = shared.partition(|file| is_immutable(file));
+    let files = FilesToKeep::list(target)?;
+    let (immutable, linkable): (Vec<_>, Vec<_>) =
+        files.tables.iter().partition(|file| is_immutable(file));
     findings.extend(immutable.iter().map(|file| Obstacle::Immutable.at(file)));
 
-    if let Some(file) = others.first() {
-        let trial = new_trial(target)?;
-        findings.extend(link(target, file, &trial.join("link")).err());
-        fs::remove_dir_all(&trial)?;
+    let trial = new_trial(target)?;
+    if let Some(file) = linkable.first() {
+        findings.extend(link(target, file, &same_name_in(&trial, file)).err());
     }
-    Ok(place)
+    let to_copy = files.link_others(&trial);
+    fs::remove_dir_all(&trial)?;
+    Ok(Keeping {
+        place,
+        bytes_to_copy: total_size(&to_copy)?,
+    })
+}
+
+fn same_name_in(dir: &Path, file: &Path) -> PathBuf {
+    dir.join(file.file_name().unwrap_or_default())
 }
 
 fn link(target: &Path, file: &Path, to: &Path) -> Result<(), Finding> {
@@ -197,15 +210,12 @@ fn sync_parent(place: &Path) -> Result<(), RestoreError> {
     filesystem::sync_dir(parent).map_err(cannot("sync", parent))
 }
 
-/// The bytes that must be copied to keep the database in `target`.
-pub(super) fn bytes_to_copy(target: &Path) -> io::Result<u64> {
-    let mut copied = 0;
-    for file in files_to_keep(target)? {
-        if !is_shared(&file) {
-            copied += fs::metadata(&file)?.len();
-        }
+fn total_size(files: &[&Path]) -> io::Result<u64> {
+    let mut bytes = 0;
+    for file in files {
+        bytes += fs::metadata(file)?.len();
     }
-    Ok(copied)
+    Ok(bytes)
 }
 
 /// Links or copies the files of the locked database into the new directory `old`, which appears
@@ -230,16 +240,16 @@ fn link_or_copy(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<()
         Ok(())
     };
 
-    let total = bytes_to_copy(target).map_err(&read)?;
-    progress.enter(KEEPING, total);
+    let files = FilesToKeep::list(target).map_err(&read)?;
     filesystem::create_dirs(old).map_err(cannot("create", old))?;
-    for file in files_to_keep(target).map_err(&read)? {
-        let to = old.join(file.file_name().unwrap_or_default());
-        if is_shared(&file) {
-            link(target, &file, &to)?;
-        } else {
-            copy(&file, &to).map_err(cannot("copy", &file))?;
-        }
+    for file in &files.tables {
+        link(target, file, &same_name_in(old, file))?;
+    }
+
+    let to_copy = files.link_others(old);
+    progress.enter(KEEPING, total_size(&to_copy).map_err(&read)?);
+    for file in to_copy {
+        copy(file, &same_name_in(old, file)).map_err(cannot("copy", file))?;
     }
 
     let owner = Owner::of(&target_metadata);
@@ -248,32 +258,70 @@ fn link_or_copy(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<()
     synced.map_err(cannot("sync", old))
 }
 
-/// Whether a kept database can share the file by a hard link, because the file never changes. Logs
-/// do change: RocksDB truncates the last one when it opens them.
-fn is_shared(file: &Path) -> bool {
-    file.extension()
-        .is_some_and(|extension| extension == "sst" || extension == "blob")
-}
-
 /// The files of a database except its lock and temporary files. Directories in it do not belong to
 /// the database.
-fn files_to_keep(target: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(target)? {
-        let path = entry?.path();
-        let extension = path.extension().and_then(OsStr::to_str);
-        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-        // The prefix includes the download of `bootstrap`.
-        let is_temporary =
-            name.starts_with(b".blob-snapshot-") || matches!(extension, Some("trash" | "dbtmp"));
-        if is_temporary || path.ends_with("LOCK") {
-            continue;
-        }
+#[derive(Default)]
+struct FilesToKeep {
+    /// The SST and blob files. They never change, and are too large to be copied.
+    tables: Vec<PathBuf>,
+    /// The files that the two databases must not share.
+    unshared: Vec<PathBuf>,
+    /// For example RocksDB's `LOG`, or a file with which the operator reserves disk space.
+    others: Vec<PathBuf>,
+}
 
-        // A symlink such as `events` may lead to a disk that is not mounted.
-        if if_exists(fs::metadata(&path))?.is_some_and(|metadata| metadata.is_file()) {
-            files.push(path);
+impl FilesToKeep {
+    fn list(target: &Path) -> io::Result<Self> {
+        let mut files = Self::default();
+        for entry in fs::read_dir(target)? {
+            let path = entry?.path();
+            let extension = path.extension().and_then(OsStr::to_str);
+            let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+            // The prefix includes the download of `bootstrap`.
+            let is_temporary = name.starts_with(b".blob-snapshot-")
+                || matches!(extension, Some("trash" | "dbtmp"));
+            if is_temporary || path.ends_with("LOCK") {
+                continue;
+            }
+            // A symlink such as `events` may lead to a disk that is not mounted.
+            if !if_exists(fs::metadata(&path))?.is_some_and(|metadata| metadata.is_file()) {
+                continue;
+            }
+
+            if matches!(extension, Some("sst" | "blob")) {
+                files.tables.push(path);
+            } else if must_be_copied(&path)? {
+                files.unshared.push(path);
+            } else {
+                files.others.push(path);
+            }
         }
+        Ok(files)
     }
-    Ok(files)
+
+    /// Links the `others` into `dir`, and returns all files that remain to be copied.
+    fn link_others(&self, dir: &Path) -> Vec<&Path> {
+        let mut to_copy: Vec<&Path> = self.unshared.iter().map(PathBuf::as_path).collect();
+        for file in &self.others {
+            // Linux usually does not let a user link another user's file.
+            if fs::hard_link(file, same_name_in(dir, file)).is_err() {
+                to_copy.push(file);
+            }
+        }
+        to_copy
+    }
+}
+
+/// Whether a hard link would not preserve the present contents of `file`.
+fn must_be_copied(file: &Path) -> io::Result<bool> {
+    /// Operators overwrite small files such as `CURRENT` by hand, and their copies cost nothing.
+    const SMALL: u64 = 4096;
+
+    // RocksDB appends to its write-ahead logs and its manifest, and truncates the last log.
+    let name = file.file_name().unwrap_or_default();
+    let is_wal = number(name).is_some() && file.extension() == Some(OsStr::new("log"));
+    let is_manifest = name.as_encoded_bytes().starts_with(b"MANIFEST-");
+
+    let metadata = fs::symlink_metadata(file)?;
+    Ok(is_wal || is_manifest || metadata.is_symlink() || metadata.len() <= SMALL)
 }

@@ -384,14 +384,14 @@ impl Target {
                 return Ok(());
             }
 
-            let place = old_database::try_keeping(lock, &mut preflight.work_findings)?;
-            // A real run first renames this database to `place`.
+            let keeping = old_database::try_keeping(lock, &mut preflight.work_findings)?;
+            preflight.kept = Some(keeping.place);
+            preflight.needed += keeping.bytes_to_copy;
+
+            // A real run first renames this database to that place.
             if let Some(earlier) = staging::unrenamed_database(&self.path) {
                 preflight.work_findings.push(Obstacle::Kept.at(&earlier));
             }
-            preflight.kept = Some(place);
-            let copied = old_database::bytes_to_copy(&self.path);
-            preflight.needed += copied.map_err(cannot("prepare to keep", &self.path))?;
         }
         Ok(())
     }
