@@ -104,21 +104,20 @@ impl Tuning {
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_disable_auto_compactions(!self.auto_compaction);
         options.set_compression_type(self.compression);
-        if self.block_bytes != Self::default().block_bytes || self.block_cache_bytes.is_some() {
-            options.set_block_based_table_factory(&self.block_options());
-        }
+        options.set_block_based_table_factory(&self.block_options());
         options
     }
 
     fn block_options(self) -> BlockBasedOptions {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_size(self.block_bytes);
+        // A node keeps its indexes and Bloom filters in the block cache. So at startup, it reads
+        // them only for files in level 0.
+        blocks.set_bloom_filter(10.0, false);
+        blocks.set_cache_index_and_filter_blocks(true);
+        blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         if let Some(bytes) = self.block_cache_bytes {
-            // A node also keeps its indexes and Bloom filters in that cache.
             blocks.set_block_cache(&Cache::new_lru_cache(bytes));
-            blocks.set_bloom_filter(10.0, false);
-            blocks.set_cache_index_and_filter_blocks(true);
-            blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         }
         blocks
     }

@@ -61,6 +61,8 @@ impl Tables {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
+        // This is Walrus's default. With any limit, RocksDB opens only 16 SST files at startup.
+        options.set_max_open_files(512_000);
         // Small databases come and go by the thousand here: threads and statistics would take most
         // of the time.
         options.set_max_file_opening_threads(1);

@@ -86,7 +86,11 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
         return Some(advice_before_cut(cause, &diagnosis));
     }
 
-    let start = Advice::from(describe_start(&diagnosis).unwrap_or_default());
+    let mut start = describe_start(&diagnosis);
+    if start.is_none() && matches!(cause, OpenError::UnopenableTable { .. }) {
+        start = Some("after a repair, the node would open this file at startup, and fail");
+    }
+    let start = Advice::from(start.unwrap_or_default());
     let procedure = Procedure::choose(&diagnosis.db, evidence_after_checks(&diagnosis));
     Some(start.and(procedure.to_string()))
 }

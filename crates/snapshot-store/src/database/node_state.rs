@@ -22,6 +22,7 @@ use super::examine::Damage;
 use super::explain::explain;
 use super::read_only::{Logs, ReadOnlyDb};
 use crate::merge;
+use crate::options::block_options;
 use crate::rocks::{Db, limit_open_files};
 
 const EVENT_CURSOR: &str = ColumnFamily::EventCursor.name();
@@ -197,6 +198,9 @@ pub(crate) fn open_families<'a>(
 /// Opens the column family `name` so that a row that cannot be merged has an empty value.
 pub(crate) fn descriptor(name: &str) -> ColumnFamilyDescriptor {
     let mut options = Options::default();
+    // With the default options, RocksDB would fail on a corrupt index block that a node does not
+    // read at startup.
+    options.set_block_based_table_factory(&block_options());
     if let Some(family) = AnyFamily::from_name(name) {
         merge::register_for_keys(&mut options, family);
     }

@@ -12,6 +12,7 @@ use rocksdb::{ErrorKind, Options};
 use rocksdb_logs::{DamagedPart, Fault, WalError};
 use snapshot_file::filesystem::parent;
 
+use super::startup;
 use super::state::is_replaced;
 use crate::database::node_state::{AS_NODE, open_families};
 use crate::database::{Logs, OpenError, damaged_files, manifest_if_stopped};
@@ -78,7 +79,7 @@ impl Diagnosis {
                 diagnosis
             }
             OpenError::UnopenableTable { file, family, .. } => {
-                let mut diagnosis = refused(parent(file), Remedy::ReplaceTables);
+                let mut diagnosis = Self::of_unopenable_table(parent(file));
                 diagnosis.add_family(family);
                 diagnosis
             }
@@ -197,6 +198,19 @@ impl Diagnosis {
         // A node with a lock that this process cannot see may have compacted those files.
         if manifest_if_stopped(db) != Some(manifest) {
             return Self::new(db, remedy, Some(Opens::Unknown));
+        }
+        diagnosis
+    }
+
+    /// A node could not open an SST file after a repair. That says nothing about the present.
+    fn of_unopenable_table(db: &Path) -> Self {
+        let mut diagnosis = Self::of_files(db, Remedy::ReplaceTables);
+        diagnosis.opens.get_or_insert(Opens::Unknown);
+
+        if let Some(manifest) = manifest_if_stopped(db)
+            && startup::fails_before_repair(db, &manifest)
+        {
+            diagnosis.opens = Some(Opens::No);
         }
         diagnosis
     }

@@ -43,20 +43,15 @@ pub(super) fn check(
     manifest: &Manifest,
     options: &RestoreOptions,
 ) -> Result<Option<RestoreWarning>, OpenError> {
-    let families = first_kept_families(manifest);
-    let candidates: usize = families.iter().map(|family| family.tables.len()).sum();
-    // RocksDB ends the process if a file is in another directory. That is an obstacle anyway.
-    let mut tables = families.iter().flat_map(|family| family.tables.values());
-    if candidates == 0 || tables.any(|table| table.path_id > 0) {
+    let stays = |family: &Family| !state::is_replaced(&family.name);
+    let Some(trial) = Trial::new(path, manifest, options, stays)? else {
         return Ok(None);
-    }
-    let trial = Trial {
-        path,
-        manifest,
-        families,
-        no_logs: Logs::only_extract(path, Some(path), &Extract::default())?,
-        options,
     };
+    let candidates: usize = trial
+        .families
+        .iter()
+        .map(|family| family.tables.len())
+        .sum();
 
     let mut warning = None;
     if candidates > OPENED_AT_STARTUP && can_open_all(path, candidates) {
@@ -81,8 +76,20 @@ pub(super) fn check(
     }
 }
 
-/// The column families that stay and have files, up to the one with which RocksDB has enough.
-fn first_kept_families(manifest: &Manifest) -> Vec<&Family> {
+/// Whether a corrupt SST file keeps RocksDB from opening the database in `path` as it is. Before a
+/// repair, a node opens other files at startup, because the old tables come first.
+pub(super) fn fails_before_repair(path: &Path, manifest: &Manifest) -> bool {
+    let options = RestoreOptions::default();
+    let Ok(Some(trial)) = Trial::new(path, manifest, &options, |_| true) else {
+        return false;
+    };
+    trial
+        .open(path, AS_NODE)
+        .is_err_and(|error| is_corruption(&error))
+}
+
+/// The included column families that have files, up to the one with which RocksDB has enough.
+fn first_families(manifest: &Manifest, is_included: fn(&Family) -> bool) -> Vec<&Family> {
     let mut families = Vec::new();
     let mut files = 0;
     for family in manifest.families.values() {
@@ -91,7 +98,7 @@ fn first_kept_families(manifest: &Manifest) -> Vec<&Family> {
         }
         // RocksDB always opens the default column family.
         let is_needed = !family.tables.is_empty() || family.name == "default";
-        if is_needed && !state::is_replaced(&family.name) {
+        if is_needed && is_included(family) {
             files += family.tables.len();
             families.push(family);
         }
@@ -121,6 +128,31 @@ struct Trial<'a> {
 type Table<'a> = (&'a Family, u64);
 
 impl<'a> Trial<'a> {
+    /// Prepares to open the database as if it had only the included column families. `None` if
+    /// there is nothing to try.
+    fn new(
+        path: &'a Path,
+        manifest: &'a Manifest,
+        options: &'a RestoreOptions,
+        is_included: fn(&Family) -> bool,
+    ) -> Result<Option<Self>, OpenError> {
+        let families = first_families(manifest, is_included);
+        let has_no_files = families.iter().all(|family| family.tables.is_empty());
+        // RocksDB ends the process if a file is in another directory. That is an obstacle anyway.
+        let mut tables = families.iter().flat_map(|family| family.tables.values());
+        if has_no_files || tables.any(|table| table.path_id > 0) {
+            return Ok(None);
+        }
+
+        Ok(Some(Self {
+            path,
+            manifest,
+            families,
+            no_logs: Logs::only_extract(path, Some(path), &Extract::default())?,
+            options,
+        }))
+    }
+
     /// Opens the directory `dir`, which is the database or a subset of it.
     fn open(&self, dir: &Path, max_open_files: i32) -> Result<(), OpenError> {
         let descriptors = self.families.iter().map(|family| {

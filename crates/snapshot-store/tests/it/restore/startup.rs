@@ -3,13 +3,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rocksdb::Options;
+use node_tables::ColumnFamily;
+use rocksdb::{ColumnFamilyDescriptor, Options};
 use snapshot_store::Db;
-use snapshot_store::restore::{Plan, RestoreWarning, Source};
+use snapshot_store::merge::MergeFailures;
+use snapshot_store::options::writer_options;
+use snapshot_store::restore::{Diagnosis, Finding, Opens, Plan, RestoreWarning, Source};
 use snapshot_store::wal::read_manifest;
 use test_support::sweep;
 
 use super::replace::{node_database, options, snapshot};
+use super::support::restored;
 use crate::common::{create_database, db_options};
 
 const SLIVERS: &str = "shard-2/primary-slivers";
@@ -109,4 +113,74 @@ fn startup_check_only_warns_of_a_file_that_a_node_does_not_open() {
     let manifest = read_manifest(&db).unwrap();
     let other = manifest.family(super::replace::OTHER).unwrap().tables.len();
     assert_eq!(refused, 16 - other);
+}
+
+/// Opens the database with Walrus's options, but without automatic compactions.
+fn start_node(db: &Path) -> Result<Db, rocksdb::Error> {
+    let mut options = db_options();
+    options.set_max_open_files(512_000);
+    let families = Db::list_cf(&options, db)?.into_iter().map(|name| {
+        // All column families have the same options, apart from the merge operator.
+        let like = ColumnFamily::from_name(&name).unwrap_or(ColumnFamily::EventCursor);
+        let mut options = writer_options(like, &MergeFailures::new());
+        options.set_disable_auto_compactions(true);
+        ColumnFamilyDescriptor::new(name, options)
+    });
+    Db::open_cf_descriptors(&options, db, families)
+}
+
+#[test]
+fn startup_check_says_that_no_node_opens_the_database_only_if_none_does() {
+    // With 16 more files in the old tables, a node does not open the slivers' file at startup.
+    for (more_files, node_starts) in [(0, false), (16, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = dir.path().join("db");
+        let table = &node_with_slivers(&db, 1)[0];
+        let node = start_node(&db).unwrap();
+        let replaced = node.cf_handle(ColumnFamily::EventCursor.name()).unwrap();
+        for number in 0..more_files {
+            node.put_cf(replaced, [number], "").unwrap();
+            node.flush_cf(replaced).unwrap();
+        }
+        drop(node);
+        let mut bytes = fs::read(table).unwrap();
+        let in_properties = bytes.len() - 300;
+        bytes[in_properties] ^= 1;
+        fs::write(table, bytes).unwrap();
+
+        let source = Source::open(&[snapshot(dir.path())]).unwrap();
+        let plan = Plan::new(source, &db, &options(true)).unwrap();
+        let [Finding::Database(error)] = &plan.preflight().findings[..] else {
+            panic!("{:?}", plan.preflight());
+        };
+        let opens = Diagnosis::of(error).unwrap().opens();
+        assert_eq!(opens != Opens::No, node_starts);
+        drop(plan);
+        assert_eq!(start_node(&db).is_ok(), node_starts);
+    }
+}
+
+#[test]
+fn startup_check_accepts_a_corrupt_index_that_a_node_does_not_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let mut node = create_database(&db);
+    node.create_cf("metadata", &Options::default()).unwrap();
+    let metadata = node.cf_handle("metadata").unwrap();
+    node.put_cf(metadata, [1; 32], "metadata").unwrap();
+    node.compact_range_cf::<&[u8], &[u8]>(metadata, None, None);
+    let name = node.live_files().unwrap().remove(0).name;
+    drop(node);
+
+    // The file starts with one data block and the index, whose checksum ends at byte 59.
+    let table = db.join(name.trim_start_matches('/'));
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[56] ^= 1;
+    fs::write(table, bytes).unwrap();
+    let with_default_options = Db::open_cf_for_read_only(&db_options(), &db, ["metadata"], false);
+    assert!(with_default_options.is_err());
+    start_node(&db).unwrap();
+
+    restored(&snapshot(dir.path()), &db, &options(true)).unwrap();
+    start_node(&db).unwrap();
 }
