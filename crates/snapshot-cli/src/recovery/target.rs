@@ -44,8 +44,8 @@ pub(super) fn prepare(
     let is_named_later = was_kept && options.keep_old;
     if !is_named_later && let Some(kept) = kept_database(db) {
         reporter.warn(format_args!(
-            "an earlier repair has kept the previous database as {}; delete it when the node is \
-             Active, because it holds disk space",
+            "an earlier repair has kept the previous database as {}; delete it when the recovery \
+             is complete, because it holds disk space",
             Escaped(kept.display())
         ));
     }

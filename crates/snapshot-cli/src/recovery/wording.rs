@@ -173,7 +173,7 @@ fn of_stale_files(warnings: &[RestoreWarning], dry_run: bool) -> Option<Warning>
     let verb = if dry_run { "would be" } else { "is" };
     Some(Warning::from(format!(
         "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from wrong \
-         tables; remove it when the node is Active{cost}",
+         tables; remove it when the recovery is complete{cost}",
         Escaped(path.display()),
         Escaped(renamed.file_name().unwrap_or_default().display())
     )))

@@ -62,7 +62,7 @@ impl RestoreWarning {
             ),
             Self::StaleArtifact { path, renamed } => format!(
                 "{} may come from wrong tables, so the restore renames it to {}; remove it when \
-                 the node is Active",
+                 the recovery is complete",
                 path.display(),
                 renamed.display()
             ),
@@ -138,7 +138,7 @@ fn effect_of_unread(family: &str) -> &'static str {
 fn leftover(path: &Path, old_database: Option<&Path>) -> String {
     let advice = match old_database {
         Some(old) => format!(
-            "{} is the previous database, so delete it only when the node is Active",
+            "{} is the previous database, so delete it only when the recovery is complete",
             old.display()
         ),
         None => "the node does not need it".to_owned(),

@@ -406,8 +406,8 @@ impl RestoreResult {
         if let Some(kept) = &self.previous_db {
             write_prose!(
                 f,
-                "the previous database is kept as {}; delete it when the node is Active, because \
-                 it uses more disk space every day",
+                "the previous database is kept as {}; delete it when the recovery is complete, \
+                 because it uses more disk space every day",
                 Escaped(kept)
             )?;
         }

@@ -18,7 +18,14 @@ sudo() {
     (cd "$directory" && "$@")
 }
 chown() { command chown "${@/#walrus:walrus/$(id -u):$(id -g)}"; }
-install() { command install "${@/#walrus/$(id -u)}"; }
+install() {
+    # Without a group, a real host gives the directory to root's group, and a restore warns about that.
+    if [[ $* == "-d -o walrus -g walrus "* ]]; then
+        command install -d "${@:6}"
+    else
+        [[ $* != *"-o walrus"* ]] && command install "$@"
+    fi
+}
 apt() { [ "$1" = install ]; }
 
 # Sends every request to the test's own server, whose port is in a file.

@@ -164,7 +164,12 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
         "cd db/blob_info_snapshots; mkdir checkpoint_epoch_10 checkpoint_epoch_12; \
          touch -d yesterday checkpoint_epoch_10; touch -d tomorrow {later}"
     ));
+    let renamed = "checkpoint_epoch_11.before-restore";
+    host.succeeds(&format!(
+        "cd db/blob_info_snapshots; mkdir {renamed}; touch -d yesterday {renamed}"
+    ));
     page.run(host, "Going back", 0);
+    host.succeeds(&format!("rmdir db/discarded/{renamed}"));
     host.succeeds(&format!(
         "rmdir db/blob_info_snapshots/checkpoint_epoch_10; cd db/discarded; rm -r {later}"
     ));
