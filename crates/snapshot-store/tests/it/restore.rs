@@ -14,6 +14,7 @@ mod model;
 mod newer_node;
 mod older_wal;
 mod others;
+mod random_wal;
 mod real_node;
 mod refused;
 mod released;
