@@ -18,6 +18,8 @@ use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning,
 pub(super) struct TargetWal {
     /// The manifest against which the logs were checked. It does not change under the lock.
     pub(super) manifest: Manifest,
+    /// The damage that the operator accepts.
+    recovery: WalRecovery,
     /// The lengths of the logs before the pass.
     pub(super) lengths: LogLengths,
     /// The size of the logs that RocksDB replays.
@@ -62,7 +64,7 @@ impl TargetWal {
         let mut warnings = Vec::new();
         let examined =
             database::examine_with(path, &options, wanted, later_logs, progress, &mut warnings)?;
-        let mut wal = Self::new(examined, lengths);
+        let mut wal = Self::new(examined, wal_recovery, lengths);
         preflight.wal_time = start.elapsed();
         preflight.wal_bytes = wal.bytes;
 
@@ -76,9 +78,10 @@ impl TargetWal {
         Ok(wal)
     }
 
-    fn new(examined: Examined, lengths: LogLengths) -> Self {
+    fn new(examined: Examined, recovery: WalRecovery, lengths: LogLengths) -> Self {
         Self {
             manifest: examined.manifest,
+            recovery,
             lengths,
             bytes: examined.bytes,
             is_corrupt: false,
@@ -144,6 +147,14 @@ impl TargetWal {
     /// have its slivers or its flag `is_metadata_stored`, but not its metadata.
     pub(super) const fn gives_up_writes(&self) -> bool {
         self.is_corrupt || self.may_have_partial_writes
+    }
+
+    /// Whether the flags `is_metadata_stored` must be rebuilt from `metadata`.
+    ///
+    /// An operator who accepts lost writes may know of damage that the logs no longer show, because
+    /// a node has started on them. Nothing else could correct the flags of such a node.
+    pub(super) fn may_have_wrong_flags(&self) -> bool {
+        self.gives_up_writes() || self.recovery == WalRecovery::PointInTime
     }
 
     /// Whether a column family has flushed since the first log that must be cut.

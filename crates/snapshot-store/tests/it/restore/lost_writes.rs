@@ -219,6 +219,21 @@ fn lost_writes_warning_is_repeated_until_the_node_has_started() {
 }
 
 #[test]
+fn lost_writes_repair_corrects_the_flags_after_a_start_has_hidden_the_gap() {
+    let node = Node::flushing(&[AGGREGATE]);
+    node.older.damage(Damage::Truncated);
+    drop(create_database(&node.db));
+    condition(&node.db).unwrap();
+    assert_ne!(
+        blobs_where(&node.db, claims_metadata),
+        keys(&node.db, METADATA)
+    );
+
+    node.repair();
+    node.assert_claims_only_what_it_has();
+}
+
+#[test]
 fn lost_writes_repair_reads_no_slivers() {
     let node = Node::new();
     let manifest = read_manifest(&node.db).unwrap();
@@ -351,17 +366,17 @@ fn lost_writes_after_a_repair_are_still_refused() {
 #[test]
 fn lost_writes_repair_announces_the_metadata_and_shows_its_progress() {
     let node = Node::new();
-    let plan = || {
+    let plan = |options| {
         let source = Source::open(&[snapshot(node.dir.path())]).unwrap();
-        Plan::new(source, &node.db, &recovering()).unwrap()
+        Plan::new(source, &node.db, &options).unwrap()
     };
-    assert_eq!(plan().preflight().metadata_bytes(), 0);
+    assert_eq!(plan(options(true)).preflight().metadata_bytes(), 0);
 
     node.older.damage(Damage::FlippedBit);
     let manifest = read_manifest(&node.db).unwrap();
     let files = manifest.family(METADATA).unwrap().tables.values();
     let size: u64 = files.map(|file| file.size).sum();
-    let plan = plan().allowing_other_blobs();
+    let plan = plan(recovering()).allowing_other_blobs();
     assert_eq!(plan.preflight().metadata_bytes(), size);
 
     // The restore asks for each row whether it is cancelled.
