@@ -96,6 +96,7 @@ impl Step {
 const FMT: &str = "cargo fmt --all --check && cargo fmt --manifest-path fuzz/Cargo.toml --check";
 const LINKS: &str = "lychee --offline --include-fragments --no-progress $(git ls-files '*.md')";
 const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --check tools && \
+    ruff check --no-cache --config tools/ruff.toml crates && \
     mypy --strict --cache-dir=/dev/null tools/fleet.py tools/snapshot_decoder.py tools/stand_in.py";
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
@@ -128,7 +129,7 @@ pub(super) fn steps() -> Vec<Step> {
             Task(|c| structure::run(c.sh))),
         step("links", "documents have no broken links", Command(LINKS))
             .needs("lychee --version", "`lychee` from conda-forge"),
-        step("python", "tools/ has no lints", Command(PYTHON))
+        step("python", "Python code has no lints", Command(PYTHON))
             .needs("ruff --version && mypy --version", "pip install -r .ci/requirements.txt"),
         step("scripts", "shell scripts have no lints", Command(SCRIPTS))
             .needs("shellcheck --version", "Debian's package `shellcheck`"),
