@@ -101,7 +101,9 @@ pub(super) fn add(
             // The library checks the epoch of the list.
             Ok((plan.with_invalid_blobs(list), marks))
         }
-        Choice::None(_) if are_own_marks_unknown(&plan) => Ok((plan, marks)),
+        // An obstacle, such as a full disk or a running node, can keep the repair from reading the
+        // database's own marks. They would then seem to be missing.
+        Choice::None(_) if is_repair_with_obstacle(&plan) => Ok((plan, marks)),
         Choice::None(cause) => {
             marks.gap = Some(Gap {
                 epoch,
@@ -113,9 +115,7 @@ pub(super) fn add(
     }
 }
 
-/// Whether an obstacle, such as a full disk or a running node, may have kept the restore from
-/// reading the database's marks. The restore then fails, and cannot say that any mark is missing.
-fn are_own_marks_unknown(plan: &Plan) -> bool {
+fn is_repair_with_obstacle(plan: &Plan) -> bool {
     let preflight = plan.preflight();
     preflight.action == Action::Replace && !preflight.findings.is_empty()
 }

@@ -14,9 +14,9 @@ use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, NodeStatus};
 use serde::Serialize;
 use snapshot_file::{Progress, Unit};
 use snapshot_format::{BlobId, Epoch};
-use snapshot_store::{Database, InvalidBlobsScanError, TableView as _};
+use snapshot_store::{Database, InvalidBlobsScanError, OpenWarning, TableView as _};
 
-use crate::args::OpenArgs;
+use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
 use crate::input::{Access, open_families, read_labels};
 use crate::output::{Escaped, Output, counted, one_line};
@@ -77,7 +77,7 @@ pub(super) fn run(path: &Path, open: &OpenArgs, out: &mut Output) -> Result<()> 
         missing_metadata: missing,
         blob_ids,
     };
-    explain(&report, &database, out);
+    explain(&report, &database, open, out);
     out.check(report.ok);
     out.json_result(&report)
 }
@@ -140,7 +140,7 @@ fn is_certified_without_metadata(row: &BlobInfo, recorded_epoch: Option<Epoch>) 
 }
 
 /// Says on standard error what the list means.
-fn explain(report: &MetadataReport, database: &Database, out: &mut Output) {
+fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &mut Output) {
     let db = Escaped(&report.db);
     if report.epoch.is_none() && !report.ok {
         out.warn(format_args!(
@@ -153,7 +153,15 @@ fn explain(report: &MetadataReport, database: &Database, out: &mut Output) {
         ));
     }
 
-    if let Some(warning) = warning_about_status(database, report) {
+    let is_damage = |warning: &OpenWarning| matches!(warning, OpenWarning::DamagedWal { .. });
+    let has_lost_writes =
+        open.wal_recovery == WalMode::PointInTime && database.warnings().iter().any(is_damage);
+    if has_lost_writes {
+        out.warn(
+            "the list may be too short, because the node can claim metadata that the damaged WAL \
+             has lost: repair the database first (docs/recovery.md, \"Lost metadata\")",
+        );
+    } else if let Some(warning) = warning_about_status(database, report) {
         out.warn(warning);
     } else if report.ok {
         out.note(format_args!("{db}: no certified blob lacks its metadata"));

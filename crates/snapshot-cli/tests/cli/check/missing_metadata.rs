@@ -219,6 +219,16 @@ fn missing_metadata_is_listed_by_the_command_that_a_repair_prints() {
     drop(node);
     fs::remove_file(log).expect("removed");
 
+    host.run(LIST).refused(3, &["is missing"]);
+    let too_early = host
+        .run(&format!("{LIST} --wal-recovery point-in-time"))
+        .stderr;
+    assert!(
+        too_early.contains("repair the database first"),
+        "{too_early}"
+    );
+    assert!(!too_early.contains("no certified blob"), "{too_early}");
+
     // The second run changes nothing, but the first may have been killed before it printed.
     for _ in 0..2 {
         let result = host.run(repair).exits(0).text();

@@ -19,7 +19,9 @@ RECORDED = Path(sys.argv[1])
 PEER_ANSWER = (RECORDED / "get-200.bin").read_bytes()
 BLOB_ID = base64.urlsafe_b64encode(PEER_ANSWER[:32]).decode().rstrip("=")
 RESOURCE = f"/v1/blobs/{BLOB_ID}/metadata"
-PUT_ANSWERS = [json.loads(line) for line in (RECORDED / "put-answers.jsonl").read_text().splitlines()]
+PUT_ANSWERS = [
+    json.loads(line) for line in (RECORDED / "put-answers.jsonl").read_text().splitlines()
+]
 STORED = Path("stored")
 
 
