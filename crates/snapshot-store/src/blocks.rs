@@ -113,7 +113,7 @@ impl<'a> Rows<'a> {
 
         // The first thread that locks the other scan takes it, and returns its result.
         let has_failed = AtomicBool::new(false);
-        let other_scan = Mutex::new(Some(AssertUnwindSafe(|| other_scan(&has_failed))));
+        let other_scan = Mutex::new(Some(|| other_scan(&has_failed)));
         let work = || {
             // A single thread scans the tables first, so that a failing output is noticed early.
             if self.threads == 1 {
@@ -122,7 +122,7 @@ impl<'a> Rows<'a> {
             let scan = lock(&other_scan).take();
             // After a panic, this thread must still take ranges, or the consumer could wait
             // forever.
-            let other_result = scan.and_then(|scan| catch_unwind(scan).ok());
+            let other_result = scan.map(catch_panic);
             shared.work();
             other_result
         };
@@ -158,6 +158,11 @@ impl<'a> Rows<'a> {
     }
 }
 
+/// Runs `scan`, and converts its panic to an error.
+fn catch_panic<T>(scan: impl FnOnce() -> Result<T, CreateError>) -> Result<T, CreateError> {
+    catch_unwind(AssertUnwindSafe(scan)).unwrap_or(Err(CreateError::Thread))
+}
+
 /// Waits for all `workers`, and returns the result of the other scan, which one of them has.
 fn join_all<T>(
     workers: Vec<ScopedJoinHandle<'_, Option<Result<T, CreateError>>>>,
@@ -172,11 +177,10 @@ fn join_all<T>(
         }
     }
 
-    // A thread that panicked left out rows of its range.
+    // Scans catch their panics, but a thread that panicked elsewhere may have left out a range.
     if has_panicked {
         return Err(CreateError::Thread);
     }
-    // The result is missing if the other scan panicked.
     other_result.unwrap_or(Err(CreateError::Thread))
 }
 
@@ -199,7 +203,10 @@ impl Shared<'_> {
     /// Scans ranges until there are no more, or the consumer has ended.
     fn work(&self) {
         while let Some((job, channel)) = self.take_job() {
-            if let Err(error) = self.scan(job, &channel) {
+            // A panic must reach the consumer as an error. If it only ended this thread, the
+            // consumer would take the range for complete, and wait forever once no thread is left.
+            let scanned = catch_panic(|| self.scan(job, &channel));
+            if let Err(error) = scanned {
                 // Nobody receives it if the consumer has ended.
                 let _ = channel.send(Err(error));
             }

@@ -259,6 +259,62 @@ fn create_v2_stops_scanning_marks_when_the_output_fails() {
 }
 
 #[test]
+fn create_fails_if_any_or_every_scan_thread_panics() {
+    use snapshot_format::{PerTable, SectionId};
+    use snapshot_store::{Extent, KeyRange, RowCursor, TableView, create_versioned};
+
+    /// A database whose scans of these sections panic.
+    struct Panicking<'a>(&'a Database, &'a [SectionId]);
+
+    impl TableView for Panicking<'_> {
+        fn path(&self) -> &Path {
+            self.0.path()
+        }
+        fn scan<'a>(
+            &'a self,
+            table: Table,
+            range: &KeyRange,
+        ) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
+            assert!(!self.1.contains(&SectionId::Table(table)), "injected");
+            self.0.scan(table, range)
+        }
+        fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
+            assert!(!self.1.contains(&SectionId::Marks), "injected");
+            self.0.scan_aggregate()
+        }
+        fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
+            self.0.extents()
+        }
+        fn estimated_counts(&self) -> PerTable<u64> {
+            self.0.estimated_counts()
+        }
+    }
+
+    let dir = tempfile::tempdir().expect("a directory");
+    write_database(dir.path(), [epoch_row(7, 7)]);
+    let database = open(dir.path());
+    let header = Header::Sealed(SealedHeader::offline(Epoch(1)));
+
+    for sections in SectionId::ALL.chunks(1).chain([SectionId::ALL]) {
+        for count in [1, 2, 4] {
+            let created = create_versioned(
+                &Panicking(&database, sections),
+                &header,
+                FormatVersion::V2,
+                io::sink(),
+                None,
+                &threads(count),
+                &Progress::new(),
+            );
+            assert!(
+                matches!(created, Err(CreateError::Thread)),
+                "{sections:?}, {count} threads: {created:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_value_that_is_not_canonical_is_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let (table, key, mut value) = epoch_row(7, 7);
