@@ -12,6 +12,6 @@ impl SnapshotHook {
     #[deprecated = "use `on_epoch_boundary_versioned`, which supports every format version"]
     pub async fn on_epoch_boundary(&self, boundary: EpochBoundary) -> Outcome {
         let version = FormatVersion::V1;
-        self.on_epoch_boundary_versioned(boundary, version).await
+        Box::pin(self.on_epoch_boundary_versioned(boundary, version)).await
     }
 }
