@@ -8,13 +8,22 @@ use std::num::NonZeroUsize;
 use snapshot_file::Hashing;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{ContentDigest, Header, SealedHeader};
-use snapshot_store::{CreateOptions, create_versioned};
+use snapshot_store::{CreateOptions, Database, create_versioned};
+use tokio::sync::watch;
 
 use super::Artifacts;
 use super::snapshot::read;
 use crate::error::{HookError, Result};
 use crate::probe::Step;
 use crate::scheduler::Token;
+
+/// A checkpoint that `shutdown` waits for, even if its thread was abandoned. RocksDB can abort the
+/// process if a thread closes a database during `exit`.
+struct OpenCheckpoint {
+    database: Database,
+    /// Fields are dropped in order, so the wait ends only after the database is closed.
+    _counted: watch::Receiver<()>,
+}
 
 impl Artifacts {
     /// Computes the content digest of a finished artifact from all its rows.
@@ -32,7 +41,10 @@ impl Artifacts {
             // The database is opened on this thread and not on the one with the lowest priority.
             // RocksDB begins threads for it, which inherit the priority, and which the node's own
             // database uses, too.
-            let database = self.open_checkpoint(name.epoch, version)?;
+            let checkpoint = OpenCheckpoint {
+                database: self.open_checkpoint(name.epoch, version)?,
+                _counted: token.count_job(),
+            };
             // The digest does not cover the header.
             let header = Header::Sealed(SealedHeader::offline(name.epoch));
             let options = CreateOptions {
@@ -41,9 +53,12 @@ impl Artifacts {
                 ..CreateOptions::default()
             };
             token.at_lowest_priority(move || {
+                // A closure that used only the field `database` would not capture the other field.
+                let checkpoint = checkpoint;
+                let database = &checkpoint.database;
                 let out = io::sink();
                 let summary =
-                    create_versioned(&database, &header, version, out, None, &options, &progress);
+                    create_versioned(database, &header, version, out, None, &options, &progress);
                 Ok(summary.map_err(Box::new)?)
             })
         } else {
