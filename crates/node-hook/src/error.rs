@@ -67,7 +67,7 @@ pub enum SnapshotFileError {
     /// The boundary was skipped, and no earlier run left its file. This is not a failure.
     #[error("no snapshot is taken because {0}")]
     Skipped(SkipReason),
-    /// The hook has logged and counted the cause.
+    /// The hook has logged the cause, and has counted it unless a shutdown cancelled the work.
     #[error("the snapshot failed in stage {}: {cause}", stage.name())]
     Failed { stage: Stage, cause: String },
     /// After [`snapshot_file`](crate::SnapshotHook::snapshot_file), the hook continues to write the
@@ -189,6 +189,11 @@ pub(crate) enum HookError {
          and RocksDB's LOG"
     )]
     StillRunning(Epoch),
+    #[error(
+        "cannot take a view: the worker of epoch {0} is still running although it was cancelled; \
+         check the disk, and restart the node if this repeats"
+    )]
+    WorkerStuck(Epoch),
     #[error("epoch {epoch} has no snapshot: epoch {by} started before the file was complete")]
     Overtaken { epoch: Epoch, by: Epoch },
     #[error(
@@ -196,6 +201,9 @@ pub(crate) enum HookError {
          that waits for the file in its handler writes it again after a restart"
     )]
     GivenUp { epoch: Epoch },
+    /// An orderly shutdown has had this effect. It is not counted as a failure.
+    #[error(transparent)]
+    AtShutdown(Box<Self>),
     #[error(
         "the snapshot of epoch {epoch} took longer than {limit:?} and is left to the node's own \
          writer; check the disk, or raise checkpoint_timeout_secs"

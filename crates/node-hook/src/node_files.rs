@@ -3,17 +3,19 @@
 //! The node and the hook share a directory, and the hook's jobs continue after the node's event
 //! handler has stopped waiting for them. So the handler updates this record before the node looks
 //! at its file, and a job takes a finished snapshot away only inside [`NodeFiles::unless_needed`].
-//! Both hold the same lock, so a file is either gone before the node looks, or it stays.
+//!
+//! That function locks the file's epoch from its check until the end of its rename. After an
+//! update, the handler [waits](NodeFiles::wait_for_renames) until its own epoch is unlocked. So a
+//! file is either gone before the node looks, or it stays. The lock is an entry in the record and
+//! not a mutex, so that a hanging rename blocks no thread of the node, and delays no other epoch.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use snapshot_format::Epoch;
-
-use crate::panics::lock;
+use tokio::sync::watch;
 
 #[derive(Debug, Default)]
-pub(crate) struct NodeFiles(Mutex<State>);
+pub(crate) struct NodeFiles(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -23,6 +25,24 @@ struct State {
     possible_epochs: BTreeSet<Epoch>,
     /// The epochs whose file the node's own writer may write, or accept if it exists.
     left_to_writer: BTreeSet<Epoch>,
+    /// Further epochs whose `.tmp` file the node's writer may be writing.
+    with_temporary_file: BTreeSet<Epoch>,
+    /// The epoch of each [`RenameLock`].
+    renaming: Vec<Epoch>,
+}
+
+impl State {
+    fn needs(&self, epoch: Epoch, reason: Reason) -> bool {
+        let is_left_to_writer = self.left_to_writer.contains(&epoch);
+        match (reason, self.boundary) {
+            (Reason::Superseded, Some(current)) => epoch == current,
+            (Reason::Superseded, None) => self.possible_epochs.contains(&epoch),
+            (Reason::Unusable, _) => is_left_to_writer,
+            (Reason::Temporary, _) => {
+                is_left_to_writer || self.with_temporary_file.contains(&epoch)
+            }
+        }
+    }
 }
 
 /// Why a job wants to take a file away.
@@ -30,48 +50,108 @@ struct State {
 pub(crate) enum Reason {
     /// The file of another epoch replaces it. This never applies to the node's current epoch.
     Superseded,
-    /// The file is corrupt, partial or not durable. The node's writer does not check that, so this
+    /// The file is corrupt or not durable. The node's writer does not check that, so this
     /// never applies to an epoch that was left to the writer.
     Unusable,
+    /// The file is a `.tmp` file that a crash seems to have left. This never applies to an epoch
+    /// for which the node's writer may be running.
+    Temporary,
 }
 
 impl NodeFiles {
     /// Records that the node may still be in `epoch` after a restart.
     pub(crate) fn keep_until_first_boundary(&self, epoch: Epoch) {
-        lock(&self.0).possible_epochs.insert(epoch);
+        self.0.send_modify(|state| {
+            state.possible_epochs.insert(epoch);
+        });
     }
 
     /// Records that the node has reached the boundary of `epoch`.
     pub(crate) fn enter_epoch(&self, epoch: Epoch) {
-        lock(&self.0).boundary = Some(epoch);
+        self.0.send_modify(|state| state.boundary = Some(epoch));
     }
 
     /// Records that the node's own writer may run for `epoch` from now on.
     pub(crate) fn leave_to_writer(&self, epoch: Epoch) {
-        lock(&self.0).left_to_writer.insert(epoch);
+        self.0.send_modify(|state| {
+            state.left_to_writer.insert(epoch);
+        });
+    }
+
+    /// Protects the `.tmp` file of `epoch` once the result is dropped. The hook stays in charge of
+    /// the finished file.
+    pub(crate) const fn pause_of_writer(&self, epoch: Epoch) -> WriterPause<'_> {
+        WriterPause { files: self, epoch }
     }
 
     pub(crate) fn epochs_left_to_writer(&self) -> BTreeSet<Epoch> {
-        lock(&self.0).left_to_writer.clone()
+        self.0.borrow().left_to_writer.clone()
+    }
+
+    /// Waits until no job is taking a file of `epoch` away. This has no time limit, because a late
+    /// rename could take away the file that the node has written or accepted meanwhile.
+    pub(crate) async fn wait_for_renames(&self, epoch: Epoch) {
+        let mut changes = self.0.subscribe();
+        // This fails only without a sender, and `self` is the sender.
+        let _ = changes
+            .wait_for(|state| !state.renaming.contains(&epoch))
+            .await;
     }
 
     /// Calls `rename`, which takes a file of `epoch` away, or returns `None` if the node needs the
-    /// file. The handler waits for this lock without a time limit, so `rename` must be brief.
+    /// file. The boundary of `epoch` waits for `rename` without a time limit, so it must be brief.
     pub(crate) fn unless_needed<T>(
         &self,
         epoch: Epoch,
         reason: Reason,
         rename: impl FnOnce() -> T,
     ) -> Option<T> {
-        let state = lock(&self.0);
-        let is_needed = match (reason, state.boundary) {
-            (Reason::Superseded, Some(current)) => epoch == current,
-            (Reason::Superseded, None) => state.possible_epochs.contains(&epoch),
-            (Reason::Unusable, _) => state.left_to_writer.contains(&epoch),
-        };
-        if is_needed {
+        let _lock = self.lock_unless_needed(epoch, reason)?;
+        Some(rename())
+    }
+
+    /// Checks and locks in one atomic step, so that no update of the handler comes in between.
+    fn lock_unless_needed(&self, epoch: Epoch, reason: Reason) -> Option<RenameLock<'_>> {
+        let is_locked = self.0.send_if_modified(|state| {
+            if state.needs(epoch, reason) {
+                return false;
+            }
+            state.renaming.push(epoch);
+            true
+        });
+        if !is_locked {
             return None;
         }
-        Some(rename())
+        Some(RenameLock { files: self, epoch })
+    }
+}
+
+/// While this exists, the node waits for the hook, so a `.tmp` file of `epoch` is a leftover.
+pub(crate) struct WriterPause<'a> {
+    files: &'a NodeFiles,
+    epoch: Epoch,
+}
+
+impl Drop for WriterPause<'_> {
+    fn drop(&mut self) {
+        self.files.0.send_modify(|state| {
+            state.with_temporary_file.insert(self.epoch);
+        });
+    }
+}
+
+/// Makes the boundary of `epoch` wait until this is dropped. Jobs do not wait for each other.
+struct RenameLock<'a> {
+    files: &'a NodeFiles,
+    epoch: Epoch,
+}
+
+impl Drop for RenameLock<'_> {
+    fn drop(&mut self) {
+        self.files.0.send_modify(|state| {
+            if let Some(index) = state.renaming.iter().position(|&epoch| epoch == self.epoch) {
+                state.renaming.swap_remove(index);
+            }
+        });
     }
 }

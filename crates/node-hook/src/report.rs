@@ -55,6 +55,7 @@ impl Report {
             HookError::Stopped => {
                 return info!("stopped; the next start resumes the snapshot");
             }
+            HookError::AtShutdown(_) => return warn!("{error}"),
             HookError::Released(_) => return,
             // Startup and a replayed boundary both meet the same cause.
             HookError::Crashed { epoch, .. } if !lock(&self.crashed).insert(epoch) => {
@@ -100,7 +101,7 @@ impl Report {
 
     /// The hook knows nothing about the file of the node's own writer. Old values would describe
     /// another file, and raise alerts about a missing snapshot in addition to the hook's failure.
-    pub(crate) fn left_to_node(&self, epoch: Epoch) {
+    pub(crate) fn forget_snapshot(&self) {
         let metrics = &self.metrics;
         for gauge in [
             &metrics.last_epoch,
@@ -111,12 +112,6 @@ impl Report {
         ] {
             gauge.reset();
         }
-
-        // This runs in a destructor, where a panic of the logger could abort.
-        let _ = panics::caught(|| {
-            info!(%epoch, "the hook leaves this blob info snapshot to the node's own writer");
-            Ok(())
-        });
     }
 
     /// Sets the metrics of the latest snapshot, which was written at `time`.
@@ -196,6 +191,22 @@ pub(crate) fn skipped(epoch: Epoch, reason: SkipReason) {
     debug!(%epoch, %reason, "no blob info snapshot at this boundary");
 }
 
+pub(crate) fn left_to_node(epoch: Epoch) {
+    // This runs in a destructor, where a panic of the logger could abort.
+    let _ = panics::caught(|| {
+        info!(%epoch, "the hook leaves this blob info snapshot to the node's own writer");
+        Ok(())
+    });
+}
+
+pub(crate) fn boundary_cancelled(epoch: Epoch) {
+    // This runs in a destructor too.
+    let _ = panics::caught(|| {
+        info!(%epoch, "the node has stopped waiting for this blob info snapshot");
+        Ok(())
+    });
+}
+
 pub(crate) fn flushed(epoch: Epoch, result: Result<()>) {
     match result.map_err(|error| with_causes(&error)) {
         Ok(()) => debug!(%epoch, "the database was told to flush before the boundary"),
@@ -257,6 +268,10 @@ pub(crate) fn left_unread(name: ArtifactName, crashed: &HookError) {
 /// The crashes may have been kills, so they must not raise an alert in each of the next epochs.
 pub(crate) fn list_omitted(epoch: Epoch, crashed: &HookError) {
     warn!(%epoch, cause = %crashed, "the snapshot gets no list of invalid blobs");
+}
+
+pub(crate) fn list_cancelled(epoch: Epoch) {
+    info!(%epoch, "stopped before the list of invalid blobs was written");
 }
 
 pub(crate) fn unmarked(error: &HookError) {

@@ -61,7 +61,7 @@ impl Artifacts {
                 continue;
             };
             if entry.file_type().is_ok_and(|kind| kind.is_file()) {
-                self.remove_unless_needed(name.epoch, &entry.path(), Reason::Unusable)?;
+                self.remove_unless_needed(name.epoch, &entry.path(), Reason::Temporary)?;
             } else {
                 self.remove_all(&entry.path())?;
             }

@@ -17,12 +17,16 @@ use crate::panics::lock;
 use crate::pipeline::Pipeline;
 use crate::scheduler::Token;
 
+/// On this path, a boundary without a view loses its file for good, and no event waits for a
+/// worker. So one worker may take its view while the previous worker is still ending.
+const MAX_WORKERS: usize = 2;
+
 pub(super) async fn capture(
     handler: &Handler,
     boundary: EpochBoundary,
     version: FormatVersion,
 ) -> Captured {
-    super::live::capture(handler, boundary, version, write).await
+    super::live::capture(handler, boundary, version, MAX_WORKERS, write).await
 }
 
 fn write(pipeline: &Arc<Pipeline>, job: &Job, view: &dyn NodeView, token: &Token) -> Result<()> {

@@ -51,12 +51,20 @@ pub(crate) async fn capture_for_task(
     boundary: EpochBoundary,
     version: FormatVersion,
 ) -> Captured {
-    handler.pipeline.node_files.enter_epoch(boundary.epoch);
-    match handler.pipeline.config.mode {
+    let node_files = &handler.pipeline.node_files;
+    node_files.enter_epoch(boundary.epoch);
+
+    // The node may run its own writer once this returns, or once it has dropped this future.
+    let pause = node_files.pause_of_writer(boundary.epoch);
+    let captured = match handler.pipeline.config.mode {
         Mode::Live => live_task::capture(handler, boundary, version).await,
         Mode::Snapshot => snapshot::capture_for_task(handler, boundary, version).await,
         Mode::Checkpoint => checkpoint::capture(handler, boundary, version).await,
-    }
+    };
+    drop(pause);
+
+    node_files.wait_for_renames(boundary.epoch).await;
+    captured
 }
 
 pub(crate) fn prepare(handler: &Handler, boundary: EpochBoundary) {

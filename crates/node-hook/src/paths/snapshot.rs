@@ -45,7 +45,7 @@ pub(super) async fn handle_boundary(
         let _ = capture(handler, boundary, version, Role::InFront).await;
         handler.wait_for_file(boundary.epoch).await
     };
-    fallback.settle(wait.await)
+    fallback.settle(wait.await).await
 }
 
 pub(super) async fn capture_for_task(
@@ -69,7 +69,10 @@ async fn capture(
         worker.pipeline.enqueue_job(&worker.job, write);
         Ok(())
     };
-    let spawn = |worker: Worker| drop(spawn_blocking(move || worker.run(work)));
+    let spawn = |worker: Worker| async move {
+        spawn_blocking(move || worker.run(work));
+        Ok(())
+    };
     handler.capture(boundary, version, spawn).await
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn errors(hook: &Hook) -> f64 {
     hook.metric("error_total").expect("exported")
 }
 
-async fn reached(keeper: GateKeeper) -> GateKeeper {
+pub(crate) async fn reached(keeper: GateKeeper) -> GateKeeper {
     let waiting = spawn_blocking(move || {
         keeper.wait();
         keeper

@@ -108,7 +108,7 @@ async fn a_node_that_shuts_down_can_open_its_database_again() {
     }
     // The file is given up, and the view with it.
     assert!(node.names().is_empty());
-    assert_eq!((hook.failures(), hook.failures_in("serialize")), (1.0, 1.0));
+    assert_eq!(hook.failures(), 0.0);
     drop(hook);
     let storage = node.close();
     let path = storage.path().join("db");

@@ -1,14 +1,26 @@
 //! A hook that is dropped, or whose runtime shuts down, while a snapshot is being written.
 
 use std::fs;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::common::probe::{Gate, GateKeeper};
+use crate::common::probe::{Gate, GateKeeper, Recorder};
 use crate::common::store::{Act, Wilful};
-use crate::common::{Node, begin, boundary, config, marker, written};
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook, Stage, Step};
+use crate::common::{Node, begin, boundary, config, key, marker, poll_once, written};
+use crate::handover::Pause;
+use crate::in_front::{self, errors, write};
+use crate::logs::logged;
+use node_hook::{
+    BlobInfoSnapshotConfig, Mode, Outcome, Probe as _, RocksDbStore, SnapshotHook, Stage, Step,
+    StoreWithOptions,
+};
+use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily, ValidBlobInfoV1};
+use rocksdb::{MergeOperands, Options};
+use test_support::rows;
 use tokio::runtime::Runtime;
+use tokio::time::timeout;
 
 fn runtime() -> Runtime {
     tokio::runtime::Builder::new_current_thread()
@@ -218,4 +230,130 @@ fn runtime_that_shuts_down_cancels_the_content_digest() {
     }
     assert_eq!(hook.metric("content_digest{epoch_bucket=\"7\"}"), None);
     assert_eq!(hook.failures(), 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shutdown_waits_until_the_content_digest_has_closed_its_checkpoint() {
+    let node = Node::new();
+    let pools = node.db.cf_handle("storage_pool_info").expect("opened");
+    node.db
+        .merge_cf(pools, key(1), b"operand")
+        .expect("written");
+
+    // Only the digest reads with this operator, so the gate stops it in the middle of its scan.
+    let (gate, keeper) = Gate::at(Step::ReadRows);
+    let merge = move |_: &[u8], _: Option<&[u8]>, _: &MergeOperands| {
+        gate.step(Step::ReadRows, Path::new("")).ok()?;
+        Some(rows::pool_row(1, 2).encode())
+    };
+    let mut options = Options::default();
+    options.set_merge_operator("gate", merge, |_, _, _| None);
+    let options = ColumnFamily::ALL.map(|family| (family.name(), options.clone()));
+    let store = StoreWithOptions::new(RocksDbStore::new(Arc::clone(&node.db)), options);
+    let hook = node.hook_with_store(Mode::Checkpoint, Arc::new(store));
+    assert_eq!(hook.capture(boundary(7)).await, Outcome::Taken);
+    keeper.wait();
+
+    // No event shows that `shutdown` keeps waiting. A slow machine cannot make this test fail.
+    let early = timeout(Duration::from_millis(200), hook.hook.shutdown()).await;
+    keeper.open();
+    assert!(early.is_err(), "shutdown returned with the checkpoint open");
+    hook.hook.shutdown().await;
+    assert_eq!(hook.failures(), 0.0);
+}
+
+const WRITER_TAKES_OVER: &str = "to the node's own writer";
+
+/// What a node does with its event handler when it receives SIGTERM.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum HandlerAtStop {
+    /// Walrus drops the handler, and calls `shutdown` later.
+    Dropped,
+    /// The same, and the hook's jobs end before that call.
+    DroppedLongBefore,
+    StillWaiting,
+}
+
+/// Stops the node before the hook's step with this `number`. Returns whether that step exists.
+async fn stop_before_step(node: &Node, mode: Mode, number: usize, at_stop: HandlerAtStop) -> bool {
+    let (probe, pause) = Pause::before(number, Recorder::new());
+    let hook = in_front::hook(node, mode, probe);
+    let mut handler = Box::pin(async {
+        let _ = write(&hook, 7).await;
+        hook.hook.idle().await;
+    });
+    if pause.interrupts(&mut handler).await.is_some() {
+        return false;
+    }
+
+    // Polling `shutdown` once cancels the jobs.
+    match at_stop {
+        HandlerAtStop::Dropped => {
+            drop(handler);
+            poll_once(pin!(hook.hook.shutdown())).await;
+            drop(pause);
+        }
+        HandlerAtStop::DroppedLongBefore => {
+            drop(handler);
+            drop(pause);
+            hook.hook.idle().await;
+        }
+        HandlerAtStop::StillWaiting => {
+            poll_once(pin!(hook.hook.shutdown())).await;
+            drop(pause);
+            handler.await;
+        }
+    }
+    hook.hook.shutdown().await;
+    assert_eq!(errors(&hook), 0.0, "{mode}, {at_stop:?}, step {number}");
+    true
+}
+
+#[test]
+fn shutdown_at_any_step_is_no_failure_and_announces_no_other_writer() {
+    let node = Node::new();
+    // The scan for the list of invalid blobs notices a shutdown only at a row.
+    let aggregate = node.db.cf_handle("aggregate_blob_info").expect("opened");
+    let row = BlobInfo::V1(BlobInfoV1::Valid(ValidBlobInfoV1::default()));
+    node.db
+        .put_cf(aggregate, key(1), row.encode())
+        .expect("written");
+
+    for mode in [Mode::Live, Mode::Snapshot, Mode::Checkpoint] {
+        for at_stop in [
+            HandlerAtStop::Dropped,
+            HandlerAtStop::DroppedLongBefore,
+            HandlerAtStop::StillWaiting,
+        ] {
+            let mut log = logged(async {
+                for number in 0.. {
+                    let has_step = stop_before_step(&node, mode, number, at_stop).await;
+                    fs::remove_dir_all(node.directory()).expect("removed");
+                    if !has_step {
+                        break;
+                    }
+                }
+            });
+            log.retain(|line| line.starts_with("ERROR") || line.contains(WRITER_TAKES_OVER));
+            assert!(log.is_empty(), "{mode}, {at_stop:?}: {log:#?}");
+        }
+    }
+}
+
+#[test]
+fn shutdown_after_a_failure_does_not_hide_that_the_writer_took_over() {
+    let node = Node::new();
+    let hook = in_front::hook(
+        &node,
+        Mode::Live,
+        Recorder::failing(Step::AppendSnapshot, 1),
+    );
+    let log = logged(async {
+        write(&hook, 7).await.expect_err("injected");
+        hook.hook.shutdown().await;
+    });
+    assert!(
+        log.iter().any(|line| line.contains(WRITER_TAKES_OVER)),
+        "{log:?}"
+    );
 }

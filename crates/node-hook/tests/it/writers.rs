@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::common::probe::Ask;
 use crate::common::signer::with_blob_ids;
+use crate::common::store::{Act, Wilful};
 use crate::common::{Hook, Node, boundary, config, identity, written};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
@@ -200,5 +201,33 @@ async fn a_counted_file_of_the_other_writer_is_that_of_the_hook() {
         assert!(fs::read(&path).expect("there") == counted(&node, 7));
         writer(&node).write(7, b"not needed");
         assert_eq!(identity(&path), before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_startup_keeps_the_temporary_file_of_a_node_that_waits_only_for_the_capture() {
+    for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
+        for capture_fails in [false, true] {
+            let node = Node::new();
+            fs::create_dir(node.directory()).expect("created");
+            writer(&node).begin(6, b"left by a crash");
+            let (store, hanging) = Wilful::new(node.store());
+            let hook = node.hook_with_store(mode, store.clone());
+            store.on_index(Act::Hang);
+            hook.hook.start();
+            hanging.wait();
+
+            if capture_fails {
+                store.on_view(Act::Fail);
+                store.on_checkpoint(Act::Fail);
+            }
+            hook.capture(boundary(7)).await;
+            writer(&node).begin(7, b"being written");
+            hanging.go_on(Act::Pass);
+            hook.hook.idle().await;
+
+            assert!(writer(&node).unfinished(7).exists(), "{mode}");
+            assert!(!writer(&node).unfinished(6).exists(), "{mode}");
+        }
     }
 }

@@ -1,0 +1,120 @@
+//! A worker of mode `live` that hangs must not stall later boundaries, or make workers pile up.
+//!
+//! These tests pause tokio's clock, so time passes only where a test advances it.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node_hook::{Mode, Outcome, SnapshotFileError, Stage, Step};
+use tokio::time::advance;
+
+use crate::common::probe::{Gate, GateKeeper};
+use crate::common::{Hook, Node, begin, boundary, poll_once, written};
+use crate::in_front::{errors, hook, reached, settings, write};
+
+const ALMOST_A_SECOND: Duration = Duration::from_millis(900);
+
+fn views(node: &Node) -> u64 {
+    let views = node.db.property_int_value("rocksdb.num-snapshots");
+    views.expect("readable").expect("a known property")
+}
+
+/// A hook that has returned the file of epoch 7, and whose worker then hangs in its cleanup.
+async fn hook_with_late_worker(node: &Node) -> (Hook, GateKeeper) {
+    let (gate, keeper) = Gate::at(Step::ReadDirectory);
+    let hook = hook(node, Mode::Live, gate);
+    write(&hook, 7).await.expect("a file");
+    (hook, reached(keeper).await)
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_worker_makes_later_boundaries_fall_back_at_once() {
+    let node = Node::new();
+    let store = node.store();
+    let (gate, keeper) = Gate::at(Step::SyncSnapshot);
+    let hook = node.hook_on(settings(Mode::Live), Arc::clone(&store), Some(gate));
+    let keeper = tokio::select! {
+        keeper = reached(keeper) => keeper,
+        result = write(&hook, 7) => panic!("{result:?}"),
+    };
+    advance(ALMOST_A_SECOND).await;
+
+    // Each worker holds the store, so this also counts their threads.
+    let holders = Arc::strong_count(&store);
+    for epoch in 8..18 {
+        let result = poll_once(pin!(write(&hook, epoch))).await;
+        let Some(Err(SnapshotFileError::Failed { cause, .. })) = result else {
+            panic!("epoch {epoch} did not fall back at once: {result:?}");
+        };
+        assert!(cause.contains("epoch 7 is still running"), "{cause}");
+        assert_eq!(views(&node), 1);
+        assert_eq!(Arc::strong_count(&store), holders);
+    }
+    assert_eq!(errors(&hook), 10.0);
+
+    keeper.open();
+    hook.hook.idle().await;
+    write(&hook, 18).await.expect("the hook works again");
+    hook.hook.idle().await;
+    assert_eq!(node.names(), written(18));
+    assert_eq!(views(&node), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_worker_delays_the_boundary_that_cancels_it_by_less_than_a_second() {
+    let node = Node::new();
+    let (hook, keeper) = hook_with_late_worker(&node).await;
+
+    let mut next = pin!(write(&hook, 8));
+    begin(next.as_mut()).await;
+    advance(ALMOST_A_SECOND).await;
+    let result = poll_once(next).await;
+    assert!(matches!(result, Some(Err(_))), "{result:?}");
+    assert_eq!(views(&node), 1);
+
+    keeper.open();
+    hook.hook.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_worker_is_not_reported_if_it_ends_soon_or_was_not_cancelled() {
+    // Repeating the boundary of epoch 7 does not cancel its worker.
+    for (epoch, delay) in [
+        (8, Duration::from_millis(500)),
+        (7, Duration::from_secs(30)),
+    ] {
+        let node = Node::new();
+        let (hook, keeper) = hook_with_late_worker(&node).await;
+        advance(Duration::from_secs(3600)).await;
+
+        let mut next = pin!(write(&hook, epoch));
+        begin(next.as_mut()).await;
+        advance(delay).await;
+        begin(next.as_mut()).await;
+        keeper.open();
+        next.await.expect("a file");
+
+        hook.hook.idle().await;
+        assert_eq!(node.names(), written(epoch));
+        assert_eq!(errors(&hook), 0.0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_worker_gets_only_one_successor_if_the_node_waits_in_a_task() {
+    let node = Node::new();
+    let (hook, keeper) = hook_with_late_worker(&node).await;
+    assert_eq!(hook.capture(boundary(8)).await, Outcome::Taken);
+
+    for epoch in 9..19 {
+        let (outcome, ()) = tokio::join!(hook.capture(boundary(epoch)), advance(ALMOST_A_SECOND));
+        assert_eq!(outcome, Outcome::Failed(Stage::Checkpoint));
+        assert_eq!(views(&node), 2);
+    }
+
+    keeper.open();
+    hook.hook.idle().await;
+    assert_eq!(hook.boundary(19).await, Outcome::Taken);
+    assert_eq!(node.names(), written(19));
+}
