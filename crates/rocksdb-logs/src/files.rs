@@ -45,6 +45,9 @@ pub fn has_only_failed_starts(dir: &Path) -> bool {
             return false;
         };
         for line in lines {
+            let Ok(line) = line else {
+                return false;
+            };
             if line.contains("DB pointer") {
                 return false;
             }
@@ -85,7 +88,7 @@ enum LastRun {
     Killed,
     /// Every report is from a process that failed to open the database.
     Failed,
-    /// There is no report, or one that would decide cannot be read.
+    /// A report that would decide is missing, or cannot be read.
     Unknown,
 }
 
@@ -93,14 +96,19 @@ enum LastRun {
 /// the closing (`DBImpl::CloseHelper`).
 fn last_run(dir: &Path) -> LastRun {
     let reports = report_names(dir);
-    let mut are_all_read = !reports.is_empty();
+    // An older report says nothing about a later run, so no report may be skipped.
+    if reports.last().is_none_or(|newest| newest != "LOG") {
+        return LastRun::Unknown;
+    }
     for name in reports.into_iter().rev() {
         let Some((is_whole, lines)) = report_lines(&dir.join(name)) else {
-            are_all_read = false;
-            continue;
+            return LastRun::Unknown;
         };
         let (mut was_open, mut is_closed) = (!is_whole, false);
         for line in lines {
+            let Ok(line) = line else {
+                return LastRun::Unknown;
+            };
             was_open |= line.contains("DB pointer");
             is_closed = line.contains("Shutdown complete");
         }
@@ -113,11 +121,7 @@ fn last_run(dir: &Path) -> LastRun {
             return LastRun::Closed;
         }
     }
-    if are_all_read {
-        LastRun::Failed
-    } else {
-        LastRun::Unknown
-    }
+    LastRun::Failed
 }
 
 /// The names of RocksDB's reports in `dir`, the oldest first.
@@ -130,9 +134,9 @@ fn report_names(dir: &Path) -> Vec<String> {
     reports
 }
 
-/// The last lines of a report, and whether these are all; `None` if it cannot be read. A report
+/// The last lines of a report, and whether these are all; `None` if it cannot be opened. A report
 /// lacks what a killed process had not written yet.
-fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = String> + use<>)> {
+fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = io::Result<String>> + use<>)> {
     /// Enough for the last hours of a node with a thousand column families, which are reported on
     /// every ten minutes.
     const BYTES: i64 = 32 << 20;
@@ -140,14 +144,14 @@ fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = String> + u
     let mut file = File::open(report).ok()?;
     // If the file is shorter, seeking fails and the file is read from its start.
     let is_whole = file.seek(SeekFrom::End(-BYTES)).is_err();
-    let lines = BufReader::new(file).split(b'\n').map_while(Result::ok);
-    let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
+    let lines = BufReader::new(file).split(b'\n');
+    let lines = lines.map(|line| Ok(String::from_utf8_lossy(&line?).into_owned()));
     Some((is_whole, lines))
 }
 
 /// The numbers that follow one of `words` in a report. RocksDB 8.10 and 11.8 use the same words.
 fn reported_numbers(report: &Path, words: &[&str]) -> BTreeSet<u64> {
-    let lines = report_lines(report).map(|(_, lines)| lines);
+    let lines = report_lines(report).map(|(_, lines)| lines.map_while(Result::ok));
     let numbers = lines.into_iter().flatten().filter_map(|line| {
         let (_, rest) = words.iter().find_map(|words| line.split_once(words))?;
         let end = rest.find(|it: char| !it.is_ascii_digit());

@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod directories;
+mod last_run;
 mod log_writer;
 mod manifests;
 mod rewrite;
