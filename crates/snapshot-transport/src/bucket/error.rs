@@ -24,6 +24,22 @@ const INTERRUPTED: [&str; 4] = [
     "XAmzContentSHA256Mismatch",
 ];
 
+/// Parts of the codes and messages with which stores reject a header, in lower case and without
+/// spaces.
+const REJECTS_HEADER: [&str; 11] = [
+    "notimplemented",
+    "notsupport",
+    "unsupported",
+    "invalidargument",
+    "invalidrequest",
+    "invalidheader",
+    "invalidparameter",
+    "badrequest",
+    "condition",
+    "if-match",
+    "if-none-match",
+];
+
 /// Part of the library's message when Amazon answers that the bucket is in another region.
 const OTHER_REGION: &str = "redirect without LOCATION";
 
@@ -76,7 +92,19 @@ pub(crate) fn is_bad_request(error: &Error) -> bool {
 pub(crate) fn is_unsupported(error: &Error) -> bool {
     matches!(error, Error::NotImplemented { .. })
         || last_cause(error).is::<NotImplemented>()
-        || (is_bad_request(error) && !is_transient(error))
+        || (is_bad_request(error) && may_reject_header(&answer(error)))
+}
+
+/// Whether an `answer` with the status 400 can be about a header. Stores use that status for many
+/// other causes, such as an expired token, and name those in the code.
+fn may_reject_header(answer: &str) -> bool {
+    let code = element(answer, "Code");
+    if code.is_empty() {
+        return true;
+    }
+    let reason = format!("{code}:{}", element(answer, "Message"));
+    let reason = reason.to_ascii_lowercase().replace(' ', "");
+    !is_interrupted(answer) && REJECTS_HEADER.iter().any(|part| reason.contains(part))
 }
 
 /// Whether the store has no space left, or its quota is used up.

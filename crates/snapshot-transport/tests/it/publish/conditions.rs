@@ -75,6 +75,17 @@ fn conditional_write_that_keeps_timing_out_fails() {
 
 #[test]
 fn conditional_write_is_dropped_for_a_store_that_always_rejects_it() {
-    let (output, was_unconditional) = publish_despite("InvalidArgument", usize::MAX);
-    assert!(output.status.success() && was_unconditional, "{output:?}");
+    for code in ["InvalidArgument", "NotImplemented", "UnsupportedHeader", ""] {
+        let (output, was_unconditional) = publish_despite(code, usize::MAX);
+        assert!(output.status.success() && was_unconditional, "{output:?}");
+    }
+}
+
+#[test]
+fn conditional_write_fails_if_the_store_rejects_it_for_another_cause() {
+    for code in ["ExpiredToken", "KMS.ThrottlingException", "UnheardOf"] {
+        let (output, was_unconditional) = publish_despite(code, 3);
+        assert!(!output.status.success() && !was_unconditional, "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(code));
+    }
 }
