@@ -28,6 +28,12 @@ pub struct RestoreRecord {
     /// did not record it.
     #[serde(default)]
     pub digest: Option<Digest>,
+    /// The number of the restored snapshot's format version, on which `content` depends. It is a
+    /// plain number, so that the record of a later version can be read. Releases up to 0.11 did not
+    /// record it.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format_version: Option<u32>,
     /// When the tables were installed.
     pub time: SystemTime,
     /// The chain's epoch at that time, if it was known.
@@ -66,6 +72,7 @@ impl RestoreRecord {
             epoch,
             content,
             digest: None,
+            format_version: None,
             time: SystemTime::now(),
             chain_epoch,
             lacks_marks: false,

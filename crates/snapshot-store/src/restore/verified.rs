@@ -173,6 +173,7 @@ impl Verified {
 
         let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
         record.digest = Some(self.snapshot.digest);
+        record.format_version = Some(self.snapshot.version.number());
         record.lacks_marks = self.lacks_marks();
         record.awaits_snapshot = !keeps_snapshot;
         Some(record)
