@@ -147,3 +147,8 @@ pub(crate) fn options_with(option: &str, dir: &Path) -> io::Result<Options> {
             .map_err(io::Error::other)?;
     Ok(options)
 }
+
+/// Whether RocksDB has read some bytes completely, and they do not match their checksum.
+pub(crate) fn is_checksum_mismatch(error: &rocksdb::Error) -> bool {
+    error.kind() == rocksdb::ErrorKind::Corruption && error.as_ref().contains("checksum mismatch")
+}

@@ -32,6 +32,15 @@ use crate::advice::storage_dir::has_database;
 use crate::advice::verbatim::suggested;
 
 impl CliError {
+    /// Whether a block of the database does not match its checksum. Any other failure to read a
+    /// running node's database may be caused by the node's own changes.
+    pub(crate) fn is_checksum_mismatch(&self) -> bool {
+        if let Some(InvalidBlobsScanError::Scan { source, .. }) = self.cause() {
+            return source.is_checksum_mismatch();
+        }
+        self.cause().is_some_and(OpenError::is_checksum_mismatch)
+    }
+
     /// The error of a database that was opened, but cannot be read.
     fn reading_tables(error: impl Error + Send + Sync + 'static) -> Self {
         let advice = advice_on_rows(&error);
@@ -352,6 +361,10 @@ fn advice_on_opening(error: &OpenError) -> Advice {
             ))
         )),
         OpenError::Unrestored { path } => Procedure::of(path).to_string().into(),
+
+        OpenError::MissingColumnFamily { path, .. } if error.has_dropped_tables() => {
+            Procedure::DryRun.unless_copy(Some(path)).into()
+        }
 
         // A file is inaccessible or missing.
         OpenError::Unreadable { path, source }

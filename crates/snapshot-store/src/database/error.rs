@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use crate::limits::LimitError;
-use crate::rocks::without_compression;
-use node_tables::AnyFamily;
+use crate::rocks::{is_checksum_mismatch, without_compression};
+use node_tables::{AnyFamily, ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
 use rocksdb_logs::WalError;
 use snapshot_file::lock::LockError;
 use snapshot_format::Digest;
@@ -102,7 +102,7 @@ pub enum OpenError {
     #[error(
         "{path} has no column family {}: {} (it has: {})",
         missing.join(", "),
-        why_missing(missing),
+        why_missing(missing, present),
         present.join(", ")
     )]
     MissingColumnFamily {
@@ -273,6 +273,30 @@ impl OpenError {
         }
     }
 
+    /// Whether a block of an SST file does not match its checksum. Unlike the WAL, those files
+    /// never change, so this shows corruption even while a node is running.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_checksum_mismatch(&self) -> bool {
+        let Self::RocksDb { source, .. } = self else {
+            return false;
+        };
+        is_checksum_mismatch(source) && source.as_ref().contains(".sst")
+    }
+
+    /// Whether this is a node's database from which tables were dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_dropped_tables(&self) -> bool {
+        let Self::MissingColumnFamily {
+            missing, present, ..
+        } = self
+        else {
+            return false;
+        };
+        were_dropped(missing, present)
+    }
+
     /// RocksDB opens a blob file only when one of its values is read, so a node starts without it.
     #[doc(hidden)]
     #[must_use]
@@ -309,8 +333,31 @@ fn listed(files: &[PathBuf]) -> String {
     text
 }
 
+/// The tables that even a node from before the storage pools has.
+pub(super) const TABLES_OF_EVERY_NODE: [ColumnFamily; 4] = [
+    ColumnFamily::AggregateBlobInfo,
+    ColumnFamily::PerObjectBlobInfo,
+    ColumnFamily::EventCursor,
+    ColumnFamily::LatestHandledEventIndex,
+];
+
+/// Whether the `present` column families are a node's, and that node had one of the `missing` ones.
+fn were_dropped(missing: &[&str], present: &[String]) -> bool {
+    let is_of_node = present.iter().any(|name| {
+        name.starts_with("shard-") || name == NODE_STATUS_FAMILY || name == GARBAGE_COLLECTOR_FAMILY
+    });
+    let lacks_table = TABLES_OF_EVERY_NODE
+        .iter()
+        .any(|table| missing.contains(&table.name()));
+    is_of_node && lacks_table
+}
+
 /// The cause of `missing` column families, which are in the order of their sections.
-fn why_missing(missing: &[&str]) -> String {
+fn why_missing(missing: &[&str], present: &[String]) -> String {
+    if were_dropped(missing, present) {
+        return "tables were dropped from this node's database".to_owned();
+    }
+
     let first = missing.first().and_then(|name| AnyFamily::from_name(name));
     match first {
         Some(family @ AnyFamily::Of(section)) if family.is_optional() => format!(

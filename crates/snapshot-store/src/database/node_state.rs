@@ -70,15 +70,14 @@ impl NodeState<'_> {
         self.decode(EVENT_CURSOR, cursor.as_deref(), |value| {
             StoredEventCursor::decode(value).ok()
         })?;
+        self.decode(LATEST_HANDLED, handled.as_deref(), handled_index)?;
         Ok(next_index(cursor, handled))
     }
 
     /// The index of the last event that changed the tables.
     pub fn latest_handled_event_index(self) -> Result<Option<u64>, OpenError> {
         let value = self.get(LATEST_HANDLED, LATEST_HANDLED_EVENT_INDEX_KEY)?;
-        self.decode(LATEST_HANDLED, value.as_deref(), |value| {
-            value.try_into().ok().map(u64::from_le_bytes)
-        })
+        self.decode(LATEST_HANDLED, value.as_deref(), handled_index)
     }
 
     /// As [`node_status`].
@@ -150,12 +149,17 @@ pub(crate) fn started_epoch(value: &[u8]) -> Option<Epoch> {
     Some(Epoch(u32::from_le_bytes(epoch)))
 }
 
+/// The event index in the row of `latest_handled_event_index`.
+fn handled_index(value: &[u8]) -> Option<u64> {
+    value.try_into().ok().map(u64::from_le_bytes)
+}
+
 /// The index after the last handled event, from the values of the [`CURSOR_FAMILIES`].
 pub(crate) fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> Option<u64> {
     let cursor = cursor.and_then(|value| StoredEventCursor::decode(&value).ok());
-    let handled = handled.and_then(|value| <[u8; 8]>::try_from(value.as_slice()).ok());
+    let handled = handled.and_then(|value| handled_index(&value));
     // Either may be ahead, because the cursor waits for blobs that are still being fetched.
-    let handled = handled.map(|index| u64::from_le_bytes(index).saturating_add(1));
+    let handled = handled.map(|index| index.saturating_add(1));
     cursor.map(|cursor| cursor.next_event_index()).max(handled)
 }
 

@@ -11,7 +11,7 @@ use rocksdb::{BlockBasedOptions, Env, Options};
 use rocksdb_logs::{Family, Manifest};
 use snapshot_file::lock::{self, LockState};
 
-use super::error::{OpenError, unreadable};
+use super::error::{OpenError, TABLES_OF_EVERY_NODE, unreadable};
 use crate::limits;
 use crate::rocks::Db;
 
@@ -42,6 +42,17 @@ pub(crate) fn damaged_files<'a>(
 #[must_use]
 pub fn find_damaged_file(path: &Path) -> Option<OpenError> {
     find_damaged_file_in(path, &manifest_if_stopped(path)?)
+}
+
+/// Finds out whether tables were dropped from the database of a stopped node. The node would
+/// create them again without their rows.
+#[doc(hidden)]
+#[must_use]
+pub fn find_dropped_tables(path: &Path) -> Option<OpenError> {
+    let manifest = manifest_if_stopped(path)?;
+    let tables = TABLES_OF_EVERY_NODE.map(AnyFamily::from);
+    let error = require_families(path, &manifest, &tables).err()?;
+    error.has_dropped_tables().then_some(error)
 }
 
 /// `None` if a node is running, because the files in its manifest come and go.

@@ -8,7 +8,7 @@ use snapshot_format::ObjectId;
 
 use crate::limits::LimitError;
 use crate::merge::{AnyMergeFailure, MergeFailure, SkippedOperand};
-use crate::rocks::{missing_compression, without_compression};
+use crate::rocks::{is_checksum_mismatch, missing_compression, without_compression};
 
 /// Why a table could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -83,10 +83,7 @@ impl ScanError {
         let (Self::RocksDb { source, .. } | Self::LaterTable { source, .. }) = self else {
             return false;
         };
-        source.downcast_ref().is_some_and(|error: &rocksdb::Error| {
-            error.kind() == rocksdb::ErrorKind::Corruption
-                && error.as_ref().contains("checksum mismatch")
-        })
+        source.downcast_ref().is_some_and(is_checksum_mismatch)
     }
 
     pub(crate) fn not_opened(family: AnyFamily) -> Self {

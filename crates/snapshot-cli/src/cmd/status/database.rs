@@ -44,7 +44,9 @@ impl LazyDatabase {
     pub(super) fn open(&mut self, db: &Path, out: &mut Output) -> Result<&NodeDatabase> {
         let database = match self.opened.take() {
             Some(database) => database,
-            None => NodeDatabase::open(db, out).inspect_err(|_| self.has_failed = true)?,
+            None => NodeDatabase::open(db, out)
+                .and_then(NodeDatabase::require_intact_status)
+                .inspect_err(|_| self.has_failed = true)?,
         };
         Ok(self.opened.insert(database))
     }
@@ -86,7 +88,6 @@ mod with_rocksdb {
 
     use node_tables::ColumnFamily;
     use snapshot_format::InvalidBlobs;
-    use snapshot_store::InvalidBlobsScanError;
     pub(crate) use snapshot_store::restore::lacks_marks;
 
     use crate::error::{CliError, Result};
@@ -102,12 +103,8 @@ mod with_rocksdb {
         Ok(node_marks::read(database, boundary, out)?.list)
     }
 
-    /// Whether an `error` of [`read_list`] is evidence that the table is corrupt.
     pub(crate) fn is_checksum_mismatch(error: &CliError) -> bool {
-        match error.cause() {
-            Some(InvalidBlobsScanError::Scan { source, .. }) => source.is_checksum_mismatch(),
-            _ => false,
-        }
+        error.is_checksum_mismatch()
     }
 
     /// A number that changes whenever the table with the marks is replaced: the ID of its column

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use snapshot_file::filesystem::{is_same_file, parent};
 
 use super::args::StatusArgs;
+use super::database::is_checksum_mismatch;
 use super::facts::DatabaseState;
 use super::node::{Kept, Node};
 use super::state_dir::StateDir;
@@ -42,13 +43,18 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     }
 
     // A file can be lost at any time, so no earlier result replaces this check.
-    if let Err(error) = NodeDatabase::require_files(&node.db, out) {
+    let complete = NodeDatabase::require_files(&node.db, out)
+        .and_then(|()| NodeDatabase::require_tables(&node.db));
+    if let Err(error) = complete {
         return Ok(unreadable(&error, out));
     }
 
     // A database only moves forward during one run of the node, so its WAL need not be read again.
     let path = node.db.canonicalize().ok();
-    let kept = node.kept.get_mut(&boundary.epoch);
+    let mut kept = None;
+    if node.present.contains_key(&boundary.epoch) {
+        kept = node.kept.get_mut(&boundary.epoch);
+    }
     if kept
         .as_ref()
         .is_some_and(|kept| kept.reached_in.as_ref() == Some(&run) && kept.database == path)
@@ -106,9 +112,13 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     if args.as_watch {
         return Ok(DatabaseState::Unsuspected);
     }
+    if let Err(error) = NodeDatabase::require_tables(&node.db) {
+        return Ok(unreadable(&error, out));
+    }
     match node.database.open(&node.db, out) {
         Ok(database) => Ok(check_history(database, out).unwrap_or(DatabaseState::Unsuspected)),
         Err(error) if signal_behind(&error).is_some() => Err(error),
+        Err(error) if is_checksum_mismatch(&error) => Ok(unreadable(&error, out)),
         Err(_) => Ok(DatabaseState::Unsuspected),
     }
 }

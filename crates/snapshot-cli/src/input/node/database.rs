@@ -111,6 +111,23 @@ mod with_rocksdb {
             Ok(Self { position, opened })
         }
 
+        /// Fails if the node's status does not match its checksum. The position tolerates a status
+        /// that cannot be read, because newer software may have written it.
+        pub(crate) fn require_intact_status(self) -> Result<Self> {
+            match self.opened.node_state().status() {
+                Err(error) if error.is_checksum_mismatch() => Err(error.into()),
+                _ => Ok(self),
+            }
+        }
+
+        /// Fails if the node is stopped, and one of its tables was dropped.
+        pub(crate) fn require_tables(db: &Path) -> Result<()> {
+            match snapshot_store::find_dropped_tables(db) {
+                Some(error) => Err(error.into()),
+                None => Ok(()),
+            }
+        }
+
         /// Fails if the node is stopped, and an SST file of any column family is missing or
         /// truncated. A blob file causes only a warning, because the node starts without it.
         pub(crate) fn require_files(db: &Path, out: &mut Output) -> Result<()> {
@@ -157,6 +174,14 @@ mod without_rocksdb {
     impl NodeDatabase {
         pub(crate) fn open(_: &Path, _: &mut Output) -> Result<Self> {
             Err(CliError::not_built(FailureKind::Database, "read databases"))
+        }
+
+        pub(crate) const fn require_intact_status(self) -> Result<Self> {
+            Ok(self)
+        }
+
+        pub(crate) const fn require_tables(_: &Path) -> Result<()> {
+            Ok(())
         }
 
         pub(crate) fn require_files(db: &Path, _: &mut Output) -> Result<()> {
