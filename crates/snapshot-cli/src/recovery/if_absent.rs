@@ -73,12 +73,22 @@ pub(crate) fn is_present(
     };
 
     match examine(db, reporter)? {
-        Database::InUse => {
-            let Some(cause) = check_running(db, reporter)? else {
-                return Ok(true);
-            };
-            Err(refusal(UNUSABLE, cause, Evidence::Inconclusive))
-        }
+        Database::InUse => match check_running(db, reporter) {
+            Ok(None) => Ok(true),
+            Ok(Some(cause)) => Err(refusal(UNUSABLE, cause, Evidence::Inconclusive)),
+            Err(error) if signal_behind(&error).is_some() => Err(error),
+            Err(error) if error.is_checksum_mismatch() => {
+                Err(refusal(SUSPECT, one_line(&error), Evidence::Inconclusive))
+            }
+            // The node has opened this database, so any other failure is no evidence against it.
+            Err(error) => {
+                let cause = one_line(&error);
+                reporter.note(format_args!(
+                    "the running node's history is not checked: {cause}"
+                ));
+                Ok(true)
+            }
+        },
         Database::Resumable { next_event } => {
             if !dry_run {
                 Download::of(db).remove_leftover(db, next_event, reporter);
@@ -112,15 +122,26 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
         return Ok(Database::Unusable(files.text));
     };
 
-    let status = database.node_status().unwrap_or_default();
+    let status = match database.node_status() {
+        Ok(status) => status,
+        Err(error) if error.is_checksum_mismatch() => return Ok(Database::failing_with(&error)),
+        // Newer software may have written the status.
+        Err(_) => None,
+    };
     let is_incomplete = status.is_some_and(|status| status.has_incomplete_history());
-    let unknown_pool = database.unknown_pool().as_ref().map(describe_unknown_pool);
+    let unknown_pool = match database.unknown_pool() {
+        Ok(row) => row.as_ref().map(describe_unknown_pool),
+        Err(error) => return Ok(Database::Suspect(one_line(&error))),
+    };
     if let Some(cause) = check_history(is_incomplete, unknown_pool, reporter) {
         return Ok(Database::Unusable(cause));
     }
 
     Ok(match database.next_event_index() {
-        Ok(Some(next_event)) => Database::Resumable { next_event },
+        Ok(Some(next_event)) => match NodeDatabase::require_tables(db) {
+            Ok(()) => Database::Resumable { next_event },
+            Err(error) => Database::Suspect(one_line(&error)),
+        },
         Ok(None) => Database::Unusable("it has no event cursor".to_owned()),
         Err(error) => Database::Unusable(one_line(&error)),
     })
@@ -129,23 +150,13 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
 /// As [`check_history`], for a running node. It may be between two panics, because systemd
 /// restarts it.
 fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
-    match NodeDatabase::read(db, &[], WalRecovery::TolerateTornTail, reporter.meter) {
-        Ok(database) => Ok(check_history(
-            database.position.has_incomplete_history,
-            // A corrupt table shows nothing about the node's history.
-            database.unknown_pool().unwrap_or_default(),
-            reporter,
-        )),
-        Err(error) if signal_behind(&error).is_some() => Err(error),
-        // The node has opened this database, so the failure is no evidence against it.
-        Err(error) => {
-            let cause = one_line(&error);
-            reporter.note(format_args!(
-                "the running node's history is not checked: {cause}"
-            ));
-            Ok(None)
-        }
-    }
+    let database = NodeDatabase::read(db, &[], WalRecovery::TolerateTornTail, reporter.meter)?
+        .require_intact_status()?;
+    Ok(check_history(
+        database.position.has_incomplete_history,
+        database.unknown_pool()?,
+        reporter,
+    ))
 }
 
 /// Returns the cause if the node panics because it lacks earlier events, and warns if it may fail

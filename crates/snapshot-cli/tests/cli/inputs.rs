@@ -16,6 +16,8 @@ mod locked_databases;
 #[cfg(feature = "database")]
 mod near_digests;
 #[cfg(feature = "database")]
+mod node_state;
+#[cfg(feature = "database")]
 mod pasted;
 #[cfg(feature = "database")]
 mod procedure;

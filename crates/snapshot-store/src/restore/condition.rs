@@ -13,6 +13,7 @@ use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning,
 use crate::files::exists;
 use crate::merge::MergeFailure;
 use crate::plan::KeyRange;
+use crate::rocks::is_checksum_mismatch;
 use crate::scan::{RangeScan, RowCursor as _, ScanError};
 
 const POOLS: ColumnFamily = ColumnFamily::StoragePoolInfo;
@@ -134,10 +135,15 @@ impl Inspection {
 
     /// As [`Database::unknown_pool`], without another pass over the WAL.
     #[doc(hidden)]
-    pub fn unknown_pool(&self) -> Option<MergeFailure> {
+    pub fn unknown_pool(&self) -> Result<Option<MergeFailure>, ScanError> {
         let logs = Logs::from_extract(&self.path, self.extract.as_ref());
-        let database = Database::open_with_logs(&self.path, None, &logs, &[POOLS.into()]).ok()?;
-        database.unknown_pool().ok()?
+        match Database::open_with_logs(&self.path, None, &logs, &[POOLS.into()]) {
+            Ok(database) => database.unknown_pool(),
+            Err(OpenError::RocksDb { source, .. }) if is_checksum_mismatch(&source) => {
+                Err(ScanError::from_rocksdb(POOLS.into(), source))
+            }
+            Err(_) => Ok(None),
+        }
     }
 }
 

@@ -1,0 +1,117 @@
+//! A node's database whose small tables are corrupt, or whose tables were dropped.
+
+use std::fs;
+
+use node_tables::{LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY, NODE_STATUS_KEY};
+use snapshot_store::wal::read_manifest;
+
+use crate::support::real_node::{Host, SNAPSHOT};
+
+const STATUS: &str = "status --config node.yaml --peer peer --state state --n-shards 10";
+const IF_ABSENT: &str = "bootstrap --config node.yaml --peer peer --if-absent";
+const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables";
+
+fn healthy_node(version: u32) -> Host {
+    let host = Host::new(version);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    host
+}
+
+#[track_caller]
+fn assert_advises_repair(host: &Host, line: &str, code: i32, cause: &str) {
+    let stderr = host.run(line).exits(code).stderr;
+    assert!(stderr.contains(cause), "{line}: {stderr}");
+    assert!(stderr.contains("--replace-tables"), "{line}: {stderr}");
+}
+
+fn corrupt_first_blocks(host: &Host, family: &str) {
+    let manifest = read_manifest(&host.path("db")).expect("a manifest");
+    for number in manifest
+        .family(family)
+        .expect("a column family")
+        .tables
+        .keys()
+    {
+        let file = host.path(&format!("db/{number:06}.sst"));
+        let mut bytes = fs::read(&file).expect("read");
+        bytes[10] ^= 1;
+        fs::write(file, bytes).expect("written");
+    }
+}
+
+#[test]
+fn checksum_mismatch_in_any_row_that_is_read_fails_status_and_if_absent() {
+    for family in [
+        NODE_STATUS_FAMILY,
+        "event_cursor",
+        "latest_handled_event_index",
+        "storage_pool_info",
+    ] {
+        // In version 1, `status` first opens the database for the marks.
+        for (version, is_running) in [(1, false), (2, true)] {
+            let host = healthy_node(version);
+            let _node = is_running.then(|| host.open("db"));
+            corrupt_first_blocks(&host, family);
+            for line in [IF_ABSENT, STATUS, STATUS] {
+                assert_advises_repair(&host, line, 3, "checksum mismatch");
+            }
+
+            fs::remove_file(host.path(SNAPSHOT)).expect("removed");
+            assert_advises_repair(&host, STATUS, 1, "checksum mismatch");
+        }
+    }
+}
+
+#[test]
+fn node_status_of_newer_software_fails_neither_status_nor_if_absent() {
+    let host = healthy_node(2);
+    host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &[99]);
+    host.run(STATUS).exits(0);
+    host.run(IF_ABSENT).exits(0);
+}
+
+#[test]
+fn event_index_that_is_corrupt_is_not_taken_as_absent() {
+    let host = healthy_node(2);
+    let family = "latest_handled_event_index";
+    host.put("db", family, LATEST_HANDLED_EVENT_INDEX_KEY, &[1, 2, 3]);
+    assert_advises_repair(&host, IF_ABSENT, 3, family);
+    assert!(snapshot_store::next_event_index(&host.path("db")).is_err());
+
+    host.run(REPAIR).exits(0);
+    host.run(IF_ABSENT).exits(0);
+}
+
+#[test]
+fn dropped_tables_get_the_repair_as_advice() {
+    let as_in_walrus = [
+        "per_object_blob_info",
+        "aggregate_blob_info",
+        "event_cursor",
+        "latest_handled_event_index",
+        NODE_STATUS_FAMILY,
+    ];
+    for dropped in [&as_in_walrus[..], &as_in_walrus[..1]] {
+        let host = healthy_node(1);
+        let mut db = host.open("db");
+        for family in dropped {
+            db.drop_cf(family).expect("dropped");
+        }
+        drop(db);
+
+        for line in [
+            STATUS,
+            "check db",
+            "create db",
+            "digest db",
+            "diff db peer.bin",
+        ] {
+            assert_advises_repair(&host, line, 3, "tables were dropped");
+        }
+        assert_advises_repair(&host, IF_ABSENT, 3, "has a database, but");
+
+        host.run(REPAIR).exits(0);
+        host.run(STATUS).exits(0);
+    }
+}
