@@ -159,10 +159,15 @@ impl Explanation {
             return explanation;
         }
 
-        match repairs(check).of_marks(epoch, &check.node.kept[&epoch].record) {
+        let own = &check.node.kept[&epoch].record;
+        let repairs = repairs(check);
+        match repairs.of_marks(epoch, own) {
             Some(mut repair) => {
                 repair.witnesses = marks.witnesses;
                 explanation.offer(&repair, REPAIR, check, out);
+            }
+            None if repairs.is_own_snapshot_listed(epoch, own) => {
+                explanation.advice = Some(why_no_repair(&check.facts.chain_for_plan, epoch));
             }
             None => explanation.advice = Some(NO_MIRROR.to_owned()),
         }
@@ -231,7 +236,7 @@ fn advice_without_snapshot(check: &Check<'_>) -> String {
     }
 }
 
-/// Why there is no repair although another snapshot has won `epoch`.
+/// Why there is no repair although a source lists the right snapshot of `epoch`.
 fn why_no_repair(chain: &ChainView, epoch: Epoch) -> String {
     let cause = if chain.expired.contains(&epoch) {
         chain.describe_expiry()

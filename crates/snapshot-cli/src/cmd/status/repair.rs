@@ -107,15 +107,28 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         }
 
         // No peer has the node's file. The chain or a majority may have its rows in another one.
-        let mut claims = self.facts.claims_about(epoch);
-        let winner = self.winner(epoch)?;
-        let has_own_rows = claims.any(|claim| {
-            claim.is(Rows::Equal) && claim.id.blob().is_some_and(|(id, _)| id == winner)
-        });
-        if !has_own_rows {
+        if !self.has_winner_with_own_rows(epoch) {
             return None;
         }
         self.toward_winner(self.options(Authority::Peers, epoch))
+    }
+
+    /// Whether a source lists a snapshot for [`Self::of_marks`], even if it cannot be installed.
+    pub(super) fn is_own_snapshot_listed(&self, epoch: Epoch, own: &DigestRecord) -> bool {
+        let votes = self.facts.peers.snapshots(epoch);
+        let has_own_file = votes
+            .values()
+            .any(|listed| own.has_blob_id(listed.blob_id, listed.n_shards));
+        has_own_file || self.has_winner_with_own_rows(epoch)
+    }
+
+    fn has_winner_with_own_rows(&self, epoch: Epoch) -> bool {
+        let Some(winner) = self.winner(epoch) else {
+            return false;
+        };
+        self.facts.claims_about(epoch).any(|claim| {
+            claim.is(Rows::Equal) && claim.id.blob().is_some_and(|(id, _)| id == winner)
+        })
     }
 
     fn options(&self, authority: Authority, epoch: Epoch) -> PlanOptions {

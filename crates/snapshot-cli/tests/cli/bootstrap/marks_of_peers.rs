@@ -10,6 +10,7 @@ use snapshot_store::rocksdb::checkpoint::Checkpoint;
 
 use crate::bootstrap::peers::follow;
 use crate::support::databases::make_database;
+use crate::support::stand_in::StandIn;
 use crate::support::{Outcome, TempDir, command, fixture, temp_dir};
 
 /// The real node's snapshot of epoch 6, its two marks, and a false mark.
@@ -184,6 +185,38 @@ fn status_repairs_marks_if_the_rows_win_only_with_its_own_vote() {
     fleet.repair(&fleet.status("differs", "b c")).exits(0);
     assert_eq!(fleet.marks_of_node(), [0, 1]);
     fleet.run("digest db b/6/snapshot_epoch_6.bin").exits(0);
+}
+
+#[test]
+fn status_does_not_call_its_snapshot_unlisted_if_the_download_fails() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    for peer in ["b", "c"] {
+        fleet.peer(peer, &[0, 1]);
+        fs::remove_file(fleet.path(&format!("{peer}/6/snapshot_epoch_6.bin"))).expect("removed");
+    }
+
+    let advice = fleet.status("differs", "b c")["advice"].to_string();
+    assert!(advice.contains("it would fail now"), "{advice}");
+}
+
+#[test]
+fn status_does_not_call_its_snapshot_unlisted_if_the_epoch_is_too_old() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1]);
+    let chain = StandIn::start(fleet.dir.path(), json!({ "epoch": 70, "shards": [10] }));
+
+    let sources = format!(
+        "--peer b --peer c --network testnet --sui-rpc {}",
+        chain.url
+    );
+    let outcome = fleet.run(&format!(
+        "status --config node.yaml --state state {sources}"
+    ));
+    let text = outcome.exits(1).text();
+    assert!(text.contains("wait for a newer snapshot"), "{text}");
 }
 
 #[test]
