@@ -11,6 +11,8 @@ mod pasted;
 #[cfg(feature = "database")]
 mod peers_file;
 mod random_texts;
+#[cfg(feature = "database")]
+mod restored;
 mod textfile;
 
 use std::fs;

@@ -19,6 +19,8 @@ pub(super) struct Facts {
     pub(super) epoch: Option<Epoch>,
     /// The epoch of the restored tables, or the chain's epoch during the restore if that is later.
     pub(super) restored: Option<Epoch>,
+    /// The epoch of the restored snapshot, if that snapshot stands in for one of the node's own.
+    pub(super) restored_snapshot: Option<Epoch>,
     /// The days since the newest snapshot, or else since the restore.
     pub(super) age: u64,
     pub(super) database: DatabaseState,

@@ -118,9 +118,7 @@ impl<'a> Check<'a> {
 
     /// Compares the node's epochs with the claims, from the newest one back, until one is decided.
     pub(super) fn compare(&mut self, out: &mut Output) -> Result<()> {
-        let known = self.node.present.keys().chain(self.node.kept.keys());
-        let epochs: BTreeSet<Epoch> = known.copied().collect();
-        for epoch in epochs.into_iter().rev() {
+        for epoch in self.node.epochs().into_iter().rev() {
             let is_newest = Some(epoch) == self.facts.epoch;
             if is_newest || !self.facts.deciding(epoch).is_empty() {
                 self.update(epoch, out)?;
@@ -130,14 +128,16 @@ impl<'a> Check<'a> {
             }
 
             self.read_headers(epoch);
+            if self.facts.restored_snapshot == Some(epoch) {
+                // The present tables have no earlier epoch.
+                self.compare_restored(epoch, out);
+                break;
+            }
             if !self.args.no_diff && !self.args.as_watch {
                 self.download_incomparable(epoch, out);
             }
-            if let Some(record) = self.node.record(epoch) {
-                recall::compare_claims(&mut self.facts, epoch, record);
-            }
 
-            let rows = compare_with_network(&self.facts, epoch);
+            let rows = self.compare_claims(epoch);
             if rows == Rows::Equal && is_newest && !self.args.as_watch {
                 self.facts.marks =
                     marks::compare(&mut self.node, epoch, &self.facts, &self.lists, out)?;
@@ -150,6 +150,34 @@ impl<'a> Check<'a> {
 
         // Downloads that a signal has cancelled only look like failures of the sources.
         Ok(cancellable_progress().check()?)
+    }
+
+    /// Compares each claim about `epoch` with the node's record, and returns the overall result.
+    fn compare_claims(&mut self, epoch: Epoch) -> Rows {
+        if let Some(record) = self.node.record(epoch) {
+            recall::compare_claims(&mut self.facts, epoch, record);
+        }
+        compare_with_network(&self.facts, epoch)
+    }
+
+    /// Compares the claims with the restored snapshot of `epoch`. Only a contradiction changes the
+    /// verdict, so a claim that cannot be compared is no error.
+    fn compare_restored(&mut self, epoch: Epoch, out: &mut Output) {
+        if self.compare_claims(epoch) == Rows::Equal {
+            return;
+        }
+
+        let may_download = !self.args.no_diff;
+        let record = self.node.record(epoch);
+        if record.is_some_and(|record| record.restored.lacks_file) {
+            let timeout = may_download.then_some(ROWS_TIMEOUT);
+            for other in self.others(epoch) {
+                other.compare_content(&mut self.node, timeout, out);
+            }
+        } else if may_download {
+            self.download_incomparable(epoch, out);
+        }
+        self.compare_claims(epoch);
     }
 
     /// Finds out whether the node's newest snapshot describes its database, and closes that.
@@ -190,10 +218,10 @@ impl<'a> Check<'a> {
         };
         let earlier = mem::take(&mut kept.claims);
 
-        // These results may rest on the peers' catalogs, which are no evidence against the chain.
+        // The peers' catalogs are no evidence against the chain.
         let was_certified = earlier.iter().any(|claim| claim.source == Claimant::Chain);
         if self.facts.is_certified(epoch) && !was_certified {
-            kept.record.is_comparable.clear();
+            kept.record.forget_catalogs();
         }
         kept.claims = recall::recall_claims(&mut self.facts, epoch, &kept.record, earlier);
     }

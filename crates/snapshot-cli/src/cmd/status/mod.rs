@@ -1,7 +1,8 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
 //! 1. `gather` collects the `facts` from the `sources`, the `node`, its `marks` and its `position`.
-//!    `recall` and `last_ballots` add what sources that fail have said before.
+//!    `recall` and `last_ballots` add what sources that fail have said before. After a restore,
+//!    the `restored` snapshot stands in for the node's own.
 //! 2. `verdict` decides, as a pure function, and `readiness` asks for the plan of a lost disk.
 //! 3. The `textfile` and the `report` publish the verdict.
 //! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
@@ -35,6 +36,7 @@ mod reference;
 mod repair;
 mod replaced;
 mod report;
+mod restored;
 mod skipped;
 mod sources;
 mod state_dir;

@@ -1,10 +1,11 @@
 //! Another node's snapshot: its header, its download, and the rows in which it differs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use snapshot_file::publish::Replace;
-use snapshot_format::{BlobId, Epoch, Framing};
+use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion, Framing};
 use snapshot_tools::side::Sides;
 use snapshot_transport::{FetchError, FetchOptions, Location, Origin, Proof, fetch, find};
 use snapshot_trust::ShardCount;
@@ -12,8 +13,10 @@ use snapshot_trust::ShardCount;
 use super::facts::SnapshotId;
 use super::node::Node;
 use super::record::{Diff, DigestRecord};
+use super::state_dir::StateDir;
 use crate::cmd::diff::{RowReport, differences};
 use crate::error::{CliError, FailureKind, Result};
+use crate::input::artifacts::Digests;
 use crate::input::{DiffEvent, Input, Others, artifacts, diff_rows};
 use crate::interrupt::{cancellable_progress, clean_up_on_signals};
 use crate::output::{Output, one_line};
@@ -112,7 +115,7 @@ impl Other {
     ) -> Option<FailedDownload> {
         // The node may have deleted its snapshot. An unusable state directory is reported
         // elsewhere.
-        let own = node.present.get(&self.epoch);
+        let own = node.file(self.epoch);
         let kept = node.kept.get_mut(&self.epoch);
         let download = node.state_dir.file(DOWNLOAD);
         let (Some(own), Some(kept), Ok(download)) = (own, kept, download) else {
@@ -124,7 +127,7 @@ impl Other {
 
         let compared = self
             .download(&download, timeout, out)
-            .and_then(|()| self.compare_rows(own, &download, out));
+            .and_then(|()| self.compare_rows(&own, &download, out));
         let error = match compared {
             Ok(diff) => {
                 kept.record.diffs.push(diff);
@@ -140,6 +143,65 @@ impl Other {
             blob_id: self.blob_id,
             cause,
         })
+    }
+
+    /// Compares this snapshot's content digest with a restored snapshot whose file is missing,
+    /// once. Without a `timeout`, nothing is downloaded.
+    pub(super) fn compare_content(
+        &self,
+        node: &mut Node,
+        timeout: Option<Duration>,
+        out: &mut Output,
+    ) {
+        let Some(kept) = node.kept.get_mut(&self.epoch) else {
+            return;
+        };
+        let own = &mut kept.record;
+        if own.is_comparable.contains_key(&self.blob_id) {
+            return;
+        }
+
+        let content = match (self.stated_content(own.version), timeout) {
+            (Some(stated), _) => Some(stated),
+            (None, None) => return,
+            (None, Some(timeout)) => match self.download_record(&node.state_dir, timeout, out) {
+                Ok(record) => record.content_in(own.version),
+                Err(error) => {
+                    let cause = one_line(&error);
+                    out.note(format_args!("cannot compare the restored rows: {cause}"));
+                    return;
+                }
+            },
+        };
+
+        own.is_comparable.insert(self.blob_id, content.is_some());
+        match content {
+            Some(content) if content == own.content => own.restored.same_rows.push(self.id()),
+            Some(_) => own.restored.other_rows.push(self.id()),
+            None => {}
+        }
+    }
+
+    /// The content digest in `version`, if the peers' catalogs all state the same one. They are no
+    /// evidence about a snapshot that the chain has certified.
+    fn stated_content(&self, version: FormatVersion) -> Option<ContentDigest> {
+        let content = self.origins.first()?.as_ref()?.content;
+        let is_same = |origin: &Origin| origin.version == version && origin.content == content;
+        if self.is_certified || !self.all_peers_state(is_same) {
+            return None;
+        }
+        Some(content)
+    }
+
+    fn download_record(
+        &self,
+        state_dir: &StateDir,
+        timeout: Duration,
+        out: &mut Output,
+    ) -> Result<DigestRecord> {
+        let path = state_dir.file(DOWNLOAD)?;
+        self.download(&path, timeout, out)?;
+        Ok(Digests::read(&path, self.epoch, &BTreeSet::new(), out)?.into())
     }
 
     fn download(&self, path: &Path, timeout: Duration, out: &Output) -> Result<()> {

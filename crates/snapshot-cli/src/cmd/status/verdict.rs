@@ -1,7 +1,7 @@
 //! The verdict, as a pure function of the facts (`docs/operations.md`, "Verdicts").
 //!
 //! 1. Find the newest epoch in which the node's rows are known to be equal to the network's rows,
-//!    or to be different.
+//!    or to be different. The snapshot that the node was restored from counts only if it differs.
 //! 2. Find what differs there, if anything does, and whether a repair may install it.
 //! 3. Take the first status that applies: `differs`, `behind`, `agrees`, `pending`, `unchecked`.
 //!
@@ -72,9 +72,16 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
     let compared = comparison.map(|comparison| comparison.epoch);
     let difference = comparison.and_then(|comparison| difference_in(facts, comparison));
 
-    let (mut status, mut reason) = match facts.epoch {
-        Some(ours) => status_with_snapshot(facts, ours, compared, difference),
-        None => status_without_snapshot(facts),
+    let (mut status, mut reason) = if let (Some(epoch), Some(difference)) = (compared, difference) {
+        let reason = match difference {
+            Difference::Rows { .. } => wording::differs(facts, epoch),
+            Difference::Marks => wording::lacks_marks(facts),
+        };
+        (Status::Differs, reason)
+    } else if let Some(ours) = facts.epoch {
+        status_with_snapshot(facts, ours, compared)
+    } else {
+        status_without_snapshot(facts)
     };
     // A database that cannot be read may be behind, so only a failure is certain.
     let is_failure = matches!(status, Status::Differs | Status::Behind);
@@ -92,19 +99,7 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
 }
 
 /// The status of a node whose newest snapshot is from the epoch `ours`, and the reason for it.
-fn status_with_snapshot(
-    facts: &Facts,
-    ours: Epoch,
-    compared: Option<Epoch>,
-    difference: Option<Difference>,
-) -> (Status, String) {
-    if let (Some(epoch), Some(difference)) = (compared, difference) {
-        let reason = match difference {
-            Difference::Rows { .. } => wording::differs(facts, epoch),
-            Difference::Marks => wording::lacks_marks(facts),
-        };
-        return (Status::Differs, reason);
-    }
+fn status_with_snapshot(facts: &Facts, ours: Epoch, compared: Option<Epoch>) -> (Status, String) {
     if let Some(reason) = overdue(facts) {
         return (Status::Behind, format!("is behind: {reason}"));
     }
@@ -138,6 +133,10 @@ fn newest_comparison(facts: &Facts) -> Option<Comparison> {
 
     for epoch in epochs.into_iter().rev() {
         let rows = compare_with_network(facts, epoch);
+        // Only a snapshot that the node has written can show that its tables are right.
+        if facts.restored_snapshot == Some(epoch) && rows == Rows::Equal {
+            return None;
+        }
         if rows != Rows::Unknown {
             return Some(Comparison { epoch, rows });
         }
@@ -296,6 +295,11 @@ fn answer_due(facts: &Facts, ours: Epoch) -> Option<Due> {
 fn can_compare_next_answer(facts: &Facts, previous: Epoch) -> bool {
     if facts.reference == Reference::Unread || facts.is_state_lost {
         return false;
+    }
+
+    // The restored file may have had another framing or version than the node's own snapshots.
+    if facts.restored_snapshot == Some(previous) {
+        return true;
     }
 
     // If the answers about the previous epoch could not be compared, neither can the next ones.

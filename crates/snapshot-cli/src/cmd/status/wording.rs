@@ -39,17 +39,23 @@ pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
                     run: to clear them, write a correct line into it, or omit --reference)";
     }
 
+    let differs = if facts.restored_snapshot == Some(epoch) {
+        "differs: it was restored from a snapshot that differs"
+    } else {
+        "differs"
+    };
+
     // A catalog gives the number of shards with each blob ID, but the reference does not.
     let has_other_blob_id = claims
         .iter()
         .any(|claim| is_differing_line(claim) && claim.id.blob().is_some());
     if has_other_blob_id && facts.are_shards_assumed() {
         return format!(
-            "differs from {sources}, assuming {} shards; for another number, pass --n-shards",
+            "{differs} from {sources}, assuming {} shards; for another number, pass --n-shards",
             facts.n_shards()
         );
     }
-    format!("differs from {sources}")
+    format!("{differs} from {sources}")
 }
 
 fn is_differing_line(claim: &Claim) -> bool {

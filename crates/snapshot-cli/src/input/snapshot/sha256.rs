@@ -23,7 +23,7 @@ pub(crate) fn of_file(path: &Path) -> io::Result<String> {
     of_reader(File::open(path)?)
 }
 
-fn of_reader(reader: impl Read) -> io::Result<String> {
+pub(crate) fn of_reader(reader: impl Read) -> io::Result<String> {
     let progress = cancellable_progress();
     let mut reader = BufReader::with_capacity(BUFFER_LEN, reader);
     let mut context = Context::new(&SHA256);

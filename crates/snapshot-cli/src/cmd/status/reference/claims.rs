@@ -97,8 +97,7 @@ impl Ambiguous {
             .flat_map(|(_, shards)| ShardCount::new(shards))
             .collect();
 
-        let newest: Vec<Epoch> = node.present.keys().rev().take(MAX_FILES).copied().collect();
-        for epoch in newest {
+        for epoch in node.readable_epochs().into_iter().rev().take(MAX_FILES) {
             let is_mentioned = self
                 .0
                 .iter()
@@ -121,9 +120,8 @@ fn add_claim(entry: Entry, epoch: Epoch, id: SnapshotId, facts: &mut Facts) {
 /// The node's epochs are compared from the newest one back, until one has a claim. The chain alone
 /// decides an epoch that it has certified.
 fn stakes_of(node: &Node, facts: &Facts) -> Stakes {
-    let known: BTreeSet<&Epoch> = node.present.keys().chain(node.kept.keys()).collect();
     let mut compared = BTreeSet::new();
-    for &epoch in known.into_iter().rev() {
+    for epoch in node.epochs().into_iter().rev() {
         if !facts.is_certified(epoch) {
             compared.insert(epoch);
         }
