@@ -77,11 +77,11 @@ impl HeaderFacts {
         self.header.version
     }
 
-    /// The epoch; `None` if it is unknown, which epoch 0 of a database means.
+    /// The epoch; `None` if it is unknown, for which 0 is the placeholder. Epoch 0 has no boundary.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         let epoch = self.header.epoch();
-        (self.origin == Origin::Found || epoch != Epoch(0)).then_some(epoch)
+        (epoch != Epoch(0)).then_some(epoch)
     }
 
     /// The fields in which two headers differ. A field that one of them lacks is left out.
@@ -118,7 +118,8 @@ impl HeaderFacts {
     /// The names and values of the known fields.
     pub(crate) fn known(&self) -> Vec<(&'static str, String)> {
         let mut fields = self.header.fields();
-        if self.epoch().is_none() {
+        // In a file, the placeholder is part of the bytes, so it differs from any other epoch.
+        if self.epoch().is_none() && self.origin == Origin::Assumed {
             fields.retain(|(name, _)| *name != HeaderField::Epoch.as_str());
         }
         let known = |(name, value): (_, Option<String>)| Some((name, value?));

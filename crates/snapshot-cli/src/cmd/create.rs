@@ -20,7 +20,7 @@ use crate::args::{ByteSize, DatabaseArg, OpenArgs};
 use crate::cmd::split::{ChunkOutput, warn_of_chunks};
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{
-    Basis, Database, HeaderArgs, Input, InputPath, Purpose, Request, Resolved, read_labels, resolve,
+    Basis, Database, HeaderArgs, Input, InputPath, Purpose, Request, read_labels, resolve,
 };
 use crate::output::{
     Content, Escaped, OUTPUT_DISK, Output, OutputPath, WriteArgs, WrittenReport, seconds,
@@ -29,14 +29,16 @@ use crate::output::{
 pub(crate) const HELP: &str = with_exit_codes!(
     "The file is read back and verified before it is renamed into place, so an interrupted run \
      leaves no partial file. ",
-    "Compare the printed content digest with other nodes.\n",
+    "If the database is at an epoch boundary, as a checkpoint is, compare the printed content \
+     digest with other nodes. A stopped node is usually past its boundary: compare the snapshot in \
+     its blob_info_snapshots directory instead.\n",
     "\n",
     "A checkpoint taken by the snapshot hook records the event cursor and format version in its \
      BOUNDARY file. ",
     "With --framing counted, the result is then identical to the node's own snapshot. Options \
      override BOUNDARY. Any other checkpoint or database ",
-    "has no event cursor: unless you pass the cursor options, you can compare the snapshot, but a \
-     node cannot resume from it.\n",
+    "has no event cursor: unless you pass the cursor options, a node cannot resume from the \
+     snapshot.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot create /data/blob_info_snapshots/checkpoint_epoch_11\n",
@@ -115,7 +117,7 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
 
     let start = Instant::now();
     let database = Database::open(db, resolved, &args.open, out)?;
-    note_event_cursor(args, &database.resolved, out);
+    note_event_cursor(args, &database, out);
     if let Some(chunks) = chunks {
         let mut input = Input::database(source, database);
         return chunks.write(&mut input, out);
@@ -141,8 +143,12 @@ fn default_output(epoch: Epoch) -> OutputPath {
 }
 
 /// Says where the event cursor comes from, unless the options give it.
-fn note_event_cursor(args: &CreateArgs, resolved: &Resolved, out: &Output) {
-    if resolved.header.event_cursor().event_id.is_none() {
+fn note_event_cursor(args: &CreateArgs, database: &Database, out: &Output) {
+    let resolved = &database.resolved;
+    let lacks_cursor = resolved.header.event_cursor().event_id.is_none();
+    if lacks_cursor && database.is_past_boundary {
+        out.note("a node cannot resume from this snapshot, because its event cursor is unknown");
+    } else if lacks_cursor {
         out.note(
             "a node cannot resume from this snapshot, because its event cursor is unknown; you can \
              still compare it, and add the cursor with `convert`",

@@ -19,8 +19,8 @@ use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
-    CauseReport, Causes, DiffEvent, InputPath, Others, Purpose, ReadArgs, diff_rows,
-    note_not_compared, note_unproven, require_whole, warn_of_different_events,
+    ADVICE_IF_EMPTY, CauseReport, Causes, DiffEvent, InputPath, Others, Purpose, ReadArgs,
+    diff_rows, note_not_compared, note_unproven, require_whole, warn_of_different_events,
 };
 use crate::output::{
     Column, Escaped, Output, Prose, SnapshotReport, TextTable, added_sections, counted, joined,
@@ -282,6 +282,9 @@ impl Display for SummaryReport {
 
         writeln!(f, "A: {}", self.a.snapshot.one_line())?;
         writeln!(f, "B: {}", self.b.snapshot.one_line())?;
+        if self.same && self.a.snapshot.rows == 0 {
+            return write!(f, "same: both inputs have no rows; {ADVICE_IF_EMPTY}");
+        }
         if self.same {
             let rows = match self.a.snapshot.rows {
                 1 => "the only row agrees".to_owned(),

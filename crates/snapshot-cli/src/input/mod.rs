@@ -51,7 +51,7 @@ pub(crate) use self::snapshot::invalid_blobs::{
     ListReport, read_if_list, read_list, writing_command, writing_command_of,
 };
 pub(crate) use self::snapshot::notes::{
-    distinct_nodes, note_not_compared, note_unproven, require_whole, warn_of_chunk,
+    ADVICE_IF_EMPTY, distinct_nodes, note_not_compared, note_unproven, require_whole, warn_of_chunk,
 };
 pub(crate) use self::snapshot::opened::{Input, warn_of_different_events};
 pub(crate) use self::snapshot::read_args::{Among, InputArgs, InputsArgs, ReadArgs};

@@ -492,3 +492,108 @@ fn boundary_of_newer_software_is_called_newer_by_every_command() {
         }
     }
 }
+
+#[test]
+fn create_names_what_to_compare_if_the_node_is_past_its_boundary() {
+    const PAST: &str = "a is past the boundary of epoch 4";
+    const OWN: &str = "a/blob_info_snapshots/snapshot_epoch_4.bin";
+    let nodes = Nodes::new();
+    nodes.follow("a", "--released-writer --epochs=3");
+    nodes.handle_some_events("a");
+
+    for line in [
+        "create a -f -o a.bin",
+        "create a -f -o a.bin --epoch 4",
+        "convert a -f -o a.bin --epoch 4",
+        "digest a --epoch 4",
+    ] {
+        let (_, stderr) = nodes.run(line, 0);
+        assert_has(&stderr, PAST);
+        assert_has(&stderr, &format!("compare {OWN} instead"));
+        assert!(
+            !stderr.contains("--epoch") && !stderr.contains("compare it"),
+            "{stderr}"
+        );
+    }
+
+    fs::copy(nodes.path(OWN), nodes.path("b.bin")).unwrap();
+    fs::rename(nodes.path(OWN), nodes.path("c.bin")).unwrap();
+    assert_has(
+        &nodes.run("compare a.bin b.bin c.bin", 1).1,
+        "can be from a later event",
+    );
+
+    // Without the node's snapshot, the rows show it.
+    fs::remove_dir_all(nodes.path("a/blob_info_snapshots")).unwrap();
+    let (_, stderr) = nodes.run("create a -f -o a.bin --epoch 4", 0);
+    assert_has(&stderr, PAST);
+    assert_has(&stderr, "at its next boundary");
+}
+
+#[test]
+fn create_does_not_warn_of_a_checkpoint_or_of_a_node_at_its_boundary() {
+    const CHECKPOINT: &str = "a/blob_info_snapshots/checkpoint_epoch_4";
+    let nodes = Nodes::new();
+    nodes.follow("a", "--epochs=3");
+    nodes.runs_without_warning("create a -f -o s.bin --epoch 4");
+    nodes.runs_without_warning(&format!("create {CHECKPOINT} -f -o s.bin"));
+    nodes.run("restore s.bin --db b", 0);
+    nodes.runs_without_warning("create b -f -o s.bin --epoch 4");
+
+    fs::remove_file(nodes.path(CHECKPOINT).join("BOUNDARY")).unwrap();
+    nodes.runs_without_warning(&format!("create {CHECKPOINT} -f -o s.bin"));
+    fs::remove_dir_all(nodes.path("a/blob_info_snapshots")).unwrap();
+    nodes.runs_without_warning("create a -f -o s.bin --epoch 4");
+}
+
+#[test]
+fn placeholder_epoch_blames_no_node() {
+    const RIGHT: &str = "b/blob_info_snapshots/snapshot_epoch_4.bin";
+    let nodes = Nodes::new();
+    nodes.follow("b", "--released-writer --epochs=3");
+    fs::copy(nodes.path(RIGHT), nodes.path("c.bin")).unwrap();
+    nodes.run("create b -o b.bin", 0);
+
+    // The file is from the epoch before, from the same epoch, and from a later one.
+    for epochs in [2, 3, 5] {
+        nodes.follow("a", &format!("--released-writer --epochs={epochs}"));
+        nodes.handle_some_events("a");
+        nodes.run("create a -f -o a.bin", 0);
+
+        for pair in ["a.bin c.bin", "c.bin a.bin", "a.bin b.bin", "a.bin b"] {
+            let (stdout, _) = nodes.run(&format!("diff {pair} --json --limit 0"), 1);
+            let summary: Value = serde_json::from_str(&stdout).unwrap();
+            assert_eq!(summary["causes"][0]["cause"], "different_events");
+            assert_eq!(summary["causes"][0]["rows"], summary["differences"]);
+        }
+
+        let line = format!("report a.bin {RIGHT} c.bin --json --n-shards 10 -f -o page.html");
+        let report: Value = serde_json::from_str(&nodes.run(&line, 1).0).unwrap();
+        assert_eq!(report["series"], Value::Null);
+        let comparison = &report["comparisons"][0];
+        assert_eq!(comparison["majority"], false);
+        assert_has(
+            &comparison["differences"][0]["causes"].to_string(),
+            "placeholder epoch 0",
+        );
+        nodes.run("digest --files a.bin c.bin", 0);
+    }
+
+    // This node stopped at its boundary.
+    assert_has(&nodes.run("diff b.bin c.bin --json", 1).0, "header_only");
+    nodes.run("report b.bin c.bin --n-shards 10 -f -o page.html", 0);
+}
+
+#[test]
+fn empty_databases_are_said_to_have_no_rows() {
+    let nodes = Nodes::new();
+    for (epochs, is_empty) in [(0, true), (1, false)] {
+        nodes.follow("a", &format!("--epochs={epochs}"));
+        nodes.follow("b", &format!("--epochs={epochs}"));
+        for command in ["compare", "diff", "digest", "digest --files"] {
+            let (stdout, stderr) = nodes.run(&format!("{command} a b"), 0);
+            let printed = stdout + &stderr;
+            assert_eq!(printed.contains("have no rows"), is_empty, "{printed}");
+        }
+    }
+}

@@ -19,7 +19,7 @@ use snapshot_tools::table::AnyTable;
 
 use super::inputs::InputReport;
 use super::next::NextCommands;
-use crate::input::{Polls, Votes, describe_versions};
+use crate::input::{ADVICE_IF_EMPTY, Polls, Votes, describe_versions};
 use crate::output::{
     Commands, Emphasized, Escaped, Gap, Tone, UnreadableInput, counted, is_screen, joined,
     write_prose,
@@ -135,7 +135,7 @@ impl CompareReport {
         let is_unanimous = others.is_empty();
         let votes = count(&self.polls, vote);
 
-        let verdict = if is_unanimous && members == 1 {
+        let mut verdict = if is_unanimous && members == 1 {
             "one input, nothing to compare it with".to_owned()
         } else if is_unanimous {
             format!("all {members} inputs have the same {what}")
@@ -148,8 +148,14 @@ impl CompareReport {
         } else {
             format!("{members} inputs differ, with no majority")
         };
+        let is_empty = |input: &usize| self.inputs[*input].rows == 0;
+        let agree_without_rows = first.members.len() > 1 && first.members.iter().all(is_empty);
+        if agree_without_rows {
+            verdict += &format!("; the inputs that agree have no rows: {ADVICE_IF_EMPTY}");
+        }
+
         // Equal rows are not a success if a header differs, or another input cannot be compared.
-        let tone = if self.agree && members > 1 {
+        let tone = if self.agree && members > 1 && !agree_without_rows {
             Tone::Good
         } else if is_unanimous {
             Tone::Caution

@@ -11,7 +11,7 @@ use snapshot_tools::header::HeaderField;
 
 use super::report::InputReport;
 use crate::error::CliError;
-use crate::input::{Poll, Polls};
+use crate::input::{ADVICE_IF_EMPTY, Poll, Polls};
 use crate::output::{Escaped, Output, joined};
 
 /// Compares the lists of invalid blobs among `inputs`, within each epoch.
@@ -67,6 +67,21 @@ impl<'a> Snapshots<'a> {
             out.warn_all(self.describe_different_headers(poll));
         }
         differences
+    }
+
+    /// Names the inputs whose digests are equal only because they are empty.
+    pub(super) fn note_agreement_without_rows(&self, out: &Output) {
+        for poll in &self.polls.all {
+            let mut empty = poll.members.clone();
+            empty.retain(|input| {
+                let snapshot = self.inputs[*input].snapshot;
+                snapshot.is_some_and(|snapshot| snapshot.rows == 0)
+            });
+            if empty.len() > 1 {
+                let names = self.polls.names(&empty);
+                out.note(format_args!("{names} have no rows: {ADVICE_IF_EMPTY}"));
+            }
+        }
     }
 
     /// Checks that the members of `poll` have the same format version and the same rows.

@@ -19,7 +19,7 @@ use serde_json::json;
 use snapshot_file::Hashing;
 use snapshot_format::{ContentDigest, ContentHasher, EventCursor, FormatVersion, Framing};
 use snapshot_tools::groups::by_key;
-use snapshot_tools::header::{HeaderFacts, Origin, reframed};
+use snapshot_tools::header::{Origin, reframed};
 
 use self::comparison::{Snapshots, compare_lists};
 use self::files::compare_files;
@@ -97,6 +97,8 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
     } else {
         differences.extend(snapshots.compare_rows(out));
     }
+
+    snapshots.note_agreement_without_rows(out);
 
     out.unexpected(&differences);
     let agree = out.exit == Exit::Ok;
@@ -224,13 +226,20 @@ fn read_input(
     {
         as_counted = report_as_counted(&mut input, &summary, out)?;
     }
+
+    let mut participant = Participant::new(source, summary.header, input.moment());
+    if !is_database {
+        // A file's line shows the epoch in its header, even if that is the placeholder. Such a file
+        // may be from any event, so it is not compared with the files of a real epoch.
+        participant.epoch = Some(summary.header.epoch());
+    }
     Ok(InputReport {
         as_counted,
         is_cursor_unknown,
         snapshot: Some((&summary).into()),
         digest,
-        epoch: HeaderFacts::new(&summary.header, input.origin()).epoch(),
-        participant: Some(Participant::new(source, summary.header, input.moment())),
+        epoch: participant.epoch,
+        participant: Some(participant),
         contents: hashed.contents,
         ..InputReport::new(source)
     })

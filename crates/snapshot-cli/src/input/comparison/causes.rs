@@ -131,12 +131,15 @@ impl ComparedRows {
         let mut reading = self.differences.reading();
         // If the headers have different epochs, the causes allow for the events in between.
         let has_different_epochs = self.differences.base.succession.is_some();
-        if !self.moments.a.is_apart_from(self.moments.b) || has_different_epochs {
+        let may_be_apart = self.undated_file.is_some() && self.differences.differences() > 0;
+        let are_apart = self.moments.a.is_apart_from(self.moments.b);
+        if !(are_apart || may_be_apart) || has_different_epochs {
             return reading;
         }
 
         reading.causes.retain(|cause| match *cause {
             Cause::DifferentVersions { .. } | Cause::AnyDifferentVersions { .. } => true,
+            _ if may_be_apart => false,
             Cause::TakenAfterBoundary { side, .. } => !self.is_node_database[side],
             // This is then described as an input from an earlier epoch.
             Cause::CollectionDisabled { side, .. } => self.outdated[side].is_some(),
@@ -152,6 +155,15 @@ impl ComparedRows {
     }
 
     fn describe(&self, cause: &Cause, names: &Sides<&str>, others: Others) -> String {
+        if let (Cause::DifferentEvents { .. }, Some(side)) = (cause, self.undated_file) {
+            return format!(
+                "{} has the placeholder epoch 0, so the inputs may be at different events, and \
+                 their rows can differ without a fault; compare the snapshots that the nodes wrote \
+                 for one epoch instead",
+                names[side]
+            );
+        }
+
         // Expired rows may mean that the input is old, not that its node fails to remove them.
         if let Cause::CollectionDisabled { side, .. } = *cause
             && let Some(last_registration) = self.outdated[side]

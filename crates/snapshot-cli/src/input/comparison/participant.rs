@@ -20,8 +20,9 @@ use crate::source::InputPath;
 pub(crate) struct Participant {
     pub(super) name: String,
     pub(super) header: Header,
-    /// The epoch that the input claims to start. A node's database claims none.
-    pub(super) epoch: Option<Epoch>,
+    /// The epoch that the input claims to start. A node's database claims none, and neither does a
+    /// file with the placeholder epoch 0.
+    pub(crate) epoch: Option<Epoch>,
     pub(super) moment: Moment,
     pub(super) home: Option<Home>,
     /// Whether a fingerprint was left out because it may be this input's own.

@@ -23,7 +23,7 @@ pub(crate) struct Polls {
 /// Inputs that vote together.
 #[derive(Debug)]
 pub(crate) struct Poll {
-    /// The epoch that the members claim to start; `None` if all are databases that claim none.
+    /// The epoch that the members claim to start; `None` if no member claims one.
     pub(crate) epoch: Option<Epoch>,
     pub(crate) chunk: ChunkPosition,
     /// In the order of the arguments.
@@ -106,7 +106,7 @@ impl Polls {
         ))
     }
 
-    /// Names the databases that fit none of several epochs; `None` if there is no such database.
+    /// Names the inputs that fit none of several epochs; `None` if there is no such input.
     pub(crate) fn describe_inputs_without_epoch(&self) -> Option<String> {
         if !self.has_several_epochs() {
             return None;
@@ -122,8 +122,8 @@ impl Polls {
             return None;
         }
         Some(format!(
-            "a database is compared only with snapshots of the same event, and none was given: {}; \
-             compare the snapshots or checkpoints of one epoch instead",
+            "an input without an epoch is compared only with snapshots of the same event, and none \
+             was given: {}; compare the snapshots or checkpoints of one epoch instead",
             joined(places, ", ")
         ))
     }

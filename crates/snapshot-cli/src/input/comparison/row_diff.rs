@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::mem;
 
 use snapshot_file::{Hashing, Progress};
-use snapshot_format::{Epoch, Framing, Header, Item, SealedHeader, Versioned};
+use snapshot_format::{Epoch, EventCursor, Framing, Header, Item, SealedHeader, Versioned};
 use snapshot_tools::diff::{
     AnyDifference, Cause, Collector, DiffError, VersionedSummary, diff_any,
 };
@@ -42,6 +42,8 @@ pub(crate) struct ComparedRows {
     /// Whether an input is a node's database, which may be at any event without a fault.
     pub(super) is_node_database: Sides<bool>,
     pub(super) is_checkpoint: Sides<bool>,
+    /// A file with the placeholder epoch 0, unless both inputs are known to be at one event.
+    pub(super) undated_file: Option<Side>,
 }
 
 /// The framing in whose order both inputs send their tables. A stream decides it, because a stream
@@ -131,6 +133,7 @@ pub(crate) fn diff_rows(
 
     Ok(ComparedRows {
         moments,
+        undated_file: undated_file(&snapshots, comparison.origins),
         is_node_database: Sides {
             a: inputs.a.is_node_database(),
             b: inputs.b.is_node_database(),
@@ -142,6 +145,17 @@ pub(crate) fn diff_rows(
         outdated: outdated(&mut inputs, statistics, &differences, progress)?,
         snapshots,
         differences,
+    })
+}
+
+fn undated_file(snapshots: &Sides<Summary>, origins: Sides<Origin>) -> Option<Side> {
+    let cursor = snapshots.a.header.event_cursor();
+    if cursor != EventCursor::default() && cursor == snapshots.b.header.event_cursor() {
+        return None;
+    }
+    Side::ALL.into_iter().find(|&side| {
+        let facts = HeaderFacts::new(&snapshots[side].header, origins[side]);
+        origins[side] == Origin::Found && facts.epoch().is_none()
     })
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct Votes {
     pub(crate) nodes: usize,
     /// The inputs that may differ only because they are at another event.
     pub(crate) unplaced: Vec<usize>,
-    /// Which inputs share a vote. Empty if all rows are equal.
+    /// Which inputs share a vote, or may be outvoted without a fault. Empty if all rows are equal.
     pub(crate) notes: Vec<String>,
     /// Why the groups show less than they seem to. Empty if all rows are equal.
     pub(crate) warnings: Vec<String>,
@@ -120,7 +120,29 @@ impl Polls {
                 self.names(&votes.unplaced)
             ));
         }
+        if votes.has_majority {
+            votes
+                .notes
+                .extend(self.describe_minority_without_cursor(groups));
+        }
         votes
+    }
+
+    /// A file that was created from a stopped node has an epoch, but may be from any of its events.
+    fn describe_minority_without_cursor(&self, groups: &[Vec<usize>]) -> Option<String> {
+        let (majority, minorities) = groups.split_first()?;
+        let lacks_cursor =
+            |input: &usize| matches!(self.participants[*input].moment, Moment::StartOf(_));
+        let mut outvoted = minorities.concat();
+        outvoted.retain(lacks_cursor);
+        if outvoted.is_empty() || majority.iter().all(lacks_cursor) {
+            return None;
+        }
+        Some(format!(
+            "no event cursor is recorded in {}: a file that was created from a stopped node can be \
+             from a later event, so compare the snapshot that the node wrote before you repair it",
+            self.names(&outvoted)
+        ))
     }
 
     /// Groups `inputs` by the node that they are certainly from.

@@ -11,4 +11,6 @@ pub(super) mod labels;
 pub(super) mod moment;
 #[cfg(feature = "database")]
 pub(super) mod opened;
+#[cfg(feature = "database")]
+mod past_boundary;
 pub(super) mod resolve;

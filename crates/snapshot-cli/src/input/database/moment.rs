@@ -32,8 +32,8 @@ impl Moment {
     /// The moment of a snapshot. Epoch 0 is the placeholder for an unknown epoch.
     pub(crate) const fn of_snapshot(boundary: Boundary) -> Self {
         match (boundary.next_event, boundary.epoch) {
+            (_, Epoch(0)) => Self::Unknown,
             (Some(_), _) => Self::Boundary(boundary),
-            (None, Epoch(0)) => Self::Unknown,
             (None, epoch) => Self::StartOf(epoch),
         }
     }

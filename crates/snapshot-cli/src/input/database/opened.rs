@@ -19,6 +19,7 @@ use snapshot_store::{
 
 use super::history::explain_missing_row;
 use super::moment::Moment;
+use super::past_boundary;
 use super::resolve::Resolved;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, Result};
@@ -34,6 +35,8 @@ pub(crate) struct Database {
     pub(crate) opened: snapshot_store::Database,
     pub(crate) resolved: Resolved,
     pub(crate) moment: Moment,
+    /// Whether events are known to have changed the tables since the epoch began.
+    pub(crate) is_past_boundary: bool,
     position: Position,
     threads: Option<NonZeroUsize>,
 }
@@ -172,8 +175,19 @@ impl Database {
 
         // The default position is unknown in every respect, and so contradicts nothing.
         let position = position.unwrap_or_default();
+        let past_boundary = resolved
+            .unconfirmed_boundary(&position)
+            .and_then(|epoch| past_boundary::describe(&opened, &position, epoch));
+        let is_past_boundary = past_boundary.is_some();
+
         out.warn_all(resolved.overrides(path));
-        out.warn_all(resolved.doubts(path, &position)?);
+        out.warn_all(resolved.doubts(path, &position, is_past_boundary)?);
+        match past_boundary {
+            // Nothing in the file's header will show this to a later comparison.
+            Some(text) if resolved.writes_file() => out.warn(text),
+            Some(text) => out.note_once(&text),
+            None => {}
+        }
         for note in resolved.notes(snapshot_store::newest_version(path)) {
             out.note_once(&note);
         }
@@ -181,6 +195,7 @@ impl Database {
             opened,
             resolved,
             moment,
+            is_past_boundary,
             position,
             threads: args.threads,
         })

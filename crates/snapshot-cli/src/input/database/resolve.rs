@@ -8,7 +8,7 @@ use std::path::Path;
 use snapshot_file::BoundaryRecord;
 use snapshot_file::labels::Labels;
 use snapshot_file::position::{Boundary, Position};
-use snapshot_format::{FormatVersion, Framing, Header, SectionId};
+use snapshot_format::{Epoch, FormatVersion, Framing, Header, SectionId};
 
 use super::header::{CursorArgs, HeaderArgs};
 use super::moment::Moment;
@@ -180,16 +180,46 @@ impl Resolved {
         warnings
     }
 
+    pub(super) fn writes_file(&self) -> bool {
+        self.purpose == Purpose::WriteFile
+    }
+
+    /// The epoch whose snapshot the result may be taken for, unless the database's `position`
+    /// already confirms or contradicts that.
+    pub(super) fn unconfirmed_boundary(&self, position: &Position) -> Option<Epoch> {
+        let compares_given_epoch =
+            self.epoch_basis == Basis::Given && self.purpose != Purpose::PrintRows;
+        let is_confirmed = matches!(
+            Moment::of_database(&self.labels, position),
+            Moment::Boundary(_)
+        );
+        if is_confirmed || !(self.writes_file() || compares_given_epoch) {
+            return None;
+        }
+
+        match self.header.epoch() {
+            // This is the placeholder for an unknown epoch.
+            Epoch(0) => position.epoch(),
+            epoch if position.can_be_in(epoch) => Some(epoch),
+            _ => None,
+        }
+    }
+
     /// Describes each given value that the `position` of the database in `path` contradicts, and a
     /// placeholder that goes into a file.
     ///
     /// Fails if a file would get a value from a false label. A node that started from that file
     /// would skip or repeat events.
-    pub(super) fn doubts(&self, path: &Path, position: &Position) -> Result<Vec<String>> {
+    pub(super) fn doubts(
+        &self,
+        path: &Path,
+        position: &Position,
+        is_past_boundary: bool,
+    ) -> Result<Vec<String>> {
         let name = Escaped(path.display());
         let claimed = Boundary::from(&self.header);
         let epoch = claimed.epoch;
-        let writes_file = self.purpose == Purpose::WriteFile;
+        let writes_file = self.writes_file();
 
         let uses_label = [self.epoch_basis, self.cursor_basis].contains(&Basis::Recorded);
         if writes_file && uses_label && self.labels.refutation(position).is_some() {
@@ -199,23 +229,21 @@ impl Resolved {
             );
             let advice = Advice::from("use an untouched checkpoint").and(Advice::with(
                 "next-event-index",
-                "to write these rows for a comparison, pass --epoch and --next-event-index 0",
+                "to write these rows anyway, pass --epoch and --next-event-index 0",
             ));
             return Err(CliError::new(FailureKind::Database, message).advise(advice));
         }
 
         let mut warnings = Vec::new();
         if writes_file && self.epoch_basis == Basis::Unknown {
-            let advice = match position.epoch() {
-                Some(epoch) => {
-                    format!("the database records epoch {epoch}, so pass --epoch {epoch}")
-                }
-                None => "set --epoch".to_owned(),
-            };
-            warnings.push(format!(
+            let mut warning = format!(
                 "cannot infer the epoch from the directory name {name} (expected \
-                 checkpoint_epoch_<N>): using epoch 0; {advice} to compare it with other nodes"
-            ));
+                 checkpoint_epoch_<N>): using epoch 0"
+            );
+            if !is_past_boundary {
+                warning += &format!("; {}", advice_on_epoch(position));
+            }
+            warnings.push(warning);
         }
         if self.epoch_basis == Basis::Given && !position.can_be_in(epoch) {
             warnings.push(format!(
@@ -240,6 +268,15 @@ impl Resolved {
         }
         Ok(warnings)
     }
+}
+
+/// How to set the epoch of a database that may be at its boundary.
+fn advice_on_epoch(position: &Position) -> String {
+    let option = match position.epoch() {
+        Some(epoch) => format!("the database records epoch {epoch}, so pass --epoch {epoch}"),
+        None => "set --epoch".to_owned(),
+    };
+    format!("{option} if the node stopped exactly where it takes its snapshot")
 }
 
 /// Names the sections of `newest` that `version` lacks, and the version that has all of them.

@@ -8,6 +8,9 @@ use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output, one_line};
 use crate::source::{InputPath, Proof};
 
+/// The advice for inputs that agree because they are empty.
+pub(crate) const ADVICE_IF_EMPTY: &str = "check that these are the right databases";
+
 /// The sources that count as nodes: a file or directory with several names counts once, with a
 /// warning.
 pub(crate) fn distinct_nodes(sources: &[InputPath], out: &mut Output) -> Vec<InputPath> {
