@@ -3,8 +3,8 @@
 Each seed is one history of a few operators who name each other as peers. Their nodes are
 `reference-node` processes. Faults and timers happen in a random order, and the operators follow the
 advice that is printed. Then the faults stop. Each result is judged against a node without faults.
-The exit code is 1 if a rule in fleet_model/rules.py is broken. The seeds 313, 399 and 401 are known
-to break one, because of the product's limits that docs/testing.md describes.
+The exit code is 1 if a rule in fleet_model/rules.py is broken. A few seeds break one, because of
+the product's limits that docs/testing.md describes.
 
 The test needs Linux, `unshare` and `strace`. It runs in its own namespaces, with only loopback.
 """

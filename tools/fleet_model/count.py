@@ -124,6 +124,12 @@ class Count:
         # The chain overrules the peers.
         return self.certified[epoch] in winning if epoch in self.certified else bool(winning)
 
+    def must_other_rows_win(self, own: Snapshot) -> bool:
+        """Whether the peers outvote a node with the snapshot `own`."""
+        epoch = own.epoch
+        votes = [{other.snapshot.rows for other in peer.listings(epoch)} for peer in self.genuine]
+        return bool(winners(votes, self.most_voters(epoch) + 1) - {own.rows})
+
     def marks_that_must_win(self, epoch: int, other_voters: int = 0) -> set[Mark]:
         votes = [peer.marks(epoch) for peer in self.genuine]
         return winners(votes, self.most_voters(epoch) + other_voters)

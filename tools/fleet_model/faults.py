@@ -77,6 +77,22 @@ def shared_row(incident: Incident) -> None:
     add_row(incident, [incident.victim, other])
 
 
+def wrong_restore(incident: Incident) -> None:
+    """The operator restores the node's own wrong snapshot, or else a stranger's wrong file."""
+    network, who = incident.network, incident.victim
+    if not (who.is_running and who.has_disk):
+        return
+
+    file = who.written_snapshot()
+    if file is None or file.epoch != network.epoch or not file.invented_rows:
+        truth = network.truth.snapshots[network.epoch]
+        key = incident.new_key()
+        rows = truth.tables[0] | {key: invented_row(key, NEVER)}
+        version = 2 if network.epoch >= who.version_2_from else 1
+        file = replace(truth, tables=[rows, *truth.tables[1:]], version=version)
+    incident.routine.restore_file(who, file)
+
+
 def missing_mark(incident: Incident) -> None:
     def remove_one(_: Table, marks: Table) -> None:
         if marks:
@@ -289,5 +305,6 @@ FAULTS: dict[str, Callable[[Incident], None]] = {
         forged_file,
         certification,
         version_2,
+        wrong_restore,
     ]
 }

@@ -22,7 +22,7 @@ READINESS_WARNING = re.compile(r"warning: a lost disk could not be recovered.*(\
 
 @dataclass(frozen=True)
 class Restore:
-    """A `bootstrap` that has succeeded."""
+    """A `bootstrap` or `restore` that has succeeded."""
 
     words: list[str]
     run: Run
@@ -97,12 +97,13 @@ class Judge:
 
     def verdict(self, who: Operator, count: Count, run: Run, report: dict[str, Any]) -> None:
         self.reported_restore(who, report)
+        self.restored_snapshot(who, count, report)
         epoch = report["compared_epoch"]
-        written = who.written_snapshot()
-        own = written if written and written.epoch == epoch else None
+        own = who.judged_snapshot(epoch)
 
         if report["status"] == "agrees":
-            self.require(own, Rule.AGREES_WITHOUT_MAJORITY, who, "it has no such snapshot")
+            is_written = own is not None and own is not who.database.restored
+            self.require(is_written, Rule.AGREES_WITHOUT_MAJORITY, who, "it has no such snapshot")
             if own:
                 self.agrees(who, own, count, run)
         if report["status"] == "differs":
@@ -114,10 +115,11 @@ class Judge:
             )
             self.require(has_winner, Rule.REPAIR_WITHOUT_MAJORITY, who, count)
 
+        newest = who.database.newest or who.written_snapshot()
         for peer in count.peers:
             for store, listings in peer.stores.items():
                 if store.is_online:
-                    who.last_answers[store] = listings, written
+                    who.last_answers[store] = listings, newest
 
     def reported_restore(self, who: Operator, report: dict[str, Any]) -> None:
         restored = who.database.restored
@@ -125,7 +127,24 @@ class Judge:
         if restored is None:
             self.require(not says_repaired, Rule.RESTORE_MISREPORTED, who, "it is not restored")
         elif restored is who.database.newest and restored.epoch == self.network.epoch:
-            self.require(says_repaired, Rule.RESTORE_MISREPORTED, who, report["status"])
+            # `differs` has its own rules, which the restored snapshot must meet.
+            says_contradicted = report["status"] == "differs" and report["epoch"] is None
+            is_reported = says_repaired or says_contradicted
+            self.require(is_reported, Rule.RESTORE_MISREPORTED, who, report["status"])
+
+    def restored_snapshot(self, who: Operator, count: Count, report: dict[str, Any]) -> None:
+        """Until a node writes a snapshot, it is judged by the one that it was restored from."""
+        restored = who.database.restored
+        if restored is None or restored is not who.database.newest:
+            return
+        if restored.epoch in self.certified:
+            is_contradicted = restored.rows != self.truth.snapshots[restored.epoch].rows
+        else:
+            is_contradicted = count.must_other_rows_win(restored)
+
+        if is_contradicted:
+            self.network.counts["contradicted restores"] += 1
+            self.require(report["status"] == "differs", Rule.WRONG_RESTORE_PASSES, who, count)
 
     def agrees(self, who: Operator, own: Snapshot, count: Count, run: Run) -> None:
         epoch = own.epoch

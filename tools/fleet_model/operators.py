@@ -30,7 +30,7 @@ class Database:
     """What the model knows of a database. It is copied with the files, as in a backup."""
 
     next_event: int = 0
-    # The snapshot from which `bootstrap` last restored it.
+    # The snapshot from which it was last restored.
     restored: Snapshot | None = None
     # The content of `TABLES_ORIGIN` after that restore.
     record: bytes | None = None
@@ -134,6 +134,13 @@ class Operator:
     def written_snapshot(self) -> Snapshot | None:
         found = [Snapshot.read(path) for path in (self.db / SNAPSHOTS).glob("*.bin")]
         return max(found, key=lambda snapshot: snapshot.epoch, default=None)
+
+    def judged_snapshot(self, epoch: int | None) -> Snapshot | None:
+        """The snapshot of `epoch` that the node has written, or else was restored from."""
+        for snapshot in self.written_snapshot(), self.database.restored:
+            if snapshot and snapshot.epoch == epoch:
+                return snapshot
+        return None
 
     def go_online(self) -> None:
         self.go_offline()

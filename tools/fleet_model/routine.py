@@ -187,7 +187,7 @@ class Routine:
 
         self.network.counts["printed repairs"] += 1
         count = self.everyone(who)
-        own = who.written_snapshot()
+        own = who.judged_snapshot(report["compared_epoch"]) or who.written_snapshot()
         commands = [words for words in map(advice.arguments_of, report["repair"]) if words]
         restore = self.react(who, Advice(commands), reaction)
         if restore and reaction is Reaction.AT_ONCE:
@@ -317,15 +317,34 @@ class Routine:
             self.judge.failed_bootstrap(who, named, words, run)
             return run, None
 
-        # Each restore gets its own object, by which `Database` tells it from an equal one.
-        file = replace(Snapshot.read(who.db / SNAPSHOTS / "RESTORED_SNAPSHOT"))
-        after = replace(network.tables(who), header=file.header)
-        record = json.loads((who.db / "TABLES_ORIGIN").read_text())
-        restore = Restore(words, run, file, before, after, is_complete=not record["lacks_marks"])
+        restore = self.read_restore(who, words, run, before)
         self.judge.restore_by_truth(who, everyone, restore)
         self.judge.restored_rows(who, named, restore)
         self.judge.restored_marks(who, named, restore)
         return run, restore
+
+    def restore_file(self, who: Operator, file: Snapshot) -> None:
+        """Replaces the tables with a file that nothing has verified, and starts the node."""
+        path = who.home / "at-hand.bin"
+        path.write_bytes(file.encode())
+        before = self.network.tables(who)
+        words = ["restore", str(path), "--db", str(who.db), "--replace-tables"]
+        run = self.run(who, *words)
+        if run.code:
+            raise RuntimeError(f"{words} fails: {run.err}")
+
+        self.network.counts["restores of a wrong file"] += 1
+        self.note_restore(who, self.read_restore(who, words, run, before))
+        self.start_node(who)
+
+    def read_restore(
+        self, who: Operator, words: list[str], run: Run, before: Snapshot | None
+    ) -> Restore:
+        # Each restore gets its own object, by which `Database` tells it from an equal one.
+        file = replace(Snapshot.read(who.db / SNAPSHOTS / "RESTORED_SNAPSHOT"))
+        after = replace(self.network.tables(who), header=file.header)
+        record = json.loads((who.db / "TABLES_ORIGIN").read_text())
+        return Restore(words, run, file, before, after, is_complete=not record["lacks_marks"])
 
     def note_restore(self, who: Operator, restore: Restore) -> None:
         self.network.counts["restores"] += 1

@@ -21,6 +21,7 @@ class Rule(Enum):
     DIFFERS_UNFOUNDED = "a node is told `differs`, although nothing contradicts it"
     RIGHT_TOLD_DIFFERS = "a node that is right and in a majority is told `differs`"
     RESTORE_MISREPORTED = "`status` forgets a restore, or reports one that was undone"
+    WRONG_RESTORE_PASSES = "a restored node is not told `differs`, although other rows win"
     REPAIR_WITHOUT_MAJORITY = "a repair is printed, although no snapshot wins"
     DISPUTE_UNMENTIONED = "a node lacks a mark that a peer has, and gets no warning"
     UNREADY_UNMENTIONED = "a lost disk could not be recovered, and no warning names the cause"

@@ -169,3 +169,16 @@ def false_mark(history: History) -> None:
     """Nothing removed a false mark in format version 1."""
     history.strike("false-mark", history.network.operators[0])
     history.calm()
+
+
+# Release 0.11.0
+
+
+@story(operators=3)
+def wrong_restore(history: History) -> None:
+    """A node that was restored from its own wrong snapshot was `pending` for a whole epoch."""
+    a, *_ = history.network.operators
+    history.strike("wrong-row", a)
+    publish_next_epoch(history)
+    history.strike("wrong-restore", a)
+    turns(history, a, a)
