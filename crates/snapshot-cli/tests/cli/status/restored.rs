@@ -206,3 +206,18 @@ fn status_does_not_take_another_file_for_the_restored_snapshot() {
         assert!(warnings.contains("RESTORED_SNAPSHOT"), "{warnings}");
     }
 }
+
+#[test]
+fn status_compares_a_restore_through_a_pipe_with_the_content_digest_in_a_catalog() {
+    for (file, verdict) in [("11.bin", "pending"), ("wrong.bin", "differs")] {
+        let node = Node::restored_through_pipe(file);
+        node.is_quietly_pending("--peer b --no-diff");
+
+        // `publish --config` adds this entry.
+        let origin = json!({ "modified": 0, "content": node.content("11.bin"), "version": 1 });
+        let mut catalog: Value = serde_json::from_str(&node.read("b/catalog.json")).expect("JSON");
+        catalog["nodes"] = json!({ "x": { "11": origin } });
+        node.write("b/catalog.json", catalog.to_string());
+        node.is(verdict, "--peer b --no-diff");
+    }
+}
