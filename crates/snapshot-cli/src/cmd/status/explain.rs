@@ -40,6 +40,9 @@ const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have
 const MARKS_UNCONFIRMED: &str = "a repair is printed once the peers that have these marks deliver \
                                  their lists over an authenticated channel: try again, or ask \
                                  their operators";
+const ROWS_UNCONFIRMED: &str = "a repair is printed once more than half of the nodes confirm this \
+                                node's rows in one run, over an authenticated channel: try again, \
+                                or ask the operators of the missing peers";
 const NO_PLAN: &str = "no repair is printed, because it would fail now: `bootstrap` needs the \
                        snapshot, its lists of invalid blobs, and for a certified epoch a full node \
                        with https://; try again when the warnings are gone";
@@ -156,6 +159,10 @@ impl Explanation {
             ..Self::default()
         };
         if marks.witnesses.is_none() {
+            return explanation;
+        }
+        if !check.facts.own_rows_win_for_repair(epoch) {
+            explanation.advice = Some(ROWS_UNCONFIRMED.to_owned());
             return explanation;
         }
 

@@ -183,6 +183,16 @@ impl Facts {
         Some((*winner, count.holders(|snapshot| snapshot == winner).len()))
     }
 
+    /// Whether a repair may install the node's own rows of `epoch` again. Remembered and forgeable
+    /// votes do not count.
+    pub(super) fn own_rows_win_for_repair(&self, epoch: Epoch) -> bool {
+        if let Some(certification) = self.certification(epoch) {
+            return certification.is(Rows::Equal);
+        }
+        self.votes_on_rows(&self.peers.without_forgeable_votes(), epoch)
+            .has_majority(|rows| *rows == Rows::Equal)
+    }
+
     pub(super) fn claims_about(&self, epoch: Epoch) -> impl Iterator<Item = &Claim> {
         self.claims.iter().filter(move |claim| claim.epoch == epoch)
     }

@@ -220,6 +220,24 @@ fn status_does_not_call_its_snapshot_unlisted_if_the_epoch_is_too_old() {
 }
 
 #[test]
+fn status_repairs_no_marks_if_the_rows_win_only_with_a_remembered_vote() {
+    let fleet = Fleet::new();
+    fleet.node(&[1]);
+    fleet.peer("b", &[0, 1]);
+    fleet.peer("c", &[0, 1]);
+    // This changes the event cursor in the header.
+    let mut other = fs::read(fleet.path("6.bin")).expect("copied");
+    other[20] ^= 1;
+    fs::write(fleet.path("6.bin"), other).expect("written");
+    fleet.peer("d", &[0, 1]);
+    fleet.peer("e", &[0, 1]);
+    assert_ne!(fleet.status("differs", "b c d e")["repair"], json!([]));
+
+    fs::remove_dir_all(fleet.path("b")).expect("removed");
+    assert_eq!(fleet.status("differs", "b c d e")["repair"], json!([]));
+}
+
+#[test]
 fn status_reads_the_marks_once() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
