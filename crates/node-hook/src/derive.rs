@@ -1,5 +1,5 @@
 //! The last step of the pipeline: the content digest of an artifact and, for a snapshot, its blob
-//! ID and attestation. Nothing waits for these, and a newer artifact cancels them.
+//! ID and attestation. No boundary waits for these, and a newer artifact cancels them.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -65,7 +65,9 @@ impl LiveWorkers {
                 continue;
             };
             if Instant::now() >= deadline {
-                return Err(HookError::WorkerStuck(previous.epoch));
+                // A newer worker only waits for the lock of the oldest.
+                let oldest = self.0.borrow().first().map(|worker| worker.epoch);
+                return Err(HookError::WorkerStuck(oldest.unwrap_or(previous.epoch)));
             }
             // Whichever comes first, the next round decides.
             let _ = timeout_at(deadline, changes.changed()).await;

@@ -80,8 +80,11 @@ impl NodeFiles {
 
     /// Protects the `.tmp` file of `epoch` once the result is dropped. The hook stays in charge of
     /// the finished file.
-    pub(crate) const fn pause_of_writer(&self, epoch: Epoch) -> WriterPause<'_> {
-        WriterPause { files: self, epoch }
+    pub(crate) const fn protect_temporary_file_on_drop(
+        &self,
+        epoch: Epoch,
+    ) -> TemporaryFileGuard<'_> {
+        TemporaryFileGuard { files: self, epoch }
     }
 
     pub(crate) fn epochs_left_to_writer(&self) -> BTreeSet<Epoch> {
@@ -127,12 +130,12 @@ impl NodeFiles {
 }
 
 /// While this exists, the node waits for the hook, so a `.tmp` file of `epoch` is a leftover.
-pub(crate) struct WriterPause<'a> {
+pub(crate) struct TemporaryFileGuard<'a> {
     files: &'a NodeFiles,
     epoch: Epoch,
 }
 
-impl Drop for WriterPause<'_> {
+impl Drop for TemporaryFileGuard<'_> {
     fn drop(&mut self) {
         self.files.0.send_modify(|state| {
             state.with_temporary_file.insert(self.epoch);

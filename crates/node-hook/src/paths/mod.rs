@@ -54,14 +54,15 @@ pub(crate) async fn capture_for_task(
     let node_files = &handler.pipeline.node_files;
     node_files.enter_epoch(boundary.epoch);
 
-    // The node may run its own writer once this returns, or once it has dropped this future.
-    let pause = node_files.pause_of_writer(boundary.epoch);
+    // The node may run its own writer after the capture. Until then, startup can still remove a
+    // `.tmp` file that a crash has left.
+    let guard = node_files.protect_temporary_file_on_drop(boundary.epoch);
     let captured = match handler.pipeline.config.mode {
         Mode::Live => live_task::capture(handler, boundary, version).await,
         Mode::Snapshot => snapshot::capture_for_task(handler, boundary, version).await,
         Mode::Checkpoint => checkpoint::capture(handler, boundary, version).await,
     };
-    drop(pause);
+    drop(guard);
 
     node_files.wait_for_renames(boundary.epoch).await;
     captured

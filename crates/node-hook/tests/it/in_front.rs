@@ -281,6 +281,7 @@ async fn write_snapshot_keeps_the_metrics_at_a_skipped_boundary() {
 
     // The guide's patch runs the node's writer after any error.
     writer(&node).write(7, &counted(&node, 7));
+    hook.hook.idle().await;
     write(&hook, 8).await.expect("a file");
     assert_eq!(errors(&hook), 0.0);
 }

@@ -111,10 +111,33 @@ async fn stuck_worker_gets_only_one_successor_if_the_node_waits_in_a_task() {
         let (outcome, ()) = tokio::join!(hook.capture(boundary(epoch)), advance(ALMOST_A_SECOND));
         assert_eq!(outcome, Outcome::Failed(Stage::Checkpoint));
         assert_eq!(views(&node), 2);
+
+        let file = hook
+            .hook
+            .snapshot_file(boundary(epoch).epoch, ALMOST_A_SECOND);
+        let cause = file.await.expect_err("no file").to_string();
+        assert!(cause.contains("epoch 7 is still running"), "{cause}");
     }
 
     keeper.open();
     hook.hook.idle().await;
     assert_eq!(hook.boundary(19).await, Outcome::Taken);
     assert_eq!(node.names(), written(19));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_worker_is_not_counted_as_a_failure_during_a_shutdown() {
+    let node = Node::new();
+    let (hook, keeper) = hook_with_late_worker(&node).await;
+
+    let mut next = pin!(write(&hook, 8));
+    begin(next.as_mut()).await;
+    let mut shutdown = pin!(hook.hook.shutdown());
+    assert!(poll_once(shutdown.as_mut()).await.is_none());
+    advance(ALMOST_A_SECOND).await;
+    next.await.expect_err("no file");
+
+    keeper.open();
+    shutdown.await;
+    assert_eq!(errors(&hook), 0.0);
 }
