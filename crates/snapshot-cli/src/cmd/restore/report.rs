@@ -461,7 +461,8 @@ impl RestoreResult {
     fn steps_from_start(&self) -> Vec<String> {
         let wait = "wait until the recovery is complete (docs/recovery.md, \"Start the node\")";
         let run_status = format!(
-            "run `{} status` with your configuration and peers after the next epoch boundary",
+            "run `{} status` with your configuration and peers, once right away and again after \
+             the next epoch boundary",
             as_this_user()
         );
         match self.step_for_metadata() {

@@ -120,7 +120,9 @@ impl<'a> Check<'a> {
     pub(super) fn compare(&mut self, out: &mut Output) -> Result<()> {
         for epoch in self.node.epochs().into_iter().rev() {
             let is_newest = Some(epoch) == self.facts.epoch;
-            if is_newest || !self.facts.deciding(epoch).is_empty() {
+            let has_claims = !self.facts.deciding(epoch).is_empty()
+                || self.node.has_claims_before_restore(epoch);
+            if is_newest || has_claims {
                 self.update(epoch, out)?;
             }
             if !self.args.as_watch {
@@ -177,7 +179,15 @@ impl<'a> Check<'a> {
         } else if may_download {
             self.download_incomparable(epoch, out);
         }
-        self.compare_claims(epoch);
+
+        let is_undecided = self.compare_claims(epoch) == Rows::Unknown;
+        let has_claims = !self.facts.deciding(epoch).is_empty();
+        if is_undecided && has_claims && self.node.file(epoch).is_none() {
+            out.note(format_args!(
+                "the sources neither confirm nor contradict the restored snapshot of epoch \
+                 {epoch}, because the node has no copy of it: compare that file with `digest`"
+            ));
+        }
     }
 
     /// Finds out whether the node's newest snapshot describes its database, and closes that.

@@ -72,7 +72,6 @@ fn status_differs_after_a_wrong_restore_until_its_repair_has_run() {
     ] {
         let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
         assert_ne!(node.is("differs", &chain)["repair"], json!([]));
-        node.is("differs", "--reference reference");
 
         let report = node.is("differs", &format!("{PEERS} --textfile node.prom"));
         assert_eq!(report["compared_epoch"], 11);
@@ -219,5 +218,32 @@ fn status_compares_a_restore_through_a_pipe_with_the_content_digest_in_a_catalog
         catalog["nodes"] = json!({ "x": { "11": origin } });
         node.write("b/catalog.json", catalog.to_string());
         node.is(verdict, "--peer b --no-diff");
+    }
+}
+
+#[test]
+fn status_does_not_take_a_sha256_for_other_rows_after_a_restore_through_a_pipe() {
+    let node = Node::restored_through_pipe("11.bin");
+    let sha256 = run(Command::new("sha256sum").arg(node.dir().join("11.bin"))).text();
+    node.write("reference", format!("11 {}", &sha256[..64]));
+    node.is_quietly_pending("--reference reference");
+}
+
+#[test]
+fn status_remembers_a_missing_reference_across_restores() {
+    let node = Node::before_restore();
+    fs::create_dir_all(node.dir().join("db/blob_info_snapshots")).expect("created");
+    node.has(11, "wrong.bin");
+    node.is("differs", "--reference reference");
+    fs::remove_file(node.dir().join("reference")).expect("removed");
+
+    for (file, verdict) in [
+        ("wrong.bin", "differs"),
+        ("wrong.bin", "differs"),
+        ("11.bin", "pending"),
+    ] {
+        fs::remove_dir_all(node.dir().join("db")).expect("removed");
+        node.run(&format!("restore {file} --db db")).exits(0);
+        node.is(verdict, "--reference reference");
     }
 }
