@@ -579,6 +579,10 @@ fn placeholder_epoch_blames_no_node() {
         nodes.run("digest --files a.bin c.bin", 0);
     }
 
+    fs::copy(nodes.path("b.bin"), nodes.path("d.bin")).unwrap();
+    let (_, notes) = nodes.run("compare a.bin b.bin d.bin", 1);
+    assert_has(&notes, "can be from a later event");
+
     // This node stopped at its boundary.
     assert_has(&nodes.run("diff b.bin c.bin --json", 1).0, "header_only");
     nodes.run("report b.bin c.bin --n-shards 10 -f -o page.html", 0);

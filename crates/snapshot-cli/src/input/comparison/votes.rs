@@ -128,19 +128,25 @@ impl Polls {
         votes
     }
 
-    /// A file that was created from a stopped node has an epoch, but may be from any of its events.
+    /// A file that was created from a stopped node may be from any event.
     fn describe_minority_without_cursor(&self, groups: &[Vec<usize>]) -> Option<String> {
         let (majority, minorities) = groups.split_first()?;
         let lacks_cursor =
             |input: &usize| matches!(self.participants[*input].moment, Moment::StartOf(_));
+        let lacks_epoch =
+            |input: &usize| placement(&self.participants[*input]) == Placement::Unknown;
+
+        // Files of plain checkpoints all have an epoch but no cursor, and are comparable.
+        let may_be_checkpoints = majority.iter().all(lacks_cursor);
         let mut outvoted = minorities.concat();
-        outvoted.retain(lacks_cursor);
-        if outvoted.is_empty() || majority.iter().all(lacks_cursor) {
+        outvoted.retain(|input| lacks_epoch(input) || (lacks_cursor(input) && !may_be_checkpoints));
+        if outvoted.is_empty() {
             return None;
         }
         Some(format!(
             "no event cursor is recorded in {}: a file that was created from a stopped node can be \
-             from a later event, so compare the snapshot that the node wrote before you repair it",
+             from a later event, so before you repair that node, compare the snapshot that it \
+             wrote",
             self.names(&outvoted)
         ))
     }
