@@ -12,7 +12,7 @@ use crate::support::{blob_snapshot, run, temp_dir};
 #[test]
 fn a_held_database_is_refused_with_its_holder() {
     let dir = temp_dir();
-    let path = dir.path().join("checkpoint_epoch_1");
+    let path = dir.path().join("checkpoint_epoch_7");
     // This process is the node; the binary is another one.
     let node = make_database(&path, &tables());
     let family = node.cf_handle("per_object_blob_info").expect("just made");
