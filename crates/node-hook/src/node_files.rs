@@ -4,7 +4,7 @@
 //! handler has stopped waiting for them. So the handler updates this record before the node looks
 //! at its file, and a job takes a finished snapshot away only inside [`NodeFiles::unless_needed`].
 //!
-//! That function locks the file's epoch from its check until the end of its rename. After an
+//! `unless_needed` locks the file's epoch from its check until the end of its rename. After an
 //! update, the handler [waits](NodeFiles::wait_for_renames) until its own epoch is unlocked. So a
 //! file is either gone before the node looks, or it stays. The lock is an entry in the record and
 //! not a mutex, so that a hanging rename blocks no thread of the node, and delays no other epoch.

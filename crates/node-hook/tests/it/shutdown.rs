@@ -264,7 +264,7 @@ async fn shutdown_waits_until_the_content_digest_has_closed_its_checkpoint() {
 
 const WRITER_TAKES_OVER: &str = "to the node's own writer";
 
-/// What a node does with its event handler when it receives SIGTERM.
+/// The ways in which a node can treat its running event handler at SIGTERM.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum HandlerAtStop {
     /// Walrus drops the handler, and calls `shutdown` later.
