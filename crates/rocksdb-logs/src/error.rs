@@ -51,7 +51,7 @@ pub enum WalError {
     )]
     NoLog { dir: PathBuf, witness: &'static str },
 
-    /// `manifest` is the file that mentions the missing log: the manifest, or RocksDB's own report
+    /// `manifest` is the file that mentions the missing log: the manifest, or RocksDB's info log
     /// `LOG`.
     #[error(
         "according to {manifest}, {path} or a later .log file is missing or was emptied: writes \

@@ -1,4 +1,4 @@
-//! The files of a database directory: which are there, and which logs RocksDB's own report
+//! The files of a database directory: which are there, and which logs RocksDB's info log
 //! mentions.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
     if has("IDENTITY") {
         return Some("IDENTITY");
     }
-    // A node that finds the database locked writes a report too, but changes nothing else.
+    // A node that finds the database locked writes an info log too, but changes nothing else.
     if has("LOG") && !matches!(last_run(dir), LastRun::Failed) {
         return Some("LOG");
     }
@@ -32,16 +32,16 @@ pub fn is_checkpoint(dir: &Path) -> bool {
     matches!(opened_for_writing(dir), None | Some("LOCK"))
 }
 
-/// Whether RocksDB's reports show that every node which started on the database in `dir` failed or
-/// was killed before it had opened the database. Such a node creates `LOG` and `IDENTITY`, but
+/// Whether RocksDB's info logs show that every node which started on the database in `dir` failed
+/// or was killed before it had opened the database. Such a node creates `LOG` and `IDENTITY`, but
 /// writes no row.
 #[must_use]
 pub fn has_only_failed_starts(dir: &Path) -> bool {
     let lacks_identity = matches!(dir.join("IDENTITY").try_exists(), Ok(false));
-    // An empty report shows nothing: it may have been emptied.
+    // An empty info log shows nothing: it may have been emptied.
     let mut shows_start = false;
-    for name in report_names(dir).iter().rev() {
-        let Some((true, lines)) = report_lines(&dir.join(name)) else {
+    for name in info_log_names(dir).iter().rev() {
+        let Some((true, lines)) = info_log_lines(&dir.join(name)) else {
             return false;
         };
         for line in lines {
@@ -58,22 +58,22 @@ pub fn has_only_failed_starts(dir: &Path) -> bool {
     shows_start
 }
 
-/// The numbers of the write-ahead logs that RocksDB's report, the file `LOG`, mentions since the
+/// The numbers of the write-ahead logs that RocksDB's info log, the file `LOG`, mentions since the
 /// database in the directory `dir` was last opened.
 #[must_use]
 pub fn reported_logs(dir: &Path) -> BTreeSet<u64> {
     // From `DBImpl::RecoverLogFiles` and `FlushJob::WriteLevel0Table`.
     let words = ["Recovering log #", " with next log file: "];
-    reported_numbers(&dir.join("LOG"), &words)
+    numbers_in_info_log(&dir.join("LOG"), &words)
 }
 
-/// The sequence numbers that ingested table files took, according to RocksDB's reports since the
-/// database was created. RocksDB keeps older reports as `LOG.old.*`.
-pub(crate) fn reported_ingestions(dir: &Path) -> BTreeSet<u64> {
+/// The sequence numbers that ingested table files took, according to RocksDB's info logs since the
+/// database was created. RocksDB keeps older info logs as `LOG.old.*`.
+pub(crate) fn ingestions_in_info_logs(dir: &Path) -> BTreeSet<u64> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let reports = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("LOG"));
+    let info_logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("LOG"));
     // From `ExternalSstFileIngestionJob::UpdateStats`.
-    let numbers = reports.map(|entry| reported_numbers(&entry.path(), &["(global_seqno="]));
+    let numbers = info_logs.map(|entry| numbers_in_info_log(&entry.path(), &["(global_seqno="]));
     numbers.flatten().collect()
 }
 
@@ -86,22 +86,22 @@ pub(crate) fn was_killed(dir: &Path) -> bool {
 enum LastRun {
     Closed,
     Killed,
-    /// Every report is from a process that failed to open the database.
+    /// Every info log is from a process that failed to open the database.
     Failed,
-    /// A report that would decide is missing, or cannot be read.
+    /// An info log that would decide is missing, or cannot be read.
     Unknown,
 }
 
-/// Reads RocksDB's reports in `dir`. A report tells of the opening (`DBImpl::Open`), and ends with
-/// the closing (`DBImpl::CloseHelper`).
+/// Reads RocksDB's info logs in `dir`. An info log tells of the opening (`DBImpl::Open`), and ends
+/// with the closing (`DBImpl::CloseHelper`).
 fn last_run(dir: &Path) -> LastRun {
-    let reports = report_names(dir);
-    // An older report says nothing about a later run, so no report may be skipped.
-    if reports.last().is_none_or(|newest| newest != "LOG") {
+    let info_logs = info_log_names(dir);
+    // An older info log says nothing about a later run, so no info log may be skipped.
+    if info_logs.last().is_none_or(|newest| newest != "LOG") {
         return LastRun::Unknown;
     }
-    for name in reports.into_iter().rev() {
-        let Some((is_whole, lines)) = report_lines(&dir.join(name)) else {
+    for name in info_logs.into_iter().rev() {
+        let Some((is_whole, lines)) = info_log_lines(&dir.join(name)) else {
             return LastRun::Unknown;
         };
         let (mut was_open, mut is_closed) = (!is_whole, false);
@@ -124,24 +124,26 @@ fn last_run(dir: &Path) -> LastRun {
     LastRun::Failed
 }
 
-/// The names of RocksDB's reports in `dir`, the oldest first.
-fn report_names(dir: &Path) -> Vec<String> {
+/// The names of RocksDB's info logs in `dir`, the oldest first.
+fn info_log_names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let mut reports: Vec<_> = names.filter(|name| name.starts_with("LOG")).collect();
-    // Each process renames the report `LOG` of the one before to `LOG.old.` and the time.
-    reports.sort_by_key(|name| (name == "LOG", name.clone()));
-    reports
+    let mut info_logs: Vec<_> = names.filter(|name| name.starts_with("LOG")).collect();
+    // Each process renames the info log `LOG` of the one before to `LOG.old.` and the time.
+    info_logs.sort_by_key(|name| (name == "LOG", name.clone()));
+    info_logs
 }
 
-/// The last lines of a report, and whether these are all; `None` if it cannot be opened. A report
-/// lacks what a killed process had not written yet.
-fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = io::Result<String>> + use<>)> {
+/// The last lines of an info log, and whether these are all; `None` if it cannot be opened. An info
+/// log lacks what a killed process had not written yet.
+fn info_log_lines(
+    info_log: &Path,
+) -> Option<(bool, impl Iterator<Item = io::Result<String>> + use<>)> {
     /// Enough for the last hours of a node with a thousand column families, which are reported on
     /// every ten minutes.
     const BYTES: i64 = 32 << 20;
 
-    let mut file = File::open(report).ok()?;
+    let mut file = File::open(info_log).ok()?;
     // If the file is shorter, seeking fails and the file is read from its start.
     let is_whole = file.seek(SeekFrom::End(-BYTES)).is_err();
     let lines = BufReader::new(file).split(b'\n');
@@ -149,9 +151,9 @@ fn report_lines(report: &Path) -> Option<(bool, impl Iterator<Item = io::Result<
     Some((is_whole, lines))
 }
 
-/// The numbers that follow one of `words` in a report. RocksDB 8.10 and 11.8 use the same words.
-fn reported_numbers(report: &Path, words: &[&str]) -> BTreeSet<u64> {
-    let lines = report_lines(report).map(|(_, lines)| lines.map_while(Result::ok));
+/// The numbers that follow one of `words` in an info log. RocksDB 8.10 and 11.8 use the same words.
+fn numbers_in_info_log(info_log: &Path, words: &[&str]) -> BTreeSet<u64> {
+    let lines = info_log_lines(info_log).map(|(_, lines)| lines.map_while(Result::ok));
     let numbers = lines.into_iter().flatten().filter_map(|line| {
         let (_, rest) = words.iter().find_map(|words| line.split_once(words))?;
         let end = rest.find(|it: char| !it.is_ascii_digit());

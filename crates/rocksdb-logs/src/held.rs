@@ -41,8 +41,8 @@ impl HeldFiles {
     /// race with the node, the next call does not return the same error.
     pub fn open(dir: &Path, families: &[&str]) -> Result<Self, WalError> {
         let is_wanted = |family: &&Family| families.contains(&family.name.as_str());
-        // Logs that the report mentions now exist before the directory is listed.
-        let reported = reported_logs(dir);
+        // WAL files that the info log mentions now exist before the directory is listed.
+        let mentioned = reported_logs(dir);
         // This rejects a log with an invalid name, which the listings would skip.
         wal_files(dir)?;
         // A node has too many files of slivers to open them all.
@@ -66,7 +66,7 @@ impl HeldFiles {
         let mut wal = Wal::of_open_logs(dir, found.logs)?;
         let source = manifest_file.reader();
         let manifest = read_manifest_log(&manifest_path, source)?;
-        wal.require(&manifest, &reported)?;
+        wal.require(&manifest, &mentioned)?;
         // Later logs are not needed, and a listing can miss one that is created while it runs.
         wal.drop_logs_after(active_log.max(manifest.max_log_number()));
 

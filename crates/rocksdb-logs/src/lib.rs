@@ -38,7 +38,7 @@
 //!
 //! Not detected are:
 //!
-//! - the loss of the last writes, unless a later flush, the manifest or RocksDB's own report
+//! - the loss of the last writes, unless a later flush, the manifest or RocksDB's info log
 //!   mentions them;
 //! - an emptied first log, if the manifest is younger and tables have later writes: a process that
 //!   is killed before its first write leaves the same;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use crate::batch::HEAD;
 use crate::error::{Fault, LogKind, WalError};
-use crate::files::{reported_ingestions, was_killed};
+use crate::files::{ingestions_in_info_logs, was_killed};
 use crate::manifest::{Manifest, read_manifest};
 use crate::physical::{BLOCK, Log, PAGE, Tail};
 use crate::records::{Fragment, LogicalRecord, read_fragments};
@@ -208,8 +208,8 @@ impl WalVerifier {
         }
 
         if let Some(dir) = self.dir.take() {
-            // A new manifest omits ingested files that were compacted, but the reports have them.
-            self.ingested.extend(reported_ingestions(&dir));
+            // A new manifest omits ingested files that were compacted, but the info logs have them.
+            self.ingested.extend(ingestions_in_info_logs(&dir));
             // A running node may have ingested a file since its manifest was read.
             let present = read_manifest(&dir).unwrap_or_default();
             self.ingested.extend(present.lone_operations);

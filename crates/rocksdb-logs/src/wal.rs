@@ -330,11 +330,11 @@ impl Wal {
         Ok(accepted.matches_lengths(&present, manifest.first_log()))
     }
 
-    /// As [`require_logs`]. `reported` has the logs that RocksDB's report mentions.
+    /// As [`require_logs`]. `mentioned` has the logs that RocksDB's info log mentions.
     pub(crate) fn require(
         &self,
         manifest: &Manifest,
-        reported: &BTreeSet<u64>,
+        mentioned: &BTreeSet<u64>,
     ) -> Result<(), WalError> {
         if self.has_accepted_lengths(manifest)? {
             return Ok(());
@@ -385,8 +385,8 @@ impl Wal {
             return Err(missing(number, &manifest.path));
         }
 
-        let mut reported = reported.range(manifest.first_log()..);
-        match reported.find(|number| !self.logs.contains_key(number)) {
+        let mut mentioned = mentioned.range(manifest.first_log()..);
+        match mentioned.find(|number| !self.logs.contains_key(number)) {
             Some(number) => Err(missing(*number, &dir.join("LOG"))),
             None => Ok(()),
         }
@@ -557,13 +557,13 @@ pub fn cut_torn_tail(dir: &Path) -> Result<(), WalError> {
 }
 
 /// Refuses the database directory `dir` if it lacks a write-ahead log that `manifest` needs or that
-/// RocksDB's own report mentions. [`verify_wals`] finds gaps between the logs that are there.
+/// RocksDB's info log mentions. [`verify_wals`] finds gaps between the logs that are there.
 ///
 /// # Errors
 ///
 /// [`WalError`] with what is missing, or if the directory cannot be read.
 pub fn require_logs(dir: &Path, manifest: &Manifest) -> Result<(), WalError> {
-    // Logs that the report mentions now exist before the directory is listed.
-    let reported = reported_logs(dir);
-    Wal::list(dir)?.require(manifest, &reported)
+    // WAL files that the info log mentions now exist before the directory is listed.
+    let mentioned = reported_logs(dir);
+    Wal::list(dir)?.require(manifest, &mentioned)
 }
