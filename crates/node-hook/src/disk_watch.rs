@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use snapshot_file::naming::ArtifactName;
 
-use crate::artifacts::{Artifacts, Kept};
+use crate::artifacts::{Artifacts, RetainedCheckpoint};
 use crate::boundary::Stage;
 use crate::error::{HookError, Result};
 use crate::locks::ArtifactLocks;
@@ -93,7 +93,7 @@ impl DiskWatch {
         result
     }
 
-    fn release(&self, checkpoint: &Kept, free: u64) -> Result<()> {
+    fn release(&self, checkpoint: &RetainedCheckpoint, free: u64) -> Result<()> {
         // `shutdown` waits for a removal that has begun, and no other begins afterwards.
         let _counted = self.scheduler.count_job();
         if self.scheduler.is_stopped() {
@@ -113,6 +113,6 @@ impl DiskWatch {
         let path = checkpoint.path.clone();
         self.report
             .failed(Stage::Retention, &HookError::DiskLow { path, free });
-        self.artifacts.remove_kept(checkpoint)
+        self.artifacts.remove_retained(checkpoint)
     }
 }

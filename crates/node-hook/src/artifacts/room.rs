@@ -26,7 +26,7 @@ const LOW_SPACE: u64 = 4 << 30;
 const NEGLIGIBLE: u64 = 1 << 20;
 
 /// A checkpoint in the hook's directory: finished, unfinished, or set aside as corrupt.
-pub(crate) struct Kept {
+pub(crate) struct RetainedCheckpoint {
     pub(crate) path: PathBuf,
     /// `None` if the checkpoint was set aside.
     pub(crate) name: Option<ArtifactName>,
@@ -53,17 +53,17 @@ impl Artifacts {
     }
 
     /// The checkpoints that endanger the node if only `free` bytes are free.
-    pub(crate) fn harmful_checkpoints(&self, free: u64) -> Result<Vec<Kept>> {
+    pub(crate) fn harmful_checkpoints(&self, free: u64) -> Result<Vec<RetainedCheckpoint>> {
         if free >= LOW_SPACE {
             return Ok(Vec::new());
         }
-        let kept = self.kept_checkpoints()?;
+        let retained = self.retained_checkpoints()?;
         if free < ROOM_FOR_THE_NODE {
-            return Ok(kept);
+            return Ok(retained);
         }
 
         // The database has deleted a file if all of its links are in checkpoints.
-        let files: Vec<Vec<Metadata>> = kept
+        let files: Vec<Vec<Metadata>> = retained
             .iter()
             .map(|checkpoint| linked_files(&checkpoint.path))
             .collect();
@@ -74,7 +74,7 @@ impl Artifacts {
         let is_deleted = |file: &&Metadata| file.nlink() <= links_in_checkpoints[&file.ino()];
 
         let mut harmful = Vec::new();
-        for (checkpoint, files) in kept.into_iter().zip(&files) {
+        for (checkpoint, files) in retained.into_iter().zip(&files) {
             let held: u64 = files.iter().filter(is_deleted).map(Metadata::len).sum();
             if held >= NEGLIGIBLE {
                 harmful.push(checkpoint);
@@ -83,8 +83,8 @@ impl Artifacts {
         Ok(harmful)
     }
 
-    pub(crate) fn kept_checkpoints(&self) -> Result<Vec<Kept>> {
-        let mut kept = Vec::new();
+    pub(crate) fn retained_checkpoints(&self) -> Result<Vec<RetainedCheckpoint>> {
+        let mut retained = Vec::new();
         for entry in self.entries()? {
             let file_name = entry.file_name();
             let file_name = file_name.to_str().unwrap_or_default();
@@ -92,13 +92,13 @@ impl Artifacts {
             let has_name = name.is_some() || is_checkpoint_aside(file_name);
             if has_name && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 let path = entry.path();
-                kept.push(Kept { path, name });
+                retained.push(RetainedCheckpoint { path, name });
             }
         }
-        Ok(kept)
+        Ok(retained)
     }
 
-    pub(crate) fn remove_kept(&self, checkpoint: &Kept) -> Result<()> {
+    pub(crate) fn remove_retained(&self, checkpoint: &RetainedCheckpoint) -> Result<()> {
         match checkpoint.name {
             Some(name) => self.remove(name),
             None => self.remove_all(&checkpoint.path),
