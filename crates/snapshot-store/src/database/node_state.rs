@@ -181,17 +181,17 @@ pub(crate) fn open_existing(
     )
 }
 
-/// Opens the column families `names` of a stopped node's database for reading. `spare` is as in
-/// [`ReadOnlyDb::open`].
+/// Opens the column families `names` of a stopped node's database for reading. `fallback_dir` is as
+/// in [`ReadOnlyDb::open`].
 pub(crate) fn open_families<'a>(
     path: &Path,
     logs: &Logs<'_>,
     mode: DBRecoveryMode,
-    spare: Option<&Path>,
+    fallback_dir: Option<&Path>,
     names: impl IntoIterator<Item = &'a str>,
 ) -> Result<ReadOnlyDb, OpenError> {
     let families = names.into_iter().chain(["default"]).map(descriptor);
-    ReadOnlyDb::open(path, logs, spare, |dir, mut options| {
+    ReadOnlyDb::open(path, logs, fallback_dir, |dir, mut options| {
         options.set_wal_recovery_mode(mode);
         limit_open_files(&mut options);
         Db::open_cf_descriptors_read_only(&options, dir, families, false)

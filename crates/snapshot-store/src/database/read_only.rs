@@ -39,14 +39,14 @@ impl Logs<'_> {
         Self::only_extract(path, None, extract).unwrap_or(Self::Own)
     }
 
-    /// As [`Self::from_extract`], for a caller for whom the complete WAL is no substitute. `spare`
-    /// is as in [`ReadOnlyDb::open`].
+    /// As [`Self::from_extract`], for a caller for whom the complete WAL is no substitute.
+    /// `fallback_dir` is as in [`ReadOnlyDb::open`].
     pub(crate) fn only_extract(
         path: &Path,
-        spare: Option<&Path>,
+        fallback_dir: Option<&Path>,
         extract: &Extract,
     ) -> Result<Self, OpenError> {
-        let (dir, ()) = temporary_dir(path, spare, |dir| extract.write(dir))?;
+        let (dir, ()) = temporary_dir(path, fallback_dir, |dir| extract.write(dir))?;
         Ok(Self::Extract(dir))
     }
 
@@ -85,15 +85,15 @@ pub(crate) struct ReadOnlyDb {
 
 impl ReadOnlyDb {
     /// Calls `open` with the directory and the options for RocksDB. If no directory for temporary
-    /// files takes the symlinks to the database in `path`, they are created in `spare`.
+    /// files takes the symlinks to the database in `path`, they are created in `fallback_dir`.
     pub(crate) fn open(
         path: &Path,
         logs: &Logs<'_>,
-        spare: Option<&Path>,
+        fallback_dir: Option<&Path>,
         open: impl FnOnce(&Path, Options) -> Result<Db, OpenError>,
     ) -> Result<Self, OpenError> {
         limits::require_background_threads()?;
-        let (links, options) = make_links(path, logs, spare)?.unzip();
+        let (links, options) = make_links(path, logs, fallback_dir)?.unzip();
         let dir = links.as_ref().map_or(path, TempDir::path);
 
         let mut options = options.unwrap_or_default();
@@ -124,7 +124,7 @@ impl Deref for ReadOnlyDb {
 fn make_links(
     path: &Path,
     logs: &Logs<'_>,
-    spare: Option<&Path>,
+    fallback_dir: Option<&Path>,
 ) -> Result<Option<(TempDir, Options)>, OpenError> {
     let mut names = Vec::new();
     for entry in fs::read_dir(path).map_err(unreadable(path))? {
@@ -139,7 +139,7 @@ fn make_links(
 
     let real = fs::canonicalize(path).map_err(unreadable(path))?;
     let is_extract = matches!(logs, Logs::Extract(_));
-    let made = temporary_dir(path, spare, |links| {
+    let made = temporary_dir(path, fallback_dir, |links| {
         for name in &names {
             let bytes = name.as_encoded_bytes();
             let link = links.join(name);
@@ -159,17 +159,18 @@ fn make_links(
 }
 
 /// Creates a private temporary directory for the database in `path`, and calls `fill` with it. If
-/// that fails in all usual locations, the directory is created in `spare`.
+/// that fails in all usual locations, the directory is created in `fallback_dir`.
 pub(crate) fn temporary_dir<T>(
     path: &Path,
-    spare: Option<&Path>,
+    fallback_dir: Option<&Path>,
     fill: impl Fn(&Path) -> io::Result<T>,
 ) -> Result<(TempDir, T), OpenError> {
-    let others = [Path::new("/dev/shm")].into_iter().chain(spare);
+    let others = [Path::new("/dev/shm")].into_iter().chain(fallback_dir);
     let made = in_temporary_dir(others.map(Path::to_path_buf), |parent| {
-        // The current directory can be the database. Only a restore writes there, as `spare`.
-        let is_spare = spare == Some(parent);
-        if !is_spare && is_same_file(parent, path) {
+        // The current directory can be the database. Only a restore writes there, as
+        // `fallback_dir`.
+        let is_fallback = fallback_dir == Some(parent);
+        if !is_fallback && is_same_file(parent, path) {
             return Err(io::Error::other("is the database"));
         }
         require_writable_dir(parent)?;

@@ -54,7 +54,7 @@ impl Database {
             path,
             column_families,
             with_node_state: false,
-            spare,
+            fallback_dir: spare,
             progress: &Progress::new(),
         };
         opener.open_running(wal_recovery, observe)
@@ -143,7 +143,7 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
             error => error.into(),
         })?;
 
-        let (links, ()) = temporary_dir(path, self.spare, |dir| files.link_into(dir))?;
+        let (links, ()) = temporary_dir(path, self.fallback_dir, |dir| files.link_into(dir))?;
         self.require_files(links.path(), files.manifest())?;
         Ok(Held { links, files })
     }
