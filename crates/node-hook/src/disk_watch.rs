@@ -29,7 +29,7 @@ pub(crate) struct DiskWatch {
     scheduler: Arc<Scheduler>,
     is_started: Mutex<bool>,
     /// The newest checkpoint that was removed.
-    released: Mutex<Option<ArtifactName>>,
+    newest_removed: Mutex<Option<ArtifactName>>,
 }
 
 impl DiskWatch {
@@ -45,7 +45,7 @@ impl DiskWatch {
             report: Arc::clone(report),
             scheduler: Arc::clone(scheduler),
             is_started: Mutex::default(),
-            released: Mutex::default(),
+            newest_removed: Mutex::default(),
         })
     }
 
@@ -62,9 +62,9 @@ impl DiskWatch {
 
     /// Replaces the `error` of work on the artifact `name` if the watch has caused it.
     pub(crate) fn explain(&self, name: ArtifactName, error: HookError) -> HookError {
-        let was_released = *lock(&self.released) == Some(name);
-        if was_released && !self.artifacts.path_of(name).exists() {
-            return HookError::Released(name.epoch);
+        let was_removed = *lock(&self.newest_removed) == Some(name);
+        if was_removed && !self.artifacts.path_of(name).exists() {
+            return HookError::RemovedForSpace(name.epoch);
         }
         error
     }
@@ -87,13 +87,13 @@ impl DiskWatch {
         let free = self.artifacts.free_space()?;
         let mut result = Ok(());
         for checkpoint in self.artifacts.harmful_checkpoints(free)? {
-            let released = self.release(&checkpoint, free);
-            result = result.and(released);
+            let removed = self.remove(&checkpoint, free);
+            result = result.and(removed);
         }
         result
     }
 
-    fn release(&self, checkpoint: &RetainedCheckpoint, free: u64) -> Result<()> {
+    fn remove(&self, checkpoint: &RetainedCheckpoint, free: u64) -> Result<()> {
         // `shutdown` waits for a removal that has begun, and no other begins afterwards.
         let _counted = self.scheduler.count_job();
         if self.scheduler.is_stopped() {
@@ -107,8 +107,8 @@ impl DiskWatch {
         }
 
         if let Some(name) = checkpoint.name.filter(|name| !name.unfinished) {
-            let mut released = lock(&self.released);
-            *released = released.max(Some(name));
+            let mut newest_removed = lock(&self.newest_removed);
+            *newest_removed = newest_removed.max(Some(name));
         }
         let path = checkpoint.path.clone();
         self.report

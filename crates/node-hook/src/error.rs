@@ -228,7 +228,7 @@ pub(crate) enum HookError {
     DiskLow { path: PathBuf, free: u64 },
     /// The checkpoint was removed while it was in use. That was reported as [`Self::DiskLow`].
     #[error("the checkpoint of epoch {0} was removed because the disk is nearly full")]
-    Released(Epoch),
+    RemovedForSpace(Epoch),
     #[error("the hook was shut down; build a new one")]
     ShutDown,
     #[cfg(feature = "blob-id")]

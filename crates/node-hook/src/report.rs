@@ -56,7 +56,7 @@ impl Report {
                 return info!("stopped; the next start resumes the snapshot");
             }
             HookError::AtShutdown(_) => return warn!("{error}"),
-            HookError::Released(_) => return,
+            HookError::RemovedForSpace(_) => return,
             // Startup and a replayed boundary both meet the same cause.
             HookError::Crashed { epoch, .. } if !lock(&self.crashed).insert(epoch) => {
                 return;
