@@ -35,9 +35,13 @@ pub fn kept(target: &Path) -> PathBuf {
     beside
 }
 
-/// Whether `kept` has another manifest than `target`, but every byte that `cuts` would remove.
-pub(super) fn is_from_before_switch(kept: &Path, target: &Path, cuts: &[Cut]) -> io::Result<bool> {
-    if fs::read(kept.join("CURRENT"))? == fs::read(target.join("CURRENT"))? {
+/// Whether `backup` has another manifest than `target`, but every byte that `cuts` would remove.
+pub(super) fn is_from_before_switch(
+    backup: &Path,
+    target: &Path,
+    cuts: &[Cut],
+) -> io::Result<bool> {
+    if fs::read(backup.join("CURRENT"))? == fs::read(target.join("CURRENT"))? {
         return Ok(false);
     }
     for cut in cuts {
@@ -45,7 +49,7 @@ pub(super) fn is_from_before_switch(kept: &Path, target: &Path, cuts: &[Cut]) ->
         if fs::metadata(&cut.path)?.len() == 0 {
             continue;
         }
-        let copy = same_name_in(kept, &cut.path);
+        let copy = same_name_in(backup, &cut.path);
         if !starts_with_file(&copy, &cut.path)? {
             return Ok(false);
         }

@@ -31,7 +31,7 @@ pub struct Preflight {
     pub(super) wal_bytes: u64,
     pub(super) wal_time: Duration,
     pub(super) metadata_bytes: u64,
-    pub(super) kept: Option<PathBuf>,
+    pub(super) backup: Option<PathBuf>,
     /// All obstacles.
     pub findings: Vec<Finding>,
     /// What the user should know about the database in the target.
@@ -52,7 +52,7 @@ impl Preflight {
             wal_bytes: 0,
             wal_time: Duration::ZERO,
             metadata_bytes: 0,
-            kept: None,
+            backup: None,
             findings: Vec::new(),
             warnings: Vec::new(),
             resume: None,
@@ -83,7 +83,7 @@ impl Preflight {
     /// Where the old database will be, if it is kept.
     #[must_use]
     pub fn kept(&self) -> Option<&Path> {
-        self.kept.as_deref()
+        self.backup.as_deref()
     }
 
     pub(super) fn require_clear(&mut self) -> Result<(), RestoreError> {

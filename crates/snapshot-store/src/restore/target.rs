@@ -378,14 +378,14 @@ impl Target {
         preflight: &mut Preflight,
     ) -> Result<(), RestoreError> {
         if self.options.replace_tables && self.options.keep_old {
-            if self.is_kept_by_interrupted_repair() {
-                preflight.kept = Some(old_database::kept(&self.path));
+            if self.is_backed_up_by_interrupted_repair() {
+                preflight.backup = Some(old_database::kept(&self.path));
                 self.options.keep_old = false;
                 return Ok(());
             }
 
             let keeping = old_database::try_keeping(lock, &mut preflight.work_findings)?;
-            preflight.kept = Some(keeping.place);
+            preflight.backup = Some(keeping.place);
             preflight.needed += keeping.bytes_to_copy;
 
             // A real run first renames this database to that place.
@@ -397,8 +397,8 @@ impl Target {
     }
 
     /// Whether a repair has switched the tables and kept the old database, but has not cut the WAL.
-    /// A node that had run since would have writes that the kept database lacks.
-    fn is_kept_by_interrupted_repair(&self) -> bool {
+    /// A node that had run since would have writes that the backup lacks.
+    fn is_backed_up_by_interrupted_repair(&self) -> bool {
         let Some(cuts) = self.wal.cuts() else {
             return false;
         };
@@ -406,9 +406,9 @@ impl Target {
             return false;
         }
 
-        let kept = staging::unrenamed_database(&self.path)
+        let backup = staging::unrenamed_database(&self.path)
             .unwrap_or_else(|| old_database::kept(&self.path));
-        old_database::is_from_before_switch(&kept, &self.path, cuts).unwrap_or(false)
+        old_database::is_from_before_switch(&backup, &self.path, cuts).unwrap_or(false)
     }
 
     /// Whether `family` stays, and needs a comparator that neither RocksDB nor the caller has.
