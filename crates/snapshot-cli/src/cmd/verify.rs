@@ -3,8 +3,8 @@
 //! A file is a snapshot or a list of invalid blobs. Each is checked in three ways:
 //!
 //! 1. It must be valid: it follows the format, and matches its checksum.
-//! 2. It must match the *claim*, if there is one: a blob ID from an option, a certificate or the
-//!    chain.
+//! 2. It must match the *requirement*, if there is one: a blob ID from an option, a certificate or
+//!    the chain.
 //! 3. It must match the `--expect-*` options.
 //!
 //! The result names the strongest *proof* that the file passed.
@@ -113,11 +113,11 @@ impl Display for FileReport {
 pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
     InputPath::require_distinct(&args.files)?;
     args.trust.require_certificate(None)?;
-    let claim = args.trust.claim(out)?;
+    let requirement = args.trust.requirement(out)?;
 
     let mut files = Vec::new();
     for source in &args.files {
-        let report = match args.check(source, claim.as_ref(), out) {
+        let report = match args.check(source, requirement.as_ref(), out) {
             Ok(report) => report,
             Err(error) => report_failure(source, error, out),
         };
@@ -163,7 +163,7 @@ impl VerifyArgs {
     fn check(
         &self,
         source: &InputPath,
-        claim: Option<&RequiredBlob>,
+        requirement: Option<&RequiredBlob>,
         out: &mut Output,
     ) -> Result<FileReport> {
         let mut report = FileReport {
@@ -172,8 +172,8 @@ impl VerifyArgs {
             ..FileReport::default()
         };
         let differences = match read_if_list(source)? {
-            Some(list) => self.check_list(&list, claim, &mut report),
-            None => self.check_snapshot(source, claim, &mut report, out)?,
+            Some(list) => self.check_list(&list, requirement, &mut report),
+            None => self.check_snapshot(source, requirement, &mut report, out)?,
         };
 
         out.unexpected(&differences);
@@ -183,32 +183,33 @@ impl VerifyArgs {
         Ok(report)
     }
 
-    /// Fills in `report`, and returns how the snapshot differs from the claim and the options.
+    /// Fills in `report`, and returns how the snapshot differs from the requirement and the
+    /// options.
     fn check_snapshot(
         &self,
         source: &InputPath,
-        claim: Option<&RequiredBlob>,
+        requirement: Option<&RequiredBlob>,
         report: &mut FileReport,
         out: &mut Output,
     ) -> Result<Vec<CliError>> {
         let mut differences = Vec::new();
-        // Computing the blob ID is slow, so it is done only for a claim.
-        let summary = if let Some(claim) = claim {
-            let mut blob = Blob::open(source, claim.shards, out.meter())?;
+        // Computing the blob ID is slow, so it is done only for a requirement.
+        let summary = if let Some(requirement) = requirement {
+            let mut blob = Blob::open(source, requirement.shards, out.meter())?;
             let summary = blob.verify(out.meter())?;
-            let metadata = blob.encode(claim.shards, out.meter())?;
+            let metadata = blob.encode(requirement.shards, out.meter())?;
             report.blob_id = Some(metadata.blob_id());
-            differences = claim.differences(&report.path, &summary, &metadata);
+            differences = requirement.differences(&report.path, &summary, &metadata);
             summary
         } else {
             read_snapshot(source, out)?
         };
         report.snapshot = Some((&summary).into());
 
-        let matches_claim = differences.is_empty();
+        let meets_requirement = differences.is_empty();
         report.proof = match self.trust.proof() {
-            Some(proof) if matches_claim => Some(proof),
-            _ => self.proof_without_claim(source, &summary, out),
+            Some(proof) if meets_requirement => Some(proof),
+            _ => self.fallback_proof(source, &summary, out),
         };
 
         if let InputPath::File(path) = source {
@@ -232,14 +233,9 @@ impl VerifyArgs {
         Ok(differences)
     }
 
-    /// The proof of a snapshot that matches no claim: an expected digest, or else its checksum. A
-    /// note says what remains unverified.
-    fn proof_without_claim(
-        &self,
-        source: &InputPath,
-        summary: &Summary,
-        out: &Output,
-    ) -> Option<Proof> {
+    /// The proof of a snapshot that matches no requirement: an expected digest, or else its
+    /// checksum. A note says what remains unverified.
+    fn fallback_proof(&self, source: &InputPath, summary: &Summary, out: &Output) -> Option<Proof> {
         let framing = summary.header.framing();
         let proof = self.expect.proof(summary);
         if proof.is_none() {
@@ -256,16 +252,16 @@ impl VerifyArgs {
         proof
     }
 
-    /// Fills in `report`, and returns how the list differs from the options and the claim.
+    /// Fills in `report`, and returns how the list differs from the options and the requirement.
     fn check_list(
         &self,
         list: &InvalidBlobs,
-        claim: Option<&RequiredBlob>,
+        requirement: Option<&RequiredBlob>,
         report: &mut FileReport,
     ) -> Vec<CliError> {
         let mut differences = self.expect.list_differences(&report.path, list);
-        if let Some(claim) = claim {
-            differences.extend(claim.list_difference(&report.path, list));
+        if let Some(requirement) = requirement {
+            differences.extend(requirement.list_difference(&report.path, list));
         }
 
         // The file contains the digest of the list, so it always has at least a checksum.

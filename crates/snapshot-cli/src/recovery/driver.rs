@@ -53,9 +53,9 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
         .meter
         .stages(|progress| examine(request, progress))?;
     match &request.origin {
-        RestoreInput::Files(files, claim) => {
-            let claim = claim.as_ref().map(|(_, claim)| &**claim);
-            recovery.restore_files(destination, files, claim)?;
+        RestoreInput::Files(files, requirement) => {
+            let requirement = requirement.as_ref().map(|(_, requirement)| &**requirement);
+            recovery.restore_files(destination, files, requirement)?;
         }
         RestoreInput::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
     }
@@ -116,9 +116,11 @@ impl<'a> Recovery<'a> {
         &mut self,
         destination: Destination,
         files: &[PathBuf],
-        claim: Option<&RequiredBlob>,
+        requirement: Option<&RequiredBlob>,
     ) -> Result<()> {
-        let proven = claim.map(|claim| self.prove(files, claim)).transpose()?;
+        let proven = requirement
+            .map(|requirement| self.prove(files, requirement))
+            .transpose()?;
         let source = match (&proven, files) {
             // The path may name another file by now, so this reads the open file that was checked.
             (Some((blob, _)), _) => Source::from_file(blob.source.path(), blob.rewound()?)?,
@@ -177,9 +179,9 @@ impl<'a> Recovery<'a> {
         self.outcome.check.is_some_and(|check| check.violations > 0)
     }
 
-    /// Checks `files` against `claim`. Returns the bytes that were checked, and their digests. A
-    /// temporary copy of the bytes may be next to the database.
-    fn prove(&self, files: &[PathBuf], claim: &RequiredBlob) -> Result<(Blob, Summary)> {
+    /// Checks `files` against `requirement`. Returns the bytes that were checked, and their
+    /// digests. A temporary copy of the bytes may be next to the database.
+    fn prove(&self, files: &[PathBuf], requirement: &RequiredBlob) -> Result<(Blob, Summary)> {
         let db = self.request.db;
         let disk = if db.is_dir() {
             db
@@ -190,14 +192,14 @@ impl<'a> Recovery<'a> {
 
         let meter = self.reporter.meter;
         let mut blob = match files {
-            [file] => Blob::open(&InputPath::of(file.clone()), claim.shards, meter)?,
+            [file] => Blob::open(&InputPath::of(file.clone()), requirement.shards, meter)?,
             chunks => Blob::join(chunks, meter)?,
         };
         let summary = blob.verify(meter)?;
-        let metadata = blob.encode(claim.shards, meter)?;
+        let metadata = blob.encode(requirement.shards, meter)?;
 
         // Only one difference is reported, and any of them rejects the snapshot.
-        let differences = claim.differences(&blob.source.name(), &summary, &metadata);
+        let differences = requirement.differences(&blob.source.name(), &summary, &metadata);
         if let Some(difference) = differences.into_iter().next_back() {
             return Err(difference);
         }

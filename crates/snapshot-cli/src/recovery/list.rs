@@ -72,7 +72,9 @@ pub(super) fn add(
     }
 
     let choice = match &request.origin {
-        RestoreInput::Files(files, claim) => for_files(asked, files, claim.is_some(), reporter)?,
+        RestoreInput::Files(files, requirement) => {
+            for_files(asked, files, requirement.is_some(), reporter)?
+        }
         RestoreInput::Mirrors(mirrors) => {
             for_download(asked, mirrors, &plan, epoch, &mut marks, reporter)?
         }

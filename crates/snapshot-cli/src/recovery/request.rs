@@ -104,8 +104,8 @@ impl RestoreInput<'_> {
     pub(super) fn chain(&self) -> Option<(EventWindow, Option<&SnapshotState>)> {
         match self {
             Self::Files(_, proven) => {
-                let (_, claim) = proven.as_ref()?;
-                let (window, snapshots) = claim.chain()?;
+                let (_, requirement) = proven.as_ref()?;
+                let (window, snapshots) = requirement.chain()?;
                 Some((window, Some(snapshots)))
             }
             Self::Mirrors(mirrors) => {

@@ -46,14 +46,21 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     let file = args.file.as_ref().expect("clap requires it or --config");
     require_one_publisher_for_token(&args.to)?;
 
-    let (certificate, claim) = args.certificates.read(out)?.unzip();
-    let shards = claim.as_ref().map(|claim| claim.shards).or(args.n_shards);
+    let (certificate, requirement) = args.certificates.read(out)?.unzip();
+    let shards = requirement
+        .as_ref()
+        .map(|requirement| requirement.shards)
+        .or(args.n_shards);
     let shards = shards.expect("it has a default without --config");
 
     let mut publication = Publication::read(args, file, shards, out)?;
     let summary = publication.summary;
-    if let Some(claim) = claim {
-        out.require_expected(claim.differences(&file.name(), &summary, &publication.metadata))?;
+    if let Some(requirement) = requirement {
+        out.require_expected(requirement.differences(
+            &file.name(),
+            &summary,
+            &publication.metadata,
+        ))?;
     }
     if summary.header.event_cursor().event_id.is_none() {
         out.warn(

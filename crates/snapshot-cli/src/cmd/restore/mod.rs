@@ -87,9 +87,10 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     trust.require_certificate(args.recovery.list_certificate())?;
     warn_of_origin(args, out);
 
-    // The claim is the blob ID that the snapshot must have; the proof is where that ID comes from.
-    let claim = trust.claim(out)?.map(Box::new);
-    let origin = RestoreInput::Files(&args.snapshot, trust.proof().zip(claim));
+    // The requirement is the blob ID that the snapshot must have; the proof is where that ID comes
+    // from.
+    let requirement = trust.requirement(out)?.map(Box::new);
+    let origin = RestoreInput::Files(&args.snapshot, trust.proof().zip(requirement));
     let mut request = args.recovery.request(
         &args.db,
         origin,

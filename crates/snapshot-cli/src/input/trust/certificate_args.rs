@@ -12,8 +12,8 @@ use snapshot_trust::{
     Attestation, Certificate, InvalidBlobsCertificate, KeyedSignature, plain_text,
 };
 
-use super::claim::{RequiredBlob, list_mismatch, shards_of};
 use super::documents::{OF_LIST, OF_SNAPSHOT, read_document, unusable};
+use super::requirement::{RequiredBlob, list_mismatch, shards_of};
 use super::signatures::{judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
 use crate::advice::file_kind::FileKind;
 use crate::args::short_help::ShortHelp as _;
@@ -42,7 +42,7 @@ pub(crate) struct CertificateArgs {
 
 impl CertificateArgs {
     /// Reads and checks the certificate of the snapshot. The caller compares the snapshot with the
-    /// returned claim.
+    /// returned requirement.
     pub(crate) fn read(&self, out: &mut Output) -> Result<Option<(Certificate, RequiredBlob)>> {
         let Some(path) = &self.certificate else {
             return Ok(None);
@@ -60,9 +60,9 @@ impl CertificateArgs {
             check_signatures(path, &statement.to_bytes(), certificate.signatures(), out)?;
         }
 
-        let mut claim = RequiredBlob::empty(shards_of(&statement, path)?);
-        claim.certified = Some(statement);
-        Ok(Some((certificate, claim)))
+        let mut requirement = RequiredBlob::empty(shards_of(&statement, path)?);
+        requirement.certified = Some(statement);
+        Ok(Some((certificate, requirement)))
     }
 
     /// Reads and checks the certificate of the list of invalid blobs. Fails unless it is for

@@ -2,19 +2,19 @@
 //! for.
 //!
 //! The options ([`TrustArgs`], or [`CertificateArgs`] for publishing) yield a [`RequiredBlob`],
-//! which is then compared with each file. A certificate yields a claim only if its signatures are
-//! valid. `snapshot-trust` decides what signatures prove. Only committees that the command line
+//! which is then compared with each file. A certificate yields a requirement only if its signatures
+//! are valid. `snapshot-trust` decides what signatures prove. Only committees that the command line
 //! names are trusted.
 
 mod certificate_args;
-mod claim;
 mod documents;
+mod requirement;
 mod signatures;
 mod trust_args;
 
 pub(crate) use self::certificate_args::CertificateArgs;
-pub(crate) use self::claim::RequiredBlob;
 pub(crate) use self::documents::{is_about_list, read_committee, unusable};
+pub(crate) use self::requirement::RequiredBlob;
 pub(crate) use self::signatures::{
     Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold,
 };

@@ -9,8 +9,8 @@ use snapshot_trust::{
     judge_invalid_blobs,
 };
 
-use super::claim::list_mismatch;
 use super::documents::{CertificateKind, OF_LIST, OF_SNAPSHOT, read_committee};
+use super::requirement::list_mismatch;
 use crate::advice::hint::advice_on_committee;
 use crate::advice::verbatim::suggested;
 use crate::error::{CliError, Exit, FailureKind, Result};

@@ -6,8 +6,8 @@ use clap::{Args, ValueHint};
 use snapshot_format::BlobId;
 use snapshot_trust::ShardCount;
 
-use super::claim::{ChainClaim, RequiredBlob, shards_of};
 use super::documents::is_about_list;
+use super::requirement::{ChainRequirement, RequiredBlob, shards_of};
 use super::signatures::{Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result};
@@ -80,7 +80,8 @@ impl TrustArgs {
         Ok(())
     }
 
-    /// The chain's options, with the configuration that [`Self::claim`] reads, if it reads one.
+    /// The chain's options, with the configuration that [`Self::requirement`] reads, if it reads
+    /// one.
     #[cfg(feature = "database")]
     pub(crate) fn chain_of_node(&self) -> crate::input::ChainArgs {
         if self.certified {
@@ -96,7 +97,7 @@ impl TrustArgs {
         }
     }
 
-    /// The proof that a file has if it matches [`Self::claim`].
+    /// The proof that a file has if it matches [`Self::requirement`].
     pub(crate) const fn proof(&self) -> Option<Proof> {
         if self.certified {
             return Some(Proof::Chain);
@@ -110,21 +111,21 @@ impl TrustArgs {
         }
     }
 
-    /// The claim that files must match, if the options make one. A certificate that proves nothing
-    /// is an error.
-    pub(crate) fn claim(&self, out: &mut Output) -> Result<Option<RequiredBlob>> {
-        let mut claim = RequiredBlob::empty(self.n_shards);
-        claim.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
+    /// The requirement that files must meet, if the options give one. A certificate that proves
+    /// nothing is an error.
+    pub(crate) fn requirement(&self, out: &mut Output) -> Result<Option<RequiredBlob>> {
+        let mut requirement = RequiredBlob::empty(self.n_shards);
+        requirement.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
 
         if self.certified {
             let (state, snapshots) = self.chain.or_official_network().certified(None, out)?;
-            claim.shards = state.shards;
-            claim.chain = Some(ChainClaim {
+            requirement.shards = state.shards;
+            requirement.chain = Some(ChainRequirement {
                 snapshots,
                 window: crate::input::event_window::EventWindow::of(&state),
                 options: self.chain.as_options(),
             });
-            return Ok(Some(claim));
+            return Ok(Some(requirement));
         }
         if self.chain.is_given() {
             return Err(CliError::usage(
@@ -133,19 +134,19 @@ impl TrustArgs {
         }
 
         if let (Some(certificate), Some(committee)) = (&self.certificate, &self.committee) {
-            self.add_certificate(&mut claim, certificate, committee, out)?;
-            return Ok(Some(claim));
+            self.add_certificate(&mut requirement, certificate, committee, out)?;
+            return Ok(Some(requirement));
         }
-        if claim.blob_id.is_some() {
-            return Ok(Some(claim));
+        if requirement.blob_id.is_some() {
+            return Ok(Some(requirement));
         }
         Ok(None)
     }
 
-    /// Verifies the signatures of `certificate`, and adds its statement to `claim`.
+    /// Verifies the signatures of `certificate`, and adds its statement to `requirement`.
     fn add_certificate(
         &self,
-        claim: &mut RequiredBlob,
+        requirement: &mut RequiredBlob,
         certificate: &Path,
         committee: &Path,
         out: &mut Output,
@@ -155,7 +156,7 @@ impl TrustArgs {
             let tally = judge_list(&paths, committee, self.threshold)?;
             out.warn_all(unknown_keys(&tally.unknown));
             warn_of_low_threshold(tally.needed, tally.total, out);
-            claim.certified_list = Some(tally.statement);
+            requirement.certified_list = Some(tally.statement);
             return Ok(());
         }
 
@@ -171,8 +172,8 @@ impl TrustArgs {
             tally.needed
         ));
 
-        claim.shards = shards_of(&support.statement, certificate)?;
-        claim.certified = Some(support.statement);
+        requirement.shards = shards_of(&support.statement, certificate)?;
+        requirement.certified = Some(support.statement);
         Ok(())
     }
 }

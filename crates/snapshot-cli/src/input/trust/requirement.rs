@@ -25,14 +25,14 @@ pub(crate) struct RequiredBlob {
     pub(super) certified: Option<Statement>,
     /// The statement in the certificate of a list of invalid blobs.
     pub(super) certified_list: Option<InvalidBlobsStatement>,
-    pub(super) chain: Option<ChainClaim>,
+    pub(super) chain: Option<ChainRequirement>,
     /// The number of shards that blob IDs are for.
     pub(crate) shards: ShardCount,
 }
 
 /// The snapshots that the chain has certified.
 #[derive(Clone, Debug)]
-pub(super) struct ChainClaim {
+pub(super) struct ChainRequirement {
     pub(super) snapshots: SnapshotState,
     pub(super) window: EventWindow,
     /// The options that name the chain, for a suggested command.
@@ -40,7 +40,7 @@ pub(super) struct ChainClaim {
 }
 
 impl RequiredBlob {
-    /// A claim that requires nothing yet.
+    /// A requirement that every file meets, until its fields are set.
     pub(super) const fn empty(shards: ShardCount) -> Self {
         Self {
             blob_id: None,
@@ -51,13 +51,13 @@ impl RequiredBlob {
         }
     }
 
-    /// The chain's current epoch and certified snapshots, if the chain makes the claim.
+    /// The chain's current epoch and certified snapshots, if the requirement comes from the chain.
     pub(crate) fn chain(&self) -> Option<(EventWindow, &SnapshotState)> {
         let chain = self.chain.as_ref()?;
         Some((chain.window, &chain.snapshots))
     }
 
-    /// The ways in which the snapshot called `name` contradicts the claim.
+    /// The ways in which the snapshot called `name` fails to meet the requirement.
     pub(crate) fn differences(
         &self,
         name: &str,
@@ -102,7 +102,7 @@ impl RequiredBlob {
     }
 }
 
-impl ChainClaim {
+impl ChainRequirement {
     /// The error if `blob_id` is not the certified blob ID of the snapshot's epoch.
     fn difference(&self, name: &str, summary: &Summary, blob_id: BlobId) -> Option<CliError> {
         let epoch = summary.header.epoch();
