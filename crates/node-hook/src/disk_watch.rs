@@ -10,8 +10,8 @@ use snapshot_file::naming::ArtifactName;
 
 use crate::artifacts::{Artifacts, RetainedCheckpoint};
 use crate::boundary::Stage;
+use crate::coordination::locks::ArtifactLocks;
 use crate::error::{HookError, Result};
-use crate::locks::ArtifactLocks;
 use crate::panics::{self, lock};
 use crate::report::Report;
 use crate::scheduler::{self, Scheduler};

@@ -20,8 +20,8 @@ use tokio::time::timeout;
 
 use crate::boundary::EpochBoundary;
 use crate::config::{Mode, SnapshotHookConfig};
+use crate::coordination::node_files::Reason;
 use crate::hook::SnapshotHook;
-use crate::node_files::Reason;
 
 const MODES: [Mode; 3] = [Mode::Live, Mode::Snapshot, Mode::Checkpoint];
 const VERSION: FormatVersion = FormatVersion::V1;

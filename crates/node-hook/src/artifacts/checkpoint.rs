@@ -13,8 +13,8 @@ use snapshot_store::node::NodeStore;
 use snapshot_store::{Database, node};
 
 use super::{Artifacts, Paths, checkpoint_name, if_exists};
+use crate::coordination::locks::CaptureClaim;
 use crate::error::{HookError, Result};
-use crate::locks::CaptureClaim;
 use crate::panics::lock;
 use crate::probe::Step;
 use crate::report;

@@ -1,5 +1,5 @@
 //! Removes artifacts, and moves corrupt ones aside. Nothing else takes a finished snapshot away,
-//! and each function that does so asks [`NodeFiles`](crate::node_files::NodeFiles).
+//! and each function that does so asks [`NodeFiles`](crate::coordination::node_files::NodeFiles).
 
 use std::fs;
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
@@ -13,8 +13,8 @@ use super::{
     ASIDE, Artifacts, Paths, file_name, if_exists, is_checkpoint_aside, is_unfinished_snapshot,
     parse,
 };
+use crate::coordination::node_files::Reason;
 use crate::error::{HookError, Result};
-use crate::node_files::Reason;
 use crate::probe::Step;
 use crate::report;
 

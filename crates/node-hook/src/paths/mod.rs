@@ -19,12 +19,12 @@ use snapshot_format::FormatVersion;
 
 use crate::boundary::EpochBoundary;
 use crate::config::Mode;
+use crate::coordination::lease::Lease;
 use crate::durable::DurableSnapshot;
 use crate::error::{Result, SnapshotFileError};
 use crate::flush;
 use crate::handler::Handler;
 use crate::job::{Captured, Reply};
-use crate::lease::Lease;
 use crate::pipeline::Pipeline;
 
 /// A boundary in front of the node's own writer. Returns the file, if the mode writes one.

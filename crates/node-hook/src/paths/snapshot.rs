@@ -14,14 +14,14 @@ use tokio::task::spawn_blocking;
 use super::checkpoint::{ignore_if_late, require_new_event};
 use crate::artifacts::{Attempt, Room, Rows, checkpoint_name, snapshot_name};
 use crate::boundary::EpochBoundary;
+use crate::coordination::lease::Lease;
 use crate::durable::FileResult;
 use crate::error::{HookError, Result};
 use crate::handler::{Fallback, Handler, Worker};
 use crate::job::{Captured, Job, Reply};
-use crate::lease::Lease;
 use crate::panics::lock;
-use crate::pipeline::Pipeline;
-use crate::{report, resume, startup};
+use crate::pipeline::{Pipeline, resume, startup};
+use crate::report;
 
 /// How the hook relates to the node's own writer at a boundary.
 #[derive(Clone, Copy, PartialEq, Eq)]

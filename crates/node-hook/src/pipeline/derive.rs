@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use snapshot_file::naming::ArtifactName;
 
+use super::Pipeline;
 use crate::artifacts::{Summary, Work};
 use crate::boundary::Stage;
 use crate::error::HookError;
 use crate::panics;
-use crate::pipeline::Pipeline;
 use crate::report;
 use crate::scheduler::Token;
 #[cfg(feature = "blob-id")]

@@ -7,12 +7,12 @@ use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, FormatVersion};
 
+use super::Pipeline;
 use crate::artifacts::{SnapshotFile, Work, file_name};
 use crate::boundary::Stage;
+use crate::coordination::lease::Lease;
 use crate::error::{HookError, Result};
-use crate::lease::Lease;
 use crate::panics::{self, lock};
-use crate::pipeline::Pipeline;
 use crate::report;
 use crate::retention::{self, ValidArtifact};
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use super::Pipeline;
+use super::startup::Found;
 use crate::artifacts::{Rows, SnapshotFile, checkpoint_name, snapshot_name};
 use crate::boundary::Stage;
 use crate::error::{Result, SnapshotFileError};
 use crate::job::{Job, Reply};
 use crate::panics::lock;
-use crate::pipeline::Pipeline;
 use crate::report;
-use crate::startup::Found;
 
 /// Offers the newest file, and first writes it if the previous run has left its checkpoint. This
 /// also sets the metrics, so that a restarted node does not appear never to have succeeded.

@@ -18,6 +18,10 @@
 //! removes a checkpoint before it fills the disk. `ARCHITECTURE.md` has the order of the locks, and
 //! the limit of each wait.
 
+mod derive;
+pub(crate) mod resume;
+pub(crate) mod startup;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -33,14 +37,14 @@ use crate::artifacts::{
 use crate::blob_id::BlobIds;
 use crate::boundary::{EpochBoundary, SkipReason, Stage};
 use crate::config::BlobInfoSnapshotConfig;
+use crate::coordination::live_workers::LiveWorkers;
+use crate::coordination::locks::ArtifactLocks;
+use crate::coordination::node_files::NodeFiles;
 use crate::disk_watch::DiskWatch;
 use crate::durable::DurableSnapshot;
 use crate::error::{HookError, Result};
 use crate::interrupted::Interrupted;
 use crate::job::{Job, Reply};
-use crate::live_workers::LiveWorkers;
-use crate::locks::ArtifactLocks;
-use crate::node_files::NodeFiles;
 use crate::panics::{self, lock};
 use crate::probe::Step;
 use crate::report::{self, Report};
