@@ -186,10 +186,10 @@ fn print_plan(
             out.sentence(cost)?;
         }
         // Only the download shows whether the database already has these tables.
-        if let Some(kept) = &outcome.kept {
-            let kept = Escaped(kept.display());
+        if let Some(backup) = &outcome.backup {
+            let backup = Escaped(backup.display());
             out.sentence(format_args!(
-                "if any table changes, the previous database would be kept as {kept}"
+                "if any table changes, the previous database would be kept as {backup}"
             ))?;
         }
 

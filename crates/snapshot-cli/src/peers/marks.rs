@@ -74,7 +74,7 @@ pub(crate) enum OwnMarks<'a> {
     /// For `status`, the node is a voter.
     Voting(&'a [InvalidBlob]),
     /// A node that is being restored keeps its marks, but has no vote.
-    Kept(&'a [InvalidBlob]),
+    Retained(&'a [InvalidBlob]),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -110,10 +110,10 @@ struct MarkTally {
 impl PeerLists<'_> {
     /// Counts each mark in the peers' lists and in the node's `own`.
     pub(crate) fn count(&self, own: OwnMarks<'_>) -> MarkCount {
-        let (OwnMarks::Voting(own_marks) | OwnMarks::Kept(own_marks)) = own;
+        let (OwnMarks::Voting(own_marks) | OwnMarks::Retained(own_marks)) = own;
         let wins = |votes: Count<bool>, node_has_it| match own {
             OwnMarks::Voting(_) => is_carried(&votes.with_own_vote(Some(node_has_it))),
-            OwnMarks::Kept(_) => is_carried(&votes),
+            OwnMarks::Retained(_) => is_carried(&votes),
         };
         let tally_of = |mark: &InvalidBlob, node_has_it| {
             let votes = self.votes(|list| list.has(mark));

@@ -282,7 +282,7 @@ fn marks_are_counted_one_by_one() {
     ]);
     let own = [mark(3), mark(4), mark(5)];
 
-    let restoring = count_marks(&peers, &lists, OwnMarks::Kept(&own));
+    let restoring = count_marks(&peers, &lists, OwnMarks::Retained(&own));
     assert_eq!(restoring.winners, [mark(2), mark(3)]);
     assert_eq!(
         restoring.missing,
@@ -309,7 +309,7 @@ fn marks_of_one_node_count_once_although_its_lists_differ() {
         store_with_list("mirror", "a", &[2]),
         store_with_list("b", "b", &[1]),
     ]);
-    let count = count_marks(&peers, &[&[1, 2], &[2], &[1]], OwnMarks::Kept(&[]));
+    let count = count_marks(&peers, &[&[1, 2], &[2], &[1]], OwnMarks::Retained(&[]));
     assert_eq!(count.winners, [mark(1)]);
 }
 
@@ -320,7 +320,7 @@ fn marks_of_an_impostor_do_not_win_against_a_store_without_a_list() {
         store("b", "b", &[(6, RIGHT)]),
     ]);
     assert_eq!(
-        count_marks(&peers, &[&[1]], OwnMarks::Kept(&[])).winners,
+        count_marks(&peers, &[&[1]], OwnMarks::Retained(&[])).winners,
         []
     );
 }

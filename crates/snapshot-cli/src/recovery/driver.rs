@@ -95,7 +95,7 @@ impl<'a> Recovery<'a> {
             },
             needed: 0,
             free: None,
-            kept: None,
+            backup: None,
             wal: Wal::default(),
             metadata_size: 0,
             seconds: Times::default(),
@@ -314,7 +314,7 @@ impl<'a> Recovery<'a> {
 
         self.outcome.action = preflight.action;
         self.outcome.needed = preflight.needed;
-        self.outcome.kept = preflight.kept().map(Path::to_path_buf);
+        self.outcome.backup = preflight.kept().map(Path::to_path_buf);
         self.outcome.free = preflight.available;
         self.outcome.wal = Wal {
             size: preflight.wal_bytes(),

@@ -50,7 +50,7 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
     let count = if former.are_replaced {
         count_for_replacing(votes, &former.marks)?
     } else {
-        votes.count(OwnMarks::Kept(&former.marks))
+        votes.count(OwnMarks::Retained(&former.marks))
     };
 
     let mut offers = offers_of_disputed_marks(votes, &count);
@@ -82,7 +82,7 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
 
 /// A complete list that a recovery offers if too few peers have one, whichever marks the node has.
 pub(crate) fn offer_of_complete_list(votes: PeerLists<'_>) -> Option<Offer> {
-    let offers = addable_lists(votes, &votes.count(OwnMarks::Kept(&[])));
+    let offers = addable_lists(votes, &votes.count(OwnMarks::Retained(&[])));
     let longest = offers
         .into_iter()
         .rfind(|offer| is_of_complete_list(votes, offer))?;
@@ -99,7 +99,7 @@ fn is_of_complete_list(votes: PeerLists<'_>, offer: &Offer) -> bool {
 /// Counts the marks that replace the node's `former` ones. The node loses only marks that `status`
 /// disputes, because the operator has asked the committee about no others.
 fn count_for_replacing(votes: PeerLists<'_>, former: &[InvalidBlob]) -> Result<MarkCount> {
-    let mut count = votes.count(OwnMarks::Kept(&[]));
+    let mut count = votes.count(OwnMarks::Retained(&[]));
 
     // These differ from the peers' winners only where the node's vote breaks a tie.
     let undisputed = votes.count(OwnMarks::Voting(former)).winners;

@@ -66,7 +66,7 @@ pub(crate) struct Outcome {
     pub(crate) needed: u64,
     pub(crate) free: Option<u64>,
     /// Where `--keep-old` puts the old database.
-    pub(crate) kept: Option<PathBuf>,
+    pub(crate) backup: Option<PathBuf>,
     pub(crate) wal: Wal,
     /// The size of the node's blob metadata in bytes if the restore has to read it, and else 0.
     pub(crate) metadata_size: u64,

@@ -37,25 +37,25 @@ pub(super) fn prepare(
     reporter: Reporter<'_>,
 ) -> Result<()> {
     require_mounted(db)?;
-    let was_kept = kept_database(db).is_some();
+    let had_backup = find_backup(db).is_some();
     let recovered = restore::recover(files, db, options);
 
     // With `--keep-old`, the preflight or the result names a database that was there before.
-    let is_named_later = was_kept && options.keep_old;
-    if !is_named_later && let Some(kept) = kept_database(db) {
+    let is_named_later = had_backup && options.keep_old;
+    if !is_named_later && let Some(backup) = find_backup(db) {
         reporter.warn(format_args!(
             "an earlier repair has kept the previous database as {}; delete it when the recovery \
              is complete, because it holds disk space",
-            Escaped(kept.display())
+            Escaped(backup.display())
         ));
     }
     Ok(recovered?)
 }
 
 /// The database that `--keep-old` has kept of `db`, if there is one.
-fn kept_database(db: &Path) -> Option<PathBuf> {
-    let kept = restore::kept(&db.canonicalize().ok()?);
-    kept.is_dir().then_some(kept)
+fn find_backup(db: &Path) -> Option<PathBuf> {
+    let backup = restore::kept(&db.canonicalize().ok()?);
+    backup.is_dir().then_some(backup)
 }
 
 /// Rejects a directory whose disk is not mounted: the disk would hide the new database from the
@@ -101,10 +101,10 @@ pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
 /// Warns if the path for the old database is taken. That is no obstacle if the database already has
 /// the snapshot's tables, which is known only after the download.
 pub(super) fn earlier_database(preflight: &Preflight) -> Option<Warning> {
-    let kept = preflight.kept().filter(|kept| kept.exists())?;
+    let backup = preflight.kept().filter(|backup| backup.exists())?;
     Some(Warning::from(format!(
         "{} already exists, so the repair fails if it has anything to change: move it aside",
-        Escaped(kept.display())
+        Escaped(backup.display())
     )))
 }
 

@@ -146,7 +146,7 @@ impl<'a> Node<'a> {
 
         let Some(file) = &holdings.snapshot else {
             if holdings.restored.is_some() {
-                node_files::require_readable_kept_snapshot(self.db)?;
+                node_files::require_readable_restored_snapshot(self.db)?;
             }
             out.sentence(match holdings.restored {
                 Some(_) => "the node has written no snapshot since it was restored",

@@ -62,7 +62,7 @@ fn require_database(db: &Path) -> Result<()> {
 }
 
 /// Fails if the snapshot that the last restore of `db` has kept exists, but cannot be read.
-pub(super) fn require_readable_kept_snapshot(db: &Path) -> Result<()> {
+pub(super) fn require_readable_restored_snapshot(db: &Path) -> Result<()> {
     let path = restored_snapshot(db);
     if matches!(path.try_exists(), Ok(false)) {
         return Ok(());

@@ -223,11 +223,11 @@ impl RestoreResult {
             out.completed("the tables are in the database; only the summary could not be printed");
         }
 
-        let kept = outcome.kept.as_ref();
+        let backup = outcome.backup.as_ref();
         // After an interrupted run replaced the tables, this one only finds the database that was
         // kept.
         let is_planned = request.dry_run && outcome.action == Action::Replace;
-        let kept = kept.filter(|kept| is_planned || kept.is_dir());
+        let backup = backup.filter(|backup| is_planned || backup.is_dir());
         let is_restored = !request.dry_run && outcome.action != Action::Nothing;
 
         let mut emptied_tables = Vec::new();
@@ -246,7 +246,7 @@ impl RestoreResult {
             other_storage_path: other_path.map(|other| other.path.display().to_string()),
             action: Change::new(outcome.action, options.replace_tables),
             dry_run: request.dry_run,
-            previous_db: kept.map(|kept| kept.display().to_string()),
+            previous_db: backup.map(|backup| backup.display().to_string()),
             emptied_tables,
             needed_bytes: outcome.needed,
             free_bytes: outcome.free,
@@ -314,9 +314,9 @@ impl RestoreResult {
         self.write_emptied("would empty", f)?;
         if self.action != Change::Replace {
             self.write_earlier_database(f)?;
-        } else if let Some(kept) = &self.previous_db {
-            let kept = Escaped(kept);
-            write_prose!(f, "the previous database would be kept as {kept}")?;
+        } else if let Some(backup) = &self.previous_db {
+            let backup = Escaped(backup);
+            write_prose!(f, "the previous database would be kept as {backup}")?;
         } else if self.findings.is_empty() {
             write_prose!(
                 f,
@@ -403,12 +403,12 @@ impl RestoreResult {
                 "the node resumes at event index {next}, and fetches any missing slivers of {blobs}"
             )?;
         }
-        if let Some(kept) = &self.previous_db {
+        if let Some(backup) = &self.previous_db {
             write_prose!(
                 f,
                 "the previous database is kept as {}; delete it when the recovery is complete, \
                  because it uses more disk space every day",
-                Escaped(kept)
+                Escaped(backup)
             )?;
         }
         self.write_next(f)
@@ -426,15 +426,15 @@ impl RestoreResult {
         self.write_next(f)
     }
 
-    /// Names the kept database that a run finds if it replaces no table.
+    /// Names the backup that a run finds if it replaces no table.
     fn write_earlier_database(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Some(kept) = &self.previous_db else {
+        let Some(backup) = &self.previous_db else {
             return Ok(());
         };
         write_prose!(
             f,
             "{} is from an earlier run: check what it contains before you go back to it",
-            Escaped(kept)
+            Escaped(backup)
         )
     }
 

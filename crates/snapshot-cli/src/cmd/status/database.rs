@@ -118,8 +118,8 @@ mod with_rocksdb {
 
     /// The database that an earlier `--keep-old` has left, if it still exists.
     pub(crate) fn earlier_database(db: &Path) -> Option<PathBuf> {
-        let kept = snapshot_store::restore::kept(&db.canonicalize().ok()?);
-        kept.exists().then_some(kept)
+        let backup = snapshot_store::restore::kept(&db.canonicalize().ok()?);
+        backup.exists().then_some(backup)
     }
 }
 

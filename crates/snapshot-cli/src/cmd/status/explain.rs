@@ -113,7 +113,7 @@ impl Explanation {
             let _ = check.node.save(out);
         }
 
-        let own = &check.node.kept[&epoch].record;
+        let own = &check.node.saved[&epoch].record;
         let mut explanation = Self {
             diff: own.diff(id).cloned(),
             ..Self::default()
@@ -166,7 +166,7 @@ impl Explanation {
             return explanation;
         }
 
-        let own = &check.node.kept[&epoch].record;
+        let own = &check.node.saved[&epoch].record;
         let repairs = repairs(check);
         match repairs.of_marks(epoch, own) {
             Some(mut repair) => {
@@ -332,10 +332,10 @@ fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair
 
 /// Returns the warning, if there is one.
 fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) -> Option<String> {
-    let kept = database::earlier_database(&check.node.db)?;
+    let backup = database::earlier_database(&check.node.db)?;
     let warning = format!(
         "delete or rename {} before the repair: an earlier --keep-old left it",
-        Escaped(kept.display())
+        Escaped(backup.display())
     );
     out.warn(&warning);
     Some(warning)

@@ -223,17 +223,17 @@ impl<'a> Check<'a> {
 
     /// Adds what a chain or a reference that fails has claimed about `epoch` in the last run.
     fn recall(&mut self, epoch: Epoch) {
-        let Some(kept) = self.node.kept.get_mut(&epoch) else {
+        let Some(saved) = self.node.saved.get_mut(&epoch) else {
             return;
         };
-        let earlier = mem::take(&mut kept.claims);
+        let earlier = mem::take(&mut saved.claims);
 
         // The peers' catalogs are no evidence against the chain.
         let was_certified = earlier.iter().any(|claim| claim.source == Claimant::Chain);
         if self.facts.is_certified(epoch) && !was_certified {
-            kept.record.forget_catalogs();
+            saved.record.forget_catalogs();
         }
-        kept.claims = recall::recall_claims(&mut self.facts, epoch, &kept.record, earlier);
+        saved.claims = recall::recall_claims(&mut self.facts, epoch, &saved.record, earlier);
     }
 
     /// The snapshots that decide about `epoch` and can be downloaded, each once.
@@ -249,10 +249,10 @@ impl<'a> Check<'a> {
     /// Records for each other blob ID of `epoch` whether it shows that the rows differ.
     fn read_headers(&mut self, epoch: Epoch) {
         let mut others = self.others(epoch);
-        let Some(kept) = self.node.kept.get_mut(&epoch) else {
+        let Some(saved) = self.node.saved.get_mut(&epoch) else {
             return;
         };
-        let record = &mut kept.record;
+        let record = &mut saved.record;
         others.retain(|other| record.needs_header(other.id()));
         // The catalogs are no evidence about a snapshot that the chain has certified.
         let newer = others.extract_if(.., |other| other.is_listed_as_newer && !other.is_certified);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use snapshot_format::{Epoch, InvalidBlobsDigest};
 
 use super::facts::{Claimant, Facts, SnapshotId};
-use super::node::{KEPT_EPOCHS, Node};
+use super::node::{Node, SAVED_EPOCHS};
 use super::state_dir::STATE_FILE;
 use crate::error::Result;
 use crate::output::Output;
@@ -49,7 +49,7 @@ pub(super) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
     let mut ballots = facts.recalled_peers.ballots();
     let ours = facts.epoch.or(facts.restored).unwrap_or(Epoch(0));
     for ballot in ballots.values_mut() {
-        ballot.retain_epochs(|epoch| epoch.0.abs_diff(ours.0) < KEPT_EPOCHS);
+        ballot.retain_epochs(|epoch| epoch.0.abs_diff(ours.0) < SAVED_EPOCHS);
     }
 
     let network = node.network.clone();

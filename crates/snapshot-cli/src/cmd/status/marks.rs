@@ -12,9 +12,9 @@ use snapshot_format::{Epoch, InvalidBlobsDigest};
 
 use super::database::is_checksum_mismatch;
 use super::facts::{Facts, MarkFacts};
-use super::kept_marks::own_marks;
 use super::lookups::ListCache;
 use super::node::Node;
+use super::saved_marks::own_marks;
 use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, Result};
 use crate::input::Boundary;
@@ -32,13 +32,13 @@ pub(super) fn compare(
     out: &mut Output,
 ) -> Result<Option<MarkFacts>> {
     let peers = &facts.recalled_peers;
-    let Some(kept) = node.kept.get_mut(&epoch) else {
+    let Some(saved) = node.saved.get_mut(&epoch) else {
         return Ok(None);
     };
     let Some(artifact) = node.present.get(&epoch) else {
         return Ok(None);
     };
-    if kept.record.version.has_marks() || peers.is_empty() {
+    if saved.record.version.has_marks() || peers.is_empty() {
         return Ok(None);
     }
 
@@ -53,9 +53,9 @@ pub(super) fn compare(
     }
 
     let boundary = Boundary::of_artifact(artifact).unwrap_or(Boundary::of_epoch(epoch));
-    let earlier = kept.marks.take();
+    let earlier = saved.marks.take();
     let marks = match own_marks(earlier, &node.db, &mut node.database, boundary, out) {
-        Ok(marks) => kept.marks.insert(marks),
+        Ok(marks) => saved.marks.insert(marks),
         Err(error) if signal_behind(&error).is_some() => return Err(error),
         // The check of the database's position says that it is not read.
         Err(_) if node.database.is_withheld => return Ok(None),

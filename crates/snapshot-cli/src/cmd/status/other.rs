@@ -116,12 +116,12 @@ impl Other {
         // The node may have deleted its snapshot. An unusable state directory is reported
         // elsewhere.
         let own = node.file(self.epoch);
-        let kept = node.kept.get_mut(&self.epoch);
+        let saved = node.saved.get_mut(&self.epoch);
         let download = node.state_dir.file(DOWNLOAD);
-        let (Some(own), Some(kept), Ok(download)) = (own, kept, download) else {
+        let (Some(own), Some(saved), Ok(download)) = (own, saved, download) else {
             return None;
         };
-        if kept.record.diff(self.id()).is_some() {
+        if saved.record.diff(self.id()).is_some() {
             return None;
         }
 
@@ -130,7 +130,7 @@ impl Other {
             .and_then(|()| self.compare_rows(&own, &download, out));
         let error = match compared {
             Ok(diff) => {
-                kept.record.diffs.push(diff);
+                saved.record.diffs.push(diff);
                 return None;
             }
             Err(error) => error,
@@ -153,10 +153,10 @@ impl Other {
         timeout: Option<Duration>,
         out: &mut Output,
     ) {
-        let Some(kept) = node.kept.get_mut(&self.epoch) else {
+        let Some(saved) = node.saved.get_mut(&self.epoch) else {
             return;
         };
-        let own = &mut kept.record;
+        let own = &mut saved.record;
         if own.is_comparable.contains_key(&self.blob_id) {
             return;
         }

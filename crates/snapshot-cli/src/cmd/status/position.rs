@@ -10,7 +10,7 @@ use snapshot_file::filesystem::{is_same_file, parent};
 use super::args::StatusArgs;
 use super::database::is_checksum_mismatch;
 use super::facts::DatabaseState;
-use super::node::{Kept, Node};
+use super::node::{Node, SavedEpoch};
 use super::state_dir::StateDir;
 use crate::advice::mount::resolved;
 use crate::advice::procedure::Procedure;
@@ -51,13 +51,13 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
 
     // A database only moves forward during one run of the node, so its WAL need not be read again.
     let path = node.db.canonicalize().ok();
-    let mut kept = None;
+    let mut saved = None;
     if node.present.contains_key(&boundary.epoch) {
-        kept = node.kept.get_mut(&boundary.epoch);
+        saved = node.saved.get_mut(&boundary.epoch);
     }
-    if kept
+    if saved
         .as_ref()
-        .is_some_and(|kept| kept.reached_in.as_ref() == Some(&run) && kept.database == path)
+        .is_some_and(|saved| saved.reached_in.as_ref() == Some(&run) && saved.database == path)
     {
         return Ok(DatabaseState::Unsuspected);
     }
@@ -82,9 +82,9 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         is_behind |= position.lacks_events_of(&taken);
     }
     if !is_behind {
-        if let Some(kept) = kept {
-            kept.reached_in = Some(run);
-            kept.database = path;
+        if let Some(saved) = saved {
+            saved.reached_in = Some(run);
+            saved.database = path;
         }
         return Ok(DatabaseState::Unsuspected);
     }
@@ -157,9 +157,9 @@ fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> Databas
         parent(snapshots)
     };
     let has_usual_name = snapshots.ends_with(SNAPSHOTS);
-    let was_read_here = node.kept.values().any(|kept| match &kept.database {
+    let was_read_here = node.saved.values().any(|saved| match &saved.database {
         Some(db) => is_same_file(db, above) || is_same_file(db, &snapshots.join("..")),
-        None => has_usual_name && kept.reached_in.is_some(),
+        None => has_usual_name && saved.reached_in.is_some(),
     });
 
     let contents = Contents::of(above);
@@ -195,8 +195,8 @@ pub(super) fn is_disk_emptied(args: &StatusArgs, error: &CliError) -> bool {
     let contents = Contents::of(dir);
     let was_read = StateDir::find(args.state.clone()).is_ok_and(|state| {
         let key = resolved(&dir.join(SNAPSHOTS)).display().to_string();
-        let records = state.load_records::<Kept>(&key);
-        records.values().any(|kept| kept.reached_in.is_some())
+        let records = state.load_records::<SavedEpoch>(&key);
+        records.values().any(|saved| saved.reached_in.is_some())
     });
     contents == Contents::Empty || contents.is_of_node() || was_read
 }

@@ -81,7 +81,7 @@ fn examine_all(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
 /// Derives the digest of one artifact, writes it to its digest file, and compares it.
 fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -> Result<()> {
     check.update(epoch, out)?;
-    let record = &check.node.kept[&epoch].record;
+    let record = &check.node.saved[&epoch].record;
     let content = record.content;
 
     let claims = check.facts.deciding(epoch);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use snapshot_format::Epoch;
 
-use crate::cmd::status::node::KEPT_EPOCHS;
+use crate::cmd::status::node::SAVED_EPOCHS;
 
 /// The numbers of a line that could be its epoch.
 #[derive(Clone, Default)]
@@ -175,7 +175,7 @@ impl Epochs {
 
     /// A number beyond the next epoch is a size or a date, unless it stands where an epoch may.
     fn is_plausible(&self, epoch: Epoch, stakes: &Stakes) -> bool {
-        let is_near = epoch.0.saturating_sub(stakes.ours.0) <= KEPT_EPOCHS;
+        let is_near = epoch.0.saturating_sub(stakes.ours.0) <= SAVED_EPOCHS;
         epoch <= stakes.next()
             || self.likely == Some(epoch)
             || self.named.contains(&epoch)

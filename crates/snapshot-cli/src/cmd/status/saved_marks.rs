@@ -1,6 +1,6 @@
 //! The node's marks of invalid blobs and the peers' lists, as the state keeps them.
 //!
-//! Reading the marks scans a large table, so they are kept for the rest of the epoch. So are the
+//! Reading the marks scans a large table, so they are saved for the rest of the epoch. So are the
 //! peers' lists, for the runs in which their stores fail.
 
 use std::collections::BTreeMap;
@@ -15,15 +15,15 @@ use crate::input::Boundary;
 use crate::output::Output;
 use crate::peers::{Count, Lists};
 
-/// The length of the longest list of a peer that is kept in the state. A network has a few marks.
-const MAX_KEPT_MARKS: usize = 10_000;
+/// The length of the longest list of a peer that is saved in the state. A network has a few marks.
+const MAX_SAVED_MARKS: usize = 10_000;
 
 /// A mark, as the state stores it.
 type StoredMark = (BlobId, Epoch, EventId);
 
 /// What is known of the marks of one epoch.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct KeptMarks {
+pub(super) struct SavedMarks {
     /// The value of [`database::tables_id`] when the node's marks were read.
     tables_id: Option<u32>,
     own: InvalidBlobsDigest,
@@ -33,12 +33,12 @@ pub(super) struct KeptMarks {
 
 /// Reads the marks of the database `db`, unless the `earlier` marks are from its present tables.
 pub(super) fn own_marks(
-    earlier: Option<KeptMarks>,
+    earlier: Option<SavedMarks>,
     db: &Path,
     database: &mut LazyDatabase,
     boundary: Boundary,
     out: &mut Output,
-) -> Result<KeptMarks> {
+) -> Result<SavedMarks> {
     // An ID that cannot be read is no sign of a restore.
     let tables_id = database::tables_id(db);
     if let Some(earlier) = earlier
@@ -48,14 +48,14 @@ pub(super) fn own_marks(
     }
 
     let list = database::read_list(database.open(db, out)?, boundary, out)?;
-    Ok(KeptMarks {
+    Ok(SavedMarks {
         tables_id,
         own: list.digest(),
         lists: BTreeMap::from([(list.digest(), to_stored(&list))]),
     })
 }
 
-impl KeptMarks {
+impl SavedMarks {
     pub(super) fn own(&self) -> Vec<InvalidBlob> {
         self.lists
             .get(&self.own)
@@ -63,10 +63,10 @@ impl KeptMarks {
             .unwrap_or_default()
     }
 
-    /// Adds the kept lists of `epoch` to those that were downloaded.
+    /// Adds the saved lists of `epoch` to those that were downloaded.
     pub(super) fn add_to(&self, lists: &mut Lists, epoch: Epoch) {
         for (digest, marks) in &self.lists {
-            // Only the marks of a kept list are counted, so it need not say if it is complete.
+            // Only the marks of a saved list are counted, so it need not say if it is complete.
             if let Ok(list) = InvalidBlobs::new(epoch, from_stored(marks)) {
                 lists.read.entry(*digest).or_insert(list);
                 lists.failures.remove(digest);
@@ -79,7 +79,7 @@ impl KeptMarks {
         self.lists.retain(|digest, _| *digest == self.own);
         for digest in votes.values() {
             if let Some(list) = lists.read.get(digest)
-                && list.blobs().len() <= MAX_KEPT_MARKS
+                && list.blobs().len() <= MAX_SAVED_MARKS
             {
                 self.lists.insert(*digest, to_stored(list));
             }
