@@ -1,5 +1,5 @@
-//! Reads from `cargo metadata`: the members of the workspace, their dependencies, and the target
-//! directory. Also builds the programs.
+//! Calls cargo to build the workspace's programs, and to read its metadata: the packages, their
+//! dependencies, and the target directory.
 
 use std::path::PathBuf;
 
@@ -30,17 +30,18 @@ pub(crate) struct Package {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Dependency {
     pub(crate) name: String,
-    /// `None` is a normal dependency; else `dev` or `build`.
+    /// `dev`, `build`, or `None` for a normal dependency.
     pub(crate) kind: Option<String>,
     /// `None` unless it is a member of the workspace.
     pub(crate) path: Option<PathBuf>,
 }
 
+/// Reads the metadata of the workspace's own packages.
 pub(crate) fn metadata(sh: &Shell) -> Result<Metadata> {
     metadata_with(sh, &["--no-deps"])
 }
 
-/// All packages that these options select.
+/// Runs `cargo metadata` with additional `options`, which select the packages.
 pub(crate) fn metadata_with(sh: &Shell, options: &[&str]) -> Result<Metadata> {
     let metadata = cmd!(sh, "cargo metadata --format-version 1 --locked");
     let printed = metadata.args(options).read()?;

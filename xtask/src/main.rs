@@ -1,8 +1,9 @@
 //! Development tasks, run as `cargo xtask <task>` (the alias is in `.cargo/config.toml`).
 //!
-//! This crate never depends on RocksDB, so that a task starts soon on a clean machine and can say
-//! what is missing. Without the feature `checks` it has only a new user's first tasks, and builds
-//! itself with the feature for any other.
+//! This crate never depends on RocksDB, so that it compiles quickly on a clean machine and can say
+//! which build tools are missing. For the same reason, the alias builds it without the feature
+//! `checks`, which leaves only the tasks that a new user needs first. For any other task, the
+//! program rebuilds itself with that feature and starts again.
 //!
 //! The tasks are in `tasks/` and `golden/`. This file only dispatches.
 
@@ -71,6 +72,7 @@ enum Task {
     Check(Check),
 }
 
+// The tasks that need the feature `checks`.
 #[cfg(feature = "checks")]
 #[derive(Subcommand)]
 enum Check {
@@ -114,11 +116,11 @@ fn main() -> ExitCode {
 
 fn start() -> Result<()> {
     #[cfg(not(feature = "checks"))]
-    if std::env::args()
-        .nth(1)
-        .is_none_or(|task| !WITHOUT_CHECKS.contains(&&*task))
     {
-        return repo::start_with_checks();
+        let task = std::env::args().nth(1).unwrap_or_default();
+        if !WITHOUT_CHECKS.contains(&task.as_str()) {
+            return repo::start_with_checks();
+        }
     }
     rocksdb::report_progress();
     run(Args::parse().task)

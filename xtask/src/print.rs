@@ -1,4 +1,4 @@
-//! Prints what a task says between the outputs of the programs that it runs.
+//! Prints a task's own messages, which appear between the outputs of the programs that it runs.
 //!
 //! Colour appears only on a terminal, and never under `NO_COLOR`.
 

@@ -1,8 +1,9 @@
-//! Runs `cargo xtask regen-golden` on copies of the vectors: released vectors never change, and
-//! `--check` finds what is wrong.
+//! Tests `cargo xtask regen-golden` on copies of `golden-vectors/`. The task must never change a
+//! released vector, and `--check` must report every wrong file.
 //!
-//! The task runs in a child of this test program. `target/debug/xtask` is not used, because every
-//! `cargo xtask` in the checkout replaces it with a build that lacks the task.
+//! To run the task, this test program starts itself as a child process. It does not use
+//! `target/debug/xtask`, because every `cargo xtask` in the checkout replaces that file with a
+//! build that lacks the task.
 
 use std::env;
 
@@ -12,7 +13,7 @@ use xshell::{Shell, TempDir, cmd};
 
 use crate::{Args, run};
 
-/// The variable that gives the child its options.
+/// The environment variable that passes the task's options to the child process.
 const OPTIONS: &str = "XTASK_TEST_OPTIONS";
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -45,7 +46,11 @@ impl Vectors {
             .output()
             .unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        output.status.success().then_some(()).ok_or(printed)
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(printed)
+        }
     }
 
     #[track_caller]
@@ -82,7 +87,9 @@ fn child_runs_the_task() -> anyhow::Result<()> {
 #[test]
 fn check_names_missing_unwanted_and_different_files() {
     let vectors = Vectors::copy();
-    let (sh, released) = (&vectors.sh, vectors.checksums());
+    let sh = &vectors.sh;
+    let released = vectors.checksums();
+
     sh.remove_path(REJECTED).unwrap();
     sh.write_file("v1/accept/sealed-empty.txt", "x").unwrap();
     sh.write_file("trust/stray.txt", "x").unwrap();
@@ -111,8 +118,8 @@ fn released_vector_neither_changes_nor_disappears() {
     }
     // The manifest protects a vector even if its file was deleted.
     let manifest = sh.read_file("v1/MANIFEST").unwrap();
-    let gone = format!("{manifest}reject/sealed-gone.bin\t1\t0x0\n");
-    sh.write_file("v1/MANIFEST", gone).unwrap();
+    let with_deleted_vector = format!("{manifest}reject/sealed-gone.bin\t1\t0x0\n");
+    sh.write_file("v1/MANIFEST", with_deleted_vector).unwrap();
     vectors.assert_needs_allow_break();
     sh.write_file("v1/MANIFEST", manifest).unwrap();
 
@@ -123,8 +130,9 @@ fn released_vector_neither_changes_nor_disappears() {
     assert!(!sh.path_exists(stray));
 }
 
-/// A mistake that `snapshot-format` makes in both directions keeps the bytes. The test makes it in
-/// the second decoder instead, which it can change without a compiler.
+/// If `snapshot-format` swapped two fields in both its encoder and its decoder, the bytes would not
+/// change, and only the comparison with the Python decoder would fail. This test swaps the fields
+/// in the Python decoder instead, because that needs no compiler.
 #[test]
 fn released_vector_keeps_its_meaning() {
     let vectors = Vectors::copy();
@@ -154,12 +162,18 @@ fn released_vector_keeps_its_meaning() {
 #[test]
 fn new_version_is_added_without_allow_break() {
     let vectors = Vectors::copy();
-    let (sh, released) = (&vectors.sh, vectors.checksums());
+    let sh = &vectors.sh;
+    let released = vectors.checksums();
+
     // Only the files that a contributor writes remain.
     let files = cmd!(sh, "find v2 -type f -not -path */by-hand/*").read();
     for name in files.unwrap().lines() {
-        let is_derived = ["by-hand", "empty", "no-marks"].map(|part| name.contains(part));
-        if !name.starts_with("v2/accept/") || name.ends_with(".txt") || is_derived.contains(&true) {
+        let is_accepted_vector = name.starts_with("v2/accept/") && !name.ends_with(".txt");
+        // The task derives these accepted vectors from hex files or from version 1.
+        let is_derived = ["by-hand", "empty", "no-marks"]
+            .iter()
+            .any(|part| name.contains(part));
+        if !is_accepted_vector || is_derived {
             sh.remove_path(name).unwrap();
         }
     }
@@ -172,7 +186,7 @@ fn new_version_is_added_without_allow_break() {
 }
 
 #[test]
-fn new_section_in_a_vector_is_named_and_not_called_corrupt() {
+fn new_section_is_reported_as_unimplemented() {
     let vectors = Vectors::copy();
     for framing in ["counted", "sealed"] {
         let name = format!("v1/accept/{framing}-typical.bin");

@@ -9,34 +9,37 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use xshell::{Shell, cmd};
 
-/// The second decoder, from the root of the repository.
+/// The path of the independent snapshot decoder in Python, relative to the [`root`].
 pub(crate) const DECODER: &str = "tools/snapshot_decoder.py";
 
-/// The variable that holds the [`root`] once [`prepare_environment`] has run.
+/// The environment variable that holds the [`root`] once [`prepare_environment`] has run.
 const ROOT: &str = "XTASK_ROOT";
 
-/// Starts this program again without the variables in which cargo described its package.
+/// Restarts this program without the environment variables in which `cargo run` describes the
+/// package `xtask`. Does nothing if none of them is set.
 ///
-/// Some build scripts read these variables, and cargo would build all that depends on them again
-/// for each other checkout, and after each direct call of cargo.
+/// The builds that a task starts would inherit these variables, and some build scripts read them.
+/// Cargo would then rebuild all that depends on those scripts whenever the values change: in
+/// another checkout, and after each direct call of cargo.
 pub(crate) fn prepare_environment() -> Result<()> {
-    let mut of_package: Vec<_> = env::vars_os().map(|(name, _)| name).collect();
-    of_package.retain(|name| {
+    let mut package_variables: Vec<_> = env::vars_os().map(|(name, _)| name).collect();
+    package_variables.retain(|name| {
         let name = name.to_string_lossy();
         name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
     });
-    if of_package.is_empty() {
+    if package_variables.is_empty() {
         return Ok(());
     }
-    let mut again = Command::new(env::current_exe()?);
-    again.args(env::args_os().skip(1)).env(ROOT, root()?);
-    for name in of_package {
-        again.env_remove(name);
+
+    let mut restart = Command::new(env::current_exe()?);
+    restart.args(env::args_os().skip(1)).env(ROOT, root()?);
+    for name in package_variables {
+        restart.env_remove(name);
     }
-    Err(again.exec()).context("cannot start this program again")
+    Err(restart.exec()).context("cannot start this program again")
 }
 
-/// Has cargo build this program with the feature `checks`, and start it with the same arguments.
+/// Rebuilds this program with its default feature `checks`, and runs it with the same arguments.
 #[cfg(not(feature = "checks"))]
 pub(crate) fn start_with_checks() -> Result<()> {
     // Without `--package`, dependencies get the features of the whole workspace. So this build
@@ -52,26 +55,30 @@ pub(crate) fn start_with_checks() -> Result<()> {
 /// The path is found at run time: a shared target directory may have this program from another
 /// checkout.
 pub(crate) fn root() -> Result<PathBuf> {
-    let of_package = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
-    let root = of_package.and_then(|package| Some(package.parent()?.to_owned()));
-    root.or_else(|| env::var_os(ROOT).map(PathBuf::from))
+    if let Some(xtask_dir) = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from)
+        && let Some(root) = xtask_dir.parent()
+    {
+        return Ok(root.to_owned());
+    }
+    env::var_os(ROOT)
+        .map(PathBuf::from)
         .context("cannot find the repository: start this as `cargo xtask`")
 }
 
-/// Runs commands at the [`root`].
+/// Returns a shell whose working directory is the [`root`].
 pub(crate) fn shell() -> Result<Shell> {
     let sh = Shell::new()?;
     sh.change_dir(root()?);
     Ok(sh)
 }
 
-/// Returns what `git grep` prints for `pattern`, which may have options, in files that git would
-/// commit.
+/// Runs `git grep`, and returns its output. `pattern` has any options followed by the pattern, and
+/// `files` has pathspecs. Untracked files are searched too, unless git ignores them.
 pub(crate) fn search(sh: &Shell, pattern: &[&str], files: &[&str]) -> Result<String> {
-    let found = cmd!(sh, "git grep --untracked {pattern...} -- {files...}");
-    let found = found.env("LC_ALL", "C").ignore_status().quiet().output()?;
+    let grep = cmd!(sh, "git grep --untracked {pattern...} -- {files...}");
+    let output = grep.env("LC_ALL", "C").ignore_status().quiet().output()?;
     // Exit code 1 says that no line matches.
-    let searched = found.status.code().is_some_and(|code| code <= 1);
-    ensure!(searched, "{}", String::from_utf8_lossy(&found.stderr));
-    Ok(String::from_utf8_lossy(&found.stdout).into_owned())
+    let succeeded = output.status.code().is_some_and(|code| code <= 1);
+    ensure!(succeeded, "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

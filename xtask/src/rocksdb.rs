@@ -1,4 +1,7 @@
-//! The compilation of RocksDB's C++, which takes minutes in which cargo prints nothing.
+//! Reports the progress of compiling RocksDB's C++, which takes minutes while cargo prints nothing.
+//!
+//! The tests here also cover the compiler wrapper `xtask/compiler/c++`. It speeds up the
+//! compilation with a *unity build*, which compiles a group of source files as one file.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,40 +14,47 @@ use crate::{cargo, print, repo};
 /// The number of source files in the release of RocksDB that `Cargo.lock` names.
 const FILES: usize = 316;
 
-/// Prints every 20 seconds how many files are compiled, if there are more than before.
+/// Starts a thread that reports the progress of any build of RocksDB until the program exits.
 pub(crate) fn report_progress() {
-    let report = || -> Result<()> {
-        let target = cargo::metadata(&repo::shell()?)?.target_directory;
-        let builds = ["debug/build", "release/build"].map(|path| target.join(path));
-        let (mut before, mut is_explained) = (None, false);
-        loop {
-            // Cargo has no event to wait for.
-            thread::park_timeout(Duration::from_secs(20));
-            let compiled = builds.iter().find_map(|builds| compiled(builds));
-            if let Some(count) = compiled.filter(|_| compiled > before) {
-                if !is_explained {
-                    print::note(&format!(
-                        "RocksDB's C++ is compiled once, which takes minutes, and \
-                         stays in\n    {}.",
-                        target.display()
-                    ));
-                    is_explained = true;
-                }
-                print::note(&format!("RocksDB: {count} of {FILES} files compiled"));
-            }
-            before = compiled;
-        }
-    };
     // An error only ends the progress report: cargo itself reports what is wrong with the
     // workspace.
-    thread::spawn(move || drop(report()));
+    thread::spawn(|| drop(watch_builds()));
 }
 
-/// The number of object files in an unfinished build of RocksDB; `None` if there is no such build.
-fn compiled(builds: &Path) -> Option<usize> {
+/// Prints every 20 seconds how many files are compiled, if there are more than before.
+fn watch_builds() -> Result<()> {
+    let target = cargo::metadata(&repo::shell()?)?.target_directory;
+    let build_dirs = ["debug/build", "release/build"].map(|path| target.join(path));
+
+    let mut previous_count = None;
+    let mut is_first_report = true;
+    loop {
+        // This loop polls, because cargo has no event to wait for.
+        thread::park_timeout(Duration::from_secs(20));
+        let current_count = build_dirs.iter().find_map(|dir| compiled(dir));
+        if let Some(count) = current_count
+            && previous_count.is_none_or(|previous| count > previous)
+        {
+            if is_first_report {
+                print::note(&format!(
+                    "RocksDB's C++ is compiled once, which takes minutes, and stays in\n    {}.",
+                    target.display()
+                ));
+                is_first_report = false;
+            }
+            print::note(&format!("RocksDB: {count} of {FILES} files compiled"));
+        }
+        previous_count = current_count;
+    }
+}
+
+/// Counts the object files of the most advanced unfinished build of RocksDB in `build_dir`.
+/// Returns `None` if there is no unfinished build.
+fn compiled(build_dir: &Path) -> Option<usize> {
     let mut largest = None;
-    for build in fs::read_dir(builds).ok()?.flatten() {
-        let (name, output) = (build.file_name(), build.path().join("out"));
+    for build in fs::read_dir(build_dir).ok()?.flatten() {
+        let name = build.file_name();
+        let output = build.path().join("out");
         let is_rocksdb = name.to_string_lossy().starts_with("librocksdb-sys-");
         if is_rocksdb && output.is_dir() && !output.join("librocksdb.a").exists() {
             let files = fs::read_dir(output).ok()?.flatten();
@@ -89,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn unity_build_runs_one_compiler_in_little_memory() {
+    fn unity_build_runs_one_compiler_at_a_time_if_memory_is_low() {
         let sh = Shell::new().unwrap();
         let dir = sh.create_temp_dir().unwrap();
         sh.change_dir(dir.path());
@@ -98,7 +108,7 @@ mod tests {
         sh.write_file("rocksdb_lib_sources.txt", sources.concat())
             .unwrap();
 
-        // This machine has 3 GB, and its compiler fails if another one is running.
+        // The fake `sysctl` reports 3 GB, and the fake compiler fails if another one is running.
         sh.write_file("sysctl", "echo 3000000000").unwrap();
         sh.write_file("c++", "mkdir busy && sleep 0.1 && rmdir busy")
             .unwrap();
@@ -107,6 +117,7 @@ mod tests {
         sh.set_var("PATH", path);
 
         let compiler = repo::root().unwrap().join("xtask/compiler/c++");
+        // A group has 53 files, and is compiled in place of its first file.
         let groups = ["0", "53", "106"].map(|first| {
             let compile = cmd!(sh, "{compiler} -c rocksdb/{first}.cc");
             std::process::Command::from(compile).spawn()
@@ -153,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_of_an_unfinished_build_are_counted() {
+    fn progress_counts_the_object_files_of_an_unfinished_build() {
         let sh = Shell::new().unwrap();
         let builds = sh.create_temp_dir().unwrap();
         let output = builds.path().join("librocksdb-sys-0123/out");

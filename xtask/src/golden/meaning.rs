@@ -1,8 +1,13 @@
-//! Compares the fields that the two decoders find in a valid file.
+//! Checks that `snapshot-format` and the independent Python decoder read the same field values from
+//! a valid file.
 //!
-//! Encoding a vector again does not show that the encoder and the decoder have made the same
-//! mistake, such as swapping two fields. This comparison does. It names no field, so it covers a
-//! new one at once, and fails if only one decoder has it.
+//! If the Rust encoder and decoder make the same mistake, such as swapping two fields, a golden
+//! vector still keeps its bytes when it is encoded again. This comparison finds such a mistake. It
+//! needs no list of fields, so it covers a new field at once, and fails if one decoder lacks it.
+//!
+//! A field's *path* is `PART.NAME`. The *part* is `header`, a row such as `storage_pool_info[0]`,
+//! or `preamble`, the first bytes of the file. The Rust values are converted to JSON with serde,
+//! whose names and values are then adjusted to match the Python decoder's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +18,8 @@ use snapshot_format::{InvalidBlobs, RawRow, VersionedDecoder};
 use super::vector::Field;
 use crate::repo::DECODER;
 
-/// The ends of the second decoder's paths for bytes that only frame the content. A mistake in these
-/// changes the bytes that the encoder writes.
+/// The path suffixes of the fields that only frame the content. These fields are not compared,
+/// because a mistake in them changes the bytes that the encoder writes.
 const FRAMING: [&str; 7] = [
     "preamble.magic",
     "preamble.count",
@@ -25,8 +30,8 @@ const FRAMING: [&str; 7] = [
     ".len",
 ];
 
-/// The released fields that serde and the second decoder name differently: the part of the file,
-/// the start of serde's path, and its replacement. Give a new field the same name in both.
+/// The fields that serde and the Python decoder name differently, as `(part, serde's prefix,
+/// Python's prefix)`. Do not extend this list: give a new field the same name in both decoders.
 const RENAMED: [(&str, &str, &str); 4] = [
     ("header", "event_cursor.event_id.", ""),
     ("header", "event_id.", ""),
@@ -34,39 +39,41 @@ const RENAMED: [(&str, &str, &str); 4] = [
     ("blob", "event_id.", ""),
 ];
 
-/// The value of each field as text, by its part of the file and its name.
+/// The value of each field as text, by the field's path.
 #[derive(Default)]
 struct Meaning(BTreeMap<String, String>);
 
-/// Fails unless `snapshot-format` finds the same content in `file` as the second decoder, which
+/// Fails unless `snapshot-format` finds the same content in `file` as the Python decoder, which
 /// found `fields`.
 pub(super) fn compare(file: &[u8], fields: &[Field]) -> Result<()> {
-    let Meaning(ours) = if file.starts_with(&InvalidBlobs::MAGIC.to_be_bytes()) {
+    let Meaning(rust) = if file.starts_with(&InvalidBlobs::MAGIC.to_be_bytes()) {
         Meaning::of_list(file)?
     } else {
         Meaning::of_snapshot(file)?
     };
-    let Meaning(theirs) = Meaning::of_fields(fields);
+    let Meaning(python) = Meaning::of_python_fields(fields);
 
-    let names: BTreeSet<&String> = ours.keys().chain(theirs.keys()).collect();
+    let names: BTreeSet<&String> = rust.keys().chain(python.keys()).collect();
     for name in names {
-        let ours = ours.get(name).map_or("missing", String::as_str);
-        let theirs = theirs.get(name).map_or("missing", String::as_str);
-        if ours != theirs {
-            bail!("{name} is {ours} in snapshot-format, but {theirs} in {DECODER}");
+        let rust = rust.get(name).map_or("missing", String::as_str);
+        let python = python.get(name).map_or("missing", String::as_str);
+        if rust != python {
+            bail!("{name} is {rust} in snapshot-format, but {python} in {DECODER}");
         }
     }
     Ok(())
 }
 
 impl Meaning {
-    fn of_fields(fields: &[Field]) -> Self {
+    fn of_python_fields(fields: &[Field]) -> Self {
         let mut meaning = Self::default();
         for Field { path, value, .. } in fields {
             let (part, name) = path.split_once('.').unwrap_or_default();
-            let has_content = matches!(part, "preamble" | "header") || part.ends_with(']');
-            let is_framing = FRAMING.iter().any(|end| path.ends_with(end));
-            // The content of an option follows its tag, as `NAME.value` or as several fields.
+            let is_row = part.ends_with(']');
+            let has_content = is_row || matches!(part, "preamble" | "header");
+            let is_framing = FRAMING.iter().any(|suffix| path.ends_with(suffix));
+            // Python shows `Some` as a tag, followed by `NAME.value` or by several fields. Serde
+            // shows only the content.
             let is_option_tag = value == "some";
             if has_content && !is_framing && !is_option_tag {
                 meaning.insert(part, name.trim_end_matches(".value"), value);
@@ -88,7 +95,7 @@ impl Meaning {
         let mut meaning = Self::default();
         meaning.add("preamble", "version", &json!(decoded.version));
         meaning.add("header", "", &json!(decoded.header));
-        // This tag is not a field. The other fields of the header show the framing.
+        // Serde adds this tag for the enum `Header`, but the file has no such field.
         meaning.0.remove("header.framing");
 
         let mut counts = BTreeMap::new();
@@ -113,7 +120,8 @@ impl Meaning {
         Ok(meaning)
     }
 
-    /// Adds all fields in `value`, which serde made and which is at `path` in its `part`.
+    /// Adds all fields of the JSON `value`. `path` locates the value within `part`, and is empty if
+    /// the value is the whole part.
     fn add(&mut self, part: &str, path: &str, value: &Value) {
         match value {
             Value::Object(members) => {
@@ -121,18 +129,19 @@ impl Meaning {
                     self.add(part, &join(path, name), member);
                 }
             }
-            Value::Null => self.insert(part, &renamed(part, path), "none"),
-            Value::String(text) => self.insert(part, &renamed(part, path), text),
-            _ => self.insert(part, &renamed(part, path), &value.to_string()),
+            Value::Null => self.insert(part, &python_name(part, path), "none"),
+            Value::String(text) => self.insert(part, &python_name(part, path), text),
+            _ => self.insert(part, &python_name(part, path), &value.to_string()),
         }
     }
 
     fn insert(&mut self, part: &str, name: &str, value: &str) {
-        // Serde shows no variant for the cursor of a header, which has only the first one.
+        // Python shows variant 0 for a header's event cursor, where serde shows no variant. So both
+        // sides omit every variant 0.
         if name.ends_with("variant") && value == "0" {
             return;
         }
-        // A nested field, such as `chunk.index`, may be flat in the document: `chunk_index`.
+        // A field that is nested in Rust (`chunk.index`) may be flat in Python (`chunk_index`).
         let name = format!("{part}.{}", name.replace('.', "_"));
         // Two fields with one name must not hide each other.
         self.0
@@ -142,13 +151,13 @@ impl Meaning {
     }
 }
 
-/// The key and the fields of a row, as the commands get them.
+/// Returns a row's key, variant and fields as JSON. It reads them as `blob-snapshot` does.
 fn named_fields(row: &RawRow<'_>) -> Result<Value> {
     let mut fields = json!({ "key": row.section.id(row.key) });
-    let read = row
+    let variant = row
         .section
-        .read_fields(row.value(), |name, data| fields[name] = json!(data));
-    fields["variant"] = json!(read?);
+        .read_fields(row.value(), |name, data| fields[name] = json!(data))?;
+    fields["variant"] = json!(variant);
     Ok(fields)
 }
 
@@ -160,14 +169,14 @@ fn join(path: &str, name: &str) -> String {
     }
 }
 
-/// The second decoder's name for serde's `path`.
-fn renamed(part: &str, path: &str) -> String {
+/// The Python decoder's name for serde's `path`.
+fn python_name(part: &str, path: &str) -> String {
     let (kind, _index) = part.split_once('[').unwrap_or((part, ""));
-    for (renamed_kind, old, new) in RENAMED {
+    for (renamed_kind, serde_prefix, python_prefix) in RENAMED {
         if kind == renamed_kind
-            && let Some(rest) = path.strip_prefix(old)
+            && let Some(rest) = path.strip_prefix(serde_prefix)
         {
-            return format!("{new}{rest}");
+            return format!("{python_prefix}{rest}");
         }
     }
     path.to_owned()

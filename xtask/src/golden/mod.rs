@@ -1,9 +1,12 @@
-//! `cargo xtask regen-golden`: writes and checks `golden-vectors/`. Released vectors neither change
-//! nor disappear, and keep their meaning.
+//! `cargo xtask regen-golden`: writes and checks the reference files in `golden-vectors/`.
 //!
-//! Accepted files are kept as data, and the encoder must write the same bytes again from their
-//! content. Rejected files, dumps and manifests are generated from them. `golden-vectors/README.md`
-//! says what the files are for.
+//! A *vector* is a `.bin` file that a decoder must accept or reject. Its *dump* is a `.txt` file
+//! that explains its bytes, and each directory's *manifest* lists the expected results. Once a
+//! vector is released, it must keep its bytes and its meaning.
+//!
+//! The accepted vectors are the input: the encoder must reproduce each from its decoded content.
+//! The rejected vectors, the dumps and the manifests are generated from them.
+//! `golden-vectors/README.md` has the details.
 
 mod accept;
 mod dump;
@@ -23,8 +26,8 @@ use xshell::{Shell, cmd};
 use self::vector::{Format, MANIFEST, Unimplemented, Vector, manifest};
 use crate::{print, repo};
 
-/// The files in `trust/` that have a dump, with a description: signed statements, and the metadata
-/// of blobs. The tests of `snapshot-trust` generate these files.
+/// The files in `trust/` that get a dump, as `NAME | DESCRIPTION`. The tests of `snapshot-trust`
+/// generate the files themselves.
 const TRUST: &str = "\
 counted-metadata | accept/counted-typical.bin as a blob for 10 shards
 counted-statement | what is signed about accept/counted-typical.bin
@@ -35,11 +38,14 @@ invalid-blobs-statement | what is signed about invalid-blobs/accept/typical.bin"
 /// Files by their path below `golden-vectors/`.
 type Files = BTreeMap<String, Vec<u8>>;
 
-/// Writes the vectors of all format versions, or checks them. Unless `allow_break` is given,
-/// nothing is written if a vector would change or disappear. Nothing is ever written if the two
-/// decoders disagree about a vector.
+/// Writes the vectors of all format versions or, with `check`, only compares them with the files.
+///
+/// Unless `allow_break` is given, nothing is written if a vector would change or disappear. Nothing
+/// is ever written if `snapshot-format` and the Python decoder disagree about a vector.
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
     regenerate(check, allow_break).map_err(|error| {
+        // `RELEASED` tells the developer to undo a change to the format. That is the wrong advice
+        // if a new vector merely needs code that does not exist yet.
         if error.is::<Unimplemented>() {
             return error;
         }
@@ -55,32 +61,35 @@ fn regenerate(check: bool, allow_break: bool) -> Result<()> {
     let counts = format!("{} to accept, {} to reject", accepted.len(), rejected.len());
     let mut wanted = render(&[accepted, rejected].concat())?;
     wanted.extend(trust_dumps(&sh)?);
-    let on_disk = read(&sh)?;
+    let on_disk = read_generated_files(&sh)?;
 
     let differences = differences(&on_disk, &wanted);
     if check {
-        let what = "golden-vectors/ is not what `cargo xtask regen-golden` writes";
-        fail_if_any(&differences, what)?;
+        let summary = "golden-vectors/ is not what `cargo xtask regen-golden` writes";
+        fail_if_any(&differences, summary)?;
     } else {
-        let what = "vectors would change or disappear; use --allow-break only for a vector that \
-            was never released";
-        let breaks = if allow_break {
-            Vec::new()
-        } else {
-            breaks(&on_disk, &wanted)
-        };
-        fail_if_any(&breaks, what)?;
-        for (name, bytes) in &wanted {
-            if on_disk.get(name) != Some(bytes) {
-                sh.write_file(name, bytes)?;
-            }
+        if !allow_break {
+            let summary = "vectors would change or disappear; use --allow-break only for a vector \
+                that was never released";
+            fail_if_any(&breaking_changes(&on_disk, &wanted), summary)?;
         }
-        for name in on_disk.keys().filter(|name| !wanted.contains_key(*name)) {
-            sh.remove_path(name)?;
-        }
+        update_files(&sh, &on_disk, &wanted)?;
         print::note(&format!("{} files written or removed", differences.len()));
     }
     print::note(&format!("vectors: {counts}"));
+    Ok(())
+}
+
+/// Writes the files that are missing or differ, and removes the unwanted files.
+fn update_files(sh: &Shell, on_disk: &Files, wanted: &Files) -> Result<()> {
+    for (name, bytes) in wanted {
+        if on_disk.get(name) != Some(bytes) {
+            sh.write_file(name, bytes)?;
+        }
+    }
+    for name in on_disk.keys().filter(|name| !wanted.contains_key(*name)) {
+        sh.remove_path(name)?;
+    }
     Ok(())
 }
 
@@ -90,20 +99,22 @@ fn render(vectors: &[Vector]) -> Result<Files> {
     for (vector, dump) in vectors.iter().zip(dump::dumps(vectors)?) {
         let path = format!("{}/{}", vector.format.directory(), vector.path);
         files.insert(format!("{path}.txt"), dump.into_bytes());
-        let other = files.insert(format!("{path}.bin"), vector.bytes.clone());
-        ensure!(other.is_none(), "two vectors are called {path}");
+        let duplicate = files.insert(format!("{path}.bin"), vector.bytes.clone());
+        ensure!(duplicate.is_none(), "two vectors are called {path}");
     }
+
     for directory in Format::directories() {
-        let listed = vectors
+        let in_directory: Vec<&Vector> = vectors
             .iter()
-            .filter(|vector| vector.format.directory() == directory);
+            .filter(|vector| vector.format.directory() == directory)
+            .collect();
         ensure!(
-            listed.clone().next().is_some(),
+            !in_directory.is_empty(),
             "{directory} has no vectors; add them as docs/format-changes.md describes"
         );
         files.insert(
             format!("{directory}/{MANIFEST}"),
-            manifest(listed).into_bytes(),
+            manifest(&in_directory).into_bytes(),
         );
     }
     Ok(files)
@@ -114,7 +125,8 @@ fn trust_dumps(sh: &Shell) -> Result<Files> {
         let (name, about) = line.split_once(" | ").context("no description")?;
         let path = format!("trust/{name}");
         let bytes = sh.read_binary_file(format!("{path}.bin"))?;
-        let (annotation, len) = (dump::annotate([&*bytes])?.concat(), bytes.len());
+        let annotation = dump::annotate([bytes.as_slice()])?.concat();
+        let len = bytes.len();
         let dump = format!("{path}\n\nshows     {about}\nfile      {len} bytes\n\n{annotation}");
         Ok((format!("{path}.txt"), dump.into_bytes()))
     };
@@ -122,7 +134,7 @@ fn trust_dumps(sh: &Shell) -> Result<Files> {
 }
 
 /// Reads the files that this task writes, as they are on disk.
-fn read(sh: &Shell) -> Result<Files> {
+fn read_generated_files(sh: &Shell) -> Result<Files> {
     let directories = Format::directories();
     let listed = cmd!(
         sh,
@@ -130,9 +142,11 @@ fn read(sh: &Shell) -> Result<Files> {
     )
     .quiet()
     .read()?;
-    let is_written = |name: &&str| !name.starts_with("trust/") || name.ends_with(".txt");
-    let names = listed.lines().filter(is_written);
-    names
+    // In `trust/`, this task writes only the dumps.
+    let is_generated = |name: &&str| !name.starts_with("trust/") || name.ends_with(".txt");
+    listed
+        .lines()
+        .filter(is_generated)
         .map(|name| Ok((name.to_owned(), sh.read_binary_file(name)?)))
         .collect()
 }
@@ -154,36 +168,40 @@ fn differences(on_disk: &Files, wanted: &Files) -> Vec<String> {
 
 /// Lists the released vectors that `wanted` would change or remove. Dumps may change.
 ///
-/// The manifests also name vectors whose files were deleted by hand, so that these cannot come back
-/// with other bytes.
-fn breaks(on_disk: &Files, wanted: &Files) -> Vec<String> {
-    let mut breaks = Vec::new();
-    for (name, old) in on_disk {
+/// The manifests are compared too. They still list a vector whose file was deleted by hand, so that
+/// vector cannot come back with other bytes.
+fn breaking_changes(on_disk: &Files, wanted: &Files) -> Vec<String> {
+    let mut changes = Vec::new();
+    for (name, old_bytes) in on_disk {
         if name.ends_with(MANIFEST) {
-            // The first three columns are the name of a file, its length and its hash.
-            let lines = |files: &Files| -> BTreeSet<String> {
-                let text = files.get(name).map(|text| String::from_utf8_lossy(text));
-                let text = text.unwrap_or_default();
-                let columns = text.lines().map(|line| line.split('\t').take(3));
-                columns
-                    .map(|columns| columns.collect::<Vec<_>>().join(" "))
-                    .collect()
-            };
-            let (old, new) = (lines(on_disk), lines(wanted));
-            let gone = old.difference(&new).map(|line| format!("{name}: {line}"));
-            breaks.extend(gone);
-        } else if !name.ends_with(".txt") && wanted.get(name) != Some(old) {
-            breaks.push(name.clone());
+            let old_entries = manifest_entries(on_disk, name);
+            let new_entries = manifest_entries(wanted, name);
+            for entry in old_entries.difference(&new_entries) {
+                changes.push(format!("{name}: {entry}"));
+            }
+        } else if !name.ends_with(".txt") && wanted.get(name) != Some(old_bytes) {
+            changes.push(name.clone());
         }
     }
-    breaks
+    changes
 }
 
-fn fail_if_any(findings: &[String], what: &str) -> Result<()> {
+/// Returns the first three columns of each line in a manifest: a file's name, length and hash.
+fn manifest_entries(files: &Files, manifest_path: &str) -> BTreeSet<String> {
+    let Some(bytes) = files.get(manifest_path) else {
+        return BTreeSet::new();
+    };
+    String::from_utf8_lossy(bytes)
+        .lines()
+        .map(|line| line.split('\t').take(3).collect::<Vec<_>>().join(" "))
+        .collect()
+}
+
+fn fail_if_any(findings: &[String], summary: &str) -> Result<()> {
     findings.iter().for_each(|finding| print::note(finding));
     ensure!(
         findings.is_empty(),
-        "{what}: {} findings, listed above",
+        "{summary}: {} findings, listed above",
         findings.len()
     );
     Ok(())

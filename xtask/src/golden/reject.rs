@@ -1,8 +1,13 @@
-//! Makes the vectors that a decoder must reject: accepted ones with one mistake each, as
-//! `rejected.txt` lists them.
+//! Makes the golden vectors that a decoder must reject. Each is an accepted vector, its *base*,
+//! with one defect. `rejected.txt` lists them in lines like this:
 //!
-//! Each line states the error and its place, so that a vector cannot merely record what the decoder
-//! happens to do.
+//! ```text
+//! FORMATS NAME [of BASE] | EDITS         | ERROR PLACE         | REQUIREMENTS | DESCRIPTION
+//! sealed wrong-tag       | object.tag=02 | WrongTag object.tag | SF-074       | a wrong tag
+//! ```
+//!
+//! Each line states the expected error and its place, so that a vector cannot merely record what
+//! the decoder happens to do.
 
 use std::ops::Range;
 
@@ -19,59 +24,87 @@ pub(super) const LIST: &str = include_str!("rejected.txt");
 /// `docs/format.md` defines it.
 const INVALID_BLOBS_CONTEXT: &str = "blob-snapshot invalid blobs v1";
 
-/// Replaces error and place in the line of a released vector that a later version made valid.
+/// A line has this word instead of `ERROR PLACE` if a later format version made its bytes valid.
 const ACCEPTED: &str = "accepted";
 
-/// How many bytes of an edit are shown.
-const SHOWN: usize = 40;
+/// The description of an edit shows at most this many bytes.
+const MAX_SHOWN_BYTES: usize = 40;
 
 /// Makes the vectors in `list` from accepted ones.
 pub(super) fn vectors(list: &'static str, accepted: &[Vector]) -> Result<Vec<Vector>> {
     let annotations = annotate(accepted.iter().map(|vector| vector.bytes.as_slice()))?;
-    let bases = accepted.iter().zip(&annotations);
-    let bases = bases.map(|(vector, annotation)| Base {
-        vector,
-        fields: fields(annotation),
-    });
-    let bases: Vec<Base<'_>> = bases.collect();
+    let bases: Vec<Base<'_>> = accepted
+        .iter()
+        .zip(&annotations)
+        .map(|(vector, annotation)| Base {
+            vector,
+            fields: fields(annotation),
+        })
+        .collect();
+
     let mut vectors = Vec::new();
     for line in list
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
-        vectors.extend(of_line(line, &bases).with_context(|| line.to_owned())?);
+        vectors.extend(vectors_of_line(line, &bases).with_context(|| line.to_owned())?);
     }
     Ok(vectors)
 }
 
 /// Makes the vectors that a line describes, one for each of its formats.
-fn of_line(line: &'static str, bases: &[Base<'_>]) -> Result<Vec<Vector>> {
-    let [name, edits, verdict, requirements, about] = line.split(" | ").collect::<Vec<_>>()[..]
-    else {
+fn vectors_of_line(line: &'static str, bases: &[Base<'_>]) -> Result<Vec<Vector>> {
+    let columns: Vec<&str> = line.split(" | ").collect();
+    let [formats_and_name, edits, expected, requirements, about] = columns[..] else {
         bail!("expected 5 columns");
     };
-    let (formats, name) = name.split_once(' ').context("no name")?;
-    let (name, of) = name.split_once(" of ").unwrap_or((name, "typical"));
-    let of_format = |&format: &Format| {
-        let of = format!("accept/{}{of}", format.prefix());
-        let is_base = |base: &&Base<'_>| base.vector.format == format && base.vector.path == of;
-        let base = bases.iter().find(is_base).context("no such base")?;
-        let (bytes, origin) = base.damaged(edits, verdict)?;
-        Ok(Vector {
+    let (formats, name) = formats_and_name.split_once(' ').context("no name")?;
+    let (name, base_name) = name.split_once(" of ").unwrap_or((name, "typical"));
+
+    let mut vectors = Vec::new();
+    for format in Format::named(formats)? {
+        let base_path = format!("accept/{}{base_name}", format.prefix());
+        let base = bases
+            .iter()
+            .find(|base| base.vector.format == format && base.vector.path == base_path)
+            .context("no such base")?;
+        let edited = base.apply_edits(edits)?;
+        let outcome = Outcome::of(&edited.bytes);
+        base.check_outcome(&outcome, expected, &edited.changes)?;
+        vectors.push(Vector {
             format,
             path: format!("reject/{}{name}", format.prefix()),
             about,
-            origin,
+            origin: edited.origin,
             requirements: requirements.split(' ').collect(),
-            outcome: Outcome::of(&bytes),
-            bytes,
-        })
-    };
-    Format::named(formats)?.iter().map(of_format).collect()
+            outcome,
+            bytes: edited.bytes,
+        });
+    }
+    Ok(vectors)
 }
 
 /// A range of the base, and the bytes that replace it.
-type Change = (Range<usize>, Vec<u8>);
+struct Change {
+    range: Range<usize>,
+    replacement: Vec<u8>,
+}
+
+/// The result of editing a base.
+struct Edited {
+    bytes: Vec<u8>,
+    /// The changes, in the order of the file.
+    changes: Vec<Change>,
+    /// Lines that tell a reader how the bytes were made.
+    origin: Vec<String>,
+}
+
+/// A position in the base, relative to a field.
+struct Position {
+    /// The start of the field, or the end of the file.
+    anchor: usize,
+    distance: usize,
+}
 
 /// An accepted vector, from which rejected ones are made.
 struct Base<'a> {
@@ -80,55 +113,66 @@ struct Base<'a> {
 }
 
 impl Base<'_> {
-    /// Applies `edits`, and requires the decoder to reject the bytes with `verdict`. Also returns
-    /// how they were made.
-    fn damaged(&self, edits: &str, verdict: &str) -> Result<(Vec<u8>, Vec<String>)> {
-        let old = &self.vector.bytes;
-        let mut edits_checksum = false;
-        let mut changes: Vec<Change> = Vec::new();
+    /// Applies `edits`, each of which is `RANGE=BYTES`. Then corrects the checksum, so that it is
+    /// not a second defect, unless an edit reaches the end of the file.
+    fn apply_edits(&self, edits: &str) -> Result<Edited> {
+        let original = &self.vector.bytes;
+        let mut reaches_end = false;
+        let mut changes = Vec::new();
         for edit in edits.split(", ") {
-            let (place, new) = edit.split_once('=').context("an edit without `=`")?;
-            let (range, new) = (self.range(place)?, self.new_bytes(new)?);
-            edits_checksum |= range.end == old.len();
-            if self.get(range.clone())? != new {
-                changes.push((range, new));
+            let (range, replacement) = edit.split_once('=').context("an edit without `=`")?;
+            let range = self.parse_range(range)?;
+            let replacement = self.parse_bytes(replacement)?;
+            reaches_end |= range.end == original.len();
+            if self.get(range.clone())? != replacement {
+                changes.push(Change { range, replacement });
             }
         }
-        changes.sort_by_key(|(range, _)| (range.start, range.end));
+        changes.sort_by_key(|change| (change.range.start, change.range.end));
 
         let mut origin = vec![format!("base      {}", self.vector.path)];
-        let (mut bytes, mut at) = (Vec::new(), 0);
-        for (range, new) in &changes {
-            origin.push(format!("edit      {}", self.describe(range, new)?));
-            bytes.extend(self.get(at..range.start)?);
-            bytes.extend(new);
-            at = range.end;
+        let mut bytes = Vec::new();
+        let mut unchanged_start = 0;
+        for Change { range, replacement } in &changes {
+            origin.push(format!("edit      {}", self.describe(range, replacement)?));
+            bytes.extend(self.get(unchanged_start..range.start)?);
+            bytes.extend(replacement);
+            unchanged_start = range.end;
         }
-        bytes.extend(self.get(at..old.len())?);
-        ensure!(bytes != *old, "the edits change nothing");
-        if !edits_checksum && self.seal(&mut bytes)? {
+        bytes.extend(self.get(unchanged_start..original.len())?);
+        ensure!(bytes != *original, "the edits change nothing");
+
+        if !reaches_end && self.correct_checksum(&mut bytes)? {
             origin.push("checksum  made right for these bytes".to_owned());
         }
+        Ok(Edited {
+            bytes,
+            changes,
+            origin,
+        })
+    }
 
-        let outcome = Outcome::of(&bytes);
-        if verdict == ACCEPTED {
+    /// Fails unless the decoder's `outcome` matches `expected`, the column `ERROR PLACE`.
+    fn check_outcome(&self, outcome: &Outcome, expected: &str, changes: &[Change]) -> Result<()> {
+        if expected == ACCEPTED {
             let is_accepted = matches!(outcome, Outcome::Accepted { .. });
             ensure!(is_accepted, "expected no error, got {outcome:?}");
-            return Ok((bytes, origin));
+            return Ok(());
         }
-        let (wanted, place) = verdict.split_once(' ').context("no place")?;
-        let place = self.place_after(place, &changes)?;
+
+        let (expected_error, place) = expected.split_once(' ').context("no place")?;
+        let place = self.parse_place(place, changes)?;
         ensure!(
-            matches!(&outcome, Outcome::Rejected { error, section, offset, .. }
-                if error == wanted && (section.as_str(), *offset) == place),
-            "expected {wanted} at {place:?}, the decoder says {outcome:?}"
+            matches!(outcome, Outcome::Rejected { error, section, offset, .. }
+                if error == expected_error && (section.as_str(), *offset) == place),
+            "expected {expected_error} at {place:?}, the decoder says {outcome:?}"
         );
-        Ok((bytes, origin))
+        Ok(())
     }
 
     /// Corrects the checksum at the end for the bytes before it. Returns false if the format has
     /// none.
-    fn seal(&self, bytes: &mut [u8]) -> Result<bool> {
+    fn correct_checksum(&self, bytes: &mut [u8]) -> Result<bool> {
         match self.vector.format {
             Format::Counted(_) => return Ok(false),
             Format::Sealed(_) => {
@@ -151,37 +195,47 @@ impl Base<'_> {
     }
 
     fn field(&self, path: &str) -> Result<&Field> {
-        let (section, rest) = section_of(path);
+        let (section, rest) = split_section(path);
         let path = format!("{section}{rest}");
         let field = self.fields.iter().find(|field| field.path == path);
         field.with_context(|| format!("there is no field {path}"))
     }
 
-    /// Reads a position: the beginning of a field or the end of the file, and an offset from there.
-    fn spot(&self, text: &str) -> Result<(usize, usize)> {
+    /// Parses `FIELD` for the start of a field, `FIELD+N` for N bytes after that, or `end`.
+    fn parse_position(&self, text: &str) -> Result<Position> {
         if text == "end" {
-            return Ok((self.vector.bytes.len(), 0));
+            return Ok(Position {
+                anchor: self.vector.bytes.len(),
+                distance: 0,
+            });
         }
-        let (field, by) = text.split_once('+').unwrap_or((text, "0"));
-        Ok((self.field(field)?.start, by.parse()?))
+        let (field, distance) = text.split_once('+').unwrap_or((text, "0"));
+        Ok(Position {
+            anchor: self.field(field)?.start,
+            distance: distance.parse()?,
+        })
     }
 
-    fn range(&self, text: &str) -> Result<Range<usize>> {
+    /// Parses `FIELD` for a whole field, or `POSITION..POSITION`.
+    fn parse_range(&self, text: &str) -> Result<Range<usize>> {
         let Some((from, to)) = text.split_once("..") else {
             let field = self.field(text)?;
             return Ok(field.start..field.end);
         };
-        let (from, to) = (self.spot(from)?, self.spot(to)?);
-        Ok(from.0 + from.1..to.0 + to.1)
+        let from = self.parse_position(from)?;
+        let to = self.parse_position(to)?;
+        Ok(from.anchor + from.distance..to.anchor + to.distance)
     }
 
-    fn new_bytes(&self, text: &str) -> Result<Vec<u8>> {
+    /// Parses a sequence of words: `@RANGE` for bytes of the base, `#N` for the encoded length N,
+    /// `HEX` for literal bytes, and `HEX*N` for N copies of them.
+    fn parse_bytes(&self, text: &str) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         for word in text.split_whitespace() {
             if let Some(range) = word.strip_prefix('@') {
-                bytes.extend(self.get(self.range(range)?)?);
+                bytes.extend(self.get(self.parse_range(range)?)?);
             } else if let Some(len) = word.strip_prefix('#') {
-                bytes.extend(self.length(len.parse()?));
+                bytes.extend(self.encode_length(len.parse()?));
             } else {
                 let (hex, times) = word.split_once('*').unwrap_or((word, "1"));
                 bytes.extend(hex::decode(hex)?.repeat(times.parse()?));
@@ -191,7 +245,7 @@ impl Base<'_> {
     }
 
     /// Encodes a length as the framing does: in four bytes, or as minimal ULEB128.
-    fn length(&self, mut len: u32) -> Vec<u8> {
+    fn encode_length(&self, mut len: u32) -> Vec<u8> {
         if matches!(self.vector.format, Format::Sealed(_)) {
             return len.to_be_bytes().to_vec();
         }
@@ -208,27 +262,36 @@ impl Base<'_> {
         let field = self.fields.iter().find(|field| field.end > range.start);
         let path = field.map_or("end of file", |field| &field.path);
         let change = match (self.get(range.clone())?, new) {
-            ([], new) => format!("inserted {}", shown(new)),
-            (old, []) => format!("removed {}", shown(old)),
-            (old, new) => format!("{} -> {}", shown(old), shown(new)),
+            ([], new) => format!("inserted {}", short_hex(new)),
+            (old, []) => format!("removed {}", short_hex(old)),
+            (old, new) => format!("{} -> {}", short_hex(old), short_hex(new)),
         };
         Ok(format!("{path}, byte {}: {change}", range.start))
     }
 
-    /// The section and byte offset of a position after `changes`.
-    fn place_after<'t>(&self, text: &'t str, changes: &[Change]) -> Result<(&'t str, u64)> {
-        let (section, spot) = text.split_once('@').unwrap_or((text, text));
-        let (start, by) = self.spot(spot)?;
-        let before = changes
-            .iter()
-            .filter(|(range, _)| range.start < start && range.end <= start);
-        let start = before.fold(start, |to, (range, new)| to + new.len() - range.len());
-        Ok((section_of(section).0, (start + by) as u64))
+    /// Parses the place of an error, and returns its section and its offset in the edited file.
+    ///
+    /// The place is `POSITION`, or `SECTION@POSITION` if the decoder takes the bytes there for part
+    /// of another section.
+    fn parse_place<'t>(&self, text: &'t str, changes: &[Change]) -> Result<(&'t str, u64)> {
+        let (section_path, position) = text.split_once('@').unwrap_or((text, text));
+        let (section, _) = split_section(section_path);
+        let Position { anchor, distance } = self.parse_position(position)?;
+
+        // Each change before the anchor moves it. An insertion exactly at the anchor does not.
+        let mut moved_anchor = anchor;
+        for Change { range, replacement } in changes {
+            if range.start < anchor && range.end <= anchor {
+                moved_anchor = moved_anchor + replacement.len() - range.len();
+            }
+        }
+        Ok((section, (moved_anchor + distance) as u64))
     }
 }
 
-/// Splits a path after its section, and returns the section by its full name.
-fn section_of(path: &str) -> (&str, &str) {
+/// Splits a field's path into the full name of its section and the rest. For example, `pool[0].key`
+/// becomes `storage_pool_info` and `[0].key`.
+fn split_section(path: &str) -> (&str, &str) {
     let (section, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
     let section = match section {
         "object" => Table::PerObjectBlobInfo.name(),
@@ -240,11 +303,10 @@ fn section_of(path: &str) -> (&str, &str) {
     (section, rest)
 }
 
-fn shown(bytes: &[u8]) -> String {
-    match bytes.get(..SHOWN) {
-        Some(head) if bytes.len() > SHOWN => {
-            format!("{}.. ({} bytes)", hex::encode(head), bytes.len())
-        }
-        _ => hex::encode(bytes),
+fn short_hex(bytes: &[u8]) -> String {
+    if bytes.len() <= MAX_SHOWN_BYTES {
+        return hex::encode(bytes);
     }
+    let head = hex::encode(&bytes[..MAX_SHOWN_BYTES]);
+    format!("{head}.. ({} bytes)", bytes.len())
 }

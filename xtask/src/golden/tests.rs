@@ -1,4 +1,5 @@
-//! Tests that need the generator's private parts. `regen_golden_tests.rs` tests the command.
+//! Unit tests of the code that generates the golden vectors, and that compares `snapshot-format`
+//! with the Python decoder. `regen_golden_tests.rs` tests the whole command.
 
 use super::*;
 
@@ -16,13 +17,17 @@ fn version_without_vectors_is_an_error() {
     assert!(error.starts_with("v2 has no vectors"), "{error}");
 }
 
+/// The lines have the syntax of `rejected.txt`:
+/// `FORMATS NAME [of BASE] | EDITS | ERROR PLACE | REQUIREMENTS | DESCRIPTION`.
 #[test]
-fn both_decoders_must_say_what_a_line_says() {
+fn rejected_vector_must_get_the_listed_error_from_both_decoders() {
     let accepted = accepted();
     let make = |line| reject::vectors(line, &accepted);
     let right = "sealed a | object.tag=02 | WrongTag object.tag | SF-074 | x";
     let made = make(right).unwrap();
     assert_eq!(made[0].path, "reject/sealed-a");
+
+    // Each line is malformed, or expects an outcome that `snapshot-format` does not report.
     for wrong in [
         "sealed a | object.tag=02 | WrongMagic object.tag | SF-074 | x",
         "sealed a | object.tag=02 | WrongTag object.tag+1 | SF-074 | x",
@@ -38,13 +43,18 @@ fn both_decoders_must_say_what_a_line_says() {
         assert!(make(wrong).is_err(), "{wrong}");
     }
 
+    // The Python decoder must report the listed requirement.
     assert!(dump::dumps(&made).is_ok());
     let other_rule = make("sealed a | object.tag=02 | WrongTag object.tag | SF-075 | x").unwrap();
     assert!(dump::dumps(&other_rule).is_err());
+
+    // If the Python decoder prints no rejection, `snapshot-format` must accept the file too.
     let mut accepted_too = accepted[0].clone();
     assert!(dump::agree(&accepted_too, "no verdict"));
     accepted_too.outcome = made[0].outcome.clone();
     assert!(!dump::agree(&accepted_too, "no verdict"));
+
+    // Both decoders must report the same offset.
     let agrees = |place| {
         dump::agree(
             &made[0],
@@ -58,7 +68,7 @@ fn both_decoders_must_say_what_a_line_says() {
 }
 
 #[test]
-fn meaning_covers_every_field_of_headers_and_rows() {
+fn decoder_comparison_covers_every_field_of_headers_and_rows() {
     let mut by_hand = accepted();
     by_hand.retain(|vector| vector.path.ends_with("by-hand"));
     let files = by_hand.iter().map(|vector| vector.bytes.as_slice());
@@ -69,6 +79,7 @@ fn meaning_covers_every_field_of_headers_and_rows() {
         let fields = dump::fields(&annotation);
         meaning::compare(&vector.bytes, &fields).unwrap();
 
+        // Change each field in turn, and record its name if the comparison does not notice.
         for (index, field) in fields.iter().enumerate() {
             let mut changed = fields.clone();
             changed[index].value.push('1');
@@ -77,12 +88,13 @@ fn meaning_covers_every_field_of_headers_and_rows() {
             }
         }
 
-        let mut more = fields.clone();
-        more.push(vector::Field {
+        // A field that only the Python decoder reports is an error.
+        let mut with_new_field = fields.clone();
+        with_new_field.push(vector::Field {
             path: "header.new".to_owned(),
             ..fields[0].clone()
         });
-        let error = meaning::compare(&vector.bytes, &more).unwrap_err();
+        let error = meaning::compare(&vector.bytes, &with_new_field).unwrap_err();
         assert!(error.to_string().starts_with("header.new is missing in"));
     }
 

@@ -12,16 +12,18 @@ use xshell::Shell;
 use super::imports::{Crate, ModulePath};
 use crate::repo::search;
 
-/// Arrows between the modules of one parent, each with an example of the import behind it.
-type Arrows = BTreeMap<(ModulePath, ModulePath), String>;
+/// The edges `(importer, imported)` between modules, each with one of its imports as an example for
+/// the error message. An edge joins two siblings, or a parent and its child.
+type ImportGraph = BTreeMap<(ModulePath, ModulePath), String>;
 
 pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
+    // An empty pattern matches every line, so this search lists the files.
     let roots = search(sh, &["-l", ""], &["*/src/lib.rs", "*/src/main.rs"])?;
     let mut mistakes = Vec::new();
     for root in roots.lines() {
-        let arrows = arrows(&Crate::read(sh, root.as_ref())?);
-        for ((from, to), example) in &arrows {
-            if reaches(&arrows, to, from) {
+        let graph = import_graph(&Crate::read(sh, root.as_ref())?);
+        for ((from, to), example) in &graph {
+            if reaches(&graph, to, from) {
                 mistakes.push(format!(
                     "{example}: part of an import cycle; move what both need into a third module"
                 ));
@@ -31,38 +33,45 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
     Ok(mistakes)
 }
 
-fn arrows(source: &Crate) -> Arrows {
-    let mut arrows = Arrows::new();
-    for (user, module) in &source.modules {
+fn import_graph(source: &Crate) -> ImportGraph {
+    let mut graph = ImportGraph::new();
+    for (importer, module) in &source.modules {
         for path in &module.imports {
-            let Some(used) = source.definition(user, path) else {
+            let Some(imported) = source.definition(importer, path) else {
                 continue;
             };
-            if used == *user {
+            if imported == *importer {
                 continue;
             }
 
-            // Cut both paths after the first name in which they differ.
-            let shared = user.iter().zip(&used).take_while(|(a, b)| a == b).count();
+            // Cut both paths after the first name in which they differ. If `a::x` imports `b::y`,
+            // the edge leads from `a` to `b`.
+            let shared = importer
+                .iter()
+                .zip(&imported)
+                .take_while(|(a, b)| a == b)
+                .count();
             let cut = |module: &ModulePath| module.iter().take(shared + 1).cloned().collect();
             let example = format!(
                 "{} uses {} from {}",
                 module.file.display(),
                 path.join("::"),
-                source.modules[&used].file.display()
+                source.modules[&imported].file.display()
             );
-            arrows.entry((cut(user), cut(&used))).or_insert(example);
+            graph
+                .entry((cut(importer), cut(&imported)))
+                .or_insert(example);
         }
     }
-    arrows
+    graph
 }
 
-fn reaches(arrows: &Arrows, start: &ModulePath, goal: &ModulePath) -> bool {
+fn reaches(graph: &ImportGraph, start: &ModulePath, goal: &ModulePath) -> bool {
     let mut seen = BTreeSet::new();
     let mut next = vec![start];
     while let Some(module) = next.pop() {
         if seen.insert(module) {
-            let outgoing = arrows.keys().filter(|(from, _)| from == module);
+            let outgoing = graph.keys().filter(|(from, _)| from == module);
             next.extend(outgoing.map(|(_, to)| to));
         }
     }
@@ -74,7 +83,7 @@ mod tests {
     use super::super::tests::mistakes;
     use super::*;
 
-    /// The files on a cycle, in a crate with the modules `a`, `a::b` and `c`.
+    /// Returns the files on a cycle, given the code of a crate's root, `a`, `a::b` and `c`.
     fn files_on_cycle(root: &str, a: &str, b: &str, c: &str) -> Vec<String> {
         let root = format!("mod a; mod c; {root}");
         let a = format!("mod b; {a}");

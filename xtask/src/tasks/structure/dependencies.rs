@@ -6,13 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use xshell::Shell;
 
-use crate::cargo::{self, Package};
+use crate::cargo::{self, Dependency, Package};
 
 const DOCUMENT: &str = "ARCHITECTURE.md";
 
-/// Packages from outside the workspace that only some crates may use, tests aside. Crates without
-/// RocksDB build in a minute, crates without tokio leave it to their caller where they block, and
-/// only one crate opens sockets.
+/// The diagram in [`DOCUMENT`]: for each crate, the crates to which its arrow points.
+type CrateMap<'a> = BTreeMap<&'a str, Vec<&'a str>>;
+
+/// External packages, each with the only crates that may use it outside of tests.
+///
+/// A crate without RocksDB builds in a minute. A crate without tokio lets its caller choose the
+/// thread that blocks. The last two entries keep all sockets in one crate.
 const RESTRICTED: [(&str, &[&str]); 4] = [
     ("rocksdb", &["lab", "snapshot-store"]),
     ("tokio", &["lab", "node-hook", "snapshot-transport"]),
@@ -41,14 +45,21 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
         "there is no map of the crates in {DOCUMENT}"
     );
     let packages = cargo::metadata(sh)?.packages;
-    let mistakes = packages.iter().flat_map(|package| judge(&map, package));
+    let mistakes = packages
+        .iter()
+        .flat_map(|package| check_package(&map, package));
     Ok(mistakes.collect())
 }
 
-/// Reads which crates each crate may use, from lines such as
-/// `the node    node-hook ..... > snapshot-store, snapshot-format` in the first code block.
-fn map(document: &str) -> BTreeMap<&str, Vec<&str>> {
+/// Parses the first code block of `document`. Each line has an optional label, a crate, and
+/// optionally a row of dots and an arrow to the crates that it may use:
+///
+/// ```text
+/// the node    node-hook ..... > snapshot-store, snapshot-format
+/// ```
+fn map(document: &str) -> CrateMap<'_> {
     let block = document.split("```").nth(1).unwrap_or_default();
+    // The first line names the block's language.
     let arrows = block.lines().skip(1).filter_map(|line| {
         let (left, right) = line.split_once('>').unwrap_or((line, ""));
         let mut words = left.split_whitespace();
@@ -61,36 +72,28 @@ fn map(document: &str) -> BTreeMap<&str, Vec<&str>> {
 
 /// Whether arrows lead from one crate to another. A crate may use itself: tests do so to turn
 /// features on.
-fn reaches(map: &BTreeMap<&str, Vec<&str>>, from: &str, to: &str) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+fn reaches(map: &CrateMap<'_>, from: &str, to: &str) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut next = vec![from];
     while let Some(name) = next.pop() {
-        if seen.insert(name) {
-            next.extend(map.get(name).into_iter().flatten());
+        if seen.insert(name)
+            && let Some(used) = map.get(name)
+        {
+            next.extend(used);
         }
     }
     seen.contains(to)
 }
 
-fn judge(map: &BTreeMap<&str, Vec<&str>>, package: &Package) -> Vec<String> {
+fn check_package(map: &CrateMap<'_>, package: &Package) -> Vec<String> {
     let name = package.name.as_str();
     let mut mistakes = Vec::new();
     if !map.contains_key(name) {
         mistakes.push(format!("{name}: not on the map in {DOCUMENT}"));
     }
     for dependency in &package.dependencies {
-        let used = dependency.name.as_str();
-        let is_dev = dependency.kind.as_deref() == Some("dev");
-        let is_permitted = if dependency.path.is_some() {
-            reaches(map, name, used) || is_dev && used == "test-support"
-        } else if is_dev {
-            true
-        } else if name == "snapshot-format" {
-            PURE.contains(&used)
-        } else {
-            let mut restricted = RESTRICTED.iter();
-            restricted.all(|(what, users)| *what != used || users.contains(&name))
-        };
-        if !is_permitted {
+        if !may_depend_on(map, name, dependency) {
+            let used = &dependency.name;
             mistakes.push(format!(
                 "{name} must not depend on {used}: see {DOCUMENT} and {}",
                 file!()
@@ -98,6 +101,28 @@ fn judge(map: &BTreeMap<&str, Vec<&str>>, package: &Package) -> Vec<String> {
         }
     }
     mistakes
+}
+
+fn may_depend_on(map: &CrateMap<'_>, crate_name: &str, dependency: &Dependency) -> bool {
+    let used = dependency.name.as_str();
+    let is_dev = dependency.kind.as_deref() == Some("dev");
+    let is_in_workspace = dependency.path.is_some();
+
+    if is_in_workspace {
+        return reaches(map, crate_name, used) || (is_dev && used == "test-support");
+    }
+    if is_dev {
+        return true;
+    }
+    if crate_name == "snapshot-format" {
+        return PURE.contains(&used);
+    }
+    for (package, permitted_crates) in RESTRICTED {
+        if package == used && !permitted_crates.contains(&crate_name) {
+            return false;
+        }
+    }
+    true
 }
 
 #[cfg(test)]
@@ -114,32 +139,34 @@ the bytes      snapshot-format
 ```\n> a > b\n";
 
     fn is_permitted(from: &str, to: &str, kind: Option<&str>) -> bool {
-        let path = (to.starts_with("snapshot") || to == "lab").then_some("");
+        let is_in_workspace = to.starts_with("snapshot") || to == "lab";
+        let path = if is_in_workspace { Some("") } else { None };
         let dependency = json!({ "name": to, "kind": kind, "path": path });
         let package = json!({
             "name": from, "version": "", "manifest_path": "", "dependencies": [dependency]
         });
-        judge(&map(MAP), &serde_json::from_value(package).unwrap()).is_empty()
+        check_package(&map(MAP), &serde_json::from_value(package).unwrap()).is_empty()
     }
 
     #[test]
-    fn arrows_are_followed_and_costly_dependencies_stay_where_they_are() {
-        let of_tests = Some("dev");
+    fn dependency_check_enforces_the_map_and_the_restrictions() {
+        let normal = None;
+        let dev = Some("dev");
         for (from, to, kind, expected) in [
-            ("snapshot-cli", "snapshot-store", None, true),
-            ("snapshot-cli", "snapshot-format", None, true),
-            ("snapshot-cli", "snapshot-cli", of_tests, true),
-            ("snapshot-cli", "lab", None, false),
-            ("snapshot-format", "snapshot-store", of_tests, false),
-            ("snapshot-store", "lab", None, false),
-            ("newcomer", "snapshot-format", None, false),
-            ("snapshot-store", "rocksdb", None, true),
-            ("snapshot-cli", "rocksdb", None, false),
-            ("snapshot-cli", "rocksdb", of_tests, true),
-            ("snapshot-store", "tokio", None, false),
-            ("snapshot-format", "serde", None, true),
-            ("snapshot-format", "rand", None, false),
-            ("snapshot-format", "proptest", of_tests, true),
+            ("snapshot-cli", "snapshot-store", normal, true),
+            ("snapshot-cli", "snapshot-format", normal, true),
+            ("snapshot-cli", "snapshot-cli", dev, true),
+            ("snapshot-cli", "lab", normal, false),
+            ("snapshot-format", "snapshot-store", dev, false),
+            ("snapshot-store", "lab", normal, false),
+            ("newcomer", "snapshot-format", normal, false),
+            ("snapshot-store", "rocksdb", normal, true),
+            ("snapshot-cli", "rocksdb", normal, false),
+            ("snapshot-cli", "rocksdb", dev, true),
+            ("snapshot-store", "tokio", normal, false),
+            ("snapshot-format", "serde", normal, true),
+            ("snapshot-format", "rand", normal, false),
+            ("snapshot-format", "proptest", dev, true),
         ] {
             assert_eq!(is_permitted(from, to, kind), expected, "{from} to {to}");
         }

@@ -1,6 +1,9 @@
-//! Checks the fence around the audited part of `snapshot-format`, which is every module outside
-//! `auxiliary/`: the part imports nothing from there, the front page lists its files, and each
-//! requirement leads to its code.
+//! Checks that an auditor of `snapshot-format` can skip `auxiliary/`. All other modules of that
+//! crate are *audited*, and three rules form a fence around them:
+//!
+//! - Audited modules import nothing from `auxiliary/`.
+//! - The *front page*, the crate's documentation in `lib.rs`, lists the audited files.
+//! - The ID of each requirement in `docs/format.md` appears in the code that implements it.
 
 use std::collections::BTreeSet;
 
@@ -23,9 +26,9 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
     let mut mistakes = Vec::new();
     let mut audited = BTreeSet::new();
     for (path, module) in &source.modules {
-        // The root only declares modules and re-exports their names.
+        // Skip the crate root, whose path is empty: it only declares and re-exports modules.
         if path.first().is_some_and(|name| name != AUXILIARY) {
-            mistakes.extend(crossings(&source, path, module));
+            mistakes.extend(check_imports(&source, path, module));
             audited.insert(module.file.display().to_string());
         }
     }
@@ -35,7 +38,7 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
 }
 
 /// Finds the names from `auxiliary/` that the audited module at `path` uses or re-exports.
-fn crossings(source: &Crate, path: &[String], module: &Module) -> Vec<String> {
+fn check_imports(source: &Crate, path: &[String], module: &Module) -> Vec<String> {
     let names: BTreeSet<_> = module
         .imports
         .iter()
@@ -43,13 +46,7 @@ fn crossings(source: &Crate, path: &[String], module: &Module) -> Vec<String> {
         .collect();
     let mut mistakes = Vec::new();
     for name in names {
-        let is_outside = match source.definition(path, name) {
-            // A glob of the root brings in all that the root re-exports.
-            Some(defining) => defining.first().is_none_or(|first| first == AUXILIARY),
-            // A module itself has no definition.
-            None => name.iter().any(|step| step == AUXILIARY),
-        };
-        if is_outside {
+        if is_auxiliary(source, path, name) {
             mistakes.push(format!(
                 "{} uses {}: audited code must import only audited modules; move one of the two",
                 module.file.display(),
@@ -58,6 +55,19 @@ fn crossings(source: &Crate, path: &[String], module: &Module) -> Vec<String> {
         }
     }
     mistakes
+}
+
+/// Whether `name`, as written in the module `from`, brings in anything from `auxiliary/`.
+fn is_auxiliary(source: &Crate, from: &[String], name: &[String]) -> bool {
+    let Some(defining_module) = source.definition(from, name) else {
+        // The name is a whole module, or is not an item of this crate.
+        return name.iter().any(|segment| segment == AUXILIARY);
+    };
+    match defining_module.first() {
+        Some(top_level_module) => top_level_module == AUXILIARY,
+        // `use crate::*` resolves to the crate root, which also re-exports auxiliary names.
+        None => true,
+    }
 }
 
 /// Checks that the front page lists exactly the `audited` files, and that its other paths exist.
@@ -98,13 +108,13 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 /// the front page.
 fn check_requirements(sh: &Shell, audited: &BTreeSet<String>) -> Result<Vec<String>> {
     let audited: Vec<&str> = audited.iter().map(String::as_str).collect();
-    let inside = ids(sh, &audited)?;
-    let outside = ids(sh, &[&format!("{SOURCE}/{AUXILIARY}")])?;
+    let in_audited_code = ids(sh, &audited)?;
+    let in_auxiliary_code = ids(sh, &[&format!("{SOURCE}/{AUXILIARY}")])?;
     let on_front_page = ids(sh, &[FRONT_PAGE])?;
 
     let mut mistakes = Vec::new();
-    for id in ids(sh, &[DOCUMENT])?.difference(&inside) {
-        if !outside.contains(id) {
+    for id in ids(sh, &[DOCUMENT])?.difference(&in_audited_code) {
+        if !in_auxiliary_code.contains(id) {
             mistakes.push(format!(
                 "{id} of {DOCUMENT} is in no module of {SOURCE}; name it above its code"
             ));
@@ -124,7 +134,8 @@ mod tests {
 
     const LIST: &str = "//! # Audit\n//! `a.rs`, `b.rs`\n//! ## Outside the audit\n";
 
-    /// The mistakes in a crate with the audited modules `a` and `b`, and `auxiliary::text`.
+    /// The mistakes in a crate with the audited modules `a` and `b`, and `auxiliary::text`. Each
+    /// argument is the content of a file; `document` is `docs/format.md`.
     fn found(front_page: &str, a: &str, text: &str, document: &str) -> Vec<String> {
         let modules = "mod a; mod auxiliary; mod b; pub use {auxiliary::text::Text, b::B};";
         let root = format!("{front_page}\n{modules}");
@@ -186,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn fence_leads_from_each_requirement_to_its_code() {
+    fn fence_requires_each_requirement_id_in_the_code() {
         let id = "// SF-001";
         let page = format!("{LIST}//! SF-001");
         assert_eq!(found(LIST, id, "", id), [""; 0]);

@@ -9,7 +9,8 @@ use syn::visit::{self, Visit};
 use syn::{Attribute, Expr, ItemMod, ItemUse, Macro, Token, UseTree, Visibility};
 use xshell::Shell;
 
-/// The names in a path. A module's path starts at the root of its crate.
+/// The segments of a Rust path. The module `crate::a::b` is `[a, b]`, and the crate root is `[]`.
+/// The path of an import keeps its `crate`, `super` or `self`.
 pub(super) type ModulePath = Vec<String>;
 
 /// The files of a crate, without its tests.
@@ -21,9 +22,9 @@ pub(super) struct Crate {
 #[derive(Default)]
 pub(super) struct Module {
     pub(super) file: PathBuf,
-    /// The paths that the code needs. A name that is only re-exported is not among them.
+    /// All paths in the code and its `use` declarations, except for mere re-exports.
     pub(super) imports: BTreeSet<ModulePath>,
-    /// The path behind each name that `use` or `pub use` brings into scope.
+    /// Maps each name that `use` or `pub use` brings into scope to the path that it stands for.
     pub(super) aliases: BTreeMap<String, ModulePath>,
 }
 
@@ -43,12 +44,13 @@ impl Crate {
         visitor.visit_file(&syntax);
 
         for child in visitor.children {
-            let below = directory.join(&child);
-            let mut child_file = below.with_extension("rs");
+            let child_dir = directory.join(&child);
+            let mut child_file = child_dir.with_extension("rs");
             if !sh.path_exists(&child_file) {
-                child_file = below.join("mod.rs");
+                child_file = child_dir.join("mod.rs");
             }
-            self.add(sh, [path.clone(), vec![child]].concat(), child_file, &below)?;
+            let child_path = [path.clone(), vec![child]].concat();
+            self.add(sh, child_path, child_file, &child_dir)?;
         }
 
         visitor.module.file = file;
@@ -56,28 +58,38 @@ impl Crate {
         Ok(())
     }
 
-    /// The module that defines what `path` means in the module `from`; `None` for another crate.
+    /// Resolves `path` as written in the module `from`, and returns the module that defines the
+    /// item. Follows imports and re-exports.
+    ///
+    /// Returns `None` if the path names a whole module, a local name, or an item of another crate.
     pub(super) fn definition(&self, from: &[String], path: &[String]) -> Option<ModulePath> {
         let mut module = from.to_vec();
         for (index, name) in path.iter().enumerate() {
+            let aliases = &self.modules.get(&module)?.aliases;
+            let rest = &path[index + 1..];
             let child = [module.as_slice(), std::slice::from_ref(name)].concat();
-            let is_last = index + 1 == path.len();
-            let alias = self.modules.get(&module)?.aliases.get(name);
-            // `use anyhow::anyhow` names a crate, not itself.
-            let alias =
-                alias.filter(|alias| alias[0] != *name || self.modules.contains_key(&child));
+            let is_child_module = self.modules.contains_key(&child);
+
             match name.as_str() {
                 "crate" => module.clear(),
-                "super" => _ = module.pop(),
+                "super" => {
+                    module.pop();
+                }
                 "self" => {}
-                _ if self.modules.contains_key(&child) && !is_last => module = child,
+                _ if is_child_module && !rest.is_empty() => module = child,
                 _ => {
-                    if let Some(alias) = alias {
-                        return self.definition(&module, &[alias, &path[index + 1..]].concat());
+                    if let Some(target) = aliases.get(name) {
+                        // Following an alias like `use anyhow::anyhow` would recurse forever.
+                        let is_named_like_its_crate = target[0] == *name && !is_child_module;
+                        if !is_named_like_its_crate {
+                            return self.definition(&module, &[target, rest].concat());
+                        }
                     }
-                    // Only the names that are used in an imported module count.
-                    let is_item = index > 0 && !self.modules.contains_key(&child);
-                    return is_item.then_some(module);
+                    let is_local_or_external = index == 0;
+                    if is_local_or_external || is_child_module {
+                        return None;
+                    }
+                    return Some(module);
                 }
             }
         }
@@ -85,26 +97,30 @@ impl Crate {
     }
 }
 
+/// Collects the imports and the child modules of one file.
 #[derive(Default)]
 struct Visitor {
     module: Module,
     /// The modules that have their own files.
     children: Vec<String>,
     /// The number of inline modules around the visited code. They count as part of the file.
-    depth: usize,
+    inline_depth: usize,
 }
 
 impl Visitor {
+    /// Rewrites a path in an inline module as if it stood at the top level of the file. In one
+    /// inline module, for example, `super::A` becomes `self::A`.
     fn relative_to_file(&self, mut path: ModulePath) -> ModulePath {
         let supers = path.iter().take_while(|name| *name == "super").count();
-        if supers > 0 && self.depth > 0 {
-            path.splice(..supers.min(self.depth), ["self".to_owned()]);
+        if supers > 0 && self.inline_depth > 0 {
+            path.splice(..supers.min(self.inline_depth), ["self".to_owned()]);
         }
         path
     }
 
+    /// Records each name in `tree`. `path` has the segments of the `use` that precede the tree.
     fn add_use(&mut self, mut path: ModulePath, tree: &UseTree, is_re_export: bool) {
-        let (name, alias) = match tree {
+        let (name, renamed_to) = match tree {
             UseTree::Path(step) => {
                 path.push(step.ident.to_string());
                 return self.add_use(path, &step.tree, is_re_export);
@@ -124,9 +140,12 @@ impl Visitor {
         }
 
         let path = self.relative_to_file(path);
-        let alias = alias.or(path.last().cloned());
-        // The names of an inline module would hide those of the file.
-        if let Some(alias) = alias.filter(|alias| alias != "*" && self.depth == 0) {
+        let alias = renamed_to.or(path.last().cloned());
+        // Skip the aliases of inline modules, which could overwrite the file's own aliases.
+        if let Some(alias) = alias
+            && alias != "*"
+            && self.inline_depth == 0
+        {
             self.module.aliases.insert(alias, path.clone());
         }
         if !is_re_export {
@@ -144,9 +163,9 @@ impl Visit<'_> for Visitor {
             self.children.push(item.ident.to_string());
             return;
         }
-        self.depth += 1;
+        self.inline_depth += 1;
         visit::visit_item_mod(self, item);
-        self.depth -= 1;
+        self.inline_depth -= 1;
     }
 
     fn visit_item_use(&mut self, item: &ItemUse) {
@@ -163,11 +182,15 @@ impl Visit<'_> for Visitor {
         visit::visit_path(self, path);
     }
 
-    /// `syn` does not parse the arguments of macros. Most are expressions.
+    /// `syn` does not parse the arguments of macros. Most are expressions, so try to parse them as
+    /// such, and skip them if that fails.
     fn visit_macro(&mut self, call: &Macro) {
         visit::visit_macro(self, call);
-        let arguments = call.parse_body_with(Punctuated::<Expr, Token![,]>::parse_terminated);
-        for argument in arguments.iter().flatten() {
+        let parser = Punctuated::<Expr, Token![,]>::parse_terminated;
+        let Ok(arguments) = call.parse_body_with(parser) else {
+            return;
+        };
+        for argument in &arguments {
             self.visit_expr(argument);
         }
     }

@@ -1,8 +1,9 @@
 //! Checks that no type of RocksDB can be reached from the API of `node-hook`, because a node may
 //! link another version of RocksDB.
 //!
-//! The API is read from the listings in `api/`, which the step `api` keeps up to date. A listing
-//! shows a `pub use` as a bare name, so the check follows each type into the other listings.
+//! The API is read from the *listings* in `api/`, in which `cargo xtask api` writes one line for
+//! each public item of a crate. The hook's listing only names the types that it takes from other
+//! crates, so the check looks up their fields and methods in those crates' listings.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    /// Reads `api/CRATE.txt:SIGNATURE`.
+    /// Parses a line of `git grep`, `api/CRATE.txt:SIGNATURE`. The first path in the signature is
+    /// the item's own.
     fn parse(line: &'a str) -> Option<Self> {
         let (crate_name, signature) = line.strip_prefix("api/")?.split_once(".txt:")?;
         let mut paths = signature
@@ -36,15 +38,17 @@ impl<'a> Item<'a> {
         })
     }
 
-    /// Whether a program that has the hook, and the items with these `names`, can use this item.
-    fn is_reached(&self, names: &BTreeSet<&str>) -> bool {
+    /// Whether a user of the hook can reach this item: it belongs to the hook, or its path contains
+    /// one of the `names` that are known to be reachable.
+    fn is_reachable(&self, names: &BTreeSet<&str>) -> bool {
         let mut parts = self.path.split("::");
         self.crate_name == HOOK || parts.any(|part| names.contains(part))
     }
 }
 
 pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
-    // An `impl` line adds nothing: a program that relies on it names both types itself.
+    // Skip the `impl` lines. They expose no type, because a program that relies on an `impl` names
+    // its types itself.
     let listings = search(sh, &["^pub "], &["api/*.txt"])?;
     let items: Vec<Item<'_>> = listings.lines().filter_map(Item::parse).collect();
     ensure!(
@@ -52,9 +56,9 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
         "api/node-hook.txt is missing; run `cargo xtask api`"
     );
 
-    let names = reached_names(&listings, &items);
+    let names = reachable_names(&listings, &items);
     let mut mistakes = Vec::new();
-    for item in items.iter().filter(|item| item.is_reached(&names)) {
+    for item in items.iter().filter(|item| item.is_reachable(&names)) {
         for path in &item.mentions {
             if path.starts_with("rocksdb::") {
                 mistakes.push(format!(
@@ -67,23 +71,25 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
     Ok(mistakes)
 }
 
-/// The items of our crates that the hook leads to. They are compared by their last name, because a
-/// re-export has another path.
-fn reached_names<'a>(listings: &'a str, items: &[Item<'a>]) -> BTreeSet<&'a str> {
+/// Finds the items of our crates that the hook's API exposes, directly or through other items.
+/// Returns only the last segment of each path, because a re-export changes the other segments.
+fn reachable_names<'a>(listings: &'a str, items: &[Item<'a>]) -> BTreeSet<&'a str> {
     let crates: BTreeSet<&str> = items.iter().map(|item| item.crate_name.as_str()).collect();
     let is_ours = |path: &str| crates.contains(path.split("::").next().unwrap_or(path));
 
     let re_exports = listings
         .lines()
         .filter_map(|line| line.strip_prefix("api/node-hook.txt:pub use "));
-    let mut names: BTreeSet<&str> = re_exports.map(last_name).collect();
+    let mut names: BTreeSet<&str> = re_exports.map(last_segment).collect();
+
+    // Add the names that reachable items mention, until no new name appears.
     loop {
         let mentioned: Vec<&str> = items
             .iter()
-            .filter(|item| item.is_reached(&names))
+            .filter(|item| item.is_reachable(&names))
             .flat_map(|item| item.mentions.iter().copied())
             .filter(|path| is_ours(path))
-            .map(last_name)
+            .map(last_segment)
             .collect();
         if mentioned.iter().all(|name| names.contains(name)) {
             return names;
@@ -92,7 +98,7 @@ fn reached_names<'a>(listings: &'a str, items: &[Item<'a>]) -> BTreeSet<&'a str>
     }
 }
 
-fn last_name(path: &str) -> &str {
+fn last_segment(path: &str) -> &str {
     path.rsplit("::").next().unwrap_or(path)
 }
 
@@ -131,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn interface_check_ignores_what_the_hook_does_not_reach() {
+    fn interface_check_ignores_unreachable_items() {
         let store = "pub fn store::node::View::path(&self) -> &std::path::Path\n\
             pub store::OpenError::RocksDb::source: rocksdb::Error\n\
             pub store::Arc::inner: rocksdb::Error\n\

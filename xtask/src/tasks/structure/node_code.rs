@@ -11,8 +11,8 @@ use super::imports::{Crate, Module, ModulePath};
 const HOOK: &str = "crates/node-hook/src/lib.rs";
 const STORE: &str = "crates/snapshot-store/src/lib.rs";
 
-/// The modules of `snapshot-store` that only commands and other programs use. All its other modules
-/// count as the writing path. ARCHITECTURE.md has the same list.
+/// The *excluded* modules of `snapshot-store`, which only commands and other programs may use. Its
+/// other modules are the *writing path*, which a node may call. ARCHITECTURE.md has the same list.
 const NOT_FOR_NODES: [&str; 6] = [
     "restore",
     "check",
@@ -28,8 +28,8 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
     let mut mistakes = Vec::new();
 
     for (path, module) in &store.modules {
-        // The root only declares modules and re-exports their names.
-        if path.first().is_none_or(|name| is_excluded(name)) {
+        // Skip the crate root too, because it only declares modules and re-exports their names.
+        if is_root_or_excluded(path) {
             continue;
         }
         for name in &module.imports {
@@ -39,13 +39,14 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
         }
     }
 
+    let store_root = ModulePath::new();
     for module in hook.modules.values() {
         // A node can call what the hook re-exports, so aliases count too.
         let aliases = module.aliases.values();
         let names: BTreeSet<_> = module.imports.iter().chain(aliases).collect();
         for name in names {
             if let Some(in_store) = path_in_store(module, name)
-                && leads_to_excluded(&store, &[], &in_store)
+                && leads_to_excluded(&store, &store_root, &in_store)
             {
                 mistakes.push(mistake(module, name));
             }
@@ -58,12 +59,17 @@ fn is_excluded(module: &str) -> bool {
     NOT_FOR_NODES.contains(&module)
 }
 
-/// Whether `name`, as written in the store's module `from`, is or is in an excluded module.
+fn is_root_or_excluded(module: &[String]) -> bool {
+    module.is_empty() || is_excluded(&module[0])
+}
+
+/// Whether `name`, as written in the module `from` of `snapshot-store`, refers to an excluded
+/// module or to an item in one.
 fn leads_to_excluded(store: &Crate, from: &[String], name: &[String]) -> bool {
     match store.definition(from, name) {
-        // A glob of the root brings in all that the root re-exports.
-        Some(defining) => defining.first().is_none_or(|first| is_excluded(first)),
-        // A module itself has no definition.
+        // `use crate::*` resolves to the crate root, which also re-exports excluded items.
+        Some(defining_module) => is_root_or_excluded(&defining_module),
+        // `definition` resolves only items, so look for a whole module, as in `use crate::check`.
         None => match name {
             [start, .., last] => (start == "crate" || start == "super") && is_excluded(last),
             _ => false,
@@ -71,7 +77,8 @@ fn leads_to_excluded(store: &Crate, from: &[String], name: &[String]) -> bool {
     }
 }
 
-/// How the store would write `name`, which a `module` of the hook uses, if it is in the store.
+/// Translates a `name` that a `module` of the hook uses from `snapshot_store::a` to `crate::a`.
+/// Returns `None` if the name is not from `snapshot-store`.
 fn path_in_store(module: &Module, name: &[String]) -> Option<ModulePath> {
     let (first, rest) = name.split_first()?;
     // After `use snapshot_store::node`, the name `node::f` is in the store too.
@@ -82,7 +89,7 @@ fn path_in_store(module: &Module, name: &[String]) -> Option<ModulePath> {
     if path[0] != "snapshot_store" {
         return None;
     }
-    "crate".clone_into(&mut path[0]);
+    path[0] = "crate".to_owned();
     Some(path)
 }
 
@@ -149,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn hook_may_import_the_writing_path_and_use_the_same_words() {
+    fn hook_may_import_the_writing_path_and_reuse_excluded_names() {
         let hook = "use snapshot_store::writer::write; use crate::checkpoint; fn f() { check(); }";
         let writer = "/// [`crate::Report`]\npub fn write(check: bool) { drop(check); }";
         assert_eq!(found(hook, writer), [""; 0]);

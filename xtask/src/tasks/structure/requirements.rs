@@ -1,5 +1,5 @@
-//! Checks that a test names each requirement in `docs/format.md`, and that each ID which is named
-//! is defined there.
+//! Checks the IDs of the requirements in `docs/format.md`, such as SF-010. A test must mention each
+//! ID that the document defines, and no file may mention an undefined ID.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use xshell::Shell;
 
 use crate::repo::search;
 
-/// An ID, which may be part of a function's name.
+/// Matches an ID, also in the form `sf_010` within a function's name.
 const ID: &str = r"(?<![A-Za-z0-9])(SF-|sf_)\d{3}(?!\d)";
 
 pub(super) const DOCUMENT: &str = "docs/format.md";
 
-/// The files in which naming a requirement counts as testing it. Manifests list those that each
-/// vector shows.
+/// The files in which naming a requirement counts as testing it. A `MANIFEST` lists the
+/// requirements that each golden vector covers.
 const TESTS: [&str; 3] = [
     "crates/*/tests/*.rs",
     "fuzz/*.rs",
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_requirement_needs_a_test_and_a_test_a_requirement() {
+    fn requirement_check_finds_untested_and_undefined_ids() {
         // The IDs are assembled, since the check would otherwise find them in this file.
         let text = |text: &str| text.replace("ID-", "SF-").replace("id_", "sf_");
         let document = text("ID-001, ID-002, (ID-003), ID-004, ID-0012, XID-005");
