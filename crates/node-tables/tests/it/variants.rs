@@ -132,7 +132,7 @@ fn variants_of_operands_never_change_a_mark() {
             merged[1..],
             mark[1..],
             "operand {} changes a mark: `Succession`, `all_invalid_blobs`, peers/marks.rs, \
-             restore/build.rs and docs/format.md assume that marks stay",
+             restore/build/writer.rs and docs/format.md assume that marks stay",
             operand[0]
         );
     }

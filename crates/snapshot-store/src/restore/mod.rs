@@ -56,39 +56,22 @@
 //! A node that links this crate calls [`condition`] before it opens its database, and passes the
 //! options of column families with a custom comparator as [`RestoreOptions::other_families`].
 
-mod added;
-mod aggregate;
 mod build;
-mod condition;
-mod diagnosis;
 mod error;
+mod examine;
 mod family_options;
 mod install;
-mod legacy;
 mod logs;
-mod old_database;
 mod options;
 mod plan;
-mod preflight;
-mod previous;
-mod read_back;
-mod record;
-mod renames;
 mod report;
-mod sample;
 mod source;
-mod sst;
-mod staging;
-mod stale;
-mod startup;
 mod state;
-mod subset;
 mod tables;
-mod target;
 mod target_lock;
-mod target_wal;
 mod verified;
 mod wording;
+mod workdir;
 
 use std::path::{Path, PathBuf};
 
@@ -97,26 +80,28 @@ use std::path::{Path, PathBuf};
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
 use snapshot_file::Progress;
 
-pub use self::aggregate::{AggregateSummary, BlobCounts};
-#[doc(hidden)]
-pub use self::condition::Inspection;
-pub use self::condition::{Condition, condition};
-#[doc(hidden)]
-pub use self::diagnosis::{Diagnosis, Opens, Remedy};
+pub use self::build::aggregate::BlobCounts;
 use self::error::cannot;
 pub use self::error::{Finding, Obstacle, RestoreError};
-pub use self::old_database::kept;
+#[doc(hidden)]
+pub use self::examine::condition::Inspection;
+pub use self::examine::condition::{Condition, condition};
+#[doc(hidden)]
+pub use self::examine::diagnosis::{Diagnosis, Opens, Remedy};
+pub use self::examine::preflight::{Preflight, needed_space};
+pub use self::examine::previous::KeptMarks;
+use self::examine::target;
+pub use self::examine::target::unfinished_wipe;
 pub use self::options::{CursorError, MAX_THREADS, OtherFamilies, RestoreOptions, ToldCursor};
 pub use self::plan::{Destination, Plan, Reservation};
-pub use self::preflight::{Preflight, needed_space};
-pub use self::previous::KeptMarks;
-pub use self::report::{Action, FamilySummary, RestoreReport, RestoreWarning};
+pub use self::report::{Action, AggregateSummary, FamilySummary, RestoreReport, RestoreWarning};
 pub use self::source::Source;
 pub use self::tables::{Built, Tables};
-pub use self::target::unfinished_wipe;
 #[doc(hidden)]
 pub use self::target_lock::TargetLock;
 pub use self::verified::Verified;
+pub use self::workdir::old_database::kept;
+use self::workdir::{legacy, staging};
 pub use crate::origin::{lacks_marks, last_restore};
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all

@@ -12,21 +12,21 @@ use std::sync::Arc;
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::{Epoch, Framing, InvalidBlob, InvalidBlobs, marks_size};
 
-use super::aggregate::Rebuilt;
-use super::build::{self, Scope};
+use super::build::aggregate::Rebuilt;
+use super::build::writer::{self, Scope};
 use super::error::{Finding, RestoreError};
+use super::examine::preflight::Preflight;
+use super::examine::previous::{KeptMarks, Previous};
+use super::examine::sample::BlobSample;
+use super::examine::target::{self, Target};
 use super::options::RestoreOptions;
-use super::preflight::Preflight;
-use super::previous::{KeptMarks, Previous};
 use super::report::{Action, READING, RestoreReport};
-use super::sample::BlobSample;
 use super::source::{Counts, Source};
-use super::staging::{OLD, Staging};
 use super::tables::{Built, Tables, Work};
-use super::target::{self, Target};
 use super::target_lock::TargetLock;
 use super::verified::{Run, Verified};
-use super::{legacy, old_database};
+use super::workdir::staging::{OLD, Staging};
+use super::workdir::{legacy, old_database};
 
 /// Keeps a node from starting on a target until this is dropped, even if the target is empty. It is
 /// for a caller that still has to find and download the snapshot.
@@ -318,7 +318,7 @@ impl Plan {
             old_database::keep(&lock, &staging.path.join(OLD), progress)?;
         }
         let (snapshot, written) =
-            build::write_tables(source, scope, target, &staging.path, progress)?;
+            writer::write_tables(source, scope, target, &staging.path, progress)?;
 
         let mut verified = run.decide(snapshot, written.counts, progress)?;
         verified.require_clear()?;

@@ -3,16 +3,17 @@
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary};
 use snapshot_format::{Epoch, InvalidBlobs, SectionId, Versioned};
 
-use super::aggregate::AggregateSummary;
-use super::build::MarkSource;
+use super::build::writer::MarkSource;
 use super::error::{Finding, RestoreError, cannot};
-use super::preflight::Preflight;
-use super::previous::Previous;
-use super::report::{Action, RestoreReport, RestoreWarning};
+use super::examine::preflight::Preflight;
+use super::examine::previous::Previous;
+use super::examine::stale;
+use super::examine::target::Target;
+use super::install::record;
+use super::report::{Action, AggregateSummary, RestoreReport, RestoreWarning};
 use super::source::Counts;
-use super::target::Target;
 use super::target_lock::{self, TargetLock};
-use super::{record, renames, stale};
+use super::workdir::renames;
 
 /// The state that all stages share.
 #[derive(Debug)]

@@ -20,25 +20,26 @@ use std::path::{Path, PathBuf};
 use rocksdb::{ColumnFamilyDescriptor, IngestExternalFileOptions, Options};
 use rocksdb_logs::{Family, Manifest};
 
-use super::error::{RestoreError, cannot};
-use super::family_options::existing_family_options;
-use super::options::RestoreOptions;
-use super::report::{Action, RestoreWarning};
-use super::sst::SstFile;
-use super::staging::{OLD, Staging};
-use super::state;
-use super::target::Target;
-use super::{logs, record};
+use super::record;
 use crate::database::{Damage, Database, Logs, OpenError, REPLAYING_WAL, explain};
 use crate::files::{copy_file, if_exists};
 use crate::options::scan_options;
+use crate::restore::build::sst::SstFile;
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::examine::target::Target;
+use crate::restore::family_options::existing_family_options;
+use crate::restore::logs;
+use crate::restore::options::RestoreOptions;
+use crate::restore::report::{Action, RestoreWarning};
+use crate::restore::state;
+use crate::restore::workdir::staging::{OLD, Staging};
 use crate::rocks::{Db, limit_open_files, options_with};
 use node_tables::AnyFamily;
 use snapshot_file::{Progress, RestoreRecord, filesystem};
 use snapshot_format::FormatVersion;
 
 /// The working copy of a database, with the new tables in it.
-pub(super) struct WorkingCopy<'a> {
+pub(in crate::restore) struct WorkingCopy<'a> {
     path: PathBuf,
     target: &'a Target,
     manifest: Manifest,
@@ -49,7 +50,7 @@ pub(super) struct WorkingCopy<'a> {
 impl<'a> WorkingCopy<'a> {
     /// Creates the working copy of `target` in `staging`, and ingests `files` as its tables.
     /// `content` tells them from the tables of other restores.
-    pub(super) fn ingest(
+    pub(in crate::restore) fn ingest(
         target: &'a Target,
         action: Action,
         staging: &Staging,
@@ -102,7 +103,7 @@ impl<'a> WorkingCopy<'a> {
     }
 
     /// Opens the ingested tables for reading as the node will, with its write-ahead logs.
-    pub(super) fn open(&self) -> Result<Database, RestoreError> {
+    pub(in crate::restore) fn open(&self) -> Result<Database, RestoreError> {
         // RocksDB rejects a damaged log next to newer tables.
         if self.target.wal.cuts().is_some() {
             return self.open_with(&Logs::Own);
@@ -122,7 +123,7 @@ impl<'a> WorkingCopy<'a> {
     /// Cuts a damaged WAL, moves the new files into the database, renames the node's stale
     /// snapshots, which the preflight's `warnings` name, and then renames `CURRENT`. Returns
     /// whether all files got the right owner.
-    pub(super) fn switch(
+    pub(in crate::restore) fn switch(
         self,
         staging: &mut Staging,
         record: Option<RestoreRecord>,

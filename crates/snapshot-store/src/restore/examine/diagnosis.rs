@@ -13,10 +13,10 @@ use rocksdb_logs::{DamagedPart, Fault, WalError};
 use snapshot_file::filesystem::parent;
 
 use super::startup;
-use super::state::is_replaced;
 use crate::database::node_state::{AS_NODE, open_families};
 use crate::database::{Logs, OpenError, damaged_files, manifest_if_stopped};
 use crate::files::{logs_in, numbered_files};
+use crate::restore::state::is_replaced;
 use crate::rocks::Db;
 
 /// The way out that keeps the most of a damaged database.

@@ -18,11 +18,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::old_database;
-use super::target_lock::TargetLock;
 use crate::database::UNFINISHED_FILE;
 use crate::files::{exists, if_exists, numbered_files};
+use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::target_lock::TargetLock;
 use snapshot_file::{filesystem, publish};
 
 /// The name of the working directory inside the database, and the end of the name of the one beside
@@ -61,7 +61,7 @@ pub(super) fn journal_line(name: &str, file: &Metadata) -> String {
 /// Removes the markers of a restore in place from the locked database, whose tables are
 /// complete now, and syncs the directory. The working directory was removed last, so it can be
 /// there without the other marker.
-pub(super) fn remove_markers(lock: &TargetLock) -> Result<(), RestoreError> {
+pub(in crate::restore) fn remove_markers(lock: &TargetLock) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let file = target.join(UNFINISHED_FILE);
     let dir = target.join(WORKING);
@@ -163,7 +163,7 @@ fn manifest_number(dir: &Path) -> Option<u64> {
 
 /// Finds a leftover that stands in the way of a restore: [`finish`] was not called, or cannot
 /// finish it.
-pub(super) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
+pub(in crate::restore) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
     let leftover = find_leftover(target, false).map_err(cannot("read", target))?;
     let path = target.to_path_buf();
     Ok(match leftover {
@@ -175,14 +175,14 @@ pub(super) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
 
 /// Whether a run was killed between two renames, so that `target` does not exist and its database
 /// has another name.
-pub(super) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
+pub(in crate::restore) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
     let leftover = find_leftover(target, false).map_err(cannot("read", target))?;
     Ok(matches!(leftover, Leftover::Unnamed(_)))
 }
 
 /// Finishes what a killed run left beside `target`. An unknown database stays there. It is an error
 /// if that run is still active.
-pub(super) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> {
+pub(in crate::restore) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> {
     let dir = working_dir(target);
     let read = cannot("read", &dir);
 

@@ -4,7 +4,7 @@
 //! A restored node replays every boundary from the snapshot's epoch on, and writes no snapshot
 //! while it catches up. A file from the old tables would stay, and could be published. After a
 //! restart at the end of the catch-up, the node would even vote for it without checking it. So
-//! [`renames`](super::renames) moves these files aside.
+//! [`renames`](crate::restore::workdir::renames) moves these files aside.
 
 use std::fs;
 use std::path::Path;
@@ -16,16 +16,16 @@ use snapshot_file::{
 };
 use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
-use super::error::{Obstacle, RestoreError, cannot};
 use super::preflight::Preflight;
-use super::report::{COMPARING_FILE, RestoreWarning};
 use super::target::Target;
 use crate::files::{if_exists, name_before_restore};
 use crate::origin::{DIRECTORY, last_restore};
+use crate::restore::error::{Obstacle, RestoreError, cannot};
+use crate::restore::report::{COMPARING_FILE, RestoreWarning};
 
 /// Adds a [`RestoreWarning::StaleArtifact`] to `preflight` for each file that a restore of
 /// `snapshot` renames.
-pub(super) fn find(
+pub(in crate::restore) fn find(
     target: &Target,
     snapshot: &Versioned<SnapshotSummary>,
     list: Option<&InvalidBlobs>,
@@ -98,7 +98,7 @@ fn is_same_snapshot(
 
 /// Whether the target, which has the rows of `snapshot`, was restored from a file with another
 /// header. The node would publish that file, so its tables must be restored again.
-pub(super) fn was_restored_with_other_header(
+pub(in crate::restore) fn was_restored_with_other_header(
     target: &Target,
     snapshot: &Versioned<SnapshotSummary>,
     progress: &Progress,

@@ -6,10 +6,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use node_tables::AnyFamily;
 use rocksdb::{DBCompressionType, Options, SstFileWriter};
+use snapshot_format::FormatVersion;
 
-use super::error::{RestoreError, cannot};
 use crate::options;
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::report::FamilySummary;
 
 /// Bytes of keys and values after which a new SST file begins, as in a node.
 const FILE_BYTES: u64 = 64 << 20;
@@ -19,12 +22,12 @@ static BEGUN: AtomicU64 = AtomicU64::new(0);
 
 /// A directory of SST files, and how they are written.
 pub(super) struct SstDir<'a> {
-    pub(super) path: &'a Path,
+    pub(in crate::restore) path: &'a Path,
     options: Options,
 }
 
 impl<'a> SstDir<'a> {
-    pub(super) fn new(path: &'a Path) -> Self {
+    pub(in crate::restore) fn new(path: &'a Path) -> Self {
         let mut options = options::table_options();
         // Compressing is a third of the work of a restore, and the node compresses what it
         // compacts.
@@ -48,12 +51,12 @@ impl<'a> SstDir<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct SstFile {
-    pub(super) family: String,
-    pub(super) path: PathBuf,
+pub(in crate::restore) struct SstFile {
+    pub(in crate::restore) family: String,
+    pub(in crate::restore) path: PathBuf,
     /// The length of the finished file; before that, the bytes of its keys and values.
-    pub(super) bytes: u64,
-    pub(super) rows: u64,
+    pub(in crate::restore) bytes: u64,
+    pub(in crate::restore) rows: u64,
 }
 
 /// Writes one file after the other: at least one for each column family that has rows.
@@ -64,7 +67,7 @@ pub(super) struct SstWriter<'a> {
 }
 
 impl<'a> SstWriter<'a> {
-    pub(super) fn new(dir: &'a SstDir<'a>) -> Self {
+    pub(in crate::restore) fn new(dir: &'a SstDir<'a>) -> Self {
         Self {
             dir,
             open: None,
@@ -97,7 +100,7 @@ impl<'a> SstWriter<'a> {
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> Result<Vec<SstFile>, RestoreError> {
+    pub(in crate::restore) fn finish(mut self) -> Result<Vec<SstFile>, RestoreError> {
         self.close()?;
         Ok(self.files)
     }
@@ -110,4 +113,25 @@ impl<'a> SstWriter<'a> {
         }
         Ok(())
     }
+}
+
+/// Adds up the rows and sizes of `files` for each column family that `version` restores.
+pub(in crate::restore) fn family_summaries(
+    files: &[SstFile],
+    version: FormatVersion,
+) -> Vec<FamilySummary> {
+    let of = |family: AnyFamily| {
+        let name = family.name();
+        let files = files.iter().filter(|file| file.family == name);
+        FamilySummary {
+            name,
+            rows: files.clone().map(|file| file.rows).sum(),
+            files: files.clone().count() as u64,
+            bytes: files.map(|file| file.bytes).sum(),
+        }
+    };
+    AnyFamily::restored_from(version)
+        .into_iter()
+        .map(of)
+        .collect()
 }

@@ -9,13 +9,13 @@ use node_tables::StoredEventCursor;
 use snapshot_file::SnapshotSummary;
 use snapshot_file::space::{self, SpaceError};
 
-use super::error::{Finding, Obstacle, RestoreError};
-use super::options::{CursorError, RestoreOptions};
-use super::report::{Action, RestoreWarning};
-use super::source::Source;
-use super::staging;
 use crate::database::OpenError;
 use crate::limits;
+use crate::restore::error::{Finding, Obstacle, RestoreError};
+use crate::restore::options::{CursorError, RestoreOptions};
+use crate::restore::report::{Action, RestoreWarning};
+use crate::restore::source::Source;
+use crate::restore::workdir::staging;
 
 /// The results of examining a snapshot and a target.
 #[derive(Debug)]
@@ -37,14 +37,14 @@ pub struct Preflight {
     /// What the user should know about the database in the target.
     pub warnings: Vec<RestoreWarning>,
     /// The position at which a node resumes.
-    pub(super) resume: Option<StoredEventCursor>,
+    pub(in crate::restore) resume: Option<StoredEventCursor>,
     /// Obstacles that do not matter if the database has these tables already. That is known once
     /// the snapshot was read.
-    pub(super) work_findings: Vec<Finding>,
+    pub(in crate::restore) work_findings: Vec<Finding>,
 }
 
 impl Preflight {
-    pub(super) fn new(target: PathBuf) -> Self {
+    pub(in crate::restore) fn new(target: PathBuf) -> Self {
         Self {
             action: Action::Create,
             needed: needed_space(0),
@@ -86,7 +86,7 @@ impl Preflight {
         self.backup.as_deref()
     }
 
-    pub(super) fn require_clear(&mut self) -> Result<(), RestoreError> {
+    pub(in crate::restore) fn require_clear(&mut self) -> Result<(), RestoreError> {
         if self.findings.is_empty() {
             return Ok(());
         }
@@ -95,7 +95,7 @@ impl Preflight {
     }
 
     /// Turns the `work_findings` into obstacles, once it is certain that tables must be written.
-    pub(super) fn add_work_findings(&mut self) {
+    pub(in crate::restore) fn add_work_findings(&mut self) {
         self.findings.append(&mut self.work_findings);
     }
 
@@ -130,7 +130,7 @@ impl Preflight {
     }
 
     /// Checks that the header is the expected one, and that a node can resume from it.
-    pub(super) fn check_header(&mut self, source: &Source, options: &RestoreOptions) {
+    pub(in crate::restore) fn check_header(&mut self, source: &Source, options: &RestoreOptions) {
         // These findings come before the findings about the target.
         let earlier = mem::take(&mut self.findings);
         self.compare("epoch", options.expect_epoch, &source.header().epoch());
@@ -154,7 +154,11 @@ impl Preflight {
     }
 
     /// Checks that the snapshot, which was read to its end, is the expected one.
-    pub(super) fn check_digests(&mut self, summary: &SnapshotSummary, options: &RestoreOptions) {
+    pub(in crate::restore) fn check_digests(
+        &mut self,
+        summary: &SnapshotSummary,
+        options: &RestoreOptions,
+    ) {
         // Wrong digests come first in the list of findings.
         let earlier = mem::take(&mut self.findings);
         if let Some(got) = summary.content {
@@ -174,13 +178,13 @@ impl Preflight {
     }
 
     /// Adds the space for `size` more bytes of rows to what is needed, and checks the free space.
-    pub(super) fn add_space_for(&mut self, size: u64) {
+    pub(in crate::restore) fn add_space_for(&mut self, size: u64) {
         self.correct_space(0, size);
     }
 
     /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated`
     /// bytes were known before.
-    pub(super) fn correct_space(&mut self, estimated: u64, actual: u64) {
+    pub(in crate::restore) fn correct_space(&mut self, estimated: u64, actual: u64) {
         let more = needed_space(actual).saturating_sub(needed_space(estimated));
         if more > 0 {
             self.needed += more;
@@ -190,7 +194,7 @@ impl Preflight {
 
     /// Finds the obstacles that do not matter if the target already has the tables of this snapshot
     /// of `length` bytes.
-    pub(super) fn check_work(&mut self, options: &RestoreOptions, length: u64) {
+    pub(in crate::restore) fn check_work(&mut self, options: &RestoreOptions, length: u64) {
         let replaces_tables = self.action == Action::Replace && options.replace_tables;
         let loses_cursor = replaces_tables && self.resume.is_none();
         let has_cursor_finding = self
@@ -212,7 +216,7 @@ impl Preflight {
 
 /// The obstacle if fewer than `needed` bytes are free. There is none if the file system does not
 /// report its free space.
-pub(super) fn too_little_space(target: &Path, needed: u64) -> Option<Finding> {
+pub(in crate::restore) fn too_little_space(target: &Path, needed: u64) -> Option<Finding> {
     match space::require(target, needed) {
         Err(error @ SpaceError::TooLittle { .. }) => Some(Finding::Space(error)),
         _ => None,
@@ -242,7 +246,7 @@ pub fn needed_space(length: u64) -> u64 {
 
 /// The part of that space for what is written after the snapshot's own rows, with 16 MiB for the
 /// database's own files.
-pub(super) fn yet_needed(length: u64) -> u64 {
+pub(in crate::restore) fn yet_needed(length: u64) -> u64 {
     // 170 bytes are a row of `aggregate_blob_info` with its key, and its share of index and filter.
     let aggregate = objects(length).saturating_mul(170);
     (length / 16)

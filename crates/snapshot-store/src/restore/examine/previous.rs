@@ -19,13 +19,13 @@ use snapshot_file::{Progress, RestoreRecord, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
 use super::preflight::Preflight;
-use super::report::{READING_METADATA, RestoreWarning};
-use super::state::{self, METADATA, StateRow, is_shard_status, node_wide_families};
 use super::target_wal::TargetWal;
 use crate::database::node_state::{next_index, open_families, started_epoch};
 use crate::database::{self, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
 use crate::objects::Known;
 use crate::origin::{lacks_marks, last_restore};
+use crate::restore::report::{READING_METADATA, RestoreWarning};
+use crate::restore::state::{self, METADATA, StateRow, is_shard_status, node_wide_families};
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 
@@ -49,7 +49,7 @@ pub enum KeptMarks {
 
 /// A stopped node's database, open for reading with the writes that a restore leaves in its WAL.
 #[derive(Debug)]
-pub(super) struct Previous {
+pub(in crate::restore) struct Previous {
     db: ReadOnlyDb,
     /// The names of all column families, including those that are not open.
     family_names: Vec<String>,
@@ -208,7 +208,7 @@ impl Previous {
         Ok(())
     }
 
-    pub(super) fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
+    pub(in crate::restore) fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
         self.db.get_cf(self.db.cf_handle(family)?, key).ok()?
     }
 
@@ -222,14 +222,17 @@ impl Previous {
     }
 
     /// The keys and values of `family`, up to the first row that cannot be read.
-    pub(super) fn rows(&self, family: &str) -> impl Iterator<Item = (Box<[u8]>, Box<[u8]>)> {
+    pub(in crate::restore) fn rows(
+        &self,
+        family: &str,
+    ) -> impl Iterator<Item = (Box<[u8]>, Box<[u8]>)> {
         let handle = self.db.cf_handle(family);
         let rows = handle.map(|handle| self.db.iterator_cf(handle, IteratorMode::Start));
         rows.into_iter().flatten().map_while(Result::ok)
     }
 
     /// Whether `family` is known to have no rows. A family that cannot be read may have some.
-    pub(super) fn is_empty(&self, family: &str) -> bool {
+    pub(in crate::restore) fn is_empty(&self, family: &str) -> bool {
         match self.db.cf_handle(family) {
             Some(handle) => {
                 let mut rows = self.db.iterator_cf(handle, IteratorMode::Start);
@@ -239,12 +242,12 @@ impl Previous {
         }
     }
 
-    pub(super) fn marks(&self) -> &[InvalidBlob] {
+    pub(in crate::restore) fn marks(&self) -> &[InvalidBlob] {
         &self.marks
     }
 
     /// The marks that stay if the node resumes at `resume`.
-    pub(super) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
+    pub(in crate::restore) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
         if self.is_incomplete || self.marks.is_empty() {
             KeptMarks::None
         } else if self.has_all_marks(resume) {
@@ -255,7 +258,7 @@ impl Previous {
     }
 
     /// Whether the node has seen every blob that was declared invalid before `resume`, if any was.
-    pub(super) fn has_all_marks(&self, resume: Option<StoredEventCursor>) -> bool {
+    pub(in crate::restore) fn has_all_marks(&self, resume: Option<StoredEventCursor>) -> bool {
         if self.is_incomplete || self.lacks_marks {
             return false;
         }
@@ -300,7 +303,7 @@ impl Previous {
     }
 
     /// The new rows that record how far garbage collection and the node's shards are.
-    pub(super) fn progress_rows(&self) -> Vec<StateRow> {
+    pub(in crate::restore) fn progress_rows(&self) -> Vec<StateRow> {
         let mut rows = Vec::new();
         // A running collection is marked as completed. Otherwise it would continue when the node
         // starts, on tables of an earlier epoch, and delete objects that later events extend. The
@@ -320,7 +323,7 @@ impl Previous {
     }
 
     /// Warns if the database was in a later epoch than the snapshot.
-    pub(super) fn goes_back(&self, snapshot: Epoch) -> Option<RestoreWarning> {
+    pub(in crate::restore) fn goes_back(&self, snapshot: Epoch) -> Option<RestoreWarning> {
         let restored = self.restored.map(|record| record.epoch);
 
         // `None` is below every epoch.
@@ -342,7 +345,7 @@ impl Previous {
             .all(|row| self.get(&row.family, row.key) == Some(row.value))
     }
 
-    pub(super) fn has_marks(&self, marks: &[InvalidBlob]) -> bool {
+    pub(in crate::restore) fn has_marks(&self, marks: &[InvalidBlob]) -> bool {
         marks.iter().all(|mark| {
             let found = self
                 .marks
@@ -359,7 +362,7 @@ impl Previous {
 
     /// Calls `on_blob` with what is known of each blob, for some blobs more than once. Adds a
     /// warning for each column family that cannot be read completely.
-    pub(super) fn blobs(
+    pub(in crate::restore) fn blobs(
         &self,
         warnings: &mut Vec<RestoreWarning>,
         progress: &Progress,

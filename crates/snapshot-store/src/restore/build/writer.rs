@@ -19,17 +19,17 @@ use snapshot_format::{
 };
 
 use super::aggregate::{Rebuilt, sort_error};
-use super::error::{RestoreError, cannot};
-use super::preflight::{Preflight, too_little_space, yet_needed};
-use super::previous::Previous;
-use super::report::{AGGREGATING, BUILDING, RestoreWarning};
-use super::source::{Counts, Source};
 use super::sst::{SstDir, SstFile, SstWriter};
-use super::state;
-use super::target::Target;
 use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{Item, Known, SORT_BUDGET, Sorted, Sorter};
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::examine::preflight::{Preflight, too_little_space, yet_needed};
+use crate::restore::examine::previous::Previous;
+use crate::restore::examine::target::Target;
+use crate::restore::report::{AGGREGATING, BUILDING, RestoreWarning};
+use crate::restore::source::{Counts, Source};
+use crate::restore::state;
 
 /// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync: each sync
 /// waits for the file system's journal. Each thread has one in memory, and larger parts are no
@@ -41,7 +41,7 @@ const PART_SLACK: usize = 4 << 10;
 
 /// Which tables are built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(in crate::restore) enum Scope {
     /// All tables that a node resumes from. They are read back before they are installed.
     AllTables,
     /// Only the rows of the snapshot, to measure how long loading them takes. Nothing is sorted or
@@ -51,7 +51,7 @@ pub(super) enum Scope {
 
 /// Where the marks of invalid blobs come from.
 #[derive(Clone, Copy)]
-pub(super) enum MarkSource<'a> {
+pub(in crate::restore) enum MarkSource<'a> {
     /// The snapshot has all marks. One more would make every later snapshot of the node differ.
     Snapshot,
     /// The marks are those in this list, and any others in the previous database.
@@ -61,7 +61,7 @@ pub(super) enum MarkSource<'a> {
 }
 
 impl<'a> MarkSource<'a> {
-    pub(super) fn of(
+    pub(in crate::restore) fn of(
         snapshot: &Versioned<SnapshotSummary>,
         list: Option<&'a InvalidBlobs>,
         replaces_marks: bool,
@@ -76,7 +76,7 @@ impl<'a> MarkSource<'a> {
         Self::ListAndPrevious(listed)
     }
 
-    pub(super) const fn listed(self) -> &'a [InvalidBlob] {
+    pub(in crate::restore) const fn listed(self) -> &'a [InvalidBlob] {
         match self {
             Self::Snapshot => &[],
             Self::ListAndPrevious(listed) | Self::OnlyList(listed) => listed,
@@ -84,7 +84,7 @@ impl<'a> MarkSource<'a> {
     }
 
     /// Whether the list replaces other marks in the `previous` database.
-    pub(super) fn removes_marks_of(self, previous: &Previous) -> bool {
+    pub(in crate::restore) fn removes_marks_of(self, previous: &Previous) -> bool {
         matches!(self, Self::OnlyList(listed) if previous.marks() != listed)
     }
 
@@ -102,14 +102,14 @@ impl<'a> MarkSource<'a> {
 
 /// The output of one thread, or of all threads.
 #[derive(Debug, Default)]
-pub(super) struct Written {
-    pub(super) files: Vec<SstFile>,
+pub(in crate::restore) struct Written {
+    pub(in crate::restore) files: Vec<SstFile>,
     sorted: Sorted,
-    pub(super) counts: Counts,
+    pub(in crate::restore) counts: Counts,
 }
 
 /// Reads and verifies the snapshot, while other threads write its tables into the directory `path`.
-pub(super) fn write_tables(
+pub(in crate::restore) fn write_tables(
     source: Source,
     scope: Scope,
     target: &Target,
@@ -358,7 +358,7 @@ impl Feed {
 /// Writes `aggregate_blob_info` and the state with which a node resumes into the directory `path`.
 /// The result has the files of all tables. Closes the previous database, which must not be open
 /// while it is changed.
-pub(super) fn write_derived_tables(
+pub(in crate::restore) fn write_derived_tables(
     mut written: Written,
     marks: MarkSource<'_>,
     target: &mut Target,

@@ -20,38 +20,39 @@ use snapshot_file::filesystem::is_immutable;
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, InvalidBlob, Versioned};
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::options::{MAX_THREADS, RestoreOptions};
 use super::preflight::Preflight;
 use super::previous::Previous;
-use super::report::{Action, COMPARING, RestoreWarning};
 use super::sample::BlobSample;
-use super::state;
-use super::target_lock::TargetLock;
+use super::startup;
 use super::target_wal::TargetWal;
-use super::{old_database, staging, startup};
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, OpenError};
 use crate::files::{exists, if_exists};
+use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::options::{MAX_THREADS, RestoreOptions};
+use crate::restore::report::{Action, COMPARING, RestoreWarning};
+use crate::restore::state;
+use crate::restore::target_lock::TargetLock;
+use crate::restore::workdir::{old_database, staging};
 
 #[derive(Debug)]
-pub(super) struct Target {
-    pub(super) path: PathBuf,
-    pub(super) options: RestoreOptions,
+pub(in crate::restore) struct Target {
+    pub(in crate::restore) path: PathBuf,
+    pub(in crate::restore) options: RestoreOptions,
     /// The lock of the directory, which is taken before a database is examined. `None` if there is
     /// an obstacle, or if the directory does not exist yet.
-    pub(super) lock: Option<Arc<TargetLock>>,
+    pub(in crate::restore) lock: Option<Arc<TargetLock>>,
     /// The database, if its tables can be replaced.
-    pub(super) previous: Option<Previous>,
-    pub(super) sample: BlobSample,
+    pub(in crate::restore) previous: Option<Previous>,
+    pub(in crate::restore) sample: BlobSample,
     /// The number of shards whose status is replaced.
     shards: usize,
-    pub(super) wal: TargetWal,
+    pub(in crate::restore) wal: TargetWal,
 }
 
 impl Target {
     /// Locks and examines the target of `preflight`, and records the results there.
-    pub(super) fn examine(
+    pub(in crate::restore) fn examine(
         lock: Option<Arc<TargetLock>>,
         options: &RestoreOptions,
         preflight: &mut Preflight,
@@ -91,7 +92,7 @@ impl Target {
     }
 
     /// The lock of a target without obstacles. The directory of a new database is created for it.
-    pub(super) fn lock(&mut self) -> Result<Arc<TargetLock>, RestoreError> {
+    pub(in crate::restore) fn lock(&mut self) -> Result<Arc<TargetLock>, RestoreError> {
         if let Some(lock) = &self.lock {
             return Ok(Arc::clone(lock));
         }
@@ -148,12 +149,15 @@ impl Target {
 
     /// Whether the database has the status that a restore writes. Only then can it have the tables
     /// of a snapshot already.
-    pub(super) fn looks_already_restored(&self) -> bool {
+    pub(in crate::restore) fn looks_already_restored(&self) -> bool {
         self.previous.as_ref().is_some_and(Previous::is_catching_up)
     }
 
     /// The database, if it has the state that a restore writes for a node that resumes at `resume`.
-    pub(super) fn restored_at(&self, resume: Option<StoredEventCursor>) -> Option<&Previous> {
+    pub(in crate::restore) fn restored_at(
+        &self,
+        resume: Option<StoredEventCursor>,
+    ) -> Option<&Previous> {
         self.previous
             .as_ref()
             .filter(|previous| previous.has_state(resume))
@@ -161,7 +165,7 @@ impl Target {
 
     /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs
     /// would build.
-    pub(super) fn holds(
+    pub(in crate::restore) fn holds(
         &self,
         snapshot: &Versioned<SnapshotSummary>,
         listed: &[InvalidBlob],
@@ -179,7 +183,10 @@ impl Target {
     }
 
     /// Opens the tables that a restore from `version` creates. Few files are open at a time.
-    pub(super) fn open_restored(&self, version: FormatVersion) -> Result<Database, OpenError> {
+    pub(in crate::restore) fn open_restored(
+        &self,
+        version: FormatVersion,
+    ) -> Result<Database, OpenError> {
         let families = AnyFamily::restored_from(version);
         database::require_finished(&self.path)?;
         database::require_files(&self.path, &families)?;
@@ -188,7 +195,7 @@ impl Target {
     }
 
     /// Whether the caller allows changes to the directory when the restore does `action`.
-    pub(super) fn may_change(&self, action: Action) -> bool {
+    pub(in crate::restore) fn may_change(&self, action: Action) -> bool {
         action == Action::Create || self.options.replace_tables
     }
 
@@ -420,7 +427,7 @@ impl Target {
 }
 
 /// Locks `target` without reading its database. `None` if an obstacle prevents that.
-pub(super) fn lock_early(
+pub(in crate::restore) fn lock_early(
     target: &Path,
     options: &RestoreOptions,
 ) -> Result<Option<Arc<TargetLock>>, RestoreError> {
@@ -524,7 +531,7 @@ pub(super) fn find_wipe(path: &Path) -> io::Result<Option<Finding>> {
 
 /// Resolves the symlinks in the path of the target, so that its parent is the directory that really
 /// contains it.
-pub(super) fn resolve(target: &Path) -> Result<PathBuf, RestoreError> {
+pub(in crate::restore) fn resolve(target: &Path) -> Result<PathBuf, RestoreError> {
     let error = match target.canonicalize() {
         Ok(resolved) => return Ok(resolved),
         Err(error) => error,

@@ -11,11 +11,12 @@ use std::{mem, thread};
 use serde::Serialize;
 use snapshot_format::BlobId;
 
-use super::error::{RestoreError, cannot};
 use super::sst::{SstDir, SstFile, SstWriter};
 use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{Checksum, Known, SORT_BUDGET, Sorted, groups};
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::report::AggregateSummary;
 use node_tables::{BlobInfo, ColumnFamily, Tally};
 use snapshot_file::Progress;
 
@@ -24,24 +25,6 @@ const FAMILY: &str = ColumnFamily::AggregateBlobInfo.name();
 /// The objects that a thread reports as progress at a time. Threads that reported each would wait
 /// for each other at the counter.
 const PROGRESS_STEP: u64 = 1 << 10;
-
-/// Numbers of the rebuilt `aggregate_blob_info`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct AggregateSummary {
-    /// Rows of blobs with objects.
-    pub rows: u64,
-    /// Rows of blobs with objects in storage pools, which are of version 2.
-    pub pooled_rows: u64,
-    /// All objects that these rows count.
-    pub objects: u64,
-    /// Rows in which the event of `permanent_total` may differ from a node's that saw all events
-    /// ([`node_tables::Doubts::permanent_total_event`]). A node reads it only while no unexpired
-    /// permanent object is certified.
-    pub permanent_total_event_in_doubt: u64,
-    /// Rows in which the event of `permanent_certified` may differ
-    /// ([`node_tables::Doubts::permanent_certified_event`]).
-    pub permanent_certified_event_in_doubt: u64,
-}
 
 /// Numbers of blobs in a restored database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -57,7 +40,7 @@ pub struct BlobCounts {
 }
 
 impl BlobCounts {
-    pub(super) const NONE: Self = Self {
+    pub(in crate::restore) const NONE: Self = Self {
         certified: 0,
         invalid: 0,
         without_objects: 0,
@@ -66,12 +49,12 @@ impl BlobCounts {
 
 /// The rebuilt table, or the part of it that one thread made.
 #[derive(Debug, Default)]
-pub(super) struct Rebuilt {
-    pub(super) files: Vec<SstFile>,
-    pub(super) summary: AggregateSummary,
-    pub(super) blobs: BlobCounts,
+pub(in crate::restore) struct Rebuilt {
+    pub(in crate::restore) files: Vec<SstFile>,
+    pub(in crate::restore) summary: AggregateSummary,
+    pub(in crate::restore) blobs: BlobCounts,
     /// The checksum of the rows of `aggregate_blob_info`.
-    pub(super) checksum: Checksum,
+    pub(in crate::restore) checksum: Checksum,
 }
 
 impl Rebuilt {

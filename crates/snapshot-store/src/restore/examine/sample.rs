@@ -7,9 +7,9 @@ use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
 use snapshot_format::{BlobId, CommonFields, Epoch, SectionId, Table};
 
 use super::previous::Previous;
-use super::report::RestoreWarning;
-use super::state::METADATA;
 use crate::objects::prefix;
+use crate::restore::report::RestoreWarning;
+use crate::restore::state::METADATA;
 
 /// The number of rows that are read from each table. Keys are hashes, so the first rows are as good
 /// as any.
@@ -23,7 +23,7 @@ const FEWEST: usize = 20;
 
 /// Some blobs of a database whose tables are replaced, ordered by ID.
 #[derive(Debug, Default)]
-pub(super) struct BlobSample(Vec<SampledBlob>);
+pub(in crate::restore) struct BlobSample(Vec<SampledBlob>);
 
 #[derive(Debug)]
 struct SampledBlob {
@@ -35,7 +35,7 @@ struct SampledBlob {
 
 impl BlobSample {
     /// Samples the blobs of `database` for a snapshot of `epoch`. Unreadable rows are skipped.
-    pub(super) fn of(database: &Previous, epoch: Epoch) -> Self {
+    pub(in crate::restore) fn of(database: &Previous, epoch: Epoch) -> Self {
         let mut sampled: Vec<_> = first_rows(database, Table::PerObjectBlobInfo.into())
             .filter_map(|(_, row)| owned_blob(&row, epoch))
             .collect();
@@ -70,7 +70,7 @@ impl BlobSample {
 
     /// Notes that the snapshot has an object of the blob.
     #[inline]
-    pub(super) fn mark_found(&self, blob_id: &BlobId) {
+    pub(in crate::restore) fn mark_found(&self, blob_id: &BlobId) {
         // Comparing integers is faster than comparing 32 bytes, and almost always decides.
         let order = |blob: &SampledBlob| {
             let by_prefix = prefix(&blob.id).cmp(&prefix(blob_id));
@@ -82,7 +82,7 @@ impl BlobSample {
     }
 
     /// Called after the snapshot was read. Warns if it has fewer than 5% of the blobs.
-    pub(super) fn warning(&self) -> Option<RestoreWarning> {
+    pub(in crate::restore) fn warning(&self) -> Option<RestoreWarning> {
         let due = || self.0.iter().filter(|blob| blob.is_due);
         let is_found = |blob: &SampledBlob| blob.is_found.load(Ordering::Relaxed);
 

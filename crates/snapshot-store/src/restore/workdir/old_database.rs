@@ -12,19 +12,19 @@ use rocksdb_logs::Cut;
 use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::{Progress, filesystem};
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::report::KEEPING;
-use super::target_lock::TargetLock;
 use crate::files::{copy_file, exists, if_exists, number};
+use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::report::KEEPING;
+use crate::restore::target_lock::TargetLock;
 
 /// The name of the directory with which a rename and a hard link are tried.
 const TRIAL: &str = ".blob-snapshot-trial";
 
-/// Where [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old) has put the old database of
-/// `target`: beside `target`, or inside it if nothing can be renamed out of `target`.
+/// Where [`RestoreOptions::keep_old`](crate::restore::RestoreOptions::keep_old) has put the old
+/// database of `target`: beside `target`, or inside it if nothing can be renamed out of `target`.
 ///
 /// This writes nothing, so before a restore it can only guess.
-/// [`Preflight::kept`](super::Preflight::kept) has the result of a trial.
+/// [`Preflight::kept`](crate::restore::Preflight::kept) has the result of a trial.
 #[must_use]
 pub fn kept(target: &Path) -> PathBuf {
     let (beside, inside) = (beside(target), inside(target));
@@ -36,7 +36,7 @@ pub fn kept(target: &Path) -> PathBuf {
 }
 
 /// Whether `backup` has another manifest than `target`, but every byte that `cuts` would remove.
-pub(super) fn is_from_before_switch(
+pub(in crate::restore) fn is_from_before_switch(
     backup: &Path,
     target: &Path,
     cuts: &[Cut],
@@ -139,14 +139,14 @@ fn new_trial(target: &Path) -> io::Result<PathBuf> {
 }
 
 /// How the old database will be kept.
-pub(super) struct Keeping {
+pub(in crate::restore) struct Keeping {
     /// The path that it will have.
-    pub(super) place: PathBuf,
-    pub(super) bytes_to_copy: u64,
+    pub(in crate::restore) place: PathBuf,
+    pub(in crate::restore) bytes_to_copy: u64,
 }
 
 /// Tries what keeping the locked database needs, and adds the obstacles to `findings`.
-pub(super) fn try_keeping(
+pub(in crate::restore) fn try_keeping(
     lock: &TargetLock,
     findings: &mut Vec<Finding>,
 ) -> Result<Keeping, RestoreError> {
@@ -224,7 +224,11 @@ fn total_size(files: &[&Path]) -> io::Result<u64> {
 
 /// Links or copies the files of the locked database into the new directory `old`, which appears
 /// complete or not at all. The caller syncs its parent.
-pub(super) fn keep(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
+pub(in crate::restore) fn keep(
+    lock: &TargetLock,
+    old: &Path,
+    progress: &Progress,
+) -> Result<(), RestoreError> {
     let unfinished = with_suffix(old, ".unfinished");
     link_or_copy(lock, &unfinished, progress)?;
     fs::rename(&unfinished, old).map_err(cannot("rename", &unfinished))

@@ -1,6 +1,6 @@
 //! Renames the node's stale snapshots, and undoes that if the restore does not switch the tables.
 //!
-//! [`stale`](super::stale) decides which files are stale. Its result is one
+//! [`stale`](crate::restore::examine::stale) decides which files are stale. Its result is one
 //! [`RestoreWarning::StaleArtifact`] for each file, so these functions take the restore's warnings.
 
 use std::path::Path;
@@ -11,11 +11,11 @@ use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::{RestoreRecord, filesystem};
 use snapshot_format::Epoch;
 
-use super::error::{RestoreError, cannot};
-use super::report::RestoreWarning;
-use super::target_lock::TargetLock;
 use crate::files::{exists, if_exists};
 use crate::origin::DIRECTORY;
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::report::RestoreWarning;
+use crate::restore::target_lock::TargetLock;
 
 /// The stale files in `warnings`, each with its new path.
 fn renames(warnings: &[RestoreWarning]) -> impl Iterator<Item = (&Path, &Path)> {
@@ -37,7 +37,10 @@ pub(super) fn journal(warnings: &[RestoreWarning]) -> String {
 }
 
 /// Renames the stale files in `warnings`, durably.
-pub(super) fn rename(lock: &TargetLock, warnings: &[RestoreWarning]) -> Result<(), RestoreError> {
+pub(in crate::restore) fn rename(
+    lock: &TargetLock,
+    warnings: &[RestoreWarning],
+) -> Result<(), RestoreError> {
     let dir = lock.directory()?.join(DIRECTORY);
     for (path, renamed) in renames(warnings) {
         if_exists(fs::rename(path, renamed)).map_err(cannot("rename", path))?;
@@ -76,7 +79,11 @@ pub(super) fn undo_renames(lock: &TargetLock) -> Result<(), RestoreError> {
 }
 
 /// Whether the node has a snapshot of `epoch` that the restore does not rename.
-pub(super) fn keeps_snapshot(target: &Path, epoch: Epoch, warnings: &[RestoreWarning]) -> bool {
+pub(in crate::restore) fn keeps_snapshot(
+    target: &Path,
+    epoch: Epoch,
+    warnings: &[RestoreWarning],
+) -> bool {
     let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string();
     let own = target.join(DIRECTORY).join(name);
     own.exists() && renames(warnings).all(|(path, _)| path != own)
@@ -84,7 +91,7 @@ pub(super) fn keeps_snapshot(target: &Path, epoch: Epoch, warnings: &[RestoreWar
 
 /// Writes the `record` of a restore that finds its tables in place, if the node has stale files, no
 /// record, or a record of missing marks. Results that were derived from those files are void.
-pub(super) fn record(
+pub(in crate::restore) fn record(
     lock: &TargetLock,
     warnings: &[RestoreWarning],
     record: Option<RestoreRecord>,

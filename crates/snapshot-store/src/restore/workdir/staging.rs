@@ -27,13 +27,13 @@ use std::time::Duration;
 
 use rocksdb_logs::{Manifest, TableFiles};
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
-use super::report::RestoreWarning;
-use super::state::is_replaced;
-use super::target_lock::TargetLock;
 use super::{added, old_database, renames};
 use crate::database::{OpenError, WORKING};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
+use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::report::RestoreWarning;
+use crate::restore::state::is_replaced;
+use crate::restore::target_lock::TargetLock;
 use snapshot_file::filesystem::Owner;
 use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
 
@@ -47,15 +47,15 @@ const MARKER: &str = "restore";
 const NO_TABLES: &str = "none";
 
 /// The name of the old database in the working directory, once it is complete.
-pub(super) const OLD: &str = "old";
+pub(in crate::restore) const OLD: &str = "old";
 
 /// The working directory of a restore. Dropping this removes all that the run made, unless the
 /// database has switched.
 #[derive(Debug)]
-pub(super) struct Staging {
-    pub(super) path: PathBuf,
+pub(in crate::restore) struct Staging {
+    pub(in crate::restore) path: PathBuf,
     /// The smallest number of a file that this run adds to the database.
-    pub(super) first: u64,
+    pub(in crate::restore) first: u64,
     target: PathBuf,
     marker: Option<File>,
     /// The owner, group and mode that new files get.
@@ -67,13 +67,13 @@ pub(super) struct Staging {
 }
 
 /// Whether `file` is in the working directory of a restore to `target`, which will be removed.
-pub(super) fn contains(target: &Path, file: &Path) -> bool {
+pub(in crate::restore) fn contains(target: &Path, file: &Path) -> bool {
     file.canonicalize()
         .is_ok_and(|file| file.starts_with(target.join(WORKING)))
 }
 
 /// Whether a restore to `target` is running.
-pub(super) fn is_held(target: &Path) -> Result<bool, RestoreError> {
+pub(in crate::restore) fn is_held(target: &Path) -> Result<bool, RestoreError> {
     let marker = target.join(WORKING).join(MARKER);
     let read = cannot("read", &marker);
     let file = match if_exists(File::open(&marker)) {
@@ -91,12 +91,12 @@ pub(super) fn is_held(target: &Path) -> Result<bool, RestoreError> {
 }
 
 /// Whether a killed restore has left its working directory in `target`.
-pub(super) fn is_left(target: &Path) -> io::Result<bool> {
+pub(in crate::restore) fn is_left(target: &Path) -> io::Result<bool> {
     exists(&target.join(WORKING))
 }
 
 /// The old database that an earlier restore of `target` has kept, but not yet renamed.
-pub(super) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
+pub(in crate::restore) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
     let path = target.join(WORKING);
     let marker = fs::read_to_string(path.join(MARKER)).ok()?;
     let manifest = rocksdb_logs::read_manifest(target).ok()?;
@@ -107,7 +107,7 @@ pub(super) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
 
 /// The obstacle if this user may not remove the working directory that another user's killed
 /// restore left in `target`.
-pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
+pub(in crate::restore) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
     let path = target.join(WORKING);
     let error = filesystem::require_writable_dir(&path).err()?;
     let is_empty = fs::read_dir(&path).is_ok_and(|mut files| files.next().is_none());
@@ -120,7 +120,7 @@ pub(super) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
 /// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of
 /// another database, unless a killed restore left it, or any other file: the directory is then used
 /// for something else. Hidden files do not count, nor do other files in the root of a file system.
-pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
+pub(in crate::restore) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     let added = added_files(target, &read_marker(target)?)?;
     let Some(entries) = if_exists(fs::read_dir(target))? else {
         return Ok(None);
@@ -150,7 +150,7 @@ pub(super) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
 }
 
 /// Renames and removes an empty file in the target, which some FUSE file systems refuse.
-pub(super) fn try_renaming(lock: &TargetLock) -> Result<(), RestoreError> {
+pub(in crate::restore) fn try_renaming(lock: &TargetLock) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let first = target.join(".blob-snapshot-trial-1");
     let second = target.join(".blob-snapshot-trial-2");
@@ -185,7 +185,7 @@ fn is_from_failed_start(name: &OsStr) -> bool {
 
 impl Staging {
     /// Removes what a killed run left in the target, and makes the working directory.
-    pub(super) fn make(lock: Arc<TargetLock>) -> Result<Self, RestoreError> {
+    pub(in crate::restore) fn make(lock: Arc<TargetLock>) -> Result<Self, RestoreError> {
         let target = lock.directory()?;
         let path = target.join(WORKING);
 
@@ -235,18 +235,18 @@ impl Staging {
         Ok(marker)
     }
 
-    pub(super) fn lock(&self) -> &TargetLock {
+    pub(in crate::restore) fn lock(&self) -> &TargetLock {
         &self.lock
     }
 
     /// Has [`Self::finish`] remove these `files` of the target. They stay if the run fails.
-    pub(super) fn remove_after_switch(&mut self, files: Vec<PathBuf>) {
+    pub(in crate::restore) fn remove_after_switch(&mut self, files: Vec<PathBuf>) {
         self.obsolete.extend(files);
     }
 
     /// Moves the files `names` from the directory `from` into the database, durably. Returns
     /// whether all of them got the right owner.
-    pub(super) fn add_files(
+    pub(in crate::restore) fn add_files(
         &self,
         from: &Path,
         names: &[String],
@@ -261,7 +261,7 @@ impl Staging {
     /// Switches the database to `manifest`, which is durable in its directory together with all
     /// files that it names. The same rename makes `record` valid. The stale files in `warnings` are
     /// renamed first.
-    pub(super) fn switch(
+    pub(in crate::restore) fn switch(
         &mut self,
         manifest: &str,
         record: Option<RestoreRecord>,
@@ -305,7 +305,7 @@ impl Staging {
 
     /// Called after the switch. Renames the old database if it is kept, and removes the working
     /// directory.
-    pub(super) fn finish(mut self) -> Result<(), RestoreError> {
+    pub(in crate::restore) fn finish(mut self) -> Result<(), RestoreError> {
         self.lock.directory()?;
         for file in &self.obsolete {
             // A file that cannot be removed leads to a warning, but to no wrong row.
@@ -335,7 +335,7 @@ impl Drop for Staging {
 }
 
 /// The result of [`clear`]. In both cases, no node needs the working directory.
-pub(super) enum Cleared {
+pub(in crate::restore) enum Cleared {
     Completely,
     /// The working directory may still exist, for this reason.
     Partly(RestoreError),
@@ -343,7 +343,7 @@ pub(super) enum Cleared {
 
 /// Removes what a killed or failed run made in the target. If that run had switched the database
 /// and was to keep the old one, the old one is renamed first, as is the record of the restore.
-pub(super) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
+pub(in crate::restore) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
     let target = lock.directory()?;
     let read = cannot("read", target);
     if !is_left(target).map_err(&read)? {
@@ -434,7 +434,7 @@ fn set_aside(path: &Path) -> io::Result<()> {
 
 /// A warning for each working directory in `target`, including those that were set aside, and for
 /// each log that a failed run has kept.
-pub(super) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
+pub(in crate::restore) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
     let mut warnings = Vec::new();
     for entry in fs::read_dir(target).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -9,11 +9,11 @@ use rocksdb_logs::read_manifest;
 use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::{RestoreRecord, filesystem};
 
-use super::error::{RestoreError, cannot};
-use super::target_lock::TargetLock;
 use crate::database::OpenError;
 use crate::files::if_exists;
 use crate::origin::{DIRECTORY, copy_name, marker_path};
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::target_lock::TargetLock;
 
 /// Puts the new column `families` in the order in which a restore of `content` creates them.
 ///
@@ -28,7 +28,7 @@ pub(super) fn shuffle(families: &mut [&str], content: impl Hash) {
 }
 
 /// Copies the record of the locked database for its present tables, durably.
-pub(super) fn preserve(lock: &TargetLock) -> Result<(), RestoreError> {
+pub(in crate::restore) fn preserve(lock: &TargetLock) -> Result<(), RestoreError> {
     let db = lock.directory()?;
     let record = match RestoreRecord::read(db) {
         Ok(Some(record)) => record,

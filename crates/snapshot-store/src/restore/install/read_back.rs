@@ -6,10 +6,6 @@ use std::sync::atomic::AtomicBool;
 use snapshot_file::{OutputError, Progress, SnapshotSummary};
 use snapshot_format::{Digest, Versioned};
 
-use super::aggregate::Rebuilt;
-use super::error::{RestoreError, cannot};
-use super::report::CHECKING;
-use super::source::Counts;
 use crate::check::{
     AnyViolation, CheckOptions, CheckReport, Violation, check_pools_and_cursors, check_rows,
 };
@@ -17,13 +13,17 @@ use crate::create_error::CreateError;
 use crate::database::Database;
 use crate::marks::Marks;
 use crate::objects::Checksum;
+use crate::restore::build::aggregate::Rebuilt;
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::report::CHECKING;
+use crate::restore::source::Counts;
 use crate::writer::{CreateOptions, create_versioned, digest_like};
 
 /// Verifies that `database` contains the rows that the restore wrote, and reads each row once.
 ///
 /// A snapshot of `database` must have the file digest of `snapshot`, which in format version 2 also
 /// covers the marks. The rows of `aggregate_blob_info` must have the checksum `aggregate`.
-pub(super) fn require_written(
+pub(in crate::restore) fn require_written(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
     aggregate: Checksum,
@@ -90,7 +90,7 @@ fn digest_with_own_counts(
 /// that the table has exactly these rows. The rows of `aggregate_blob_info` were derived from the
 /// objects, so their checksum shows that they agree with them. The full check runs only to list
 /// violations.
-pub(super) fn check(
+pub(in crate::restore) fn check(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
     counts: &Counts,

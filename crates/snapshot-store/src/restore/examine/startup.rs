@@ -12,12 +12,12 @@ use rocksdb::{ColumnFamilyDescriptor, ErrorKind};
 use rocksdb_logs::{Extract, Family, Manifest};
 use snapshot_file::with_causes;
 
-use super::family_options::{existing_family_options, placeholder_options};
-use super::options::RestoreOptions;
-use super::report::RestoreWarning;
-use super::state;
 use super::subset::subset;
 use crate::database::{self, Damage, Logs, OpenError, ReadOnlyDb, explain};
+use crate::restore::family_options::{existing_family_options, placeholder_options};
+use crate::restore::options::RestoreOptions;
+use crate::restore::report::RestoreWarning;
+use crate::restore::state;
 use crate::rocks::Db;
 
 /// The number of SST files that RocksDB opens at startup.

@@ -7,25 +7,25 @@ use rocksdb::DBRecoveryMode;
 use rocksdb_logs::{Cut, Extract, Keep, LaterLogs, LogSizes, Loss, Manifest};
 use snapshot_file::Progress;
 
-use super::logs::LogLengths;
 use super::preflight::Preflight;
-use super::report::RestoreWarning;
 use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES};
 use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
+use crate::restore::logs::LogLengths;
+use crate::restore::report::RestoreWarning;
 
 /// The results of the pass over the WAL. The default is an intact WAL.
 #[derive(Debug, Default)]
-pub(super) struct TargetWal {
+pub(in crate::restore) struct TargetWal {
     /// The manifest against which the logs were checked. It does not change under the lock.
-    pub(super) manifest: Manifest,
+    pub(in crate::restore) manifest: Manifest,
     /// The damage that the operator accepts.
     recovery: WalRecovery,
     /// The lengths of the logs before the pass.
-    pub(super) lengths: LogLengths,
+    pub(in crate::restore) lengths: LogLengths,
     /// The size of the logs that RocksDB replays.
     bytes: u64,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
-    pub(super) is_corrupt: bool,
+    pub(in crate::restore) is_corrupt: bool,
     /// Whether one column family may have kept a write whose part in another one is lost.
     may_have_partial_writes: bool,
     /// Whether later writes than the lost ones may remain in the logs.
@@ -42,7 +42,7 @@ pub(super) struct TargetWal {
 
 impl TargetWal {
     /// Reads the WAL of the locked database in `path`, and extracts the `wanted` column families.
-    pub(super) fn examine(
+    pub(in crate::restore) fn examine(
         path: &Path,
         wal_recovery: WalRecovery,
         wanted: &[(&str, Keep)],
@@ -130,7 +130,7 @@ impl TargetWal {
     }
 
     /// How the logs must be cut; `None` if the WAL is intact. A missing log needs no cut.
-    pub(super) fn cuts(&self) -> Option<&[Cut]> {
+    pub(in crate::restore) fn cuts(&self) -> Option<&[Cut]> {
         match &self.loss {
             Some(loss) => Some(&loss.cuts),
             None if self.is_corrupt => Some(&[]),
@@ -139,7 +139,7 @@ impl TargetWal {
     }
 
     /// The sizes of the logs after the cuts.
-    pub(super) const fn remaining(&self) -> &LogSizes {
+    pub(in crate::restore) const fn remaining(&self) -> &LogSizes {
         &self.remaining
     }
 
@@ -163,7 +163,7 @@ impl TargetWal {
     }
 
     /// Whether the database keeps writes from after the cut, in its SST files or in later logs.
-    pub(super) fn keeps_writes_after_cut(&self) -> bool {
+    pub(in crate::restore) fn keeps_writes_after_cut(&self) -> bool {
         self.is_ahead_of_wal() || self.keeps_later_logs()
     }
 

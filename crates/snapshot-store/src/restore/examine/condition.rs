@@ -6,13 +6,14 @@ use node_tables::{ColumnFamily, NODE_STATUS_FAMILY, NodeStatus};
 use rocksdb_logs::{Extract, Keep};
 use snapshot_file::Progress;
 
-use super::error::{RestoreError, cannot};
-use super::{legacy, staging, target};
+use super::target;
 use crate::database::node_state::{self, CURSOR_FAMILIES, NodeState};
 use crate::database::{self, Database, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::files::exists;
 use crate::merge::MergeFailure;
 use crate::plan::KeyRange;
+use crate::restore::error::{RestoreError, cannot};
+use crate::restore::workdir::{legacy, staging};
 use crate::rocks::is_checksum_mismatch;
 use crate::scan::{RangeScan, RowCursor as _, ScanError};
 

@@ -1,0 +1,19 @@
+//! Examines the target of a restore before its tables change.
+//!
+//! [`target`] runs the checks, and collects their results in a [`preflight`]. If the target holds a
+//! database, [`previous`] reads its state, [`target_wal`] checks its WAL, [`sample`] samples its
+//! blobs, and [`startup`] opens the SST files that a node needs in order to start. [`stale`] finds
+//! the node's own snapshots that the restore makes stale.
+//!
+//! [`condition`] and [`diagnosis`] tell a caller whether a database needs a repair, and which one.
+
+pub(super) mod condition;
+pub(super) mod diagnosis;
+pub(super) mod preflight;
+pub(super) mod previous;
+pub(super) mod sample;
+pub(super) mod stale;
+mod startup;
+mod subset;
+pub(super) mod target;
+mod target_wal;

@@ -1,0 +1,11 @@
+//! Manages the working directory of a restore, and cleans up after an interrupted run.
+//!
+//! [`staging`] creates and removes the directory. [`added`] and [`renames`] track the changes that
+//! must be undone if the tables are not switched. [`old_database`] makes the backup of the replaced
+//! database. [`legacy`] finishes the interrupted restores of older releases.
+
+mod added;
+pub(super) mod legacy;
+pub(super) mod old_database;
+pub(super) mod renames;
+pub(super) mod staging;
