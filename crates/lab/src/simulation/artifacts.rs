@@ -1,4 +1,5 @@
-//! Reads and checks a node's checkpoints and snapshots from outside, as an operator would.
+//! Reads a node's *artifacts*, its checkpoints and snapshots, from outside, as an operator would.
+//! Compares them with the predictions of the [`Oracle`], an in-memory model of the tables.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -20,7 +21,7 @@ use super::report::Finding;
 
 /// Files that the hook must not touch. Some have names like its artifacts, and one is in the node's
 /// event storage.
-const FOREIGN: [&str; 7] = [
+const UNRELATED_FILES: [&str; 7] = [
     "../events/CURRENT",
     "notes.txt",
     "checkpoint_epoch_1.bak",
@@ -30,16 +31,17 @@ const FOREIGN: [&str; 7] = [
     "xsnapshot_epoch_2.bin.tmp",
 ];
 
-pub(super) fn plant_foreign(directory: &Path) -> io::Result<()> {
+/// Creates the unrelated files for the hook's `directory`. Each file contains its own name.
+pub(super) fn create_unrelated_files(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory)?;
     fs::create_dir_all(directory.with_file_name("events"))?;
-    FOREIGN
+    UNRELATED_FILES
         .iter()
         .try_for_each(|name| fs::write(directory.join(name), name))
 }
 
-pub(super) fn check_foreign(directory: &Path) -> Result<(), Finding> {
-    for name in FOREIGN {
+pub(super) fn check_unrelated_files(directory: &Path) -> Result<(), Finding> {
+    for name in UNRELATED_FILES {
         let path = directory.join(name);
         if fs::read(&path).ok().as_deref() != Some(name.as_bytes()) {
             let path = path.display();
@@ -57,7 +59,7 @@ pub(super) struct Artifacts {
     pub(super) names: Vec<ArtifactName>,
     /// The snapshot names for which a list of invalid blobs exists, even if the snapshot is
     /// missing.
-    pub(super) listed: Vec<ArtifactName>,
+    pub(super) with_list: Vec<ArtifactName>,
 }
 
 impl Artifacts {
@@ -70,12 +72,13 @@ impl Artifacts {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(artifacts),
             entries => entries?,
         };
+
         for entry in entries {
             let file_name = entry?.file_name();
             let file_name = file_name.to_string_lossy();
             if let Some(snapshot) = file_name.strip_suffix(".invalid-blobs") {
                 let snapshot = ArtifactName::parse(&format!("{snapshot}.bin"));
-                artifacts.listed.extend(snapshot);
+                artifacts.with_list.extend(snapshot);
             } else if let Some(snapshot) = file_name.strip_suffix(".unfinished") {
                 let unfinished = |name| ArtifactName {
                     unfinished: true,
@@ -104,20 +107,19 @@ impl Artifacts {
     /// before a boundary whose snapshot is durable. That snapshot stays until the boundary is
     /// replayed.
     pub(super) fn require_tidy(&self, reached: Option<Epoch>) -> Result<(), Finding> {
-        let is_one_of_many = |kind| {
-            let of_past = self.finished().filter(|name| {
-                name.kind == kind && reached.is_none_or(|reached| name.epoch <= reached)
-            });
-            of_past.count() > 1
+        let has_several = |kind| {
+            let count = self
+                .finished()
+                .filter(|name| name.kind == kind)
+                .filter(|name| reached.is_none_or(|reached| name.epoch <= reached))
+                .count();
+            count > 1
         };
         let problem = if self.names.iter().any(|name| name.unfinished) {
             "something unfinished is left"
-        } else if [ArtifactKind::Checkpoint, ArtifactKind::Snapshot]
-            .into_iter()
-            .any(is_one_of_many)
-        {
+        } else if has_several(ArtifactKind::Checkpoint) || has_several(ArtifactKind::Snapshot) {
             "more than one checkpoint, or more than one snapshot, is left"
-        } else if self.listed.iter().any(|name| !self.names.contains(name)) {
+        } else if self.with_list.iter().any(|name| !self.names.contains(name)) {
             "a list of invalid blobs is left without its snapshot"
         } else {
             return Ok(());
@@ -137,12 +139,16 @@ impl Artifacts {
             let path = self.directory.join(name.to_string());
             let mut boundaries = oracle.boundaries.iter();
             let expected = boundaries.find(|boundary| boundary.epoch == name.epoch);
-            // Simulated nodes have no signer, so an attestation is unexpected.
-            let expected = expected.filter(|_| name.kind != ArtifactKind::Attestation);
-            let Some(expected) = expected else {
-                let text = format!("{name} is of no boundary that the node was at");
-                return Err(Finding::Other(text));
+            let expected = match expected {
+                // An attestation is a signed statement about a snapshot, and simulated nodes sign
+                // nothing.
+                Some(expected) if name.kind != ArtifactKind::Attestation => expected,
+                _ => {
+                    let text = format!("{name} is of no boundary that the node was at");
+                    return Err(Finding::Other(text));
+                }
             };
+
             let list = invalid_blobs_path(&path);
             if list.exists() && expected.version.has_marks() {
                 let text = format!("{name} must have version 2, but has a list of invalid blobs");
@@ -151,6 +157,7 @@ impl Artifacts {
                 let what = format!("the list of invalid blobs of {name}");
                 require_same(&what, &fs::read(list)?, &expected.invalid.encode())?;
             }
+
             if !is_new(name) {
                 continue;
             }
@@ -188,7 +195,9 @@ impl Oracle {
     pub fn check(&self, storage: &Path) -> Result<Vec<ArtifactName>, Finding> {
         let artifacts = Artifacts::list(&storage.join(DIRECTORY))?;
         artifacts.require_tidy(None)?;
-        artifacts.compare(self, None, |_| true)?;
+        let mutation = None;
+        let is_new = |_| true;
+        artifacts.compare(self, mutation, is_new)?;
         Ok(artifacts.names)
     }
 }
@@ -200,21 +209,29 @@ fn encode_checkpoint(
     mutation: Option<Mutation>,
 ) -> anyhow::Result<Vec<Vec<u8>>> {
     let (_, version) = BoundaryRecord::read_versioned(path)?.context("it has no record")?;
-    let [a, b, c] = Table::ALL.map(ColumnFamily::from);
-    let families = [a, b, c, ColumnFamily::AggregateBlobInfo];
+    let [objects, pooled_objects, pools] = Table::ALL.map(ColumnFamily::from);
+    let families = [
+        objects,
+        pooled_objects,
+        pools,
+        ColumnFamily::AggregateBlobInfo,
+    ];
     let database = Database::open_column_families(path, &families, &OpenOptions::default())?;
     let progress = Progress::new();
     let options = CreateOptions {
         threads: NonZeroUsize::new(1),
         ..CreateOptions::default()
     };
+
     let created = expected.snapshots.iter().map(|snapshot| {
-        let (header, mut bytes) = (&snapshot.header, Vec::new());
+        let header = &snapshot.header;
+        let mut bytes = Vec::new();
         create_versioned(
             &database, header, version, &mut bytes, None, &options, &progress,
         )?;
         if mutation == Some(Mutation::HashOrder) {
-            let mut rows = rows_of(&bytes)?;
+            // The injected bug: the rows pass through a hash map, and lose their order.
+            let mut rows = decode_rows(&bytes)?;
             for table in Table::ALL {
                 let hashed: HashMap<_, _> = rows.tables[table].drain(..).collect();
                 rows.tables[table].extend(hashed);
@@ -229,7 +246,7 @@ fn encode_checkpoint(
 /// A snapshot in both framings: the file itself, and its rows re-encoded in the other framing.
 fn encode_snapshot(path: &Path, expected: &Expected) -> anyhow::Result<Vec<Vec<u8>>> {
     let written = fs::read(path)?;
-    let rows = rows_of(&written)?;
+    let rows = decode_rows(&written)?;
     let framing = Framing::from_byte_8(written[Framing::DETECTION_LEN - 1]);
     let snapshots = expected.snapshots.iter().map(|snapshot| {
         if snapshot.header.framing() == framing {
@@ -240,7 +257,7 @@ fn encode_snapshot(path: &Path, expected: &Expected) -> anyhow::Result<Vec<Vec<u
     snapshots.collect()
 }
 
-fn rows_of(snapshot: &[u8]) -> Result<DecodedRows, ReadError> {
+fn decode_rows(snapshot: &[u8]) -> Result<DecodedRows, ReadError> {
     let mut rows = DecodedRows::default();
     let progress = Progress::new();
     decode_versioned(snapshot, Hashing::File, &progress, |item| match item {
@@ -258,15 +275,16 @@ fn require_same(what: &str, found: &[u8], expected: &[u8]) -> Result<(), Finding
     if found == expected {
         return Ok(());
     }
-    let pairs = found.iter().zip(expected);
+    let first_difference = found
+        .iter()
+        .zip(expected)
+        .take_while(|(found, expected)| found == expected)
+        .count();
     Err(Finding::Differs(format!(
         "{what} differs from what every node must have: {} bytes instead of {}, the first \
-         difference at byte {}",
+         difference at byte {first_difference}",
         found.len(),
         expected.len(),
-        pairs
-            .take_while(|(found, expected)| found == expected)
-            .count()
     )))
 }
 

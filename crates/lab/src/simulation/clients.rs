@@ -18,31 +18,36 @@ const PAUSE: Duration = Duration::from_micros(100);
 pub(super) struct Clients {
     thread: JoinHandle<Result<()>>,
     /// Dropping the sender ends the requests. Nothing is ever sent.
-    end: Sender<()>,
+    stop_sender: Sender<()>,
 }
 
 impl Clients {
     pub(super) fn new(tables: Tables) -> io::Result<Self> {
-        let (end, ended) = mpsc::channel();
+        let (stop_sender, stop_receiver) = mpsc::channel();
         let thread = thread::Builder::new().spawn(move || {
-            let go_on = || ended.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout);
-            while go_on() {
-                // Epoch 0 includes every blob that has an object.
+            // Pauses, and returns `false` if the clients must stop.
+            let wait_for_next_request =
+                || stop_receiver.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout);
+            while wait_for_next_request() {
+                // Nothing has expired in epoch 0, so this selects every blob that has an object.
                 let blobs = tables.blobs(|info| info.is_registered_at(Epoch(0)))?;
-                for blob_id in blobs.iter().take_while(|_| go_on()) {
+                for blob_id in blobs.iter().take_while(|_| wait_for_next_request()) {
                     tables.store_metadata(blob_id)?;
                 }
             }
             Ok(())
         })?;
-        Ok(Self { thread, end })
+        Ok(Self {
+            thread,
+            stop_sender,
+        })
     }
 
     /// Waits until the current request has ended and the thread has dropped its clone of the
     /// tables.
     pub(super) fn stop(self) -> Result<()> {
-        drop(self.end);
-        let answered = self.thread.join();
-        answered.unwrap_or_else(|panic| panic::resume_unwind(panic))
+        drop(self.stop_sender);
+        let joined = self.thread.join();
+        joined.unwrap_or_else(|panic| panic::resume_unwind(panic))
     }
 }

@@ -1,5 +1,11 @@
-//! Checks that the hook does not stop its node: it does not repeat an abort, and it neither takes
-//! nor keeps a checkpoint on a nearly full disk.
+//! Checks that the hook does not stop its node, by a crash loop or by filling the disk.
+//!
+//! The simulation can make a step of the hook *fatal*, so that it always aborts the process. The
+//! hook counts its crashes with *markers*: empty files that it creates before its work and removes
+//! afterwards. It must give up on an epoch after [`MAX_ABORTS`] crashes.
+//!
+//! The simulation can also report a nearly full disk. The hook must then take no checkpoint, and
+//! its *disk watch*, which polls the free space, must remove the existing checkpoints.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,12 +18,12 @@ use snapshot_format::Epoch;
 use super::report::Finding;
 
 /// The free bytes of a nearly full disk.
-pub(super) const SCARCE: u64 = 1 << 20;
+pub(super) const SCARCE_FREE_BYTES: u64 = 1 << 20;
 
-/// The number of crashes after which the hook must leave an epoch alone.
+/// The number of crashes after which the hook must give up on an epoch.
 const MAX_ABORTS: u32 = 2;
 
-/// Only a hook that does not watch the disk at all reaches this limit.
+/// How long to wait for the disk watch. Only a hook that never checks the disk takes this long.
 pub(super) const WATCH_LIMIT: Duration = Duration::from_secs(120);
 
 /// The situations of a node in which the hook could harm it, and what the hook has done in them.
@@ -27,17 +33,18 @@ pub(super) struct Dangers {
     fatal: BTreeMap<Epoch, (Step, u32)>,
     /// For each epoch whose boundary the node has reached: how often its process was killed since.
     kills: BTreeMap<Epoch, u32>,
+    /// Whether the disk is nearly full at the current boundary.
     pub(super) is_scarce_at_boundary: bool,
     has_taken_checkpoint_without_room: bool,
     /// Whether the hook's next check of the disk finds it nearly full.
-    is_scarce_once: bool,
-    /// The hook's checks of the disk since it was last filled.
+    is_scarce_at_next_check: bool,
+    /// How often the disk watch has checked the disk since the last call of `fill_disk`.
     disk_checks: u32,
 }
 
 impl Dangers {
-    /// The node has reached the boundary of `epoch`, possibly again.
-    pub(super) fn reach(&mut self, epoch: Epoch, fatal_step: Option<Step>) {
+    /// Records that the node has reached the boundary of `epoch`, possibly again.
+    pub(super) fn note_boundary(&mut self, epoch: Epoch, fatal_step: Option<Step>) {
         self.kills.entry(epoch).or_default();
         if let Some(step) = fatal_step {
             self.fatal.entry(epoch).or_insert((step, 0));
@@ -64,17 +71,18 @@ impl Dangers {
     }
 
     pub(super) fn fill_disk(&mut self) {
-        self.is_scarce_once = true;
+        self.is_scarce_at_next_check = true;
         self.disk_checks = 0;
     }
 
     /// Counts a check of the hook's disk watch, and returns whether the disk is nearly full.
     pub(super) fn check_disk(&mut self) -> bool {
         self.disk_checks += 1;
-        std::mem::take(&mut self.is_scarce_once)
+        std::mem::take(&mut self.is_scarce_at_next_check)
     }
 
-    /// Whether the check that found the full disk has ended, which the start of the next one shows.
+    /// Whether the disk watch has finished reacting to `fill_disk`. Its first check finds the disk
+    /// full, so the start of a second check shows that it has finished.
     pub(super) const fn has_seen_full_disk(&self) -> bool {
         self.disk_checks >= 2
     }
@@ -92,9 +100,9 @@ impl Dangers {
         Ok(())
     }
 
-    /// The newest epoch that the hook may leave alone: the node was killed often enough, and the
+    /// The newest epoch that the hook may give up on: the node was killed often enough, and the
     /// markers in the hook's `directory` show that the hook was at work then.
-    pub(super) fn epoch_left_alone(&self, directory: &Path) -> Option<Epoch> {
+    pub(super) fn abandoned_epoch(&self, directory: &Path) -> Option<Epoch> {
         let has_last_marker = |epoch: Epoch| {
             ["attempt", "verify-attempt"].iter().any(|kind| {
                 let marker = format!("snapshot_epoch_{epoch}.{kind}-{MAX_ABORTS}");
@@ -108,14 +116,14 @@ impl Dangers {
             .map(|(&epoch, _)| epoch)
     }
 
-    /// Whether the hook may omit lists: the markers in its `directory` show that kills have struck
-    /// the lists of enough epochs.
+    /// Whether the hook may stop writing lists of invalid blobs: the markers in its `directory`
+    /// show that it was killed while working on the list in at least [`MAX_ABORTS`] epochs.
     pub(super) fn may_omit_lists(&self, directory: &Path) -> bool {
-        let struck = self.kills.iter().filter(|&(epoch, &kills)| {
+        let interrupted_epochs = self.kills.iter().filter(|&(epoch, &kills)| {
             let marker = format!("snapshot_epoch_{epoch}.list-attempt-1");
             kills > 0 && directory.join(marker).exists()
         });
-        struck.count() >= MAX_ABORTS as usize
+        interrupted_epochs.count() >= MAX_ABORTS as usize
     }
 }
 

@@ -1,5 +1,8 @@
-//! Runs one node of the cluster across its crashes and restarts, and checks its artifacts after
-//! each start and boundary.
+//! Runs one node of a simulated cluster across its crashes and restarts.
+//!
+//! The [`Injector`] injects the node's planned faults, and can pause the hook's background work.
+//! The [`Oracle`] supplies the events, and predicts the node's *artifacts*: its checkpoints and
+//! snapshots. They are checked after each start and boundary, by the methods in `promises.rs`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +36,7 @@ use crate::node::{Handled, Instruments, ReferenceNode, vote};
 use crate::workload::FIRST_EPOCH;
 
 /// The directory that keeps removed files until a sync makes their removal durable.
-const ASIDE: &str = "aside";
+const TRASH: &str = "aside";
 
 /// An upper bound on the crashes that one epoch's plan can cause. More crashes indicate a bug in
 /// the simulation.
@@ -49,40 +52,42 @@ pub(super) struct Member<'a> {
     runtime: &'a Runtime,
     pub(super) injector: Arc<Injector>,
     pub(super) chain: Arc<Chain>,
+    /// A deliberate bug, which the checks must detect.
     pub(super) mutation: Option<Mutation>,
+    /// `None` while the node is stopped.
     pub(super) node: Option<ReferenceNode>,
-    /// The clients that send requests to the node while it follows the stream.
+    /// The clients that send requests to the node while it handles events.
     clients: Option<Clients>,
     /// The remaining plan for this epoch. The injector holds its faults.
-    epoch: EpochPlan,
-    /// The artifacts that were already compared with the oracle, each with its number from
-    /// `State::version`.
+    epoch_plan: EpochPlan,
+    /// The artifacts that were already compared with the oracle, each with its
+    /// [`State::generation`], so that a replaced artifact is compared again.
     pub(super) compared: BTreeSet<(ArtifactName, u64)>,
     /// Whether the injector has paused the background work of the last boundary.
-    held: bool,
-    /// What the hook answered at the last boundary.
-    pub(super) last: Option<(Epoch, Outcome)>,
+    is_paused: bool,
+    /// The hook's outcome at the latest boundary since the node started.
+    pub(super) last_outcome: Option<(Epoch, Outcome)>,
     /// The latest epoch in which the node could not vote, because it lagged or its background work
-    /// was held.
-    pub(super) excused: Option<Epoch>,
+    /// was paused.
+    pub(super) vote_excused_in: Option<Epoch>,
     /// Whether faults and client requests are turned off, as they are for the final start.
-    is_left_alone: bool,
+    is_final_start: bool,
 }
 
 impl<'a> Member<'a> {
-    /// Creates a node in `dir`. It starts with a copy of the empty database in `new`, because
+    /// Creates a node in `dir`. It starts with a copy of the empty database in `template`, because
     /// creating column families is slow.
     pub(super) fn new(
         dir: PathBuf,
-        new: &Path,
+        template: &Path,
         plan: NodePlan,
         rng: ChaCha8Rng,
         runtime: &'a Runtime,
         mutation: Option<Mutation>,
     ) -> Result<Self, Finding> {
-        let is_early = plan.config.released_writer || plan.config.votes_in_handler;
+        let unblocks_early = plan.config.released_writer || plan.config.votes_in_handler;
         let member = Self {
-            injector: Injector::new(dir.join(ASIDE), is_early, mutation),
+            injector: Injector::new(dir.join(TRASH), unblocks_early, mutation),
             chain: Arc::new(Chain::new(plan.shards.clone())),
             dir,
             plan,
@@ -91,16 +96,19 @@ impl<'a> Member<'a> {
             mutation,
             node: None,
             clients: None,
-            epoch: EpochPlan::default(),
+            epoch_plan: EpochPlan::default(),
             compared: BTreeSet::new(),
-            held: false,
-            last: None,
-            excused: None,
-            is_left_alone: false,
+            is_paused: false,
+            last_outcome: None,
+            vote_excused_in: None,
+            is_final_start: false,
         };
         member.prepare_directory()?;
+
+        // The template was created for the default shards, so a node with other shards cannot use
+        // it.
         if member.chain.shards(FIRST_EPOCH) == Chain::default().shards(FIRST_EPOCH) {
-            for entry in fs::read_dir(new)? {
+            for entry in fs::read_dir(template)? {
                 let entry = entry?;
                 if entry.file_type()?.is_file() {
                     fs::copy(entry.path(), member.dir.join(entry.file_name()))?;
@@ -112,9 +120,9 @@ impl<'a> Member<'a> {
 
     /// Creates the directories and unrelated files that exist before the node first starts.
     fn prepare_directory(&self) -> Result<(), Finding> {
-        fs::create_dir_all(self.dir.join(ASIDE))?;
-        if self.plan.directory {
-            artifacts::plant_foreign(&self.dir.join(DIRECTORY))?;
+        fs::create_dir_all(self.dir.join(TRASH))?;
+        if self.plan.has_hook_directory {
+            artifacts::create_unrelated_files(&self.dir.join(DIRECTORY))?;
         }
         Ok(())
     }
@@ -123,9 +131,9 @@ impl<'a> Member<'a> {
     /// artifacts.
     pub(super) fn lose_directory(&self) -> Result<(), Finding> {
         let mut state = self.injector.lock();
-        state.durable = None;
+        state.durable_epoch = None;
         state.dangers = Dangers::default();
-        state.names = UnsyncedNames::new(self.dir.join(ASIDE));
+        state.unsynced = UnsyncedNames::new(self.dir.join(TRASH));
         crate::remove(&self.dir)?;
         self.prepare_directory()
     }
@@ -137,36 +145,40 @@ impl<'a> Member<'a> {
         epoch.lags &= number + 1 < self.plan.epochs.len();
         self.begin_epoch(epoch);
         self.begin_requests()?;
-        self.until_done(|member| member.follow(oracle))?;
+        self.retry_after_crashes(|member| member.handle_new_events(oracle))?;
         self.end_requests()
     }
 
     fn begin_epoch(&mut self, epoch: EpochPlan) {
         let mut state = self.injector.lock();
-        state.seen.clear();
+        state.trigger_counts.clear();
         state.planned_faults.clone_from(&epoch.faults);
-        self.epoch = epoch;
+        self.epoch_plan = epoch;
     }
 
     /// Lets clients send requests, if the node is running and its plan has clients.
     fn begin_requests(&mut self) -> Result<(), Finding> {
-        let has_clients = self.plan.requests && !self.is_left_alone;
-        let node = self.node.as_ref().filter(|_| has_clients);
-        let clients = node.map(|node| Clients::new(node.tables().clone()));
-        self.clients = clients.transpose()?;
+        let has_clients = self.plan.has_clients && !self.is_final_start;
+        self.clients = match &self.node {
+            Some(node) if has_clients => Some(Clients::new(node.tables().clone())?),
+            _ => None,
+        };
         Ok(())
     }
 
     fn end_requests(&mut self) -> Result<(), Finding> {
-        Ok(self.clients.take().map_or(Ok(()), Clients::stop)?)
+        if let Some(clients) = self.clients.take() {
+            clients.stop()?;
+        }
+        Ok(())
     }
 
     /// Starts the node a last time, without faults, and checks its artifacts and data.
-    pub(super) fn end(&mut self, oracle: &Oracle) -> Result<(), Finding> {
+    pub(super) fn run_final_checks(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         self.begin_epoch(EpochPlan::default());
         self.stop()?;
-        self.is_left_alone = true;
-        self.until_done(|member| member.start(oracle))?;
+        self.is_final_start = true;
+        self.retry_after_crashes(|member| member.start(oracle))?;
         self.finish_all_work(oracle)?;
         self.check_collected(oracle)?;
         self.stop()
@@ -174,26 +186,27 @@ impl<'a> Member<'a> {
 
     /// Runs all work that the node has deferred, and then checks its data.
     pub(super) fn finish_all_work(&mut self, oracle: &Oracle) -> Result<(), Finding> {
-        self.epoch = EpochPlan::default();
-        self.until_done(|member| {
-            member.follow(oracle)?;
+        self.epoch_plan = EpochPlan::default();
+        self.retry_after_crashes(|member| {
+            member.handle_new_events(oracle)?;
             let node = member.node.as_mut().context(Stopped)?;
-            let done = node.finish_jobs();
-            member.injector.lock().require_process()?;
-            Ok(done?)
+            let result = node.finish_jobs();
+            member.injector.lock().require_running()?;
+            Ok(result?)
         })?;
         self.check_data(oracle)
     }
 
-    /// Repeats `work` until no crash interrupts it, and restarts the node in between.
-    fn until_done(
+    /// Repeats `work` until no crash interrupts it. A crash leaves the node stopped, so `work` must
+    /// start it.
+    fn retry_after_crashes(
         &mut self,
         mut work: impl FnMut(&mut Self) -> Result<(), Finding>,
     ) -> Result<(), Finding> {
         for _ in 0..MAX_CRASHES {
             match work(self) {
                 Err(Finding::Node(error)) if error.is::<Stopped>() => self.stop()?,
-                ended => return ended,
+                result => return result,
             }
         }
         Err(Finding::internal(format!(
@@ -201,23 +214,25 @@ impl<'a> Member<'a> {
         )))
     }
 
-    /// Handles all events that the oracle has so far.
-    fn follow(&mut self, oracle: &Oracle) -> Result<(), Finding> {
+    /// Starts the node if it is stopped, and handles all events that the oracle has so far.
+    fn handle_new_events(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         if self.node.is_none() {
             self.start(oracle)?;
         }
-        let before = oracle.boundaries.iter().rev().nth(1);
-        let first = before.map_or(0, |boundary| boundary.event.index + 1);
+
+        // The oracle's last boundary ends this epoch, so the boundary before it begins the epoch.
+        let previous_boundary = oracle.boundaries.iter().rev().nth(1);
+        let first_event_index = previous_boundary.map_or(0, |boundary| boundary.event.index + 1);
         while let Some(node) = &self.node
             && let Some(event) = oracle.events.get(node.next_event_index() as usize)
         {
             self.handle(event, oracle)?;
             // Remove the upkeep from the plan before running it, because a restart may replay this
             // event.
-            let at = event.index.checked_sub(first);
-            let due = |(after, _): &(u64, Upkeep)| at == Some(*after);
-            while let Some(index) = self.epoch.upkeep.iter().position(due) {
-                let (_, upkeep) = self.epoch.upkeep.swap_remove(index);
+            let index_in_epoch = event.index.checked_sub(first_event_index);
+            let is_due = |(after, _): &(u64, Upkeep)| index_in_epoch == Some(*after);
+            while let Some(index) = self.epoch_plan.upkeep.iter().position(is_due) {
+                let (_, upkeep) = self.epoch_plan.upkeep.swap_remove(index);
                 self.do_upkeep(upkeep, oracle)?;
             }
         }
@@ -229,14 +244,16 @@ impl<'a> Member<'a> {
         if let EventKind::EpochChangeStart(epoch) = event.kind {
             return self.handle_boundary(event, epoch, oracle);
         }
-        let phase_two = Trigger::Point(Point::PhaseTwoDone);
-        let ran_before = self.injector.lock().occurrences(phase_two);
+
+        let gc_phase_two = Trigger::Point(Point::PhaseTwoDone);
+        let gc_runs_before = self.injector.lock().occurrences(gc_phase_two);
         let node = self.node.as_mut().context(Stopped)?;
         let handled = self.runtime.block_on(node.handle(event));
-        self.injector.lock().require_process()?;
+        self.injector.lock().require_running()?;
         handled?;
+
         if self.mutation == Some(Mutation::PhaseTwoTouchesObjects)
-            && self.injector.lock().occurrences(phase_two) > ran_before
+            && self.injector.lock().occurrences(gc_phase_two) > gc_runs_before
         {
             mutation::delete_invalid_objects(node.tables())?;
         }
@@ -249,25 +266,36 @@ impl<'a> Member<'a> {
         epoch: Epoch,
         oracle: &Oracle,
     ) -> Result<(), Finding> {
-        let is_last = oracle.events.last() == Some(event);
+        // A node that replays events also passes earlier boundaries, which the plan does not cover.
+        let is_planned_boundary = oracle.events.last() == Some(event);
         // Work that has been paused since the previous boundary resumes after this boundary, so no
         // new work is paused.
-        let hold = self.epoch.hold.filter(|_| is_last && !self.held);
-        self.injector.begin_boundary(hold);
+        let pause_at_step = if is_planned_boundary && !self.is_paused {
+            self.epoch_plan.pause_at_step
+        } else {
+            None
+        };
+        self.injector.begin_boundary(pause_at_step);
         {
             let dangers = &mut self.injector.lock().dangers;
-            let fatal_step = if is_last { self.epoch.fatal_step } else { None };
-            dangers.reach(epoch, fatal_step);
-            dangers.is_scarce_at_boundary = is_last && self.epoch.is_disk_scarce;
+            let fatal_step = if is_planned_boundary {
+                self.epoch_plan.fatal_step
+            } else {
+                None
+            };
+            dangers.note_boundary(epoch, fatal_step);
+            dangers.is_scarce_at_boundary = is_planned_boundary && self.epoch_plan.is_disk_scarce;
         }
+
         let node = self.node.as_mut().context(Stopped)?;
-        if is_last && self.epoch.lags {
+        if is_planned_boundary && self.epoch_plan.lags {
             self.chain.reach(Epoch(epoch.0 + 1));
         }
-        if hold.is_some() || node.is_catching_up()? || self.chain.epoch() > epoch {
-            self.excused = Some(epoch);
+        if pause_at_step.is_some() || node.is_catching_up()? || self.chain.epoch() > epoch {
+            self.vote_excused_in = Some(epoch);
         }
-        let latest = node.tables().latest_handled_event_index();
+
+        let latest_handled = node.tables().latest_handled_event_index();
         let handled = self.runtime.block_on(async {
             match self.mutation {
                 Some(mutation) => mutation.handle_boundary(node, event, epoch).await,
@@ -276,18 +304,20 @@ impl<'a> Member<'a> {
         });
         self.injector.end_boundary()?;
         self.injector.lock().dangers.require_harmless()?;
+
         let Handled::Boundary(boundary, outcome) = handled? else {
             return Err(Finding::internal("no boundary"));
         };
-        self.judge(outcome, boundary.at, latest)?;
-        self.injector.lock().stats.outcome(outcome);
-        self.last = Some((epoch, outcome));
-        if hold.is_some() && outcome == Outcome::Taken {
+        self.check_outcome(outcome, boundary.at, latest_handled)?;
+        self.injector.lock().stats.count_outcome(outcome);
+        self.last_outcome = Some((epoch, outcome));
+
+        if pause_at_step.is_some() && outcome == Outcome::Taken {
             // The checkpoint must be right as soon as the hook returns.
-            self.held = true;
-            self.until_held();
-            self.injector.lock().require_process()?;
-            return self.compare(oracle).map(drop);
+            self.is_paused = true;
+            self.wait_until_paused();
+            self.injector.lock().require_running()?;
+            return self.check_invariants(oracle).map(drop);
         }
         match self.settle(oracle)? {
             Some(artifacts) if outcome == Outcome::Taken => self.check_tidy(&artifacts),
@@ -296,64 +326,79 @@ impl<'a> Member<'a> {
     }
 
     /// Waits until background work is paused at its planned step, or has ended.
-    fn until_held(&self) {
+    fn wait_until_paused(&self) {
         let Some(node) = &self.node else { return };
-        let (mut held, mut idle) = (pin!(self.injector.held()), pin!(node.snapshots().idle()));
+        let mut paused = pin!(self.injector.paused());
+        let mut idle = pin!(node.snapshots().idle());
         self.runtime
-            .block_on(poll_fn(|context| match held.as_mut().poll(context) {
+            .block_on(poll_fn(|context| match paused.as_mut().poll(context) {
                 Poll::Pending => idle.as_mut().poll(context),
                 ready => ready,
             }));
     }
 
-    /// Waits for background work to end, and checks the invariants. Returns the artifacts if no
-    /// fault was injected into that work, because only then must they pass `check_tidy`.
+    /// Lets background work finish, lets the node vote, and checks the invariants.
+    ///
+    /// Returns the artifacts if no fault was injected into that work. Only then must the hook have
+    /// cleaned up, which the caller can verify with `check_tidy`.
     fn settle(&mut self, oracle: &Oracle) -> Result<Option<Artifacts>, Finding> {
-        self.injector.release();
-        self.held = false;
+        self.injector.resume();
+        self.is_paused = false;
         let node = self.node.as_mut().context(Stopped)?;
         self.runtime.block_on(node.snapshots().idle());
+
         let mut state = self.injector.lock();
-        state.require_process()?;
-        state.names.complete_all_steps();
-        let injected = std::mem::take(&mut state.injected);
+        state.require_running()?;
+        state.unsynced.complete_any_sync();
+        let injected_faults = std::mem::take(&mut state.injected_faults);
         drop(state);
+
         self.runtime.block_on(node.vote(vote::LIMIT))?;
-        let artifacts = self.compare(oracle)?;
-        Ok(Some(artifacts).filter(|_| injected == 0))
+        let artifacts = self.check_invariants(oracle)?;
+        if injected_faults > 0 {
+            return Ok(None);
+        }
+        Ok(Some(artifacts))
     }
 
     /// Starts the node, and waits until its hook has recovered from the previous run.
     fn start(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         let mut state = self.injector.begin_start();
-        if !self.is_left_alone && state.stats.sum(CRASHES) > 0 {
-            state
-                .planned_faults
-                .extend(plan::fault_at_start(&mut self.rng));
+        let has_crashed_before = state.stats.sum(CRASHES) > 0;
+        if !self.is_final_start
+            && has_crashed_before
+            && let Some(fault) = plan::draw_fault_at_start(&mut self.rng)
+        {
+            state.planned_faults.push(fault);
         }
         drop(state);
+
         let opened = ReferenceNode::open_with(&self.dir, self.plan.config, self.instruments());
-        self.injector.lock().require_process()?;
+        self.injector.lock().require_running()?;
         self.node = Some(opened?);
         self.begin_requests()?;
+
         let hook = self.node.as_ref().context(Stopped)?.snapshots();
         self.runtime.block_on(async {
             hook.start();
             hook.idle().await;
         });
         self.injector.lock().is_starting = false;
-        self.last = None;
-        let acts = self.plan.config.blob_info_snapshot.enabled;
+        self.last_outcome = None;
+
+        let is_hook_enabled = self.plan.config.blob_info_snapshot.enabled;
         match self.settle(oracle)? {
-            Some(artifacts) if acts => self.check_tidy(&artifacts),
+            Some(artifacts) if is_hook_enabled => self.check_tidy(&artifacts),
             _ => Ok(()),
         }
     }
 
+    /// Connects the node, its hook and its database to the injector.
     fn instruments(&self) -> Instruments {
-        let (injector, watcher) = (Arc::clone(&self.injector), Arc::clone(&self.injector));
+        let injector = Arc::clone(&self.injector);
+        let watcher = Arc::clone(&self.injector);
         Instruments {
-            watch: Some(Box::new(move |point| watcher.at(point))),
+            watch: Some(Box::new(move |point| watcher.at_point(point))),
             probe: Some(Arc::clone(&injector) as Arc<dyn Probe>),
             chain: Some(Arc::clone(&self.chain)),
             store: Some(Box::new(move |inner, tables| {
@@ -370,20 +415,22 @@ impl<'a> Member<'a> {
     /// Stops the node, unless it has crashed already. After a power failure, also discards unsynced
     /// changes.
     pub(super) fn stop(&mut self) -> Result<(), Finding> {
-        let is_killed = self.held || self.injector.lock().crashed.is_some();
+        // Stopping a node interrupts its paused work, which the hook cannot tell from a crash.
+        let is_killed = self.is_paused || self.injector.lock().crashed.is_some();
         self.injector.kill();
         self.end_requests()?;
         if let Some(node) = self.node.take() {
             self.runtime.block_on(node.snapshots().idle());
         }
-        self.held = false;
+        self.is_paused = false;
+
         let mut state = self.injector.lock();
-        state.injected = 0;
+        state.injected_faults = 0;
         state.is_starting = false;
         if state.crashed == Some(Effect::PowerLoss) {
             state.power_failures += 1;
-            state.names.power_failure(&mut self.rng)?;
-            power::cut_newest_log(&self.dir, &mut self.rng)?;
+            state.unsynced.power_failure(&mut self.rng)?;
+            power::truncate_newest_wal(&self.dir, &mut self.rng)?;
         }
         if is_killed {
             state.dangers.note_kill();
@@ -394,7 +441,8 @@ impl<'a> Member<'a> {
         state.dangers.require_harmless()
     }
 
-    /// Lets the hook find its disk nearly full. It must remove every checkpoint.
+    /// Reports a nearly full disk to the hook's disk watch, which polls the free space. Checks that
+    /// the watch then removes every checkpoint.
     fn fill_disk(&mut self, oracle: &Oracle) -> Result<(), Finding> {
         self.settle(oracle)?;
         let directory = self.dir.join(DIRECTORY);
@@ -409,27 +457,29 @@ impl<'a> Member<'a> {
         }
 
         let mut state = self.injector.lock();
-        // After a failed removal, the watch would pause for longer than a test can wait.
+        // Suspend the faults: after a failed removal, the watch would pause for longer than a test
+        // can wait.
         let planned_faults = std::mem::take(&mut state.planned_faults);
         state.dangers.fill_disk();
         let is_pending =
             |state: &mut State| has_checkpoint() && !state.dangers.has_seen_full_disk();
-        let gate = &self.injector.gate;
-        let waited = gate.wait_timeout_while(state, harm::WATCH_LIMIT, is_pending);
+        let state_changed = &self.injector.state_changed;
+        let waited = state_changed.wait_timeout_while(state, harm::WATCH_LIMIT, is_pending);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
+
         let node = self.node.as_ref().context(Stopped)?;
         self.runtime.block_on(node.snapshots().idle());
         if has_checkpoint() {
             return Err(Finding::Harm("kept a checkpoint on a full disk".to_owned()));
         }
 
-        let left = Artifacts::list(&directory)?;
+        let remaining = Artifacts::list(&directory)?;
         let mut state = self.injector.lock();
         state.planned_faults = planned_faults;
-        state.names.complete_all_steps();
-        state.durable = state
-            .durable
-            .min(left.finished().map(|name| name.epoch).max());
+        state.unsynced.complete_any_sync();
+        // The checkpoints were removed on purpose, so they must not be reported as lost.
+        let newest_remaining = remaining.finished().map(|name| name.epoch).max();
+        state.durable_epoch = state.durable_epoch.min(newest_remaining);
         state.stats.add("checkpoints removed from a full disk", 1);
         Ok(())
     }
@@ -441,11 +491,11 @@ impl<'a> Member<'a> {
             Upkeep::Flush => tables.flush(tables.families())?,
             Upkeep::FlushSome => {
                 let parity = self.rng.random_range(0..2);
-                let some = tables.families().into_iter().enumerate();
-                tables.flush(some.filter(|(n, _)| n % 2 == parity).map(|(_, name)| name))?;
+                let every_other_family = tables.families().into_iter().skip(parity).step_by(2);
+                tables.flush(every_other_family)?;
             }
             Upkeep::Compact => tables.compact()?,
-            Upkeep::Release => drop(self.settle(oracle)?),
+            Upkeep::Resume => drop(self.settle(oracle)?),
             Upkeep::FillDisk => self.fill_disk(oracle)?,
             Upkeep::Restart => {
                 self.settle(oracle)?;

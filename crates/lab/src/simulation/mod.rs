@@ -5,11 +5,16 @@
 //! hook and real files. A seed determines the events, each node's settings and all faults, so it
 //! reproduces a failure (`docs/testing.md`, "Simulated clusters").
 //!
-//! After each boundary and each start, the simulation checks each node: its artifacts have the
-//! expected bytes in both framings; durable artifacts still exist; a skipped snapshot had a valid
-//! reason; at most one checkpoint, one snapshot and no temporary file are left; unrelated files are
-//! unchanged; a healthy node voted for the right blob ID; the epoch continued; and the hook did not
-//! harm its node.
+//! After each boundary and each start, the simulation checks each node and its *artifacts*, which
+//! are its checkpoints and snapshots:
+//!
+//! - The artifacts have the expected bytes in both framings, and no durable artifact was lost.
+//! - At most one checkpoint, one snapshot and no temporary file are left.
+//! - Unrelated files are unchanged.
+//! - If the hook skipped a snapshot, it had a valid reason.
+//! - A healthy node voted for the right blob ID.
+//! - The node continued to handle events, and the hook did not crash it repeatedly or fill its
+//!   disk.
 
 mod artifacts;
 mod clients;

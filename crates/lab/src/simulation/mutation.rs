@@ -1,5 +1,10 @@
 //! Plausible bugs in a node, a hook or a restore, which tests inject to show that the simulation
 //! detects them.
+//!
+//! The descriptions use three terms of the node. The *finisher* is a deferred job that marks a
+//! boundary's event as complete. A *view* shows the database at one point in time, and the hook
+//! reads it in mode `live`. *Phase 2* of garbage collection runs after the boundary, and deletes
+//! the data of expired blobs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,7 +26,7 @@ use crate::node::tables::Tables;
 use crate::node::{Handled, ReferenceNode, gc, vote};
 
 /// The ID of a blob that no event names. Before a restore of version 2, the old database gets a
-/// mark for it.
+/// mark for it, which a correct restore removes.
 pub(super) const STRAY_BLOB: [u8; 32] = [0xee; 32];
 
 /// A deliberate mistake in every node.
@@ -52,7 +57,7 @@ pub enum Mutation {
     /// The hook takes and keeps checkpoints however full the disk is.
     FreeSpaceIgnored,
 
-    // The remaining bugs affect only a restore. `is_of_restore` relies on this order.
+    // The remaining bugs affect only a restore. `affects_restore` relies on this order.
     /// A restore counts the deletable objects of a blob wrongly.
     WrongAggregateRule,
     /// A restore leaves the node's status as it was.
@@ -74,7 +79,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    pub(super) fn is_of_restore(self) -> bool {
+    pub(super) fn affects_restore(self) -> bool {
         self >= Self::WrongAggregateRule
     }
 
@@ -86,28 +91,42 @@ impl Mutation {
         epoch: Epoch,
     ) -> Result<Handled> {
         let is_live = node.config.blob_info_snapshot.mode == Mode::Live;
-        let previous = ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch.0 - 1));
-        let previous = node.tables().path().join(format!("{DIRECTORY}/{previous}"));
+        let previous_name = ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch.0 - 1));
+        let previous_file = node
+            .tables()
+            .path()
+            .join(format!("{DIRECTORY}/{previous_name}"));
+
         match self {
             Self::GuardAfterFinisher => {
                 let boundary = node.reach_boundary(event)?;
                 node.finish_boundary(event, boundary.at)?;
+                // This runs the finisher that the previous line has scheduled.
                 node.finish_earlier_boundary()?;
                 let outcome = node.take_snapshot(boundary.at).await;
-                return Ok(Handled::Boundary(boundary, outcome));
+                Ok(Handled::Boundary(boundary, outcome))
             }
             Self::VoteWithoutWaiting => {
                 let handled = node.handle(event).await?;
-                return node.vote(Duration::ZERO).await.map(|()| handled);
+                node.vote(Duration::ZERO).await?;
+                Ok(handled)
             }
-            Self::VoteForPreviousFile if previous.exists() => {
-                vote::cast(&node.chain, epoch, &previous)?;
+            Self::VoteForPreviousFile if previous_file.exists() => {
+                vote::cast(&node.chain, epoch, &previous_file)?;
+                node.handle(event).await
             }
-            _ => {}
+            Self::CheckpointBeforeGc => Self::call_hook_before_gc(node, event, epoch).await,
+            Self::ViewBeforeGc if is_live => Self::call_hook_before_gc(node, event, epoch).await,
+            _ => node.handle(event).await,
         }
-        if self != Self::CheckpointBeforeGc && !(self == Self::ViewBeforeGc && is_live) {
-            return node.handle(event).await;
-        }
+    }
+
+    /// Handles `EpochChangeStart`, but calls the hook before `reach_boundary` collects garbage.
+    async fn call_hook_before_gc(
+        node: &mut ReferenceNode,
+        event: &Event,
+        epoch: Epoch,
+    ) -> Result<Handled> {
         let early = EpochBoundary {
             epoch,
             event_id: event.id,
@@ -122,7 +141,7 @@ impl Mutation {
     }
 
     /// The column family and key of the row that a restore with this bug fails to update.
-    pub(super) const fn row_left(self) -> Option<(&'static str, &'static [u8])> {
+    pub(super) const fn stale_row(self) -> Option<(&'static str, &'static [u8])> {
         match self {
             Self::OldStatus => Some((NODE_STATUS_FAMILY, NODE_STATUS_KEY)),
             Self::OldLatestHandled => Some((
@@ -136,7 +155,7 @@ impl Mutation {
     }
 
     /// Applies this bug to correctly restored tables. `expected` describes the snapshot, and `old`
-    /// is the previous value of the row from [`row_left`](Self::row_left).
+    /// is the previous value of the row from [`stale_row`](Self::stale_row).
     pub(super) fn damage(
         self,
         tables: &Tables,
@@ -144,7 +163,7 @@ impl Mutation {
         old: Option<Vec<u8>>,
     ) -> Result<()> {
         let mut batch = WriteBatch::default();
-        if let Some((family, key)) = self.row_left() {
+        if let Some((family, key)) = self.stale_row() {
             let family = tables.family(family)?;
             match old {
                 Some(value) => batch.put_cf(&family, key, value),
@@ -156,11 +175,14 @@ impl Mutation {
             let family = tables.family(ColumnFamily::AggregateBlobInfo.name())?;
             let drops_mark = self == Self::DroppedMark && expected.version.has_marks();
             tables.aggregates(|blob_id, mut info| {
-                if (self == Self::NoRowsOfGoneBlobs && gc::counts_nothing(&info))
-                    || (drops_mark && expected.without_object.first() == Some(&blob_id))
-                {
+                let is_dropped_expired_blob =
+                    self == Self::NoRowsOfGoneBlobs && gc::counts_nothing(&info);
+                let is_dropped_mark =
+                    drops_mark && expected.without_object.first() == Some(&blob_id);
+                if is_dropped_expired_blob || is_dropped_mark {
                     batch.delete_cf(&family, blob_id);
                 }
+
                 let count = match &mut info {
                     BlobInfo::V1(BlobInfoV1::Valid(row)) => &mut row.count_deletable_total,
                     BlobInfo::V2(BlobInfoV2::Valid(row)) => &mut row.count_deletable_total,
@@ -194,14 +216,14 @@ pub(super) fn delete_invalid_objects(tables: &Tables) -> Result<()> {
 
 /// A faulty view, which returns the rows at the time of reading instead of at the time of its
 /// creation.
-pub(super) struct PresentView<'a> {
-    pub(super) taken: &'a dyn NodeView,
+pub(super) struct UnpinnedView<'a> {
+    pub(super) original: &'a dyn NodeView,
     pub(super) store: &'a dyn NodeStore,
 }
 
-impl TableView for PresentView<'_> {
+impl TableView for UnpinnedView<'_> {
     fn path(&self) -> &Path {
-        self.taken.path()
+        self.original.path()
     }
 
     fn scan<'a>(
@@ -209,46 +231,51 @@ impl TableView for PresentView<'_> {
         table: Table,
         range: &KeyRange,
     ) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
-        let read = |view: &dyn NodeView| {
-            let (mut rows, mut cursor) = (Vec::new(), view.scan(table, range)?);
+        let copy_rows = |view: &dyn NodeView| {
+            let mut rows = Vec::new();
+            let mut cursor = view.scan(table, range)?;
             while let Some((key, value)) = cursor.next()? {
                 rows.push((key.to_vec(), value.to_vec()));
             }
             Ok(rows)
         };
+
+        // A new view lives only during the callback, so its rows must be copied.
         let mut rows: Result<_, ScanError> = Ok(Vec::new());
-        let viewed = self.store.with_view(&mut |view| rows = read(view));
+        let viewed = self.store.with_view(&mut |view| rows = copy_rows(view));
         viewed.expect("it gave a view just now");
-        let (rows, next) = (rows?, 0);
-        Ok(Box::new(Copied { rows, next }))
+        Ok(Box::new(MemoryCursor {
+            rows: rows?,
+            next: 0,
+        }))
     }
 
     fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
-        self.taken.scan_aggregate()
+        self.original.scan_aggregate()
     }
 
     fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
-        self.taken.extents()
+        self.original.extents()
     }
 
     fn estimated_counts(&self) -> PerTable<u64> {
-        self.taken.estimated_counts()
+        self.original.estimated_counts()
     }
 }
 
-impl NodeView for PresentView<'_> {
+impl NodeView for UnpinnedView<'_> {
     fn latest_handled_event_index(&self) -> Result<Option<u64>, StoreError> {
-        self.taken.latest_handled_event_index()
+        self.original.latest_handled_event_index()
     }
 }
 
 /// A cursor over rows in memory. `next` is the index of the next one.
-struct Copied {
+struct MemoryCursor {
     rows: Vec<(Vec<u8>, Vec<u8>)>,
     next: usize,
 }
 
-impl RowCursor for Copied {
+impl RowCursor for MemoryCursor {
     fn next(&mut self) -> Result<Option<Row<'_>>, ScanError> {
         self.next += 1;
         let row = self.rows.get(self.next - 1);

@@ -1,8 +1,8 @@
 //! Computes the expected snapshots at each boundary from an in-memory model of the tables.
 //!
-//! The oracle shares nothing with the nodes but the events and the types of the rows: it uses no
-//! RocksDB, no merge operator and not their garbage collection. `docs/tables.md` says what each
-//! event does.
+//! This model, the *oracle*, shares only the events and the types of the rows with the nodes. It
+//! does not use RocksDB, their merge operators or their garbage collection. `docs/tables.md` says
+//! what each event does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -19,8 +19,8 @@ use super::report::Finding;
 use crate::event::{BlobObject, Event, EventKind, Storage};
 use crate::workload::{Mix, Workload};
 
-/// The events of the simulation. Short lifetimes give every boundary garbage to collect, and
-/// invalid blobs are more common than on the real network.
+/// The frequencies of events and the lifetimes in the simulation. Short lifetimes give every
+/// boundary garbage to collect, and invalid blobs are more common than on the real network.
 pub(super) const MIX: Mix = Mix {
     invalidate: 20,
     invalidate_any: 15,
@@ -65,14 +65,21 @@ impl EventStream {
 /// The model's current tables, and the expected results at each past boundary.
 #[derive(Debug, Default)]
 pub struct Oracle {
+    /// The first epoch whose snapshot has format version 2.
     activation_epoch: Option<Epoch>,
-    /// Each object with the epoch of its registration, the epoch of its certification, and its last
-    /// event.
-    objects: BTreeMap<ObjectId, (BlobObject, Option<Epoch>, EventId)>,
+    objects: BTreeMap<ObjectId, ObjectState>,
     pools: BTreeMap<ObjectId, StoragePoolInfoV1>,
     invalid: BTreeMap<BlobId, InvalidBlob>,
     pub(super) events: Vec<Event>,
     pub(super) boundaries: Vec<Expected>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ObjectState {
+    /// The object, with its current storage. Its `epoch` is the epoch of its registration.
+    blob: BlobObject,
+    certified_epoch: Option<Epoch>,
+    last_event: EventId,
 }
 
 /// The snapshots and blobs that every honest node must have at a boundary.
@@ -157,17 +164,23 @@ impl Oracle {
         self.events.push(event);
         match event.kind {
             EventKind::Object(ChangeType::Register, blob) => {
-                self.objects.insert(blob.object_id, (blob, None, event.id));
+                let object = ObjectState {
+                    blob,
+                    certified_epoch: None,
+                    last_event: event.id,
+                };
+                self.objects.insert(blob.object_id, object);
             }
             EventKind::Object(ChangeType::Delete { .. }, blob) => {
                 self.objects.remove(&blob.object_id);
             }
             EventKind::Object(change, blob) => {
-                if let Some((object, certified, last)) = self.objects.get_mut(&blob.object_id) {
-                    *last = event.id;
+                if let Some(object) = self.objects.get_mut(&blob.object_id) {
+                    object.last_event = event.id;
                     match change {
-                        ChangeType::Extend => object.storage = blob.storage,
-                        _ => *certified = Some(blob.epoch),
+                        ChangeType::Extend => object.blob.storage = blob.storage,
+                        // The only remaining change is a certification.
+                        _ => object.certified_epoch = Some(blob.epoch),
                     }
                 }
             }
@@ -196,7 +209,7 @@ impl Oracle {
                     epoch,
                     event_id,
                 };
-                // A node keeps the first event.
+                // If a blob is declared invalid twice, a node keeps the first mark.
                 self.invalid.entry(blob_id).or_insert(blob);
             }
             EventKind::EpochChangeStart(epoch) => {
@@ -211,10 +224,11 @@ impl Oracle {
     /// boundary.
     fn begin_epoch(&mut self, epoch: Epoch, event: Event) -> Result<Expected, Finding> {
         self.pools.retain(|_, pool| pool.end_epoch > epoch);
-        self.objects.retain(|_, (blob, ..)| match blob.storage {
+        self.objects.retain(|_, object| match object.blob.storage {
             Storage::Own { end_epoch, .. } => end_epoch > epoch,
             Storage::Pool(id) => self.pools.contains_key(&id),
         });
+
         let rows = self.rows(epoch);
         let next_event_index = event.index + 1;
         let event_cursor = EventCursor {
@@ -234,15 +248,21 @@ impl Oracle {
             let encoded = encode(&header, &rows).map_err(Finding::internal)?;
             Ok::<_, Finding>(Snapshot { header, encoded })
         };
-        let (mut registered, mut certified) = (BTreeSet::new(), BTreeSet::new());
+
+        let mut registered = BTreeSet::new();
+        let mut certified = BTreeSet::new();
         let mut without_object: BTreeSet<BlobId> = self.invalid.keys().copied().collect();
-        for &(BlobObject { blob_id, .. }, certified_epoch, _) in self.objects.values() {
+        for object in self.objects.values() {
+            let blob_id = object.blob.blob_id;
             without_object.remove(&blob_id);
             if !self.invalid.contains_key(&blob_id) {
                 registered.insert(blob_id);
-                certified.extend(certified_epoch.map(|_| blob_id));
+                if object.certified_epoch.is_some() {
+                    certified.insert(blob_id);
+                }
             }
         }
+
         let invalid = InvalidBlobs::complete(epoch, self.invalid.values().copied().collect());
         Ok(Expected {
             event,
@@ -256,9 +276,11 @@ impl Oracle {
         })
     }
 
+    /// The current rows, in the format version of `epoch`.
     fn rows(&self, epoch: Epoch) -> DecodedRows {
         let mut tables = PerTable::<Vec<_>>::default();
-        for (&id, &(blob, certified_epoch, event)) in &self.objects {
+        for (&id, object) in &self.objects {
+            let blob = object.blob;
             match blob.storage {
                 Storage::Own {
                     end_epoch,
@@ -267,10 +289,10 @@ impl Oracle {
                     let row = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
                         blob_id: blob.blob_id,
                         registered_epoch: blob.epoch,
-                        certified_epoch,
+                        certified_epoch: object.certified_epoch,
                         end_epoch,
                         deletable,
-                        event,
+                        event: object.last_event,
                         deleted: false,
                     });
                     tables.per_object_blob_info.push((id, row.encode()));
@@ -279,20 +301,24 @@ impl Oracle {
                     let row = PerObjectPooledBlobInfo::V1(PerObjectPooledBlobInfoV1 {
                         blob_id: blob.blob_id,
                         registered_epoch: blob.epoch,
-                        certified_epoch,
+                        certified_epoch: object.certified_epoch,
                         storage_pool_id,
-                        event,
+                        event: object.last_event,
                     });
                     tables.per_object_pooled_blob_info.push((id, row.encode()));
                 }
             }
         }
-        let pools = self.pools.iter();
-        let pools = pools.map(|(id, row)| (*id, StoragePoolInfo::V1(*row).encode()));
-        tables.storage_pool_info.extend(pools);
-        let (version, marks) = match self.activation_epoch.is_some_and(|first| first <= epoch) {
-            true => (FormatVersion::V2, self.invalid.values().copied().collect()),
-            false => (FormatVersion::V1, Vec::new()),
+        for (&id, &pool) in &self.pools {
+            let row = StoragePoolInfo::V1(pool);
+            tables.storage_pool_info.push((id, row.encode()));
+        }
+
+        let is_version_2 = self.activation_epoch.is_some_and(|first| first <= epoch);
+        let (version, marks) = if is_version_2 {
+            (FormatVersion::V2, self.invalid.values().copied().collect())
+        } else {
+            (FormatVersion::V1, Vec::new())
         };
         DecodedRows {
             version,

@@ -1,4 +1,6 @@
 //! Derives a cluster from a seed: the number of nodes, their settings, and what goes wrong in them.
+//!
+//! Adding, removing or reordering a random draw changes the cluster that each seed produces.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -16,6 +18,7 @@ use crate::node::families::Tuning;
 use crate::node::point::Point;
 use crate::workload::FIRST_EPOCH;
 
+/// The parameters of one simulated cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cluster {
     pub seed: u64,
@@ -46,7 +49,7 @@ impl Cluster {
 #[derive(Clone, Debug)]
 pub(super) struct ClusterPlan {
     /// The number of events in each epoch, excluding the final `EpochChangeStart`.
-    pub(super) epochs: Vec<usize>,
+    pub(super) epoch_lengths: Vec<usize>,
     pub(super) nodes: Vec<NodePlan>,
     /// The first epoch whose snapshot has format version 2. The last boundary always has that
     /// version.
@@ -57,11 +60,12 @@ pub(super) struct ClusterPlan {
 pub(super) struct NodePlan {
     pub(super) config: NodeConfig,
     /// Whether the hook's directory exists before the node first starts.
-    pub(super) directory: bool,
+    pub(super) has_hook_directory: bool,
     /// Whether clients continuously store metadata. Nodes with faults have no clients, because a
     /// seed could not reproduce which of their writes a power failure loses.
-    pub(super) requests: bool,
-    /// The shards that it owns in each epoch, as [`Chain::new`] takes them.
+    pub(super) has_clients: bool,
+    /// The shards that the node owns in each epoch, from epoch 0. The last entry also applies to
+    /// all later epochs.
     pub(super) shards: Vec<Vec<u16>>,
     pub(super) epochs: Vec<EpochPlan>,
 }
@@ -72,36 +76,38 @@ pub(super) struct EpochPlan {
     /// Whether the chain is an epoch ahead when the node gets to the boundary that ends the epoch.
     pub(super) lags: bool,
     pub(super) faults: Vec<PlannedFault>,
-    /// The number of the step at which background work pauses until the next boundary is over.
-    pub(super) hold: Option<u32>,
+    /// If set, the hook's background work for that boundary pauses after this many steps, until the
+    /// next boundary is over.
+    pub(super) pause_at_step: Option<u32>,
     /// Maintenance work of the node, each with the number of the epoch's event after which it is
     /// done.
     pub(super) upkeep: Vec<(u64, Upkeep)>,
     /// A step that aborts the process whenever the hook takes it for the boundary that ends the
-    /// epoch, as a row does on which the node's merge operator panics.
+    /// epoch. This simulates a row on which the node's merge operator panics.
     pub(super) fatal_step: Option<Step>,
     /// Whether the disk is nearly full at that boundary.
     pub(super) is_disk_scarce: bool,
 }
 
-/// An event at which a fault can be injected. The injector counts its occurrences in each epoch,
-/// from 0.
+/// An operation at which a fault can be injected. Its occurrences are counted in each epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trigger {
     /// A point of the node's own work.
     Point(Point),
     /// Any disk operation of the hook in this phase.
     Work(Work),
+    /// One particular disk operation of the hook.
     Step(Step),
-    /// The hook makes a checkpoint of the node's store, or takes a view of it.
+    /// The hook makes a checkpoint of the node's database, or takes a point-in-time view of it.
     CreateCheckpoint,
-    /// The hook asks the node's store for the latest handled event.
+    /// The hook asks the node's database for the latest handled event.
     LatestHandled,
 }
 
 /// A phase of the hook's work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
+    /// While the node starts.
     Start,
     /// While event processing waits.
     Boundary,
@@ -109,9 +115,25 @@ pub enum Work {
     Background,
 }
 
-/// A trigger, how many of its occurrences pass before the fault is injected, and the fault.
-pub(super) type PlannedFault = (Trigger, u32, Effect);
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlannedFault {
+    pub(super) trigger: Trigger,
+    /// The occurrence of the trigger at which the fault is injected, counted from 0.
+    pub(super) occurrence: u32,
+    pub(super) effect: Effect,
+}
 
+impl PlannedFault {
+    const fn at_first(trigger: Trigger, effect: Effect) -> Self {
+        Self {
+            trigger,
+            occurrence: 0,
+            effect,
+        }
+    }
+}
+
+/// The effect of an injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Effect {
     /// The process ends at once, as with `kill -9`. A checkpoint in progress stays incomplete.
@@ -130,6 +152,7 @@ pub(super) enum Effect {
     DiskScarce,
     #[error("panics")]
     Panic,
+    /// The operation fails, and leaves an incomplete checkpoint behind.
     #[error("fails half-way")]
     HalfThenFail,
 }
@@ -143,8 +166,8 @@ pub(super) enum Upkeep {
     Compact,
     /// Shuts down cleanly and starts again.
     Restart,
-    /// Lets held background work finish.
-    Release,
+    /// Lets paused background work finish.
+    Resume,
     /// Nearly fills the disk with the node's own data, for a moment.
     FillDisk,
 }
@@ -153,26 +176,33 @@ const AN_HOUR: NonZeroU64 = NonZeroU64::new(3600).expect("3600 is not 0");
 
 impl ClusterPlan {
     pub(super) fn new(cluster: &Cluster) -> Self {
-        // The events take stream 0 of the random numbers.
+        // A seed has independent streams of random numbers. The events use stream 0.
         let mut rng = crate::random(cluster.seed, 1);
-        let (most_epochs, most_nodes) = if cluster.restore { (6, 2) } else { (4, 4) };
-        let mut or_drawn =
-            |given: Option<usize>, most| given.unwrap_or_else(|| rng.random_range(2..=most));
-        let epoch_count = or_drawn(cluster.epochs, most_epochs);
-        let node_count = or_drawn(cluster.nodes, most_nodes);
-        let lengths =
-            (0..epoch_count).map(|_| cluster.events.unwrap_or(rng.random_range(20..=120)));
-        let epochs: Vec<usize> = lengths.collect();
-        // The first node has no faults.
-        let nodes = (0..node_count).map(|number| NodePlan::new(&mut rng, &epochs, number > 0));
-        let mut nodes: Vec<NodePlan> = nodes.collect();
+        let max_epochs = if cluster.restore { 6 } else { 4 };
+        let max_nodes = if cluster.restore { 2 } else { 4 };
+        let epoch_count = cluster
+            .epochs
+            .unwrap_or_else(|| rng.random_range(2..=max_epochs));
+        let node_count = cluster
+            .nodes
+            .unwrap_or_else(|| rng.random_range(2..=max_nodes));
+        let epoch_lengths: Vec<usize> = (0..epoch_count)
+            .map(|_| cluster.events.unwrap_or(rng.random_range(20..=120)))
+            .collect();
+
+        let mut nodes = Vec::new();
+        for number in 0..node_count {
+            let has_faults = number > 0;
+            nodes.push(NodePlan::new(&mut rng, &epoch_lengths, has_faults));
+        }
         if let Some(trigger) = cluster.crash_at {
             Self::crash_at(&mut rng, trigger, &mut nodes);
         }
+
         let boundaries = u32::try_from(epoch_count.max(1)).unwrap_or(u32::MAX);
         let activation_epoch = Epoch(FIRST_EPOCH.0 + rng.random_range(1..=boundaries));
         Self {
-            epochs,
+            epoch_lengths,
             nodes,
             activation_epoch,
         }
@@ -186,9 +216,9 @@ impl ClusterPlan {
             node.config.blob_info_snapshot.enabled = true;
             node.config.blob_info_snapshot.mode = mode;
             for epoch in &mut node.epochs {
-                epoch.faults = vec![(trigger, 0, crash(rng))];
+                epoch.faults = vec![PlannedFault::at_first(trigger, draw_crash(rng))];
                 epoch.lags = false;
-                epoch.hold = None;
+                epoch.pause_at_step = None;
                 epoch.fatal_step = None;
                 epoch.is_disk_scarce = false;
             }
@@ -197,111 +227,127 @@ impl ClusterPlan {
 }
 
 impl NodePlan {
-    fn new(rng: &mut ChaCha8Rng, epochs: &[usize], faults: bool) -> Self {
+    fn new(rng: &mut ChaCha8Rng, epoch_lengths: &[usize], has_faults: bool) -> Self {
         let mode = pick(rng, &[Mode::Checkpoint, Mode::Snapshot, Mode::Live]);
-        // These are drawn from a copy of the generator, so that older seeds still give the same
-        // clusters.
-        let mut more = rng.clone();
-        let framing = pick(&mut more, &[Framing::Sealed, Framing::Counted]);
-        let released_writer = pick(&mut more, &[false, true]);
-        let blob_info_snapshot = BlobInfoSnapshotConfig {
-            enabled: !faults || rng.random_range(0..20) > 0,
-            mode,
-            framing,
-            // Never reached: a slow machine must not decide what happens.
-            checkpoint_timeout_secs: AN_HOUR,
-            ..BlobInfoSnapshotConfig::default()
-        };
-        let compression = [
-            DBCompressionType::None,
-            DBCompressionType::Snappy,
-            DBCompressionType::Lz4,
-            DBCompressionType::Zstd,
-            DBCompressionType::Zlib,
-        ];
-        let config = NodeConfig {
-            blob_info_snapshot,
-            // The cluster sets it.
-            activation_epoch: None,
-            tuning: Tuning {
-                write_buffer_bytes: pick(rng, &[64 << 10, 64 << 20]),
-                auto_compaction: rng.random(),
-                compression: pick(rng, &compression),
-                block_bytes: pick(rng, &[1 << 10, 4 << 10, 64 << 10]),
-                archive_logs: true,
-                ..Tuning::default()
-            },
-            // The injector would mistake the thread of `prepare` for the boundary's thread, and a
-            // seed cannot reproduce its timing.
-            prepare: false,
-            // With either setting, a seed cannot reproduce the order of the hook's background
-            // steps.
-            released_writer: released_writer && !faults,
-            votes_in_handler: pick(&mut more.clone(), &[false, true]) && !faults,
-            finisher_delay: pick(rng, &[0, 1, 5, 40, 1000]),
-            phase_two_delay: pick(rng, &[0, 3, 30, 200]),
-            consistency_check_delay: pick(rng, &[0, 10, 100]),
-            sync_delay: pick(rng, &[0, 2, 15]),
-        };
-        let directory = rng.random_range(0..4) > 0;
-        let plans = epochs.iter();
-        let plans = plans.map(|&events| EpochPlan::new(rng, events, mode, faults));
-        let mut plans: Vec<EpochPlan> = plans.collect();
-        // The next boundary would cancel a paused view, so resume some views earlier, after half an
-        // epoch of events.
-        for (number, &events) in epochs.iter().enumerate().skip(1) {
-            if faults && mode == Mode::Live && more.random_range(0..4) == 0 {
-                plans[number - 1].hold.get_or_insert(0);
-                plans[number]
-                    .upkeep
-                    .push((events as u64 / 2, Upkeep::Release));
+        // Draws from this copy do not advance `rng`, so adding one keeps the rest of a seed's plan.
+        let mut extra_rng = rng.clone();
+        let config = draw_config(rng, &mut extra_rng, mode, has_faults);
+        let has_hook_directory = rng.random_range(0..4) > 0;
+        let mut epochs: Vec<EpochPlan> = epoch_lengths
+            .iter()
+            .map(|&events| EpochPlan::new(rng, events, mode, has_faults))
+            .collect();
+
+        // In mode `live`, the hook reads a view of the database in the background. Pause some of
+        // these reads while the node handles events. Resume them in the middle of the epoch,
+        // because the next boundary would cancel them.
+        if has_faults && mode == Mode::Live {
+            for (number, &events) in epoch_lengths.iter().enumerate().skip(1) {
+                if extra_rng.random_range(0..4) == 0 {
+                    epochs[number - 1].pause_at_step.get_or_insert(0);
+                    let middle = events as u64 / 2;
+                    epochs[number].upkeep.push((middle, Upkeep::Resume));
+                }
             }
         }
-        if faults {
-            for (plan, &events) in plans.iter_mut().zip(epochs) {
-                plan.add_dangers(&mut more, events, mode);
+        if has_faults {
+            for (epoch, &events) in epochs.iter_mut().zip(epoch_lengths) {
+                epoch.add_dangers(&mut extra_rng, events, mode);
             }
         }
+
         Self {
             config,
-            directory,
-            requests: !faults,
+            has_hook_directory,
+            has_clients: !has_faults,
             shards: vec![vec![0]],
-            epochs: plans,
+            epochs,
         }
     }
 }
 
+fn draw_config(
+    rng: &mut ChaCha8Rng,
+    extra_rng: &mut ChaCha8Rng,
+    mode: Mode,
+    has_faults: bool,
+) -> NodeConfig {
+    let framing = pick(extra_rng, &[Framing::Sealed, Framing::Counted]);
+    let released_writer = pick(extra_rng, &[false, true]);
+    let blob_info_snapshot = BlobInfoSnapshotConfig {
+        enabled: !has_faults || rng.random_range(0..20) > 0,
+        mode,
+        framing,
+        // Never reached: a slow machine must not decide what happens.
+        checkpoint_timeout_secs: AN_HOUR,
+        ..BlobInfoSnapshotConfig::default()
+    };
+    let compression = [
+        DBCompressionType::None,
+        DBCompressionType::Snappy,
+        DBCompressionType::Lz4,
+        DBCompressionType::Zstd,
+        DBCompressionType::Zlib,
+    ];
+
+    NodeConfig {
+        blob_info_snapshot,
+        // The simulation fills this in from `ClusterPlan`.
+        activation_epoch: None,
+        tuning: Tuning {
+            write_buffer_bytes: pick(rng, &[64 << 10, 64 << 20]),
+            auto_compaction: rng.random(),
+            compression: pick(rng, &compression),
+            block_bytes: pick(rng, &[1 << 10, 4 << 10, 64 << 10]),
+            archive_logs: true,
+            ..Tuning::default()
+        },
+        // `prepare` flushes on another thread. The fault injector would mistake that thread for the
+        // boundary's thread, and a seed cannot reproduce its timing.
+        prepare: false,
+        // With either of the next two settings, a seed cannot reproduce the order of the hook's
+        // background steps, so nodes with faults use neither.
+        released_writer: released_writer && !has_faults,
+        votes_in_handler: pick(&mut extra_rng.clone(), &[false, true]) && !has_faults,
+        finisher_delay: pick(rng, &[0, 1, 5, 40, 1000]),
+        phase_two_delay: pick(rng, &[0, 3, 30, 200]),
+        consistency_check_delay: pick(rng, &[0, 10, 100]),
+        sync_delay: pick(rng, &[0, 2, 15]),
+    }
+}
+
 impl EpochPlan {
-    fn new(rng: &mut ChaCha8Rng, events: usize, mode: Mode, faults: bool) -> Self {
+    fn new(rng: &mut ChaCha8Rng, events: usize, mode: Mode, has_faults: bool) -> Self {
         let upkeep = (0..rng.random_range(0..3)).map(|_| {
-            let at = rng.random_range(0..events.max(1));
+            let after_event = rng.random_range(0..events.max(1));
             let kinds = [
                 Upkeep::Flush,
                 Upkeep::FlushSome,
                 Upkeep::Compact,
                 Upkeep::Restart,
             ];
-            (at as u64, pick(rng, &kinds))
+            (after_event as u64, pick(rng, &kinds))
         });
         let upkeep = upkeep.collect();
-        if !faults {
+        if !has_faults {
             return Self {
                 upkeep,
                 ..Self::default()
             };
         }
-        let faults = (0..rng.random_range(0..3)).map(|_| fault(rng, events, mode));
+
+        let faults = (0..rng.random_range(0..3)).map(|_| draw_fault(rng, events, mode));
         Self {
             upkeep,
             faults: faults.collect(),
             lags: rng.random_range(0..10) == 0,
-            hold: (rng.random_range(0..6) == 0).then(|| rng.random_range(0..12)),
+            pause_at_step: (rng.random_range(0..6) == 0).then(|| rng.random_range(0..12)),
             ..Self::default()
         }
     }
 
-    /// Adds the situations in which the hook could stop its node.
+    /// Sometimes adds a situation in which the hook could stop its node: a step that always aborts,
+    /// or a nearly full disk.
     fn add_dangers(&mut self, rng: &mut ChaCha8Rng, events: usize, mode: Mode) {
         let fatal_steps: &[Step] = match mode {
             Mode::Checkpoint => &[Step::MakeCheckpoint, Step::ReadRows],
@@ -311,8 +357,8 @@ impl EpochPlan {
         match rng.random_range(0..16) {
             0..2 => self.fatal_step = Some(pick(rng, fatal_steps)),
             2..5 => {
-                let at = rng.random_range(0..events.max(1));
-                self.upkeep.push((at as u64, Upkeep::FillDisk));
+                let after_event = rng.random_range(0..events.max(1));
+                self.upkeep.push((after_event as u64, Upkeep::FillDisk));
             }
             5 => self.is_disk_scarce = true,
             _ => {}
@@ -321,42 +367,49 @@ impl EpochPlan {
 }
 
 /// Draws a fault for an epoch with `events` events.
-fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
+fn draw_fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
+    // A fault in a phase of the hook's work hits a step below these limits.
+    const BOUNDARY_STEPS: u32 = 14;
     let background_steps = match mode {
         Mode::Checkpoint => 8,
         Mode::Snapshot => 20,
         Mode::Live => 16,
     };
+
     match rng.random_range(0..100) {
         // A crash of the node itself.
         0..25 => {
             let point = pick(rng, Point::value_variants());
-            let after = match point {
+            let occurrence = match point {
                 Point::Event | Point::Applied | Point::Handled => {
                     rng.random_range(0..events.max(1) as u32)
                 }
                 _ => 0,
             };
-            (Trigger::Point(point), after, crash(rng))
+            PlannedFault {
+                trigger: Trigger::Point(point),
+                occurrence,
+                effect: draw_crash(rng),
+            }
         }
         // A crash somewhere in the hook's work, or an operation of it that fails.
-        25..50 => {
-            let after = rng.random_range(0..14);
-            (Trigger::Work(Work::Boundary), after, crash_or_failure(rng))
-        }
-        50..75 => {
-            let after = rng.random_range(0..background_steps);
-            (
-                Trigger::Work(Work::Background),
-                after,
-                crash_or_failure(rng),
-            )
-        }
+        25..50 => PlannedFault {
+            trigger: Trigger::Work(Work::Boundary),
+            occurrence: rng.random_range(0..BOUNDARY_STEPS),
+            effect: draw_crash_or_failure(rng),
+        },
+        50..75 => PlannedFault {
+            trigger: Trigger::Work(Work::Background),
+            occurrence: rng.random_range(0..background_steps),
+            effect: draw_crash_or_failure(rng),
+        },
         // A crash or failure at a specific step, so that rare steps are covered too.
-        75..85 => {
-            let (step, effect) = (pick(rng, &Step::ALL), crash_or_failure(rng));
-            (Trigger::Step(step), rng.random_range(0..2), effect)
-        }
+        75..85 => PlannedFault {
+            trigger: Trigger::Step(pick(rng, &Step::ALL)),
+            effect: draw_crash_or_failure(rng),
+            occurrence: rng.random_range(0..2),
+        },
+        // A fault in one of the hook's calls to the node's database.
         85..95 => {
             let effects = [
                 Effect::Fail(io::ErrorKind::Other),
@@ -365,41 +418,48 @@ fn fault(rng: &mut ChaCha8Rng, events: usize, mode: Mode) -> PlannedFault {
                 Effect::Crash,
                 Effect::PowerLoss,
             ];
-            (Trigger::CreateCheckpoint, 0, pick(rng, &effects))
+            PlannedFault::at_first(Trigger::CreateCheckpoint, pick(rng, &effects))
         }
         _ => {
             let effect = Effect::Fail(io::ErrorKind::Other);
-            (Trigger::LatestHandled, 0, effect)
+            PlannedFault::at_first(Trigger::LatestHandled, effect)
         }
     }
 }
 
 /// Draws a fault for a start of the node. Most starts have none.
-pub(super) fn fault_at_start(rng: &mut impl Rng) -> Option<PlannedFault> {
+pub(super) fn draw_fault_at_start(rng: &mut impl Rng) -> Option<PlannedFault> {
     let step_of_start = Trigger::Work(Work::Start);
     if rng.random_range(0..4) == 0 {
-        let (trigger, after) = match rng.random_range(0..4) {
+        let (trigger, occurrence) = match rng.random_range(0..4) {
             0 => (Trigger::Point(Point::Opened), 0),
             _ => (step_of_start, rng.random_range(0..14)),
         };
-        Some((trigger, after, crash(rng)))
+        Some(PlannedFault {
+            trigger,
+            occurrence,
+            effect: draw_crash(rng),
+        })
     } else if rng.random_range(0..8) == 0 {
-        let after = rng.random_range(0..10);
-        Some((step_of_start, after, failure(rng)))
+        Some(PlannedFault {
+            trigger: step_of_start,
+            occurrence: rng.random_range(0..10),
+            effect: draw_failure(rng),
+        })
     } else {
         None
     }
 }
 
-fn crash_or_failure(rng: &mut impl Rng) -> Effect {
+fn draw_crash_or_failure(rng: &mut impl Rng) -> Effect {
     if rng.random_range(0..3) > 0 {
-        crash(rng)
+        draw_crash(rng)
     } else {
-        failure(rng)
+        draw_failure(rng)
     }
 }
 
-fn failure(rng: &mut impl Rng) -> Effect {
+fn draw_failure(rng: &mut impl Rng) -> Effect {
     let kinds = [
         // These stand for a directory that cannot be read, a failed fsync, and a full disk.
         Effect::Fail(io::ErrorKind::PermissionDenied),
@@ -409,7 +469,7 @@ fn failure(rng: &mut impl Rng) -> Effect {
     pick(rng, &kinds)
 }
 
-fn crash(rng: &mut impl Rng) -> Effect {
+fn draw_crash(rng: &mut impl Rng) -> Effect {
     pick(rng, &[Effect::Crash, Effect::PowerLoss])
 }
 

@@ -18,73 +18,80 @@ use rand::Rng;
 pub(super) struct UnsyncedNames {
     changes: Vec<Change>,
     /// The hook's directory, if it is new and its parent has not been synced.
-    made: Option<PathBuf>,
+    new_directory: Option<PathBuf>,
     /// The sync in progress and its thread. The sync counts as complete when that thread reaches
     /// its next step.
     syncing: Option<(ThreadId, Step)>,
     /// The directory that holds hard links to removed files, so that a removal can be undone.
-    aside: PathBuf,
-    /// How many files and directories were removed so far.
+    trash: PathBuf,
+    /// The number of removals so far, which gives each entry in `trash` a unique name.
     removed: u64,
 }
 
+/// A rename or a removal.
 #[derive(Debug)]
 struct Change {
     /// The path of the file or directory before the change.
     before: PathBuf,
-    /// Its current path. For a removed file, this is its hard link in `aside`.
+    /// Its current path. For a removed file, this is its hard link in `trash`.
     now: PathBuf,
 }
 
 impl UnsyncedNames {
-    pub(super) fn new(aside: PathBuf) -> Self {
+    pub(super) fn new(trash: PathBuf) -> Self {
         Self {
-            aside,
+            trash,
             ..Self::default()
         }
     }
 
     /// Marks the sync in progress as complete, if the calling thread started it.
-    pub(super) fn complete_step(&mut self) {
-        let this = thread::current().id();
-        if self.syncing.is_some_and(|(thread, _)| thread == this) {
-            self.complete_all_steps();
+    pub(super) fn complete_own_sync(&mut self) {
+        let current_thread = thread::current().id();
+        if self
+            .syncing
+            .is_some_and(|(thread, _)| thread == current_thread)
+        {
+            self.complete_any_sync();
         }
     }
 
     /// Marks the sync in progress as complete, whichever thread started it.
-    pub(super) fn complete_all_steps(&mut self) {
+    pub(super) fn complete_any_sync(&mut self) {
         match self.syncing.take() {
-            Some((_, Step::SyncStorage)) => self.made = None,
+            // This step syncs the parent of the hook's directory.
+            Some((_, Step::SyncStorage)) => self.new_directory = None,
             Some(_) => self.changes.clear(),
             None => {}
         }
     }
 
     /// Records a crash. The sync in progress, if any, has no effect.
-    pub(super) const fn interrupted(&mut self) {
+    pub(super) const fn note_crash(&mut self) {
         self.syncing = None;
     }
 
-    /// Records the rename, removal or sync that the calling thread is about to perform.
+    /// Records the rename, removal or sync that the calling thread is about to perform. For a
+    /// rename, `path` is the final name, whether the file is about to get that name or to lose it.
     pub(super) fn step(&mut self, step: Step, path: &Path) -> io::Result<()> {
         let path = path.to_path_buf();
         match step {
             Step::RenameCheckpoint | Step::RenameSnapshot => self.changes.push(Change {
-                before: unfinished(&path),
+                before: unfinished_path(&path),
                 now: path,
             }),
             Step::RenameOld => self.changes.push(Change {
-                now: unfinished(&path),
+                now: unfinished_path(&path),
                 before: path,
             }),
             Step::Remove => {
                 self.removed += 1;
-                let now = self.aside.join(self.removed.to_string());
-                crate::copy(&path, &now, |_| true)?;
+                let now = self.trash.join(self.removed.to_string());
+                let link_every_file = |_: &Path| true;
+                crate::copy(&path, &now, link_every_file)?;
                 self.changes.push(Change { before: path, now });
             }
-            Step::MakeDirectory if !exists(&path) => self.made = Some(path),
+            Step::MakeDirectory if !exists(&path) => self.new_directory = Some(path),
             Step::SyncCheckpointName
             | Step::SyncSnapshotName
             | Step::SyncOldName
@@ -110,26 +117,27 @@ impl UnsyncedNames {
                 fs::rename(now, before)?;
             }
         }
-        if let Some(made) = self.made.take()
+
+        if let Some(new_directory) = self.new_directory.take()
             && rng.random_range(0..2) == 1
         {
-            remove(&made)?;
+            remove(&new_directory)?;
         }
-        remove(&self.aside)?;
-        fs::create_dir_all(&self.aside)
+        remove(&self.trash)?;
+        fs::create_dir_all(&self.trash)
     }
 }
 
-/// The temporary path of an artifact. A snapshot and its list of invalid blobs use the same
-/// temporary path.
-pub(super) fn unfinished(path: &Path) -> PathBuf {
+/// The temporary path of a checkpoint or snapshot. A snapshot and its list of invalid blobs use the
+/// same temporary path.
+pub(super) fn unfinished_path(path: &Path) -> PathBuf {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("bin" | "invalid-blobs") => path.with_extension("bin.unfinished"),
         _ => path.with_extension("tmp"),
     }
 }
 
-/// Whether this is the temporary path of an artifact.
+/// Whether this is the temporary path of a checkpoint or snapshot.
 fn is_unfinished(path: &Path) -> bool {
     let extension = path.extension().and_then(|extension| extension.to_str());
     matches!(extension, Some("tmp" | "unfinished"))
@@ -143,7 +151,7 @@ fn exists(path: &Path) -> bool {
 ///
 /// A node does not sync its WAL after each event. RocksDB syncs a WAL when it starts the next one,
 /// so only the newest WAL can lose records.
-pub(super) fn cut_newest_log(directory: &Path, rng: &mut impl Rng) -> io::Result<()> {
+pub(super) fn truncate_newest_wal(directory: &Path, rng: &mut impl Rng) -> io::Result<()> {
     let entries: Vec<DirEntry> = fs::read_dir(directory)?.collect::<io::Result<_>>()?;
     let logs = entries.iter().map(DirEntry::path);
     let logs = logs.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
@@ -166,28 +174,33 @@ mod tests {
     fn survivors(sync: bool) -> Vec<Vec<String>> {
         let survivors = (0..32).map(|seed| {
             let dir = tempfile::tempdir().unwrap();
-            let (aside, at) = (dir.path().join("aside"), dir.path().join("at"));
-            fs::create_dir(&aside).unwrap();
-            fs::create_dir(&at).unwrap();
-            let (old, new) = (at.join("old"), at.join("new"));
+            let trash = dir.path().join("aside");
+            let hook_dir = dir.path().join("at");
+            fs::create_dir(&trash).unwrap();
+            fs::create_dir(&hook_dir).unwrap();
+            let old = hook_dir.join("old");
+            let new = hook_dir.join("new");
             fs::write(&old, "").unwrap();
-            fs::write(at.join("new.tmp"), "").unwrap();
-            let mut names = UnsyncedNames::new(aside);
+            fs::write(hook_dir.join("new.tmp"), "").unwrap();
+
+            let mut names = UnsyncedNames::new(trash);
             names.step(Step::RenameCheckpoint, &new).unwrap();
-            fs::rename(at.join("new.tmp"), &new).unwrap();
+            fs::rename(hook_dir.join("new.tmp"), &new).unwrap();
             if sync {
                 names.step(Step::SyncSnapshotName, &new).unwrap();
-                names.complete_step();
+                names.complete_own_sync();
             }
             names.step(Step::Remove, &old).unwrap();
             fs::remove_file(&old).unwrap();
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             names.power_failure(&mut rng).unwrap();
-            let left = fs::read_dir(&at).unwrap().map(|entry| entry.unwrap());
-            let left = left.map(|entry| entry.file_name().into_string().unwrap());
-            let mut left: Vec<String> = left.collect();
-            left.sort();
-            left
+
+            let mut remaining: Vec<String> = fs::read_dir(&hook_dir)
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+                .collect();
+            remaining.sort();
+            remaining
         });
         let mut survivors: Vec<_> = survivors.collect();
         survivors.sort();
@@ -196,10 +209,11 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_stays_and_the_rest_may_be_undone() {
-        let always: [&[&str]; 2] = [&["new"], &["new", "old"]];
-        assert_eq!(survivors(true), always);
-        let any: [&[&str]; 4] = [&["new"], &["new", "old"], &["new.tmp"], &["new.tmp", "old"]];
-        assert_eq!(survivors(false), any);
+    fn power_failure_undoes_only_unsynced_changes() {
+        let with_sync: [&[&str]; 2] = [&["new"], &["new", "old"]];
+        assert_eq!(survivors(true), with_sync);
+        let without_sync: [&[&str]; 4] =
+            [&["new"], &["new", "old"], &["new.tmp"], &["new.tmp", "old"]];
+        assert_eq!(survivors(false), without_sync);
     }
 }

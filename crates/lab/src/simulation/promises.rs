@@ -1,4 +1,7 @@
 //! The guarantees that the simulation checks for each node.
+//!
+//! They cover the hook's outcomes, its *artifacts* (checkpoints and snapshots), and the node's
+//! votes and blob data. The expected values come from the [`Oracle`], a model of the tables.
 
 use node_hook::{DIRECTORY, EpochBoundary, Framing, Mode, Outcome, SkipReason};
 use node_tables::NodeStatus;
@@ -12,12 +15,13 @@ use super::report::{CRASHES, FAULTS, Finding, Statistics};
 use crate::node::vote;
 
 impl Member<'_> {
-    /// The newest epoch that the hook rightly leaves alone after two crashes.
-    fn epoch_left_alone(&self) -> Option<Epoch> {
+    /// The newest epoch that the hook may give up on, because its work on it has crashed twice.
+    fn abandoned_epoch(&self) -> Option<Epoch> {
         let dangers = &self.injector.lock().dangers;
-        dangers.epoch_left_alone(&self.dir.join(DIRECTORY))
+        dangers.abandoned_epoch(&self.dir.join(DIRECTORY))
     }
 
+    /// Whether the hook may stop writing lists of invalid blobs, because that has crashed twice.
     fn may_omit_lists(&self) -> bool {
         let dangers = &self.injector.lock().dangers;
         dangers.may_omit_lists(&self.dir.join(DIRECTORY))
@@ -25,7 +29,7 @@ impl Member<'_> {
 
     /// Checks that the hook's outcome is justified. `latest` is the latest event that was handled
     /// before the boundary.
-    pub(super) fn judge(
+    pub(super) fn check_outcome(
         &self,
         outcome: Outcome,
         boundary: EpochBoundary,
@@ -36,7 +40,9 @@ impl Member<'_> {
             Outcome::Skipped(SkipReason::Disabled)
         } else if boundary.catching_up {
             Outcome::Skipped(SkipReason::CatchingUp)
-        } else if let Some(latest_handled) = latest.filter(|latest| *latest >= index) {
+        } else if let Some(latest_handled) = latest
+            && latest_handled >= index
+        {
             Outcome::Skipped(SkipReason::Reprocessing {
                 latest_handled,
                 boundary: index,
@@ -44,9 +50,11 @@ impl Member<'_> {
         } else {
             Outcome::Taken
         };
-        let faults = self.injector.lock().injected;
-        let may_fail = faults > 0 || self.epoch_left_alone() == Some(boundary.epoch);
-        if outcome == expected || (matches!(outcome, Outcome::Failed(_)) && may_fail) {
+
+        let faults = self.injector.lock().injected_faults;
+        let may_fail = faults > 0 || self.abandoned_epoch() == Some(boundary.epoch);
+        let is_justified_failure = may_fail && matches!(outcome, Outcome::Failed(_));
+        if outcome == expected || is_justified_failure {
             return Ok(());
         }
         Err(Finding::Outcome(format!(
@@ -57,40 +65,49 @@ impl Member<'_> {
 
     /// Checks that exactly the expected artifacts exist after work without a fault.
     pub(super) fn check_tidy(&self, artifacts: &Artifacts) -> Result<(), Finding> {
-        // The artifacts of such an epoch stay as the crashes left them, until a later boundary.
-        if let Some(left_alone) = self.epoch_left_alone()
-            && self.last.is_none_or(|(epoch, _)| epoch <= left_alone)
+        // The artifacts of an abandoned epoch stay as the crashes left them until a later boundary.
+        if let Some(abandoned) = self.abandoned_epoch()
+            && self
+                .last_outcome
+                .is_none_or(|(epoch, _)| epoch <= abandoned)
         {
             self.injector.lock().stats.add("epochs left alone", 1);
             return Ok(());
         }
 
         let mode = self.plan.config.blob_info_snapshot.mode;
-        let is_set_back = mode == Mode::Live && self.injector.lock().power_failures > 0;
-        let reached = self.last.filter(|_| is_set_back).map(|(epoch, _)| epoch);
-        artifacts.require_tidy(reached)?;
+        // Mode `live` does not flush, so a power failure can roll the database back. Snapshots of
+        // epochs that the node has not reached again may then exist too.
+        let may_be_rolled_back = mode == Mode::Live && self.injector.lock().power_failures > 0;
+        let reached_epoch = match self.last_outcome {
+            Some((epoch, _)) if may_be_rolled_back => Some(epoch),
+            _ => None,
+        };
+        artifacts.require_tidy(reached_epoch)?;
+
         let kind = match mode {
             Mode::Checkpoint => ArtifactKind::Checkpoint,
             Mode::Snapshot | Mode::Live => ArtifactKind::Snapshot,
         };
-        let is_left = artifacts
+        let has_checkpoint = artifacts
             .finished()
             .any(|name| name.kind == ArtifactKind::Checkpoint);
-        if is_left && kind == ArtifactKind::Snapshot {
+        if has_checkpoint && kind == ArtifactKind::Snapshot {
             let problem = "the checkpoint is left although its snapshot is there";
             return Err(Finding::Other(format!("{problem}: {artifacts}")));
         }
-        let Some((epoch, Outcome::Taken)) = self.last else {
+
+        let Some((epoch, Outcome::Taken)) = self.last_outcome else {
             return Ok(());
         };
-        let due = ArtifactName::finished(kind, epoch);
+        let expected_name = ArtifactName::finished(kind, epoch);
         let needs_list = kind == ArtifactKind::Snapshot
             && !self.plan.config.format_version(epoch).has_marks()
             && !self.may_omit_lists();
-        let missing = if !artifacts.names.contains(&due) {
-            due.to_string()
-        } else if needs_list && !artifacts.listed.contains(&due) {
-            format!("the list of invalid blobs of {due}")
+        let missing = if !artifacts.names.contains(&expected_name) {
+            expected_name.to_string()
+        } else if needs_list && !artifacts.with_list.contains(&expected_name) {
+            format!("the list of invalid blobs of {expected_name}")
         } else {
             return Ok(());
         };
@@ -101,48 +118,60 @@ impl Member<'_> {
 
     /// Checks the invariants: complete artifacts are correct, no durable artifact is lost, and
     /// unrelated files are unchanged. Returns the artifacts.
-    pub(super) fn compare(&mut self, oracle: &Oracle) -> Result<Artifacts, Finding> {
+    pub(super) fn check_invariants(&mut self, oracle: &Oracle) -> Result<Artifacts, Finding> {
         let directory = self.dir.join(DIRECTORY);
         let artifacts = Artifacts::list(&directory)?;
-        artifacts.compare(oracle, self.mutation, |name| {
-            let version = self.injector.lock().version(name);
-            self.compared.insert((name, version))
-        })?;
-        let durable = self.injector.lock().durable;
-        if let Some(epoch) = durable
+        // An artifact is read again only if it may have been replaced since its last comparison.
+        let is_new = |name| {
+            let generation = self.injector.lock().generation(name);
+            self.compared.insert((name, generation))
+        };
+        artifacts.compare(oracle, self.mutation, is_new)?;
+
+        let durable_epoch = self.injector.lock().durable_epoch;
+        if let Some(epoch) = durable_epoch
             && !artifacts.finished().any(|name| name.epoch >= epoch)
         {
             return Err(Finding::Lost(format!(
                 "of epoch {epoch} something was durable, but all that is left is: {artifacts}"
             )));
         }
-        if self.plan.directory {
-            artifacts::check_foreign(&directory)?;
+        if self.plan.has_hook_directory {
+            artifacts::check_unrelated_files(&directory)?;
         }
         Ok(artifacts)
     }
 
     /// Checks that every vote is correct, and that a healthy node has voted at the last boundary.
-    /// `before` has the node's counts before that epoch. In mode `snapshot`, a node must vote even
-    /// after a crash, unless the hook has left the epoch alone.
+    /// `before` has the node's statistics before that epoch. In mode `snapshot`, a node must vote
+    /// even after a crash, unless the hook has given up on the epoch.
     pub(super) fn check_votes(&self, oracle: &Oracle, before: &Statistics) -> Result<(), Finding> {
         let votes = self.chain.lock().votes.clone();
         let config = self.plan.config.blob_info_snapshot;
-        let is_left_alone = self.epoch_left_alone() == oracle.last_epoch();
+        let is_abandoned = self.abandoned_epoch() == oracle.last_epoch();
         let stats = &mut self.injector.lock().stats;
+
         let has_crashed = stats.sum(CRASHES) != before.sum(CRASHES);
+        let had_other_faults = stats.sum(FAULTS) != before.sum(FAULTS);
+        let mode_guarantees_file = match config.mode {
+            Mode::Snapshot => true,
+            Mode::Live => !has_crashed,
+            Mode::Checkpoint => false,
+        };
         let must_vote = config.enabled
-            && !is_left_alone
+            && !is_abandoned
             && config.framing == Framing::Counted
-            && stats.sum(FAULTS) == before.sum(FAULTS)
-            && (config.mode == Mode::Snapshot || config.mode == Mode::Live && !has_crashed);
-        // A node cannot vote for the hook's sealed file, so it votes only if its own writer was
-        // faster. A seed cannot reproduce that race: such a vote is checked, but not counted.
+            && !had_other_faults
+            && mode_guarantees_file;
+        // A node votes only for a file in the counted framing. If the hook writes the sealed
+        // framing, the node therefore votes only if Walrus's own writer was faster. A seed cannot
+        // reproduce that race, so such a vote is checked, but left out of the statistics.
         let is_vote_by_chance =
             self.plan.config.released_writer && config.framing == Framing::Sealed;
 
         for expected in &oracle.boundaries {
-            let (epoch, [_, counted]) = (expected.epoch, &expected.snapshots);
+            let epoch = expected.epoch;
+            let [_sealed, counted] = &expected.snapshots;
             let is_last = oracle.last_epoch() == Some(epoch);
             let correct = vote::blob_id(&counted.encoded.sink).map_err(Finding::internal)?;
             match votes.get(&epoch) {
@@ -152,7 +181,7 @@ impl Member<'_> {
                     let kind = format!("mode {}, version {}{crash}", config.mode, expected.version);
                     stats.add(&format!("correct votes: {kind}"), 1);
                 }
-                None if is_last && must_vote && self.excused != Some(epoch) => {
+                None if is_last && must_vote && self.vote_excused_in != Some(epoch) => {
                     return Err(Finding::MissedVote);
                 }
                 _ => {}
@@ -167,28 +196,32 @@ impl Member<'_> {
         let (Some(node), Some(expected)) = (&self.node, oracle.boundaries.last()) else {
             return Ok(());
         };
-        let (tables, epoch) = (node.tables(), expected.epoch);
-        let (shards, synced) = (self.chain.shards(epoch), self.chain.lock().synced);
-        let due = match shards {
+        let tables = node.tables();
+        let epoch = expected.epoch;
+        let shards = self.chain.shards(epoch);
+        // The last epoch for which the node has attested on chain that it has all its data.
+        let synced = self.chain.lock().synced;
+        let expected_status = match shards {
             [] => NodeStatus::Standby,
             _ => NodeStatus::Active,
         };
-        let found = |problem| {
+        let fail = |problem| {
             Err(Finding::Data(format!(
                 "{problem}; it owns shards {shards:?}, and last attested epoch {synced}"
             )))
         };
+
         let status = tables.status()?;
-        if status != due {
-            return found(format!("is {status:?}"));
+        if status != expected_status {
+            return fail(format!("is {status:?}"));
         }
         for blob_id in &expected.certified {
             if !tables.has_slivers(blob_id, shards)? {
-                return found(format!("has not all slivers of blob {blob_id}"));
+                return fail(format!("has not all slivers of blob {blob_id}"));
             }
         }
         if !shards.is_empty() && synced != epoch {
-            return found(format!("did not attest epoch {epoch}"));
+            return fail(format!("did not attest epoch {epoch}"));
         }
         Ok(())
     }

@@ -8,20 +8,20 @@ use serde::Serialize;
 use snapshot_file::with_causes;
 use snapshot_format::Epoch;
 
-/// The beginning of the names under which crashes are counted, by location and kind.
+/// The prefix of the counters of crashes in [`Statistics`]. The location and kind follow it.
 pub const CRASHES: &str = "crashes: ";
 
-/// As [`CRASHES`], for all other faults.
+/// The prefix of the counters of all injected faults other than crashes.
 pub const FAULTS: &str = "faults: ";
 
-/// How often each thing happened, by its name.
+/// Named counters of what happened in a simulation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Statistics(pub BTreeMap<String, usize>);
 
 impl Statistics {
-    /// The sum of the counts whose names begin with `start`.
-    pub fn sum(&self, start: &str) -> usize {
-        let counts = self.0.iter().filter(|(name, _)| name.starts_with(start));
+    /// The sum of the counts whose names begin with `prefix`.
+    pub fn sum(&self, prefix: &str) -> usize {
+        let counts = self.0.iter().filter(|(name, _)| name.starts_with(prefix));
         counts.map(|(_, count)| count).sum()
     }
 
@@ -35,7 +35,7 @@ impl Statistics {
         }
     }
 
-    pub(super) fn outcome(&mut self, outcome: Outcome) {
+    pub(super) fn count_outcome(&mut self, outcome: Outcome) {
         let name = match outcome {
             Outcome::Taken => "taken",
             Outcome::Skipped(SkipReason::Disabled) => "skipped, as the feature is off",
@@ -50,10 +50,10 @@ impl Statistics {
 /// A violation that the simulation found in a node.
 #[derive(Debug, thiserror::Error)]
 pub enum Finding {
-    /// A snapshot differs from the oracle's.
+    /// A snapshot differs from the snapshot that the in-memory model of the tables predicts.
     #[error("{0}")]
     Differs(String),
-    /// An artifact with its final name is unreadable.
+    /// A checkpoint or snapshot has its final name, but is unreadable.
     #[error("{0}")]
     NotWhole(String),
     #[error("the node is healthy, but did not vote")]
@@ -66,7 +66,7 @@ pub enum Finding {
     /// The hook would have stopped its node.
     #[error("the hook {0}")]
     Harm(String),
-    /// A durable artifact was lost.
+    /// A durable checkpoint or snapshot was lost.
     #[error("{0}")]
     Lost(String),
     /// The aggregate row of a blob differs between a restored node and one that saw all events.
@@ -103,7 +103,7 @@ impl From<io::Error> for Finding {
 #[error("seed {seed}, node {node}, epoch {epoch}: {}", with_causes(finding))]
 pub struct Failure {
     pub seed: u64,
-    /// The node, from 0.
+    /// The index of the node in its cluster.
     pub node: usize,
     /// The epoch that began last.
     pub epoch: Epoch,

@@ -1,4 +1,4 @@
-//! Runs the clusters of many seeds, on all cores.
+//! Simulates many clusters in parallel, one for each seed.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -13,9 +13,9 @@ use super::report::Statistics;
 
 /// The free space that the nodes need, in bytes. With less, the hook removes the old checkpoint
 /// before it takes a new one, and the simulation would report that as data loss.
-const ROOM: u64 = 2 << 30;
+const MIN_FREE_BYTES: u64 = 2 << 30;
 
-/// Seeds after which a run says how far it is.
+/// The number of seeds between two progress messages.
 const PROGRESS_EVERY: usize = 500;
 
 /// Which seeds to run, and how.
@@ -45,7 +45,7 @@ pub struct Run {
 pub fn default_root() -> PathBuf {
     let memory = Path::new("/dev/shm");
     match space::available(memory) {
-        Ok(free) if free > 2 * ROOM => memory.to_path_buf(),
+        Ok(free) if free > 2 * MIN_FREE_BYTES => memory.to_path_buf(),
         _ => std::env::temp_dir(),
     }
 }
@@ -53,25 +53,30 @@ pub fn default_root() -> PathBuf {
 /// Runs seeds until the first [`Failure`](super::Failure). If several threads fail, returns the
 /// failure with the lowest seed.
 pub fn run(run: &Run) -> Result<Statistics> {
-    let (free, root) = (space::available(&run.root)?, run.root.display());
+    let free = space::available(&run.root)?;
+    let root = run.root.display();
     ensure!(
-        free >= ROOM,
-        "{root} has {free} bytes free, but {ROOM} are needed; name another --dir"
+        free >= MIN_FREE_BYTES,
+        "{root} has {free} bytes free, but {MIN_FREE_BYTES} are needed; name another --dir"
     );
-    let counts = crate::in_parallel(run.threads, run.count, |_, number| {
+
+    let per_seed = crate::in_parallel(run.threads, run.count, |_thread, number| {
         let cluster = Cluster {
-            restore: run.restore || run.mutation.is_some_and(Mutation::is_of_restore),
+            restore: run.restore || run.mutation.is_some_and(Mutation::affects_restore),
             mutation: run.mutation,
             ..Cluster::new(run.first.wrapping_add(number as u64))
         };
         let dir = tempfile::TempDir::with_prefix_in("simulation-", &run.root)?;
-        let counts = simulate(&cluster, dir.path(), |_, _| {})?;
+        let statistics = simulate(&cluster, dir.path(), |_, _| {})?;
         if (number + 1).is_multiple_of(PROGRESS_EVERY) {
             eprintln!("{} of {} seeds", number + 1, run.count);
         }
-        anyhow::Ok(counts)
+        anyhow::Ok(statistics)
     })?;
+
     let mut total = Statistics::default();
-    counts.iter().for_each(|counts| total.add_all(counts));
+    for statistics in &per_seed {
+        total.add_all(statistics);
+    }
     Ok(total)
 }
