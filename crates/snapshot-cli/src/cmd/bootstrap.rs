@@ -134,7 +134,7 @@ fn print_outcome(
 
     let Some(mut restore) = RestoreResult::new(request, outcome, out) else {
         // This is a dry run, which did not download the snapshot.
-        out.gap();
+        out.blank_line();
         if is_proven_by_peers {
             out.sentence(format_args!(
                 "the blob ID is listed by {}",

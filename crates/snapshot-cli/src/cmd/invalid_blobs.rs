@@ -16,7 +16,7 @@ use snapshot_store::{
 use crate::args::short_help::ShortHelp as _;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::node_marks::{self, Gap, not_reached, require_reached};
+use crate::input::node_marks::{self, Incompleteness, not_reached, require_reached};
 use crate::input::{
     Access, Boundary, Input, InputPath, Labels, ListReport, Position, open_families, read_labels,
 };
@@ -97,11 +97,11 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     }
     // A restored node has the marks of its snapshot's epoch before it has caught up.
     let is_covered_by_restore = database.position()?.restored >= Some(list.epoch());
-    if let Some(gap) = Gap::of(&database)?
-        && !(gap == Gap::CatchingUp && is_covered_by_restore)
+    if let Some(cause) = Incompleteness::of(&database)?
+        && !(cause == Incompleteness::CatchingUp && is_covered_by_restore)
     {
         // Catching up is only a doubt, because the node has reached the epoch.
-        let consequence = if gap == Gap::CatchingUp {
+        let consequence = if cause == Incompleteness::CatchingUp {
             "may be incomplete even if it is labeled complete"
         } else {
             list = InvalidBlobs::new(list.epoch(), list.blobs().to_vec())
@@ -109,8 +109,8 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             "may be incomplete, and is labeled partial"
         };
         out.warn(format_args!(
-            "the node that uses {} {gap}, so the list {consequence}: use the database of another \
-             node that is Active",
+            "the node that uses {} {cause}, so the list {consequence}: use the database of \
+             another node that is Active",
             Escaped(path.display())
         ));
     }

@@ -65,9 +65,9 @@ impl<T: Display> Display for DiffLine<T> {
 
 /// A blank line between the parts of a result. It is dropped at the top of the screen, and after
 /// another blank line.
-pub(crate) struct Gap;
+pub(crate) struct BlankLine;
 
-impl Display for Gap {
+impl Display for BlankLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if is_screen() {
             writeln!(f)?;

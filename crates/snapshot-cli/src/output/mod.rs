@@ -44,7 +44,7 @@ pub(crate) use self::destination::{
     DocumentArgs, DocumentReport, ForceArg, OutputArgs, OutputPath, WriteArgs, open_stdout,
     replace_if, warn_of,
 };
-pub(crate) use self::emphasis::{DiffLine, Emphasized, Gap, Tone};
+pub(crate) use self::emphasis::{BlankLine, DiffLine, Emphasized, Tone};
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
 use self::help::lay_out_help;
@@ -165,8 +165,8 @@ impl Output {
         self.lines_on_screen.get()
     }
 
-    /// A [`Gap`] before the next message.
-    pub(crate) fn gap(&self) {
+    /// A [`BlankLine`] before the next message.
+    pub(crate) fn blank_line(&self) {
         if !self.is_json && terminal_width(io::stderr()).is_some() {
             self.stderr(&"");
         }
@@ -415,7 +415,7 @@ impl Output {
         if let Some(on_screen) = &error.advice.on_screen
             && let Some(width) = terminal_width(io::stderr())
         {
-            self.gap();
+            self.blank_line();
             self.labeled(ERROR, "error", &on_screen.message);
             self.ranked_steps(&on_screen.steps, width);
             return;
@@ -431,7 +431,7 @@ impl Output {
     fn ranked_steps(&self, steps: &RankedSteps, width: usize) {
         let laid_out = |text: String| lay_out_message(&Escaped(text).to_string(), width);
         for (index, step) in steps.safe.iter().enumerate() {
-            self.gap();
+            self.blank_line();
             if index == 0 {
                 self.stderr(&Tone::NextStep.paint(&laid_out(format!("hint: {step}"))));
             } else {
@@ -440,7 +440,7 @@ impl Output {
         }
 
         if let Some(RiskyStep { condition, action }) = &steps.last_resort {
-            self.gap();
+            self.blank_line();
             self.stderr(&Tone::Caution.paint(&laid_out(format!("{condition}:"))));
             self.stderr(&laid_out(format!("      {action}")));
         }
@@ -456,7 +456,7 @@ impl Output {
             text.push('\n');
         }
         if self.has_results_on_screen && !self.results_to_stderr {
-            text = self.without_spare_gaps(&text);
+            text = self.without_extra_blank_lines(&text);
         }
 
         let (stream, printed) = if self.results_to_stderr {
@@ -501,13 +501,13 @@ impl Output {
     fn stderr(&self, text: &dyn Display) {
         let mut text = without_secrets(format!("{text}\n"));
         if terminal_width(io::stderr()).is_some() {
-            text = self.without_spare_gaps(&text);
+            text = self.without_extra_blank_lines(&text);
         }
         let _ = anstream::stderr().write_all(text.as_bytes());
     }
 
     /// The next `text` on the screen, with blank lines only after lines that have text.
-    fn without_spare_gaps(&self, text: &str) -> String {
+    fn without_extra_blank_lines(&self, text: &str) -> String {
         let mut shown = String::new();
         for line in text.split_inclusive('\n') {
             let has_text = line != "\n";

@@ -17,7 +17,7 @@ use crate::output::Escaped;
 #[derive(Default)]
 pub(super) struct Marks {
     /// `None` if the snapshot or a complete list has all marks, or if nothing is known.
-    pub(super) gap: Option<Gap>,
+    pub(super) missing_list: Option<MissingList>,
     /// The lists that only some peers have, each with the command that adds it.
     pub(super) offers: Vec<(Offer, String)>,
     /// Whether those lists have marks that the node neither keeps nor gets.
@@ -30,7 +30,7 @@ pub(super) struct Marks {
 }
 
 /// A restore without a complete list.
-pub(super) struct Gap {
+pub(super) struct MissingList {
     pub(super) epoch: Epoch,
     /// Why there is no complete list.
     pub(super) cause: String,
@@ -94,7 +94,7 @@ pub(super) fn add(
     match choice {
         Choice::List(list) => {
             if !list.is_complete() {
-                marks.gap = Some(Gap {
+                marks.missing_list = Some(MissingList {
                     epoch,
                     cause: "the list of invalid blobs is incomplete".to_owned(),
                     remedy: Remedy::PartialList,
@@ -107,7 +107,7 @@ pub(super) fn add(
         // database's own marks. They would then seem to be missing.
         Choice::None(_) if is_repair_with_obstacle(&plan) => Ok((plan, marks)),
         Choice::None(cause) => {
-            marks.gap = Some(Gap {
+            marks.missing_list = Some(MissingList {
                 epoch,
                 cause,
                 remedy: Remedy::OwnMarks(plan.kept_marks()),

@@ -5,7 +5,7 @@
 
 use snapshot_store::restore::{KeptMarks, RestoreWarning};
 
-use super::list::{Gap, Marks, Remedy};
+use super::list::{Marks, MissingList, Remedy};
 use super::peer_lists::Offer;
 use super::warning::Warning;
 use super::{Request, RestoreInput};
@@ -27,15 +27,15 @@ pub(super) fn warning(
     marks: &Marks,
     warnings: &[RestoreWarning],
 ) -> Option<Warning> {
-    if let Some(gap) = &marks.gap
-        && let Some(effect) = effect_of_gap(gap, marks, warnings)
+    if let Some(missing_list) = &marks.missing_list
+        && let Some(effect) = effect_of_missing_list(missing_list, marks, warnings)
     {
         let action = how_to_add_offers(marks).unwrap_or_else(|| how_to_add_list(request));
         let action = after_retry(marks, action);
         let problem = format!(
             "{}: {effect}; a healthy node's operator can write the complete list with {}",
-            gap.cause,
-            suggested(&writing_command_of(gap.epoch))
+            missing_list.cause,
+            suggested(&writing_command_of(missing_list.epoch))
         );
         return Some(Warning::needing(problem, action));
     }
@@ -83,12 +83,16 @@ fn how_to_add_offers(marks: &Marks) -> Option<String> {
     (!marks.offers.is_empty()).then(|| joined(marks.offers.iter().map(describe), "; "))
 }
 
-/// What happens to a node with this `gap` in its marks; `None` if its own marks close the gap.
-fn effect_of_gap(gap: &Gap, marks: &Marks, warnings: &[RestoreWarning]) -> Option<&'static str> {
+/// What happens to a node that gets no complete list; `None` if its own marks suffice.
+fn effect_of_missing_list(
+    missing_list: &MissingList,
+    marks: &Marks,
+    warnings: &[RestoreWarning],
+) -> Option<&'static str> {
     let own_marks_are_lost = warnings.iter().any(
         |warning| matches!(warning, RestoreWarning::Unread { family, .. } if *family == AGGREGATE),
     );
-    Some(match gap.remedy {
+    Some(match missing_list.remedy {
         Remedy::PartialList if marks.lacks_disputed_marks => {
             "the node may not become active if a disputed mark is true, and will differ from other \
              nodes once format version 2 is active"

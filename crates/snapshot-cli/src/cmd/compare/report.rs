@@ -21,7 +21,7 @@ use super::inputs::InputReport;
 use super::next::NextCommands;
 use crate::input::{ADVICE_IF_EMPTY, Polls, Votes, describe_versions};
 use crate::output::{
-    Commands, Emphasized, Escaped, Gap, Tone, UnreadableInput, counted, is_screen, joined,
+    BlankLine, Commands, Emphasized, Escaped, Tone, UnreadableInput, counted, is_screen, joined,
     write_prose,
 };
 
@@ -46,12 +46,12 @@ impl Display for CompareReport {
         if !self.polls.separations.is_empty() {
             let caveat = "the inputs are at different events, so a difference does not show that a \
                           node is wrong; only inputs at the same event are compared";
-            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
+            writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, caveat))?;
         }
         if self.polls.has_several_epochs() {
             let caveat = "the inputs are from different epochs, so their rows are expected to \
                           differ; only inputs of the same epoch are compared";
-            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, caveat))?;
+            writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, caveat))?;
         }
         for (poll, compared) in self.polls.all.iter().zip(&self.epochs) {
             self.write_poll(&self.polls.heading(poll), compared, f)?;
@@ -92,7 +92,7 @@ impl CompareReport {
         if compared.versions_differ {
             write_prose!(
                 f,
-                "{Gap}{heading}: {}",
+                "{BlankLine}{heading}: {}",
                 self.describe_versions(&compared.vote)
             )?;
             self.write_vote("", &compared.vote, "tables", f)?;
@@ -164,7 +164,7 @@ impl CompareReport {
         };
         write!(
             f,
-            "{Gap}{}\n{Gap}",
+            "{BlankLine}{}\n{BlankLine}",
             Emphasized(tone, format!("{label}{verdict}"))
         )?;
 
@@ -183,7 +183,7 @@ impl CompareReport {
         let reference = self.name(first.members[0]).to_string();
         for group in others {
             let name = self.name(group.members[0]).to_string();
-            write_prose!(f, "{Gap}{name} compared with {reference}:")?;
+            write_prose!(f, "{BlankLine}{name} compared with {reference}:")?;
             let names = Sides {
                 a: reference.as_str(),
                 b: name.as_str(),
@@ -220,7 +220,7 @@ fn write_commands(heading: &str, commands: &[String], f: &mut Formatter<'_>) -> 
         return Ok(());
     }
     let heading = Emphasized(Tone::NextStep, heading);
-    write!(f, "{Gap}{heading}\n{}", Commands(commands))
+    write!(f, "{BlankLine}{heading}\n{}", Commands(commands))
 }
 
 /// Writes why the marks of a group (side B) differ from the majority's marks (side A).

@@ -322,13 +322,13 @@ fn complete_list(
     header: &Header,
     out: &Output,
 ) -> Result<InvalidBlobs> {
-    use crate::input::node_marks::{self, Gap};
+    use crate::input::node_marks::{self, Incompleteness};
 
     let marks = node_marks::read(database, header.into(), out)?;
-    match marks.gap {
-        None | Some(Gap::CatchingUp) => Ok(marks.list),
-        Some(gap) => {
-            let message = format!("the node that uses {} {gap}", db.display());
+    match marks.incompleteness {
+        None | Some(Incompleteness::CatchingUp) => Ok(marks.list),
+        Some(incompleteness) => {
+            let message = format!("the node that uses {} {incompleteness}", db.display());
             Err(CliError::new(FailureKind::Database, message).advise(
                 "run `blob-snapshot status` with all your peers, and follow its advice \
                  (docs/recovery.md, \"Invalid blobs\")",

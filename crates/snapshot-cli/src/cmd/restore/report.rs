@@ -16,8 +16,8 @@ use crate::advice::hint::quoted;
 use crate::advice::verbatim::suggested;
 use crate::input::Proof;
 use crate::output::{
-    Emphasized, Escaped, Gap, Output, SnapshotReport, Tone, bytes, counted, is_screen, joined,
-    seconds, write_prose,
+    BlankLine, Emphasized, Escaped, Output, SnapshotReport, Tone, bytes, counted, is_screen,
+    joined, seconds, write_prose,
 };
 use crate::recovery::{OtherStoragePath, Outcome, Request, Times, Wal};
 
@@ -119,7 +119,7 @@ fn preflight_passed_but(warnings: usize, reservation: &str) -> String {
     }
     let is_clean = warnings == 0 && reservation.is_empty();
     let tone = if is_clean { Tone::Good } else { Tone::Caution };
-    format!("{Gap}{}", Emphasized(tone, line + reservation))
+    format!("{BlankLine}{}", Emphasized(tone, line + reservation))
 }
 
 /// The lines of a dry run about the parts of the database that can make a repair slow.
@@ -326,7 +326,11 @@ impl RestoreResult {
         }
 
         if !self.findings.is_empty() {
-            return write!(f, "{Gap}{}", Emphasized(Tone::Bad, "preflight failed"));
+            return write!(
+                f,
+                "{BlankLine}{}",
+                Emphasized(Tone::Bad, "preflight failed")
+            );
         }
         let reservation = if self.has_cursor {
             ""
@@ -420,7 +424,7 @@ impl RestoreResult {
         self.write_earlier_database(f)?;
         let db = Escaped(&self.db);
         let result = format!("{db} already has exactly these tables; no table was changed");
-        writeln!(f, "{Gap}{}", Emphasized(self.tone(), result))?;
+        writeln!(f, "{BlankLine}{}", Emphasized(self.tone(), result))?;
 
         // An earlier run may have installed the tables, and died before it printed these steps.
         self.write_next(f)
@@ -454,7 +458,7 @@ impl RestoreResult {
 
         let separator = if is_screen() { "\n\nthen: " } else { "; then " };
         let next = format!("next: {}", joined(steps, separator));
-        writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, next))
+        writeln!(f, "{BlankLine}{}", Emphasized(Tone::NextStep, next))
     }
 
     /// The steps from the start of the node on.
@@ -487,7 +491,7 @@ impl RestoreResult {
 
 impl Display for RestoreResult {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        Gap.fmt(f)?;
+        BlankLine.fmt(f)?;
         if self.dry_run {
             self.write_plan(f)
         } else if let Some(restored) = &self.restored {
@@ -496,7 +500,7 @@ impl Display for RestoreResult {
             let next = "next: choose another snapshot with --epoch or another blob ID, or install \
                         this one anyway with `fetch` and `restore`";
             writeln!(f, "{}", Emphasized(Tone::Bad, failure))?;
-            writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, next))
+            writeln!(f, "{BlankLine}{}", Emphasized(Tone::NextStep, next))
         } else {
             self.write_unchanged(f)
         }

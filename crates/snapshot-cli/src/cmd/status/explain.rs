@@ -18,7 +18,8 @@ use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{
-    Commands, DiffLine, Emphasized, Escaped, Gap, Output, Tone, counted, is_screen, write_prose,
+    BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, is_screen,
+    write_prose,
 };
 use crate::recovery::plan::ChainView;
 
@@ -212,18 +213,18 @@ impl Explanation {
         {
             let condition = caution.trim_end_matches("; ");
             if witnesses < ENOUGH_OPERATORS {
-                writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, condition))?;
+                writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, condition))?;
             } else {
-                write_prose!(f, "{Gap}{condition}")?;
+                write_prose!(f, "{BlankLine}{condition}")?;
             }
             advice = introduction;
         }
         if is_screen()
             && let Some(precondition) = &self.precondition
         {
-            writeln!(f, "{Gap}{}", Emphasized(Tone::Caution, precondition))?;
+            writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, precondition))?;
         }
-        writeln!(f, "{Gap}{}", Emphasized(Tone::NextStep, advice))
+        writeln!(f, "{BlankLine}{}", Emphasized(Tone::NextStep, advice))
     }
 }
 
@@ -344,12 +345,12 @@ fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) -> Option<Strin
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.diff.is_some() || !self.missing_marks.is_empty() {
-            Gap.fmt(f)?;
+            BlankLine.fmt(f)?;
         }
         for line in self.diff.iter().flat_map(|diff| &diff.lines) {
             // The state of `status` stores rows and causes as one list of lines.
             if line.starts_with("likely cause") || line.starts_with("cause unknown") {
-                write_prose!(f, "{Gap}{}", Escaped(line))?;
+                write_prose!(f, "{BlankLine}{}", Escaped(line))?;
             } else {
                 writeln!(f, "{}", DiffLine(Escaped(line)))?;
             }

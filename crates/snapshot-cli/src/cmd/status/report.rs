@@ -17,8 +17,8 @@ use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::output::{
-    Emphasized, Escaped, Gap, Output, Tone, added_sections, by_answer, grouped_rows, is_screen,
-    joined, one_line, write_prose,
+    BlankLine, Emphasized, Escaped, Output, Tone, added_sections, by_answer, grouped_rows,
+    is_screen, joined, one_line, write_prose,
 };
 use crate::peers::{ADVICE_IF_NEWER, Dispute};
 
@@ -166,7 +166,7 @@ impl Report {
         self.lines_above = out.lines_on_screen();
         out.line(&self)?;
         for error in self.errors_below.drain(..) {
-            out.gap();
+            out.blank_line();
             print_problem(error, self.status, out);
         }
         Ok(())
@@ -187,7 +187,7 @@ impl Report {
             Status::Unchecked => "is unchecked",
         };
         let verdict = Emphasized(self.tone(), format!("verdict: this node {predicate}"));
-        out.line(format_args!("{Gap}{verdict}"))
+        out.line(format_args!("{BlankLine}{verdict}"))
     }
 
     fn headline(&self) -> Emphasized<String> {
@@ -420,13 +420,13 @@ fn weigh_own_blob_id(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{Gap}{}", self.headline())?;
+        writeln!(f, "{BlankLine}{}", self.headline())?;
         let has_vote = self
             .chain
             .as_ref()
             .is_some_and(|chain| chain.vote.is_some());
         if self.node.is_some() || has_vote {
-            Gap.fmt(f)?;
+            BlankLine.fmt(f)?;
         }
 
         let own = self.node.as_ref().and_then(|node| node.blob_id);

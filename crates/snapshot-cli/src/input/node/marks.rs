@@ -17,12 +17,12 @@ use crate::output::Output;
 /// The marks that a node has for one epoch's snapshot.
 pub(crate) struct NodeMarks {
     pub(crate) list: InvalidBlobs,
-    pub(crate) gap: Option<Gap>,
+    pub(crate) incompleteness: Option<Incompleteness>,
 }
 
 /// The reason why a node may not know all invalid blobs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Gap {
+pub(crate) enum Incompleteness {
     IncompleteHistory,
     RestoredWithoutList,
     /// The node lags, but has seen all events before a snapshot that it wrote or was restored from.
@@ -38,11 +38,11 @@ pub(crate) fn read(database: &NodeDatabase, boundary: Boundary, out: &Output) ->
     require_reached(opened.path(), position, boundary)?;
     Ok(NodeMarks {
         list: list_all(opened, boundary.epoch, out)?,
-        gap: Gap::of(opened)?,
+        incompleteness: Incompleteness::of(opened)?,
     })
 }
 
-impl Gap {
+impl Incompleteness {
     pub(crate) fn of(database: &Database) -> Result<Option<Self>> {
         let status = database.node_state().status()?;
         if status
@@ -62,7 +62,7 @@ impl Gap {
 }
 
 /// Completes the sentence "the node ...".
-impl Display for Gap {
+impl Display for Incompleteness {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::IncompleteHistory => {
