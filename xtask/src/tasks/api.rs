@@ -1,5 +1,7 @@
-//! Writes and checks the listings of the public API, `api/*.txt`. They are committed, so that a
-//! review sees each change, and a line that was released stays.
+//! `cargo xtask api`: writes and checks the listings of the public API, `api/*.txt`.
+//!
+//! The listings are committed, so that reviewers see each change to the API. The task fails if a
+//! listed item disappears, because other programs may rely on it.
 
 use std::path::Path;
 
@@ -10,7 +12,7 @@ use xshell::{Shell, cmd};
 
 use crate::{cargo, print, repo};
 
-/// The crates that others link.
+/// The crates that other projects depend on.
 const CRATES: [&str; 9] = [
     "node-hook",
     "node-tables",
@@ -23,9 +25,9 @@ const CRATES: [&str; 9] = [
     "snapshot-transport",
 ];
 
-/// Implementations that are not guaranteed: negative ones, and those of markers that depend on
-/// private details.
-const IGNORED: [&str; 5] = [
+/// Patterns for the trait implementations that the API does not guarantee: negative ones, and
+/// marker traits that depend on private details.
+const IGNORED_IMPLS: [&str; 5] = [
     " !core::",
     "Freeze for",
     "StructuralPartialEq for",
@@ -33,30 +35,38 @@ const IGNORED: [&str; 5] = [
     "UnwindSafe for",
 ];
 
-/// Writes the listings, or with `check` compares them.
+/// Writes the listings, or with `check` verifies that they are up to date.
 pub(crate) fn run(check: bool, profile: &str) -> Result<()> {
     let sh = repo::shell()?;
     let root = repo::root()?;
-    let visible = listings(&sh, profile, "")?;
-    let all = listings(&sh, profile, "--document-hidden-items")?;
+    let visible_listings = listings(&sh, profile, "")?;
+    let full_listings = listings(&sh, profile, "--document-hidden-items")?;
 
-    let mut failed = Vec::new();
-    for ((name, visible), all) in CRATES.into_iter().zip(visible).zip(all) {
-        // `update` reports a listing that cannot be read.
-        let listed = sh.read_file(format!("api/{name}.txt")).unwrap_or_default();
-        let listing = released::with_hidden_promises(&visible, &all, &listed);
-        match released::update(&root, name, &listing, !check) {
+    let mut errors = Vec::new();
+    for (index, name) in CRATES.into_iter().enumerate() {
+        // If the file cannot be read, `update` reports that below.
+        let committed = sh.read_file(format!("api/{name}.txt")).unwrap_or_default();
+        // A `#[doc(hidden)]` item is listed only if the committed listing already has it.
+        let listing = released::with_hidden_promises(
+            &visible_listings[index],
+            &full_listings[index],
+            &committed,
+        );
+        let write = !check;
+        match released::update(&root, name, &listing, write) {
             Ok(true) => print::line(&format!("wrote api/{name}.txt")),
             Ok(false) => {}
-            Err(error) => failed.push(error),
+            Err(error) => errors.push(error),
         }
     }
-    ensure!(failed.is_empty(), "{}", failed.join("\n"));
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+
     if !check {
-        // The tests that compare the listings of the program and its metrics can also write them.
+        // Tests with `the_listing` in their name check the listings of the command line and the
+        // metrics. With this variable set, they write those listings instead.
         let selection = ["--workspace", "--profile", profile];
-        let only = ["--bins", "--tests", "--", "the_listing"];
-        let test = cmd!(sh, "cargo test --quiet --locked {selection...} {only...}");
+        let filter = ["--bins", "--tests", "--", "the_listing"];
+        let test = cmd!(sh, "cargo test --quiet --locked {selection...} {filter...}");
         test.env(released::WRITE, "1").run()?;
     }
     Ok(())
@@ -83,11 +93,11 @@ fn listings(sh: &Shell, profile: &str, flag: &str) -> Result<Vec<String>> {
 /// Lists the items of a crate, one on each line, and then the traits that the compiler and derives
 /// implement for its types.
 fn listing(json: &Path) -> Result<String> {
-    let lines = |omit: bool| -> Result<Vec<String>> {
-        let builder = Builder::from_rustdoc_json(json).omit_blanket_impls(true);
-        let builder = builder.omit_auto_trait_impls(omit);
-        let api = builder
-            .omit_auto_derived_impls(omit)
+    let lines = |omit_automatic_impls: bool| -> Result<Vec<String>> {
+        let api = Builder::from_rustdoc_json(json)
+            .omit_blanket_impls(true)
+            .omit_auto_trait_impls(omit_automatic_impls)
+            .omit_auto_derived_impls(omit_automatic_impls)
             .build()
             .with_context(|| {
                 format!(
@@ -98,10 +108,12 @@ fn listing(json: &Path) -> Result<String> {
             })?;
         Ok(api.items().map(|item| format!("{item}\n")).collect())
     };
-    let (written, mut implied) = (lines(true)?, lines(false)?);
-    implied.retain(|line| {
-        let is_ignored = IGNORED.iter().any(|it| line.contains(it));
-        line.starts_with("impl") && !is_ignored && !written.contains(line)
+
+    let handwritten = lines(true)?;
+    let mut automatic_impls = lines(false)?;
+    automatic_impls.retain(|line| {
+        let is_ignored = IGNORED_IMPLS.iter().any(|pattern| line.contains(pattern));
+        line.starts_with("impl") && !is_ignored && !handwritten.contains(line)
     });
-    Ok(written.concat() + &implied.concat())
+    Ok(handwritten.concat() + &automatic_impls.concat())
 }

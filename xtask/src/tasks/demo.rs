@@ -1,5 +1,5 @@
 //! `cargo xtask demo`: compares checkpoints, repairs a wrong node, and shows every command.
-//! `--tour` shows the commands for files.
+//! `--tour` runs a longer demo, which also creates, verifies and inspects snapshot files.
 //!
 //! `demo.sh` has the commands, and fails if one has the wrong result.
 
@@ -41,9 +41,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     setup::run(Install::ask_unless(options.yes), &[])?;
     let sh = repo::shell()?;
     let root = sh.current_dir();
-    let (script, decoder) = (root.join(SCRIPT), root.join(DECODER));
-    let dir = prepare(&sh, options.dir.as_deref())?;
+    let script = root.join(SCRIPT);
+    let decoder = root.join(DECODER);
+    let dir = prepare_directory(&sh, options.dir.as_deref())?;
     let programs = cargo::build(&sh, Profile::Dev, &["blob-snapshot", "reference-node"])?;
+
     let path = format!("{}:{}", programs.display(), sh.var("PATH")?);
     print::line(&format!(
         "$ cd '{}'; export PATH='{}':\"$PATH\"",
@@ -51,7 +53,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         programs.display()
     ));
     sh.change_dir(dir);
-    let (entries, seed) = (options.entries.to_string(), options.seed.to_string());
+
+    let entries = options.entries.to_string();
+    let seed = options.seed.to_string();
     let part = if options.tour { "tour" } else { "story" };
     let demo = cmd!(sh, "sh {script} {part} {entries} {seed} {decoder}");
     Ok(demo.env("PATH", &path).quiet().run()?)
@@ -60,22 +64,22 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// Runs the demo and the tour on a small node, in a temporary directory.
 pub(super) fn test(sh: &Shell) -> Result<()> {
     let checkout = sh.create_temp_dir()?;
-    let demo = |tour| {
-        run(&Options {
-            tour,
-            entries: 2000,
-            seed: 1,
-            dir: Some(checkout.path().join("target/demo")),
-            yes: false,
-        })
+    let mut options = Options {
+        tour: false,
+        entries: 2000,
+        seed: 1,
+        dir: Some(checkout.path().join("target/demo")),
+        yes: false,
     };
-
-    demo(false)?;
+    run(&options)?;
     run_manual(sh, checkout.path())?;
-    demo(true)
+
+    options.tour = true;
+    run(&options)
 }
 
-/// Runs the manual's commands for the demo's nodes, in a `checkout` that has them.
+/// Runs the manual's examples that use the demo's nodes. `checkout` stands in for a reader's clone
+/// of the repository, in which the demo has filled `target/demo`.
 fn run_manual(sh: &Shell, checkout: &Path) -> Result<()> {
     let readme = sh.read_file("README.md")?;
     let (_, rest) = readme
@@ -91,8 +95,11 @@ fn run_manual(sh: &Shell, checkout: &Path) -> Result<()> {
     run_blocks(sh, "docs/checkpoints.md", &page)
 }
 
-/// Runs each command block of `text` as printed, after the first one. Each `console` block must
-/// print the output that it shows, and report a difference.
+/// Runs the code blocks of `text`, which is Markdown from the file `name`.
+///
+/// The first block sets up the shell, so it runs again before each other block. An `sh` block must
+/// succeed. A `console` block has a comparison and its output: the command must print that output,
+/// and exit with code 1 because the nodes differ.
 fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
     let mut blocks = text.split("```").skip(1).step_by(2);
     let preparation = blocks
@@ -123,22 +130,29 @@ fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Whether `shown` has the lines of `printed`, where a line `...` stands for any number of them.
+/// Whether `shown` has the lines of `printed`, where `...` stands for any number of lines.
 fn is_excerpt(shown: &str, printed: &str) -> bool {
-    let Some((line, rest)) = shown.split_once('\n') else {
+    let Some((shown_line, shown_rest)) = shown.split_once('\n') else {
         return printed.is_empty();
     };
-    let next_printed = printed.split_once('\n');
-    if line == "..." {
-        return is_excerpt(rest, printed)
-            || next_printed.is_some_and(|(_, later)| is_excerpt(shown, later));
+    let is_wildcard = shown_line == "...";
+    if is_wildcard && is_excerpt(shown_rest, printed) {
+        return true;
     }
-    next_printed.is_some_and(|(first, later)| first == line && is_excerpt(rest, later))
+
+    let Some((printed_line, printed_rest)) = printed.split_once('\n') else {
+        return false;
+    };
+    if is_wildcard {
+        // The wildcard covers this line, and possibly more.
+        return is_excerpt(shown, printed_rest);
+    }
+    shown_line == printed_line && is_excerpt(shown_rest, printed_rest)
 }
 
 /// Makes an empty directory to work in. An existing one is deleted only if this task made it.
-fn prepare(sh: &Shell, wanted: Option<&Path>) -> Result<PathBuf> {
-    let dir = match wanted {
+fn prepare_directory(sh: &Shell, requested: Option<&Path>) -> Result<PathBuf> {
+    let dir = match requested {
         Some(dir) => std::path::absolute(dir)?,
         None => cargo::metadata(sh)?.target_directory.join("demo"),
     };
@@ -159,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readme_output_may_omit_lines_only_where_it_says_so() {
+    fn excerpt_may_omit_lines_only_at_an_ellipsis() {
         let printed = "one\ntwo\nthree\n";
         for shown in [printed, "one\n...\n", "...\ntwo\n...\nthree\n"] {
             assert!(is_excerpt(shown, printed), "{shown}");
@@ -170,18 +184,18 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_somebody_else_is_left_alone() {
+    fn demo_clears_only_a_directory_that_it_created() {
         let sh = Shell::new().unwrap();
         let parent = sh.create_temp_dir().unwrap();
         let dir = parent.path().join("demo");
         sh.create_dir(dir.join("precious")).unwrap();
-        assert!(prepare(&sh, Some(&dir)).is_err());
+        assert!(prepare_directory(&sh, Some(&dir)).is_err());
         assert!(dir.join("precious").is_dir());
         sh.remove_path(&dir).unwrap();
 
-        assert_eq!(prepare(&sh, Some(&dir)).unwrap(), dir);
+        assert_eq!(prepare_directory(&sh, Some(&dir)).unwrap(), dir);
         sh.write_file(dir.join("old"), "").unwrap();
-        prepare(&sh, Some(&dir)).unwrap();
+        prepare_directory(&sh, Some(&dir)).unwrap();
         assert!(!dir.join("old").exists() && dir.join(MARKER).is_file());
     }
 }

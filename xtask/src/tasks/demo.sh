@@ -1,23 +1,27 @@
 #!/bin/sh
-# Run by `cargo xtask demo`, with the programs on PATH:
+# The commands of `cargo xtask demo`, which puts blob-snapshot and reference-node, a simulated
+# storage node, on PATH.
 #
-#   story ENTRIES SEED          three checkpoints are compared; then a node differs, and is repaired
-#   tour ENTRIES SEED DECODER   the commands for files, a simulated cluster, and a network that certifies snapshots
+#   demo.sh story|tour ENTRIES SEED DECODER
+#
+# The story compares three checkpoints, and then damages and repairs a node. The tour shows the
+# commands for snapshot files, a simulated cluster, and a network that certifies snapshots.
+# ENTRIES is the approximate number of rows, and DECODER is the path of the Python decoder.
 set -eu
 
 heading() {
     printf '\n==> %s\n' "$1"
 }
 
-# Runs a command as a reader would. What it printed stays in the file `.shown`.
+# Prints a command, runs it, and prints its output. The output is also saved in the file `.shown`.
 show() {
     echo "\$ $*"
     "$@" > .shown || { cat .shown; return 1; }
     cat .shown
 }
 
-# As `show`, for a command that has to end with exit code 1.
-show_refusal() {
+# Like `show`, but the command must exit with code 1.
+show_failure() {
     echo "\$ $*"
     code=0
     "$@" > .shown || code=$?
@@ -30,8 +34,9 @@ fail() {
     exit 1
 }
 
-# Adds the digests of files in what was shown last, words of 16 hex digits, to a list that has to have one digest only.
-agree_on() {
+# Requires that the file digests (16 hex digits) in the last output equal each other, and the
+# digests from earlier calls with the same label $1.
+require_same_digest() {
     grep -owE '[0-9a-f]{16}' .shown >> ".$1" || fail "no digest is shown"
     [ "$(sort -u ".$1" | wc -l)" -eq 1 ] || fail "this must be the same digest as above"
 }
@@ -43,13 +48,19 @@ import sys
 from pathlib import Path
 
 data = Path(sys.argv[1]).read_bytes()
-count, row = 10 + data[8], 18 + data[8]
-fewer = (int.from_bytes(data[count:row], "big") - 1).to_bytes(8, "big")
-Path(sys.argv[2]).write_bytes(data[:count] + fewer + data[row + 34 + data[row + 33] :])
+# The file starts with the magic and version (8 bytes), the header's length (1), the header, and the
+# first table's tag (1) and row count (8). A row has the key's length (1), the key (32), the value's
+# length (1) and the value.
+count_start = 10 + data[8]
+rows_start = count_start + 8
+count = int.from_bytes(data[count_start:rows_start], "big")
+second_row = rows_start + 34 + data[rows_start + 33]
+new_count = (count - 1).to_bytes(8, "big")
+Path(sys.argv[2]).write_bytes(data[:count_start] + new_count + data[second_row:])
 END
 }
 
-# Reads the boundary from what `reference-node make-db` has shown.
+# Sets $epoch and $checkpoint from the saved output of `reference-node make-db`.
 read_boundary() {
     epoch=$(sed -n 's/^epoch  *//p' .shown)
     checkpoint=checkpoint_epoch_$epoch
@@ -68,18 +79,18 @@ start_node() {
 
 compare_checkpoints() {
     heading "1. Three nodes with the hook take a checkpoint at each epoch boundary"
-    # The nodes end with their standard input, which this script holds open.
+    # The nodes exit when their standard input closes. This script holds it open as descriptor 3.
     mkfifo .running
     exec 3<> .running
     start_node node-1
     start_node node-2
     start_node node-3 --lose-row-before 4
-    in_place=db/blob_info_snapshots/checkpoint_epoch_4
+    checkpoint_path=db/blob_info_snapshots/checkpoint_epoch_4
 
     heading "2. Node 3 differs from the majority, and diff names the row"
-    show_refusal blob-snapshot compare "node-1/$in_place" "node-2/$in_place" "node-3/$in_place"
+    show_failure blob-snapshot compare "node-1/$checkpoint_path" "node-2/$checkpoint_path" "node-3/$checkpoint_path"
     grep -q '^ *agree .*node-1.*node-2' .shown || fail "nodes 1 and 2 must agree"
-    show_refusal blob-snapshot diff "node-1/$in_place" "node-3/$in_place"
+    show_failure blob-snapshot diff "node-1/$checkpoint_path" "node-3/$checkpoint_path"
     exec 3>&-
     wait
 }
@@ -117,11 +128,13 @@ if [ "$1" = story ]; then
     heading "5. Node a loses a row, and status finds it"
     drop_row "$snapshot" lost-row.bin
     blob-snapshot restore lost-row.bin --db node-a/db --replace-tables > /dev/null 2> .errors || fail "$(cat .errors)"
+    # Remove the restore's records, so that the node seems to have lost the row by itself.
     rm node-a/db/TABLES_ORIGIN node-a/db/blob_info_snapshots/*
     cp lost-row.bin "node-a/db/blob_info_snapshots/$snapshot"
-    # A real node would write the wrong file in a new epoch. Here status would see a file that was replaced, and warn.
+    # A real node would write the wrong file in a new epoch. Here the file of the same epoch has
+    # changed, and status would warn about that if it still had the state of its last run.
     rm -r "$STATE_DIRECTORY"
-    show_refusal blob-snapshot status --config a.yaml
+    show_failure blob-snapshot status --config a.yaml
 
     heading "6. bootstrap repairs the node, and keeps its slivers"
     show blob-snapshot bootstrap --config a.yaml --replace-tables --keep-old --min-epoch "$epoch"
@@ -131,6 +144,7 @@ if [ "$1" = story ]; then
     exit
 fi
 
+# The rest of this script is the tour.
 heading "1. A storage node lives through several epochs, and takes a checkpoint at the boundary to the last"
 show reference-node make-db --dir . --entries "$entries" --seed "$seed"
 read_boundary
@@ -138,22 +152,22 @@ read_boundary
 heading "2. From the checkpoint to a snapshot file, in the sealed framing"
 sealed=snapshot_epoch_$epoch.bin
 show blob-snapshot create --db "$checkpoint" --output "$sealed"
-agree_on sealed
+require_same_digest sealed
 show blob-snapshot verify "$sealed"
-agree_on sealed
+require_same_digest sealed
 echo "
     \`digest\` reads it from the file, and computes it from a database without writing one: here the checkpoint, and
     the database that the node left behind, part of it still in the write-ahead log. So operators compare nodes.
 "
 show blob-snapshot digest --epoch "$epoch" "$sealed" "$checkpoint" db
-agree_on sealed
+require_same_digest sealed
 
 heading "3. The same content in the counted framing, as released nodes write it"
 counted=snapshot_epoch_$epoch.counted.bin
 show blob-snapshot create --db "$checkpoint" --output "$counted" --framing counted
-agree_on counted
+require_same_digest counted
 show blob-snapshot verify "$counted"
-agree_on counted
+require_same_digest counted
 echo "
     Other bytes, so another file digest. The content digest, which covers the rows alone, is the same.
 "
@@ -163,16 +177,16 @@ show blob-snapshot inspect "$sealed"
 
 heading "5. A second opinion: a decoder in Python that shares no code with the above"
 show python3 -B "$decoder" "$sealed"
-agree_on sealed
+require_same_digest sealed
 show python3 -B "$decoder" "$counted"
-agree_on counted
+require_same_digest counted
 
 heading "6. One bit of a copy is flipped"
 middle=$(($(wc -c < "$sealed") / 2))
 byte=$(od -An -tu1 -j "$middle" -N 1 "$sealed")
 cp "$sealed" damaged.bin
 printf '%b' "\\0$(printf %o $((byte ^ 1)))" | dd of=damaged.bin bs=1 seek="$middle" conv=notrunc 2> /dev/null
-show_refusal blob-snapshot verify damaged.bin
+show_failure blob-snapshot verify damaged.bin
 
 heading "7. A small cluster over several epochs, with crashes"
 echo "
@@ -181,12 +195,12 @@ echo "
     snapshots in the sealed framing:
 "
 show reference-node cluster --dir cluster --seed "$seed" --nodes 4
-last=$(sed -n 's/^ *\([0-9][0-9]*\)  .*/\1/p' .shown | tail -n 1)
+last_epoch=$(sed -n 's/^ *\([0-9][0-9]*\)  .*/\1/p' .shown | tail -n 1)
 echo "
     What the nodes have kept of the last boundary, looked at from outside: the first word of each line, the content
     digest, is the same. The second is the file digest, which depends on the framing in which a node keeps its files.
 "
-find cluster -name "checkpoint_epoch_$last" -o -name "snapshot_epoch_$last.bin" | sort > .kept
+find cluster -name "checkpoint_epoch_$last_epoch" -o -name "snapshot_epoch_$last_epoch.bin" | sort > .kept
 # shellcheck disable=SC2046 # The names have no blanks.
 show blob-snapshot digest $(cat .kept)
 [ "$(cut -d ' ' -f 1 .shown | uniq | wc -l)" -eq 1 ] || fail "these nodes must have the same rows"
@@ -195,29 +209,30 @@ heading "8. Format version 2: create, verify and restore"
 echo "
     Version 2 adds the marks of invalid blobs, so this one file is all that a node needs after it lost its database.
 "
-second=snapshot_epoch_$epoch.v2.bin
-show blob-snapshot create --db "$checkpoint" --output "$second" --format-version 2 --framing counted
+snapshot_v2=snapshot_epoch_$epoch.v2.bin
+show blob-snapshot create --db "$checkpoint" --output "$snapshot_v2" --format-version 2 --framing counted
 content=$(sed -n 's/^content digest \([0-9a-f]*\).*/\1/p' .shown)
-show blob-snapshot verify "$second" --expect-content "$content"
-show blob-snapshot restore "$second" --db restored --expect-content "$content"
-show blob-snapshot digest --epoch "$epoch" "$second" restored
+show blob-snapshot verify "$snapshot_v2" --expect-content "$content"
+show blob-snapshot restore "$snapshot_v2" --db restored --expect-content "$content"
+show blob-snapshot digest --epoch "$epoch" "$snapshot_v2" restored
 
 heading "9. The network has certified that snapshot, and node-a agrees"
 echo "
     A stand-in on loopback plays a Sui full node and a Walrus aggregator. A real node needs none of the options below.
 "
-blob_id=$(blob-snapshot --quiet blob-id "$second" | cut -c 1-43)
+blob_id=$(blob-snapshot --quiet blob-id "$snapshot_v2" | cut -c 1-43)
 cat > chain.json << END
-{"epoch": $epoch, "blobs": {"$blob_id": "$second"},
+{"epoch": $epoch, "blobs": {"$blob_id": "$snapshot_v2"},
  "certified": [{"epoch": $epoch, "blob_id": "$blob_id", "end_epoch": $((epoch + 53))}]}
 END
-# The stand-in ends with its standard input, which this script holds open.
+# The stand-in exits when its standard input closes. This script holds it open as descriptor 3.
 mkfifo .alive .urls
 python3 -B "$(dirname "$decoder")/stand_in.py" chain.json < .alive > .urls &
 exec 3> .alive
 read -r full_node aggregator < .urls
 
 # Sets up the node $1 with the tables of the snapshot $2, and with that snapshot as its own.
+# The system object in its configuration identifies Testnet.
 set_up_node() {
     mkdir "$1"
     blob-snapshot --quiet restore "$2" --db "$1/db" > /dev/null 2> .errors || fail "$(cat .errors)"
@@ -226,17 +241,17 @@ set_up_node() {
     printf 'storage_path: %s\nsui:\n  rpc: %s\n  system_object: %s\n' "$PWD/$1/db" "$full_node" \
         0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af > "$1/walrus-node.yaml"
 }
-set_up_node node-a "$second"
+set_up_node node-a "$snapshot_v2"
 show blob-snapshot status --config node-a/walrus-node.yaml --state node-a/state --from "$aggregator"
 
 heading "10. node-b has lost a row, and status shows which"
-drop_row "$second" lost-row.bin
+drop_row "$snapshot_v2" lost-row.bin
 set_up_node node-b lost-row.bin
-show_refusal blob-snapshot status --config node-b/walrus-node.yaml --state node-b/state --from "$aggregator"
+show_failure blob-snapshot status --config node-b/walrus-node.yaml --state node-b/state --from "$aggregator"
 
 heading "11. One command fetches, verifies and restores the certified snapshot"
 show blob-snapshot bootstrap --config node-b/walrus-node.yaml --replace-tables --from "$aggregator"
-show blob-snapshot digest --epoch "$epoch" "$second" node-b/db
+show blob-snapshot digest --epoch "$epoch" "$snapshot_v2" node-b/db
 
 heading "What you saw"
 echo "

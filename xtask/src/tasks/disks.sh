@@ -1,6 +1,7 @@
 #!/bin/bash
-# Runs a restore, `publish`, `bootstrap`, both kinds of repair and the manual's "Going back" on real file systems.
-# It skips a file system that this machine cannot mount. The step `disks` runs it as root, in its own namespaces.
+# Tests the blob-snapshot binary $1 on real file systems: a restore, `publish`, `bootstrap`, a repair
+# with and without --keep-old, and undoing a repair. It skips a file system that this machine cannot
+# mount. The step `disks` of `cargo xtask test` runs it as root, in its own namespaces.
 set -euo pipefail
 binary=$(realpath "$1")
 repository=$(realpath "$(dirname "$0")/../../..")
@@ -19,9 +20,10 @@ fail() {
 # Formats an image with the command $@, and mounts it at disk/.
 mount_image() { truncate --size=320M image && "$@" image && mount -o loop image disk; }
 
+# Unpacks a database whose rows differ from $snapshot into the directory $1.
 unpack_database() { tar --zstd -xf "$fixtures/behind.tar.zst" -C "$1" --strip-components=1 --no-same-owner; }
 
-# Each of these functions creates the directory disk/db.
+# Each of these functions mounts one kind of file system at disk/, with a directory disk/db.
 ext4() { mount_image mkfs.ext4 && mkdir disk/db; }
 xfs() { mount_image mkfs.xfs && mkdir disk/db; }
 btrfs_subvolume() { mount_image mkfs.btrfs && btrfs subvolume create disk/db; }
@@ -39,18 +41,20 @@ run() {
     "$binary" "$@" 2> log || fail "$*: $(cat log)"
     if grep 'cleanup failed\|cannot keep\|cannot remove' log >&2; then fail "$*: a step failed"; fi
 
-    local left
-    left=$(find disk -name '*.blob-snapshot-*' -o -name '*.part')
-    [ -z "$left" ] || fail "$*: left $left"
+    local leftovers
+    leftovers=$(find disk -name '*.blob-snapshot-*' -o -name '*.part')
+    [ -z "$leftovers" ] || fail "$*: left $leftovers"
 }
 
-content_of() { run digest "$1" --epoch 6 --format-version 2 | cut -d ' ' -f 1; }
+content_digest() { run digest "$1" --epoch 6 --format-version 2 | cut -d ' ' -f 1; }
 
+# Requires that disk/db is intact and has the content digest $1. $2 completes the error message.
 require_content() {
-    [ "$(content_of disk/db)" = "$1" ] || fail "wrong rows $2"
+    [ "$(content_digest disk/db)" = "$1" ] || fail "wrong rows $2"
     run check disk/db --files > /dev/null
 }
 
+# Undoes a repair from its backup, with the commands below "Going back" in docs/recovery.md.
 go_back() {
     local commands
     commands=$(sed -n '/^### Going back/,/^```$/p' "$repository/docs/recovery.md" | sed '1,/^```sh/d; $d')
@@ -58,27 +62,29 @@ go_back() {
 }
 
 test_repairs() {
-    local repair=(bootstrap --db disk/db --peer disk/store --n-shards 10 --replace-tables) old planned kept
+    local repair=(bootstrap --db disk/db --peer disk/store --n-shards 10 --replace-tables)
+    local old_digest planned_backup backup
     [ -e disk/db/CURRENT ] || unpack_database disk/db
-    old=$(content_of disk/db)
-    [ "$old" != "$right" ] || fail "the database needs no repair"
+    old_digest=$(content_digest disk/db)
+    [ "$old_digest" != "$snapshot_digest" ] || fail "the database needs no repair"
 
-    planned=$(run restore "$snapshot" --db disk/db --replace-tables --keep-old --dry-run --json | jq -r .previous_db)
-    kept=$(run "${repair[@]}" --keep-old --json | jq -r .restore.previous_db)
-    [ "$kept" = "$planned" ] || fail "the dry run announced $planned, but the database is in $kept"
-    require_content "$right" "after the repair with --keep-old"
+    planned_backup=$(run restore "$snapshot" --db disk/db --replace-tables --keep-old --dry-run --json | jq -r .previous_db)
+    backup=$(run "${repair[@]}" --keep-old --json | jq -r .restore.previous_db)
+    [ "$backup" = "$planned_backup" ] || fail "the dry run announced $planned_backup, but the database is in $backup"
+    require_content "$snapshot_digest" "after the repair with --keep-old"
 
-    # Release 0.4.0 left the old database here if it could not rename it. The marker names the first
-    # new file, and a column family that the switch has dropped.
+    # Release 0.4.0 left the backup in the restore's working directory if it could not rename it.
+    # Recreate that state: the next repair must preserve the backup, which go_back needs. The marker
+    # file `restore` names the first new file, and a column family that the switch has dropped.
     mkdir disk/db/.blob-snapshot-restore
-    mv "$kept" disk/db/.blob-snapshot-restore/old
+    mv "$backup" disk/db/.blob-snapshot-restore/old
     printf '1\n1 per_object_blob_info\n' > disk/db/.blob-snapshot-restore/restore
     run "${repair[@]}" > /dev/null
 
     go_back
-    require_content "$old" "after going back"
+    require_content "$old_digest" "after going back"
     run "${repair[@]}" > /dev/null
-    require_content "$right" "after the repair"
+    require_content "$snapshot_digest" "after the repair"
 }
 
 test_new_databases() {
@@ -86,11 +92,11 @@ test_new_databases() {
     # Release 0.4.0 left this directory on NFS and FUSE.
     mkdir disk/db/.blob-snapshot-restore
     run restore "$snapshot" --db disk/db > /dev/null
-    require_content "$right" "after the restore"
+    require_content "$snapshot_digest" "after the restore"
 
     find disk/db -mindepth 1 -delete
     run bootstrap --db disk/db --peer disk/store --n-shards 10 > /dev/null
-    require_content "$right" "after bootstrap"
+    require_content "$snapshot_digest" "after bootstrap"
 }
 
 for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse fuse_without_chmod; do
@@ -101,7 +107,7 @@ for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse fuse_w
         continue
     fi
 
-    right=$(content_of "$snapshot")
+    snapshot_digest=$(content_digest "$snapshot")
     mkdir disk/store
     run publish "$snapshot" --to disk/store --n-shards 10 > /dev/null
     test_repairs
@@ -109,6 +115,7 @@ for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse fuse_w
     echo "$kind: passed"
 done
 
+# A restore cannot work on a file system that forbids renames. A dry run must detect that.
 kind=fuse_without_rename
 mkdir -p "$scratch/$kind/disk"
 cd "$scratch/$kind"

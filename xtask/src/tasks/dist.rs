@@ -1,8 +1,8 @@
 //! `cargo xtask dist`: builds the release files: a Debian package, an archive of the same files,
 //! the bare binary and checksums.
 //!
-//! `[package.metadata.deb]` of `snapshot-cli` lists the files and their places. The steps of
-//! `cargo xtask test --all` pack and test the dev build in the same way.
+//! `[package.metadata.deb]` of `snapshot-cli` lists the package's files and their paths. The steps
+//! of `cargo xtask test --all` pack and test the dev build in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::consts::ARCH;
@@ -16,9 +16,9 @@ use crate::cargo::{self, Profile};
 use crate::{print, repo};
 
 /// The script that boots Debian hosts and tests the package on them.
-const HOSTS: &str = "xtask/src/tasks/dist_hosts.sh";
+const HOSTS_SCRIPT: &str = "xtask/src/tasks/dist_hosts.sh";
 
-/// The documents in the package: what operators read or copy.
+/// Git pathspecs for the documents that the package installs for operators.
 const DOCUMENTS: [&str; 6] = [
     "README.md",
     "CHANGELOG.md",
@@ -67,14 +67,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 
     print::heading("test");
-    test_packing_again(&sh)?;
+    test_reproducibility(&sh)?;
     test_unpacked(&sh, Profile::Release)?;
     test_on_old_cpu(&sh, Profile::Release)?;
     test_policy(&sh, Profile::Release)?;
     test_on_hosts(&sh, Profile::Release)
 }
 
-/// The directory of the packed files. Only optimized files go where releases are taken from.
+/// The directory of the packed files. Releases are taken from `target/dist`, so a dev build goes
+/// elsewhere.
 fn output_directory(sh: &Shell, profile: Profile) -> Result<PathBuf> {
     let parent = match profile {
         Profile::Dev => profile.directory(sh)?,
@@ -85,22 +86,24 @@ fn output_directory(sh: &Shell, profile: Profile) -> Result<PathBuf> {
 
 /// Packs the binary that was built in `profile`, and lists the files.
 pub(super) fn write_files(sh: &Shell, profile: Profile) -> Result<()> {
-    generate(sh, &profile.directory(sh)?)?;
+    generate_assets(sh, &profile.directory(sh)?)?;
     let package = pack(sh, profile, &output_directory(sh, profile)?)?;
-    show(sh, &package)
+    print_summary(sh, &package)
 }
 
 /// Finds the Debian package that [`write_files`] wrote.
 fn written_package(sh: &Shell, profile: Profile) -> Result<PathBuf> {
-    let files = sh.read_dir(output_directory(sh, profile)?);
-    let mut files = files.into_iter().flatten();
+    let files = sh
+        .read_dir(output_directory(sh, profile)?)
+        .unwrap_or_default();
     files
+        .into_iter()
         .find(|file| file.extension() == Some("deb".as_ref()))
         .context("there is no package: run `cargo xtask test --only package` first")
 }
 
 /// Requires that the same binary always gives the same release files.
-fn test_packing_again(sh: &Shell) -> Result<()> {
+fn test_reproducibility(sh: &Shell) -> Result<()> {
     let first = output_directory(sh, Profile::Release)?;
     let second = first.with_file_name("dist-again");
     pack(sh, Profile::Release, &second)?;
@@ -120,22 +123,23 @@ pub(super) fn test_policy(sh: &Shell, profile: Profile) -> Result<()> {
     Ok(cmd!(sh, "lintian --fail-on error {package}").run()?)
 }
 
-/// Follows the manual with the package on booted hosts. This needs root.
+/// Boots Debian hosts, and runs the manual's commands on them with the package. This needs root.
 pub(super) fn test_on_hosts(sh: &Shell, profile: Profile) -> Result<()> {
     let package = written_package(sh, profile)?;
     let node = cargo::build(sh, profile, &["reference-node"])?.join("reference-node");
     let target = cargo::metadata(sh)?.target_directory;
-    Ok(cmd!(sh, "{HOSTS} {target} {package} {node}").run()?)
+    Ok(cmd!(sh, "{HOSTS_SCRIPT} {target} {package} {node}").run()?)
 }
 
-/// Runs the main job with each of the packed files. This does not need root.
+/// Restores a snapshot and creates it again, with the binary from each release file. This does not
+/// need root.
 pub(super) fn test_unpacked(sh: &Shell, profile: Profile) -> Result<()> {
     run_on_files(sh, profile, "dist_unpacked.sh")
 }
 
 /// Runs every command of the packed binary on an emulated CPU of the first x86-64 generation.
 pub(super) fn test_on_old_cpu(sh: &Shell, profile: Profile) -> Result<()> {
-    // Its error says how to create the files.
+    // If nothing has been packed, fail with an error that says how to pack.
     written_package(sh, profile)?;
     run_on_files(sh, profile, "dist_old_cpu.sh")
 }
@@ -151,10 +155,11 @@ fn run_on_files(sh: &Shell, profile: Profile, script: &str) -> Result<()> {
     Ok(cmd!(sh, "sh {script} {dist} {fixtures}").run()?)
 }
 
-/// Generates the files that the repository does not have in the form in which they are installed,
-/// where `[package.metadata.deb]` looks for them.
-fn generate(sh: &Shell, build: &Path) -> Result<()> {
-    let (program, generated) = (build.join("blob-snapshot"), build.join("dist-generated"));
+/// Generates the man pages, shell completions, documents and licence notices of the package, in
+/// the directory where `[package.metadata.deb]` looks for them.
+fn generate_assets(sh: &Shell, build_dir: &Path) -> Result<()> {
+    let program = build_dir.join("blob-snapshot");
+    let generated = build_dir.join("dist-generated");
     let pages = generated.join("man");
     sh.remove_path(&generated)?;
     sh.create_dir(&pages)?;
@@ -162,10 +167,12 @@ fn generate(sh: &Shell, build: &Path) -> Result<()> {
         .ignore_stdout()
         .run()?;
     cmd!(sh, "gzip --recursive --best --no-name {pages}").run()?;
+
     for shell in ["bash", "zsh", "fish"] {
         let script = cmd!(sh, "{program} completions {shell}").read()?;
         sh.write_file(generated.join(shell), script + "\n")?;
     }
+
     write_documents(sh, &generated.join("doc"))?;
     let notices = generated.join("notices");
     sh.write_file(&notices, collect_notices(sh)?)?;
@@ -181,86 +188,108 @@ fn generate(sh: &Shell, build: &Path) -> Result<()> {
 fn write_documents(sh: &Shell, directory: &Path) -> Result<()> {
     let listed = cmd!(sh, "git ls-files {DOCUMENTS...}").read()?;
     for path in listed.lines() {
-        // Copying the file would keep its mode.
+        // Read and write the file, because a copy would inherit its permissions from the checkout.
         sh.write_file(directory.join(path), sh.read_binary_file(path)?)?;
     }
     for path in listed.lines().filter(|path| path.ends_with(".md")) {
         let path = directory.join(path);
-        let inside = path.parent().context("the file is in a directory")?;
-        sh.write_file(&path, without_dead_links(&sh.read_file(&path)?, inside))?;
+        let parent = path.parent().context("the file is in a directory")?;
+        sh.write_file(&path, without_dead_links(&sh.read_file(&path)?, parent))?;
     }
     Ok(())
 }
 
-/// Replaces links to files that are missing in `directory` by their text.
+/// Replaces each Markdown link `[label](target)` by its label if the target is a missing file.
+/// Targets are relative to `directory`.
 fn without_dead_links(text: &str, directory: &Path) -> String {
-    let (mut result, mut copied) = (String::new(), 0);
-    for (end, _) in text.match_indices("](") {
-        let (Some(start), Some(length)) = (text[..end].rfind('['), text[end..].find(')')) else {
+    let mut result = String::new();
+    let mut copied_up_to = 0;
+    for (label_end, separator) in text.match_indices("](") {
+        let Some(link_start) = text[..label_end].rfind('[') else {
             continue;
         };
-        let target = &text[end + 2..end + length];
+        let target_start = label_end + separator.len();
+        let Some((target, _)) = text[target_start..].split_once(')') else {
+            continue;
+        };
+
         let file = target.split('#').next().unwrap_or_default();
+        let is_url = file.contains(':');
         // After an odd number of backticks, the text is code.
-        let is_code = text[..start].matches('`').count() % 2 == 1;
-        if !(is_code || file.contains(':') || directory.join(file).exists()) {
-            result += &text[copied..start];
-            result += &text[start + 1..end];
-            copied = end + length + 1;
+        let is_code = text[..link_start].matches('`').count() % 2 == 1;
+        if is_code || is_url || directory.join(file).exists() {
+            continue;
         }
+
+        let label = &text[link_start + 1..label_end];
+        result += &text[copied_up_to..link_start];
+        result += label;
+        copied_up_to = target_start + target.len() + 1;
     }
-    result + &text[copied..]
+    result + &text[copied_up_to..]
 }
 
 /// Collects the licence notices of all packages that the program contains, as their licences
 /// demand. Each text appears once, below the names of its packages.
 fn collect_notices(sh: &Shell) -> Result<String> {
     let format = "{p}";
-    let linked = cmd!(
+    let tree = cmd!(
         sh,
         "cargo tree --locked --package=snapshot-cli --edges=normal --prefix=none --format {format}"
-    );
-    let linked = linked.read()?;
-    let linked: BTreeSet<&str> = linked.lines().collect();
-    // Without a platform, cargo would download the dependencies of all others, too.
+    )
+    .read()?;
+    let linked: BTreeSet<&str> = tree.lines().collect();
+    // Without a platform, cargo would download the dependencies for all platforms.
     let platform = cmd!(sh, "rustc --print host-tuple").read()?;
     let metadata = cargo::metadata_with(sh, &["--filter-platform", &platform])?;
 
-    let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut packages_by_notice: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for package in metadata.packages {
-        // `cargo tree` prints this name, and adds a mark to macros, which are not part of the
-        // program.
+        // `cargo tree` prints a package in this form. It appends `(proc-macro)` to macro crates, so
+        // they do not match, which is right because they are not part of the program.
         let name = format!("{} v{}", package.name, package.version);
-        if package.source.is_none() || !linked.contains(name.as_str()) {
+        let is_in_workspace = package.source.is_none();
+        if is_in_workspace || !linked.contains(name.as_str()) {
             continue;
         }
         let directory = package
             .manifest_path
             .parent()
             .context("a manifest is in a directory")?;
-        // C and C++ sources are in directories below that of the crate which binds them.
-        let found = cmd!(sh, "find {directory} -maxdepth 3 -type f -iregex {NOTICES}").quiet();
-        let mut notices = BTreeSet::new();
-        for path in found.read()?.lines() {
-            let bytes = sh.read_binary_file(path)?;
-            let text = String::from_utf8_lossy(&bytes);
-            // RocksDB and Zstandard are offered under a second licence as well, which applies here.
-            if !text.contains("GNU GENERAL PUBLIC LICENSE") {
-                notices.insert(text.trim_end().to_owned());
-            }
-        }
+
+        let mut notices = read_notices(sh, directory)?;
         if notices.is_empty() {
             let license = package.license.unwrap_or_default();
             notices.insert(format!("Without a notice: {license}"));
         }
         for text in notices {
-            texts.entry(text).or_default().push(name.clone());
+            packages_by_notice
+                .entry(text)
+                .or_default()
+                .push(name.clone());
         }
     }
-    let mut notices =
+
+    let mut document =
         "Third-party software in blob-snapshot, with its licence notices.\n".to_owned();
-    for (text, names) in texts {
-        notices += &format!("\n{}\n{}\n\n{text}\n", "=".repeat(80), names.join(", "));
+    for (text, names) in packages_by_notice {
+        document += &format!("\n{}\n{}\n\n{text}\n", "=".repeat(80), names.join(", "));
+    }
+    Ok(document)
+}
+
+/// Reads the licence notices of the crate in `directory`.
+fn read_notices(sh: &Shell, directory: &Path) -> Result<BTreeSet<String>> {
+    // A crate that bundles C or C++ sources has their notices in subdirectories.
+    let find = cmd!(sh, "find {directory} -maxdepth 3 -type f -iregex {NOTICES}").quiet();
+    let mut notices = BTreeSet::new();
+    for path in find.read()?.lines() {
+        let bytes = sh.read_binary_file(path)?;
+        let text = String::from_utf8_lossy(&bytes);
+        // RocksDB and Zstandard are dual-licensed, and we use the licence that is not the GPL.
+        if !text.contains("GNU GENERAL PUBLIC LICENSE") {
+            notices.insert(text.trim_end().to_owned());
+        }
     }
     Ok(notices)
 }
@@ -279,21 +308,21 @@ fn pack(sh: &Shell, profile: Profile, directory: &Path) -> Result<PathBuf> {
     sh.create_dir(directory)?;
     let mut options = vec![profile.option()];
     if profile == Profile::Dev {
-        // The binary is large, and nobody downloads this package.
+        // Compress quickly: the binary is large, and nobody downloads this package.
         options.extend(["--fast", "--compress-system", "--compress-type=gzip"]);
     }
-    let package = cmd!(
+    let cargo_deb = cmd!(
         sh,
         "cargo deb --quiet --locked --no-build --package=snapshot-cli --output {directory}
             {options...}"
     );
-    let package = PathBuf::from(package.read()?);
+    let package = PathBuf::from(cargo_deb.read()?);
     let name = package.file_stem().context("cargo-deb names the package")?;
 
     // The archive has a directory of its own at the top, so that it can be unpacked anywhere.
     let _here = sh.push_dir(directory);
     cmd!(sh, "dpkg-deb --extract {package} {name}").run()?;
-    // The directory is empty, so that copying a newer archive to / overwrites no settings.
+    // The settings directory is empty, so that copying a newer archive to / keeps the settings.
     sh.create_dir(Path::new(name).join("etc/blob-snapshot"))?;
     cmd!(
         sh,
@@ -306,6 +335,7 @@ fn pack(sh: &Shell, profile: Profile, directory: &Path) -> Result<PathBuf> {
         Profile::Release => "--best",
     };
     cmd!(sh, "gzip {level} --no-name {name}.tar").run()?;
+
     let version = cmd!(sh, "dpkg-deb --field {package} Version").read()?;
     let binary = format!("blob-snapshot-{version}-{ARCH}-linux");
     sh.copy_file(Path::new(name).join("usr/bin/blob-snapshot"), &binary)?;
@@ -315,8 +345,8 @@ fn pack(sh: &Shell, profile: Profile, directory: &Path) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// Prints the files with their sizes and sums, and what they need.
-fn show(sh: &Shell, package: &Path) -> Result<()> {
+/// Prints the files with their sizes and checksums, and the package's dependencies.
+fn print_summary(sh: &Shell, package: &Path) -> Result<()> {
     let directory = package.parent().context("the package is in a directory")?;
     print::note(&format!("in {}:", directory.display()));
     let sums = sh.read_file(directory.join("SHA256SUMS"))?;
@@ -337,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_to_what_is_not_installed_are_text() {
+    fn links_to_missing_files_become_plain_text() {
         let sh = Shell::new().unwrap();
         let directory = sh.create_temp_dir().unwrap();
         let docs = directory.path().join("docs");

@@ -2,17 +2,20 @@
 # Boots three Debian hosts with systemd, and runs dist.sh, which tests the package on them. Needs root.
 #
 #   dist_hosts.sh --probe                fails with the reason if this machine cannot do that
-#   dist_hosts.sh --prepare TARGET       only caches the Debian in cargo's target directory
-#   dist_hosts.sh TARGET PACKAGE NODE    tests the package, with the program reference-node
+#   dist_hosts.sh --prepare TARGET       only caches Debian's files in TARGET, cargo's target directory
+#   dist_hosts.sh TARGET PACKAGE NODE    tests PACKAGE; NODE is the path of the program reference-node
 #
 # Each host has a network namespace, and a bridge connects them to nothing but each other. Their
 # files are in memory, and vanish with the namespaces.
+#
+# To enter new namespaces, the script runs itself again through `unshare`: first with --cgroup, from
+# there with --network, and from there with --host for each host.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
 installed=ca-certificates,curl,dbus,iproute2,procps,prometheus,sudo,systemd-sysv
 # The manual installs these packages, so they are only in apt's cache when a host boots.
 cached=nginx,nginx-common,prometheus-node-exporter
-debian=(--variant=minbase "--include=$installed,$cached" bookworm)
+debootstrap_args=(--variant=minbase "--include=$installed,$cached" bookworm)
 
 fail() {
     echo "error: $1" >&2
@@ -34,16 +37,16 @@ probe() {
         fail "this machine's kernel lacks bridges, veth devices or IPv6"
 }
 
-# Installs the Debian that the hosts boot in $cache, below the directory $1.
+# Sets $cache to a directory below $1, and installs the hosts' root file system there if necessary.
 make_debian() {
     cache=$(realpath "$1")/dist-debian
-    [ "$(cat "$cache/complete" 2>/dev/null)" != "${debian[*]}" ] || return 0
+    [ "$(cat "$cache/complete" 2>/dev/null)" != "${debootstrap_args[*]}" ] || return 0
     echo "making a Debian in $cache, which takes two to three minutes once"
-    # A download can fail once. The namespace leaves nothing mounted if this is interrupted.
+    # Retry once, because a download can fail. The namespace leaves nothing mounted if this is interrupted.
     for attempt in first last; do
         rm -rf --one-file-system "$cache"
         mkdir -p "$cache"
-        unshare --mount debootstrap "${debian[@]}" "$cache/root" > "$cache/log" 2>&1 && break
+        unshare --mount debootstrap "${debootstrap_args[@]}" "$cache/root" > "$cache/log" 2>&1 && break
         [ $attempt = first ] || fail "debootstrap failed: $(tail -n 5 "$cache/log")"
     done
     unshare --mount --pid --fork --net chroot "$cache/root" \
@@ -51,10 +54,11 @@ make_debian() {
         fail "cannot purge $cached: $(tail -n 5 "$cache/log")"
     find "$cache/root/var/cache/apt/archives" -regextype egrep -name '*.deb' \
         ! -regex ".*/(${cached//,/|})_.*" -delete
-    echo "${debian[*]}" > "$cache/complete"
+    echo "${debootstrap_args[*]}" > "$cache/complete"
 }
 
-# Becomes the systemd of the host $1. It cannot set the kernel's parameters or clock, or load modules.
+# Mounts the file systems of the host $1, and replaces this process with the host's systemd.
+# The host cannot set the kernel's parameters or clock, or load modules.
 become_host() {
     cd "$scratch/$1/root"
     mount -t proc proc proc
@@ -86,7 +90,9 @@ create() {
     : > "$dir/root/etc/machine-id"
 }
 
-declare -A init
+# The process ID of each host's systemd.
+declare -A init_pid
+
 boot() {
     mkdir "$cgroup/$1"
     (
@@ -94,14 +100,14 @@ boot() {
         exec unshare --pid --fork --mount --net --uts --ipc --cgroup \
             "$here/dist_hosts.sh" --host "$1"
     ) < /dev/null &
-    # Before systemd runs, the process still sees this machine's files.
+    # Until systemd runs, the new process still sees this machine's files, so `on` must not be used.
     wait_for "systemd on host $1" pgrep --parent $! --exact systemd
-    init[$1]=$(pgrep --parent $!)
+    init_pid[$1]=$(pgrep --parent $!)
 }
 
 # Connects the host $1 to the bridge, with the addresses $2 (IPv4) and $3 (IPv6).
 connect() {
-    ip link add "to-$1" master hosts up type veth peer name eth0 netns "${init[$1]}"
+    ip link add "to-$1" master hosts up type veth peer name eth0 netns "${init_pid[$1]}"
     on "$1" "ip link set lo up
         ip link set eth0 up
         ip address add $2/24 dev eth0
@@ -111,13 +117,14 @@ connect() {
 # Runs the shell command $2 as root of the host $1, in /root, which other users cannot enter.
 # All hosts share the directory /test.
 on() {
-    nsenter --all --target "${init[$1]}" env -i PATH=/usr/sbin:/usr/bin LC_ALL=C bash -euo pipefail -c "cd /root; $2" < /dev/null
+    nsenter --all --target "${init_pid[$1]}" env -i PATH=/usr/sbin:/usr/bin LC_ALL=C bash -euo pipefail -c "cd /root; $2" < /dev/null
 }
 
 # Runs a program of this machine in the network namespace of the host $1.
-in_network_of() { nsenter --net --target "${init[$1]}" "${@:2}"; }
+in_network_of() { nsenter --net --target "${init_pid[$1]}" "${@:2}"; }
 
-# Repeats a command until it succeeds. The limit is generous, because it only ends a test that has failed.
+# Repeats the command after the description $1 until it succeeds. The time limit is generous,
+# because only a failing test reaches it.
 wait_for() {
     local what=$1 end=$((SECONDS + 300))
     shift
@@ -127,7 +134,8 @@ wait_for() {
     done
 }
 
-# With this trap, a signal takes effect when the current command has ended, so the cleanups run from the inside out.
+# With this trap, a signal takes effect only when the current command has ended. So each nested run
+# of this script cleans up before its parent does.
 trap 'exit 1' INT TERM
 case $1 in
     --probe) probe ;;

@@ -1,13 +1,17 @@
 #!/bin/bash
-# Sourced by dist.sh. The operators follow "Set up" and "Monitoring", which must not harm their
-# hosts. Hosts a and c have no web server, and host b has an aggregator behind nginx.
+# The part of the package test in which three operators follow "Set up" in docs/publishing.md and
+# "Monitoring" in docs/operations.md, which must not harm their hosts. Hosts a and c have no web
+# server. Host b has an aggregator (an HTTP server for Walrus blobs) behind nginx.
+#
+# dist.sh sources this file. `on HOST COMMAND` runs a command on a host, and `quietly` does so with
+# its output in $scratch/log. A host's files are in $scratch/HOST/root.
 : "${scratch:?}" "${repository:?}" "${epoch:?}" "${aggregator:?}" "${store_of_b:?}" "${hosts[*]:?}"
 
-new_server=$(commands publishing.md "A host without a web server")
-existing_site=$(commands publishing.md "A host with an nginx site")
-location=$(commands publishing.md "A host with an nginx site" nginx)
-start=$(commands publishing.md "Start the timers")
-monitoring=$(commands operations.md Monitoring)
+new_server=$(manual_blocks publishing.md "A host without a web server")
+existing_site=$(manual_blocks publishing.md "A host with an nginx site")
+location=$(manual_blocks publishing.md "A host with an nginx site" nginx)
+start_timers=$(manual_blocks publishing.md "Start the timers")
+monitoring=$(manual_blocks operations.md Monitoring)
 
 # Prints what a set-up could change on the host $1: files in /etc, packages and listening ports.
 state_of() {
@@ -17,7 +21,7 @@ state_of() {
 }
 
 # Checks that the set-up of a web server fails on the host $1 with the words $2, and does nothing.
-is_refused() {
+require_refusal() {
     local before
     before=$(state_of "$1")
     if on "$1" "set +euo pipefail; $new_server" > "$scratch/log" 2>&1; then
@@ -36,7 +40,7 @@ leaves_port_80_free() {
 aggregator_answers() {
     for version in --ipv4 --ipv6; do
         for path in v1/api catalog.json; do
-            [ "$(get a $version "$aggregator/$path")" = aggregator ] ||
+            [ "$(curl_on a $version "$aggregator/$path")" = aggregator ] ||
                 fail "the aggregator does not answer /$path with $version"
         done
     done
@@ -47,30 +51,30 @@ serves_only_the_store() {
     local store=$scratch/$1/root/var/lib/blob-snapshot-store
     local name=$epoch/snapshot_epoch_$epoch version path
     for version in --ipv4 --ipv6; do
-        get c $version "$2/$name.bin" | cmp - "$store/$name.bin"
+        curl_on c $version "$2/$name.bin" | cmp - "$store/$name.bin"
     done
     for path in catalog.json "$name.bin"; do
-        [ "$(get c --head "$2/$path" | grep -i ^cache-control)" = $'Cache-Control: no-cache\r' ] ||
+        [ "$(curl_on c --head "$2/$path" | grep -i ^cache-control)" = $'Cache-Control: no-cache\r' ] ||
             fail "a cache may keep $2/$path"
     done
 
     touch "$store/notes"
     ln -s /etc/passwd "$store/$name.link"
     for path in "" "$epoch/" notes "$name.link"; do
-        if get c "$2/$path"; then fail "nginx serves $2/$path"; fi
+        if curl_on c "$2/$path"; then fail "nginx serves $2/$path"; fi
     done
-    if get c --request DELETE "$2/catalog.json"; then fail "nginx accepts DELETE"; fi
+    if curl_on c --request DELETE "$2/catalog.json"; then fail "nginx accepts DELETE"; fi
     rm "$store/notes" "$store/$name.link"
 }
 
 step "a set-up that cannot work changes nothing"
-is_refused c "certificate is not in"
+require_refusal c "certificate is not in"
 for host in "${hosts[@]}"; do
-    certify "$host" walrus-storage-node "node-$host.example.com"
+    issue_certificate "$host" walrus-storage-node "node-$host.example.com"
 done
 for port in 80 443; do
     quietly c "systemd-run --unit=other --socket-property=ListenStream=$port --collect sleep 1d"
-    is_refused c "port 80 or 443 is in use"
+    require_refusal c "port 80 or 443 is in use"
     on c 'systemctl stop other.socket'
 done
 
@@ -93,7 +97,7 @@ for host in a c; do
 done
 
 step "host b adds the store to its aggregator's site"
-certify b aggregator aggregator.example.com
+issue_certificate b aggregator aggregator.example.com
 site=$scratch/b/root/etc/nginx/sites-available/default
 quietly b 'apt-get install nginx'
 cat > "$site" << 'END'
@@ -109,10 +113,11 @@ server {
 }
 END
 on b 'systemctl stop nginx'
-is_refused b "already has a site"
+require_refusal b "already has a site"
 on b 'systemctl start nginx'
-is_refused b "port 80 or 443 is in use"
+require_refusal b "port 80 or 443 is in use"
 aggregator_answers
+# Insert the manual's `location` block before the site's closing brace.
 sed -i '$d' "$site"
 printf '%s\n}\n' "$location" >> "$site"
 quietly b "$existing_site"
@@ -124,11 +129,12 @@ for host in "${hosts[@]}"; do
     on "$host" 'for timer in /usr/lib/systemd/system/blob-snapshot-*.timer; do
         test "$(systemctl is-enabled "${timer##*/}") $(systemctl is-active "${timer##*/}")" \
             = "disabled inactive"; done'
-    quietly "$host" "$(as_host "$host" <<< "$start")"
+    quietly "$host" "$(adapt_to_host "$host" <<< "$start_timers")"
     grep -q blob-snapshot-catalog "$scratch/log" || fail "the last command shows no catalog"
 done
-# The subshell, whose lines are indented, is pasted as one command.
-count=$(printf '%s\n' "$new_server" "$start" | grep -vc '^[ )]')
+# Count the commands that an operator pastes. The manual's subshell `( ... )` counts as one, so skip
+# its indented lines and its closing parenthesis.
+count=$(printf '%s\n' "$new_server" "$start_timers" | grep -vc '^[ )]')
 [ "$count" -le 6 ] || fail "the setup has $count commands, and may have six"
 
 step "host c has the settings of release 0.7.0 in place of the peers file"
@@ -139,16 +145,17 @@ step "host c has the settings of release 0.7.0 in place of the peers file"
 on c 'rm /opt/walrus/config/blob-snapshot-peers'
 
 step "each operator monitors the node"
-wait_for Prometheus get a http://127.0.0.1:9090/-/ready
+wait_for Prometheus curl_on a http://127.0.0.1:9090/-/ready
 quietly a "$monitoring"
+# Only host a runs Prometheus. The others run just the first block, which installs node_exporter.
 for host in b c; do
     quietly "$host" "$(sed '/^fi$/q' <<< "$monitoring")"
 done
 on a 'systemd-analyze verify --man=no /usr/lib/systemd/system/blob-snapshot-*
     gzip --test /usr/share/man/man1/blob-snapshot{,-publish}.1.gz'
-all_agree
+wait_until_all_agree
 for version in --ipv4 --ipv6; do
-    if get c $version http://node-a.example.com:9100/metrics > /dev/null; then
+    if curl_on c $version http://node-a.example.com:9100/metrics > /dev/null; then
         fail "node_exporter answers other hosts"
     fi
 done
@@ -159,13 +166,13 @@ serves_only_the_store b "$store_of_b"
 aggregator_answers
 
 step "host a adds another site"
-on a "$(commands publishing.md "Add another site later")"
+on a "$(manual_blocks publishing.md "Add another site later")"
 cp -a "$scratch"/{b,a}/root/etc/letsencrypt/live/aggregator
-# With this name, it comes first, and so is nginx's default.
+# This file name sorts first, which makes the new site nginx's default.
 cp "$site" "$scratch/a/root/etc/nginx/sites-enabled/aggregator"
 on a 'systemctl restart nginx'
 serves_only_the_store a https://node-a.example.com
 for version in --ipv4 --ipv6; do
-    answer=$(get a $version --connect-to ::node-a: "$aggregator")
+    answer=$(curl_on a $version --connect-to ::node-a: "$aggregator")
     [ "$answer" = aggregator ] || fail "the new site does not answer with $version"
 done

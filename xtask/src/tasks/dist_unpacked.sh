@@ -1,6 +1,8 @@
 #!/bin/sh
-# Runs the main job in an empty directory with the package, the archive and the bare binary in DIST.
-# FIXTURES has the snapshots of one node.
+# Usage, in an empty directory: dist_unpacked.sh DIST FIXTURES
+#
+# Restores a snapshot and creates it again, with each release file in DIST: the package, the archive
+# and the bare binary. FIXTURES has the snapshots of one node.
 set -eu
 dist=$1 fixtures=$2
 

@@ -1,10 +1,14 @@
 #!/bin/bash
-# Sourced by dist.sh. Host c has no package. It installs each release, edits the settings, and
-# upgrades unattended: to today's package, and then to one in which every example has changed.
+# The part of the package test that checks upgrades. Host c starts without the package. It installs
+# each earlier release, edits the settings, and upgrades unattended: to the package under test, and
+# then to `next`, a made-up later version in which every example settings file has changed.
+#
+# dist.sh sources this file. `on HOST COMMAND` runs a command on a host, and `quietly` also hides its
+# output. The hosts see $scratch/shared, which has the package under test, as /test.
 : "${scratch:?}" "${repository:?}"
 packages=$scratch/shared/packages
 
-# Packs the directory $1 in $packages as version $2, with a symlink to today's binary.
+# Builds $packages/$1.deb from $packages/$1, with version $2 and a symlink to the binary under test.
 repack() {
     local root=$packages/$1
     mkdir -p "$root"/{DEBIAN,usr/bin}
@@ -23,7 +27,7 @@ settings_and_timers() {
             blob-snapshot-{publish,status,watch}.timer'
 }
 
-# Upgrades to the package $1. A question would fail, because there is no standard input.
+# Upgrades to the package $1. If dpkg prompts the user, it fails, because there is no standard input.
 upgrade_to() {
     local before store=$scratch/c/root/var/lib/blob-snapshot-store/edited
     before=$(settings_and_timers)
@@ -34,6 +38,7 @@ upgrade_to() {
     wait_for "the timer to publish to the edited store" test -e "$store/catalog.json"
 }
 
+# Build the package `next`.
 mkdir "$packages"
 dpkg-deb --raw-extract "$scratch"/shared/blob-snapshot_*.deb "$packages/next"
 mv "$packages/next/usr/bin/blob-snapshot" "$packages"
@@ -41,6 +46,7 @@ find "$packages/next" -name '*.env' -exec sed -i '1i # A new comment.' {} +
 [ ! -s "$packages/next/DEBIAN/conffiles" ] || fail "a changed conffile stops an unattended upgrade"
 repack next 999
 
+# Each archive has the settings, systemd units and maintainer scripts of one release.
 for recorded in "$repository"/golden-vectors/packages/*.tar.gz; do
     release=$(basename "$recorded" .tar.gz)
     step "host c upgrades from $release"

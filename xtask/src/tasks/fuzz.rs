@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: runs the targets of `fuzz/` on all cores and prints what each did.
 //!
-//! Corpora stay in the target directory and grow from run to run. So do inputs that fail: the next
-//! run begins with them.
+//! Each fuzz target has a corpus of inputs, which stays in cargo's target directory and grows from
+//! run to run. Failing inputs are added to the corpus, so the next run tries them again.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -13,9 +13,9 @@ use xshell::{Shell, cmd};
 use super::setup::{self, CARGO_FUZZ, Install};
 use crate::{cargo, print, repo};
 
-/// Targets with more directories of first inputs than their corpus and their own one in
-/// `fuzz/seeds`.
-const SEEDS: [(&str, &str); 5] = [
+/// Pairs of a fuzz target and a directory of seed inputs, which the target uses in addition to
+/// `fuzz/seeds/<target>`.
+const EXTRA_SEEDS: [(&str, &str); 5] = [
     ("decoder", "golden-vectors/v1/accept"),
     ("decoder", "golden-vectors/v1/reject"),
     ("decoder", "golden-vectors/v2/accept"),
@@ -43,23 +43,24 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if !options.target.is_empty() {
         names.clone_from(&options.target);
     }
-    let time = Duration::from_secs(60) * options.minutes;
-    campaign(&sh, &names, time.div_f64(names.len() as f64))
+
+    let total_time = Duration::from_secs(60) * options.minutes;
+    run_targets(&sh, &names, total_time.div_f64(names.len() as f64))
 }
 
 /// Runs each target for ten seconds of processor time.
 pub(crate) fn run_briefly(sh: &Shell) -> Result<()> {
     let time = Duration::from_secs(10).div_f64(cores()? as f64);
-    campaign(sh, &targets(sh)?, time)
+    run_targets(sh, &targets(sh)?, time)
 }
 
 /// Compiles the targets for a later run.
 pub(crate) fn build_only(sh: &Shell) -> Result<()> {
-    build(sh, &directory(sh)?).map(drop)
+    build(sh, &fuzz_directory(sh)?).map(drop)
 }
 
 /// The directory of the programs and their corpora.
-fn directory(sh: &Shell) -> Result<PathBuf> {
+fn fuzz_directory(sh: &Shell) -> Result<PathBuf> {
     Ok(cargo::metadata(sh)?.target_directory.join("fuzz"))
 }
 
@@ -73,20 +74,28 @@ fn cores() -> Result<usize> {
 }
 
 /// Runs one target after the other, each on all cores for `time`.
-fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
-    let directory = directory(sh)?;
-    let (programs, cores) = (build(sh, &directory)?, cores()?);
+fn run_targets(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
+    let directory = fuzz_directory(sh)?;
+    let programs = build(sh, &directory)?;
+    let cores = cores()?;
+
     let mut failures = Vec::new();
     for name in names {
-        let runs = thread::scope(|scope| {
-            let fuzz = || fuzz(&programs, &directory, name, time);
-            let cores: Vec<_> = (0..cores).map(|_| scope.spawn(fuzz)).collect();
-            let runs = cores.into_iter().map(|core| core.join().expect("no panic"));
-            runs.collect::<Result<Vec<_>>>()
+        let failing_inputs = thread::scope(|scope| {
+            let run_fuzzer = || fuzz(&programs, &directory, name, time);
+            let threads: Vec<_> = (0..cores).map(|_| scope.spawn(run_fuzzer)).collect();
+            let mut inputs = Vec::new();
+            for thread in threads {
+                if let Some(input) = thread.join().expect("no panic")? {
+                    inputs.push(input);
+                }
+            }
+            anyhow::Ok(inputs)
         })?;
-        let inputs = runs.into_iter().flatten();
         let program = programs.join(name);
-        failures.extend(inputs.map(|input| format!("{} {input}", program.display())));
+        for input in failing_inputs {
+            failures.push(format!("{} {input}", program.display()));
+        }
     }
 
     // The processes share a corpus, so each may report the same input.
@@ -103,9 +112,9 @@ fn campaign(sh: &Shell, names: &[String], time: Duration) -> Result<()> {
 /// Builds the targets, and returns the directory they are in.
 fn build(sh: &Shell, directory: &Path) -> Result<PathBuf> {
     let host = &cmd!(sh, "rustc --print host-tuple").read()?;
-    // Sanitizers find mistakes in `unsafe` code, which this project does not have, and take most of
-    // the time. Tracing comparisons takes half of the rest: the targets themselves produce the
-    // values that comparisons ask for.
+    // Sanitizers would take most of the run time, and look for bugs in `unsafe` code, which this
+    // project does not have. Tracing comparisons would take half of the remaining time. It helps
+    // the fuzzer guess the values that the code expects, but the targets produce those themselves.
     let options = ["--sanitizer=none", "--no-trace-compares"];
     cmd!(
         sh,
@@ -121,22 +130,26 @@ fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result
     let program = programs.join(name);
     let corpus = directory.join("corpus").join(name);
     sh.create_dir(&corpus)?;
-    let own_seeds = format!("fuzz/seeds/{name}");
-    let seeds = SEEDS.iter().filter(|(of, _)| *of == name);
-    let seeds = seeds.map(|(_, seeds)| seeds);
+    let seeds = format!("fuzz/seeds/{name}");
+    let extra_seeds = EXTRA_SEEDS
+        .iter()
+        .filter(|(target, _)| *target == name)
+        .map(|(_, seeds)| seeds);
+
     let time = format!("-max_total_time={}", time.as_secs().max(1));
     // Failing inputs become part of the corpus.
-    let failures = format!("-artifact_prefix={}/", corpus.display());
-    // The timeout counts wall time, and a process on a busy machine can wait for more than a
-    // minute.
+    let artifacts = format!("-artifact_prefix={}/", corpus.display());
+    // The timeout for one input is long because it counts wall time, and a process on a busy
+    // machine can wait for more than a minute.
     let limits = ["-rss_limit_mb=512", "-timeout=300"];
     // These options more than double the number of runs: no time is spent on weighing inputs and
     // looking for shorter ones.
     let speed = ["-entropic=0", "-reduce_inputs=0"];
     let command = cmd!(
         sh,
-        "{program} {corpus} {own_seeds} {seeds...} {time} {failures} {limits...} {speed...}"
+        "{program} {corpus} {seeds} {extra_seeds...} {time} {artifacts} {limits...} {speed...}"
     );
+
     let output = command.quiet().ignore_status().output()?;
     let printed = String::from_utf8_lossy(&output.stderr);
     let last_line = printed.lines().last().unwrap_or_default();
@@ -144,8 +157,10 @@ fn fuzz(programs: &Path, directory: &Path, name: &str, time: Duration) -> Result
         print::note(&format!("{name}: {last_line}"));
         return Ok(None);
     }
-    let mut lines = printed.lines();
-    let written = lines.find_map(|line| line.split_once("Test unit written to "));
-    let (_, input) = written.with_context(|| format!("{name} did not run:\n{printed}"))?;
+
+    let (_, input) = printed
+        .lines()
+        .find_map(|line| line.split_once("Test unit written to "))
+        .with_context(|| format!("{name} did not run:\n{printed}"))?;
     Ok(Some(input.to_owned()))
 }

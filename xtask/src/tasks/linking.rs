@@ -1,10 +1,12 @@
-//! Tests that a storage node can link the libraries, with RocksDB's handles for many threads, as
-//! nodes have them, and with each release of `prometheus` that the hook permits. `examples/node` is
-//! such a node. `examples/released` has programs that were written against released commits, and
-//! are never changed.
+//! Tests that a storage node can link the libraries.
 //!
-//! RocksDB's C++ does not depend on any of this, and is not compiled again. The newest
-//! `rocksdb` that the hook permits is only type-checked.
+//! `examples/node` stands in for such a node. It is built with RocksDB's multi-threaded column
+//! family handles, which nodes use, and with each release of `prometheus` that the hook allows.
+//! `examples/released` has programs that were written against earlier releases, and must still run
+//! unchanged.
+//!
+//! These builds reuse the C++ library of RocksDB that the workspace has compiled. With the newest
+//! `rocksdb` crate that the hook allows, the example is only type-checked.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -16,9 +18,9 @@ use xshell::{Shell, cmd};
 use crate::{cargo, print};
 
 /// A feature of the crate `rocksdb`, which every node turns on. It does not change the C++ code.
-const MANY_THREADS: &str = "rocksdb/multi-threaded-cf";
+const MULTI_THREADED_CF: &str = "rocksdb/multi-threaded-cf";
 
-/// The latest release of each `prometheus` that the hook allows.
+/// The latest patch release of each version of `prometheus` that the hook allows.
 const PROMETHEUS: [&str; 2] = ["0.13.4", "0.14.0"];
 
 /// The newest release of `rocksdb` that the hook allows. Everything else uses the oldest.
@@ -31,29 +33,29 @@ const RELEASED: &str = "examples/released";
 /// Each program has the name of the commit that it was written against.
 const RELEASED_PROGRAMS: [&str; 2] = ["bcd5af7", "c21cae8"];
 
-/// Runs the tests that use a node's own database with [`MANY_THREADS`].
+/// Runs the tests that use a node's own database with [`MULTI_THREADED_CF`].
 pub(crate) fn test_handles(sh: &Shell) -> Result<()> {
     let tests = ["--package", "snapshot-store", "--test", "it"];
-    let only = ["--", "node::", "view::"];
+    let filter = ["--", "node::", "view::"];
     Ok(cmd!(
         sh,
-        "cargo test --locked --features={MANY_THREADS} {tests...} {only...}"
+        "cargo test --locked --features={MULTI_THREADED_CF} {tests...} {filter...}"
     )
     .run()?)
 }
 
 /// Builds and runs the examples.
 pub(crate) fn run(sh: &Shell) -> Result<()> {
-    // This only finds RocksDB, unless nothing has been built yet.
+    // Cargo's messages say where the RocksDB library is. Usually, it has been built already.
     let format = "--message-format=json-render-diagnostics";
     let messages = cmd!(sh, "cargo build --locked --workspace --lib {format}").read()?;
 
     // In the workspace's own target directory, a new `ROCKSDB_LIB_DIR` would make cargo compile
     // RocksDB again.
-    let target = cargo::metadata(sh)?.target_directory.join("example-node");
-    let _target = sh.push_env("CARGO_TARGET_DIR", &target);
-    // With one profile, both packages share their dependencies. With a named target, build scripts
-    // are not compiled again for other `RUSTFLAGS`.
+    let target_dir = cargo::metadata(sh)?.target_directory.join("example-node");
+    let _target_dir = sh.push_env("CARGO_TARGET_DIR", &target_dir);
+    // With the same profile settings, both examples share their compiled dependencies. With an
+    // explicit target platform, a change of `RUSTFLAGS` does not recompile the build scripts.
     let host = cmd!(sh, "rustc --print host-tuple").read()?;
     let _settings = [
         sh.push_env("CARGO_PROFILE_DEV_DEBUG", "false"),
@@ -63,13 +65,14 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     let _library = match env::var_os("ROCKSDB_LIB_DIR") {
         Some(_) => None,
         None => Some([
-            sh.push_env("ROCKSDB_LIB_DIR", library(&messages)?),
+            sh.push_env("ROCKSDB_LIB_DIR", rocksdb_library_dir(&messages)?),
             sh.push_env("ROCKSDB_STATIC", "1"),
         ]),
     };
+
     let [oldest, newest] = PROMETHEUS;
     {
-        // Clippy compiles the example itself, so that its dependencies are not checked again.
+        // Lint while building. A separate `cargo clippy` would check all dependencies again.
         let _clippy = sh.push_env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
         print::note(&format!("the example, with prometheus {oldest}"));
         run_package(sh, EXAMPLE, oldest, &["example-node"])?;
@@ -79,6 +82,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
         run_package(sh, EXAMPLE, newest, &["example-node", "aborts"])?;
         require_format_guard(sh)?;
     }
+
     print::note("the example, as a node's simulation tests build it");
     let manifest = format!("--manifest-path={EXAMPLE}/Cargo.toml");
     cmd!(
@@ -87,10 +91,13 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     )
     .env("RUSTFLAGS", "--cfg msim")
     .run()?;
+
     print::note(&format!("the example, with rocksdb {NEWEST_ROCKSDB}"));
-    check_newest_rocksdb(sh, &target, &host)?;
+    check_newest_rocksdb(sh, &target_dir, &host)?;
+
     print::note("programs written against released commits");
     run_package(sh, RELEASED, newest, &RELEASED_PROGRAMS)?;
+
     let linked = cmd!(
         sh,
         "cargo tree --locked --edges normal --prefix none {manifest}"
@@ -100,10 +107,11 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
         "a node that does not ask for blob IDs links what computes them: it belongs behind a \
          feature"
     );
-    require_plain_blst(sh)
+    require_no_blst_features(sh)
 }
 
-/// The guide's patch must not compile in a node whose format version has changed.
+/// Requires that the patch from `docs/lifecycle.md` fails to compile once the node's format version
+/// changes. The example's feature `next-format` simulates that change.
 fn require_format_guard(sh: &Shell) -> Result<()> {
     let manifest = format!("--manifest-path={EXAMPLE}/Cargo.toml");
     let errors = cmd!(
@@ -112,6 +120,7 @@ fn require_format_guard(sh: &Shell) -> Result<()> {
     )
     .ignore_status()
     .read_stderr()?;
+    // E0080 is the error code of a failed `const` assertion.
     ensure!(
         errors.contains("E0080") && errors.contains("SNAPSHOT_FORMAT_VERSION == 1"),
         "the example must fail at its assertion if the node's format version changes:\n{errors}"
@@ -120,8 +129,9 @@ fn require_format_guard(sh: &Shell) -> Result<()> {
 }
 
 /// Type-checks the example, and with it the libraries, against [`NEWEST_ROCKSDB`].
-fn check_newest_rocksdb(sh: &Shell, target: &Path, host: &str) -> Result<()> {
-    // Without the default features, there are no compression libraries to compile.
+fn check_newest_rocksdb(sh: &Shell, target_dir: &Path, host: &str) -> Result<()> {
+    // Write a copy of the example's manifest with that version, and with absolute paths. Without
+    // the default features, there are no compression libraries to compile.
     let newest = format!(
         r#"version = "={NEWEST_ROCKSDB}", default-features = false, features = ["bindgen-runtime","#
     );
@@ -138,13 +148,13 @@ fn check_newest_rocksdb(sh: &Shell, target: &Path, host: &str) -> Result<()> {
     );
     text += &format!("[[bin]]\nname = \"node\"\npath = {main:?}\n[workspace]\n");
 
-    let package = target.join("newest-rocksdb");
+    let package = target_dir.join("newest-rocksdb");
     let manifest = package.join("Cargo.toml");
     sh.write_file(&manifest, text)?;
     lock_with(sh, &package, "rocksdb", NEWEST_ROCKSDB)?;
 
     // Nothing is linked, so the build scripts may assume that the native libraries exist. If one
-    // compiles C++ anyway, it fails at once.
+    // compiles C++ anyway, `CXX=false` makes it fail at once.
     let no_zstd = format!("--config=target.{host}.zstd.rustc-link-lib=[]");
     cmd!(
         sh,
@@ -174,8 +184,9 @@ fn lock_with(sh: &Shell, directory: &Path, dependency: &str, version: &str) -> R
     Ok(())
 }
 
-/// A feature of `blst` would apply to the node's own signatures, and can conflict with its choice.
-fn require_plain_blst(sh: &Shell) -> Result<()> {
+/// Requires that no library enables a feature of the signature crate `blst`. Cargo would apply it
+/// to the node's `blst`, too, where it can conflict with the features that the node has chosen.
+fn require_no_blst_features(sh: &Shell) -> Result<()> {
     let format = "{f}";
     let features = cmd!(
         sh,
@@ -204,18 +215,18 @@ fn run_package(sh: &Shell, directory: &str, prometheus: &str, programs: &[&str])
 
 /// Finds the directory of the `librocksdb.a` that the workspace links, in cargo's messages from
 /// building it.
-fn library(messages: &str) -> Result<PathBuf> {
+fn rocksdb_library_dir(messages: &str) -> Result<PathBuf> {
     #[derive(Deserialize)]
-    struct Executed {
+    struct BuildScriptMessage {
         package_id: String,
         out_dir: PathBuf,
     }
 
-    let mut executed = messages
+    let rocksdb = messages
         .lines()
-        .filter_map(|line| serde_json::from_str::<Executed>(line).ok());
-    let rocksdb = executed.find(|script| script.package_id.contains("librocksdb-sys"));
-    let rocksdb = rocksdb.context("cargo did not say where it built RocksDB")?;
+        .filter_map(|line| serde_json::from_str::<BuildScriptMessage>(line).ok())
+        .find(|script| script.package_id.contains("librocksdb-sys"))
+        .context("cargo did not say where it built RocksDB")?;
     let dir = rocksdb.out_dir;
     let is_built = dir.join("librocksdb.a").is_file();
     ensure!(is_built, "there is no librocksdb.a in {}", dir.display());

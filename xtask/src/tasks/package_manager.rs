@@ -1,4 +1,4 @@
-//! The command that installs packages on this system, given their names in Debian.
+//! Builds the shell command that installs packages on this system, given their names in Debian.
 
 use xshell::{Shell, cmd};
 
@@ -27,8 +27,11 @@ impl PackageManager {
         None
     }
 
-    pub(super) fn install(self, debian_names: &[&str], is_root: bool) -> String {
-        let names: Vec<&str> = debian_names.iter().map(|name| self.package(name)).collect();
+    pub(super) fn install_command(self, debian_names: &[&str], is_root: bool) -> String {
+        let names: Vec<&str> = debian_names
+            .iter()
+            .map(|name| self.package_name(name))
+            .collect();
         let names = names.join(" ");
         let sudo = if is_root { "" } else { "sudo " };
         match self {
@@ -38,7 +41,7 @@ impl PackageManager {
             ),
             Self::Dnf => format!("{sudo}dnf install -y {names}"),
             // A fresh image has no package databases. Arch supports syncing them only together
-            // with an upgrade, which a system that has them is spared.
+            // with an upgrade, so sync and upgrade only if the databases are missing.
             Self::Pacman => format!(
                 "(pacman -Si pacman > /dev/null 2>&1 || {sudo}pacman -Syu --noconfirm) && \
                  {sudo}pacman -S --needed --noconfirm {names}"
@@ -49,7 +52,7 @@ impl PackageManager {
         }
     }
 
-    fn package(self, debian_name: &str) -> &str {
+    fn package_name(self, debian_name: &str) -> &str {
         match (self, debian_name) {
             (Self::Dnf, "g++") => "gcc-c++",
             (Self::Dnf, "libclang-dev") => "clang-devel",
@@ -89,15 +92,18 @@ mod tests {
 
             symlink(std::env::current_exe().unwrap(), dir.path().join(program)).unwrap();
             let manager = PackageManager::find(&sh).unwrap();
-            assert_eq!(manager.install(&["libclang-dev", "jq"], false), expected);
+            assert_eq!(
+                manager.install_command(&["libclang-dev", "jq"], false),
+                expected
+            );
         }
     }
 
     #[test]
     fn install_command_uses_the_names_of_each_system() {
-        let dnf = PackageManager::Dnf.install(&["g++", "iproute2", "procps"], true);
+        let dnf = PackageManager::Dnf.install_command(&["g++", "iproute2", "procps"], true);
         assert_eq!(dnf, "dnf install -y gcc-c++ iproute procps-ng");
-        let homebrew = PackageManager::Homebrew.install(&["g++", "libclang-dev"], false);
+        let homebrew = PackageManager::Homebrew.install_command(&["g++", "libclang-dev"], false);
         assert_eq!(homebrew, "xcode-select --install");
     }
 }

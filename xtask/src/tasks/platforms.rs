@@ -1,5 +1,7 @@
-//! Checks other platforms from x86-64 Linux, with the toolchain in `$CROSS_RUST`, which has their
-//! standard libraries. No step compiles RocksDB.
+//! The steps of `cargo xtask test` that cross-compile for macOS, Windows and ARM64.
+//!
+//! They run on x86-64 Linux, with the toolchain in `$CROSS_RUST`, which has the standard libraries
+//! of those platforms. No step compiles RocksDB.
 
 use anyhow::{Result, ensure};
 use xshell::{Cmd, Shell, cmd};
@@ -22,7 +24,7 @@ fn cross_cargo<'a>(sh: &'a Shell, task: &str, target: &str) -> Result<Cmd<'a>> {
         .env("RUSTC", bin + "/rustc")
         // conda-forge's toolchain expects its own linker.
         .env("CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER", "cc")
-        // A library directory keeps the build script from compiling C++.
+        // With these set, the build scripts assume prebuilt libraries, and compile no C++.
         .env("ROCKSDB_LIB_DIR", &directory)
         .env("SNAPPY_LIB_DIR", &directory);
     Ok(cargo)
@@ -30,6 +32,7 @@ fn cross_cargo<'a>(sh: &'a Shell, task: &str, target: &str) -> Result<Cmd<'a>> {
 
 /// `cargo check` for a target whose SDK is not available.
 fn type_check<'a>(sh: &'a Shell, target: &str) -> Result<Cmd<'a>> {
+    // This fake C compiler writes empty object files.
     let compiler = sh.current_dir().join("xtask/empty-cc");
     let check = cross_cargo(sh, "check", target)?
         .env("TARGET_CC", compiler)
@@ -56,16 +59,21 @@ pub(super) fn check_macos(sh: &Shell) -> Result<()> {
         .run()?)
 }
 
+/// Checks that [`PURE_CRATES`] compile for Windows, and that a crate with I/O fails with a message
+/// that recommends WSL.
 pub(super) fn check_windows(sh: &Shell) -> Result<()> {
     let check = || type_check(sh, "x86_64-pc-windows-msvc");
-    // The assembly code of BLAKE3 and of the signatures needs Microsoft's assembler.
+    // The assembly code of BLAKE3 and of the signature library needs Microsoft's assembler.
     let without_assembly = ["--no-default-features", "--features=blake3/pure"];
     check()?.args(PURE_CRATES).args(without_assembly).run()?;
 
-    let refused = check()?.arg("--package=rocksdb-logs");
-    let refused = refused.ignore_status().read_stderr()?;
-    let is_explained = refused.contains("WSL") && !refused.contains("error[E");
-    ensure!(is_explained, "the build must point to WSL:\n{refused}");
+    let errors = check()?
+        .arg("--package=rocksdb-logs")
+        .ignore_status()
+        .read_stderr()?;
+    let has_other_errors = errors.contains("error[E");
+    let is_explained = errors.contains("WSL") && !has_other_errors;
+    ensure!(is_explained, "the build must point to WSL:\n{errors}");
     Ok(())
 }
 
@@ -91,12 +99,10 @@ pub(super) fn test_arm64(sh: &Shell) -> Result<()> {
         .ignore_status()
         .read()?;
 
-    // A filter that matches no test would pass, too.
     crate::print::line(&output);
     let both_pass = output.matches("test result: ok.").count() == 2;
-    ensure!(
-        both_pass && !output.contains(" 0 passed;"),
-        "the vectors did not pass"
-    );
+    // A test binary also reports success if the filter matches no test.
+    let has_empty_run = output.contains(" 0 passed;");
+    ensure!(both_pass && !has_empty_run, "the vectors did not pass");
     Ok(())
 }

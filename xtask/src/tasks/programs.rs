@@ -39,7 +39,7 @@ pub(crate) fn bench(arguments: &Arguments) -> Result<()> {
 fn run(program: &str, arguments: &[OsString]) -> Result<()> {
     setup::run(Install::Ask, &[])?;
     print::heading("build");
-    // These tasks run for minutes, and their programs start the other two.
+    // `program` starts the other two programs. It runs for minutes, so the build is optimized.
     let programs = [program, "blob-snapshot", "reference-node"];
     let program = cargo::build(&repo::shell()?, Profile::Release, &programs)?.join(program);
     // The program runs in the user's directory, as its arguments may have relative paths.

@@ -1,9 +1,9 @@
 //! Tests the second decoder, `tools/snapshot_decoder.py`, and compares its digests and blob IDs
 //! with ours.
 //!
-//! It is written in Python, from the document alone. If it disagrees with the golden vectors, then
-//! the decoder, the vectors or the document are wrong. `golden/dump.rs` checks that both decoders
-//! reject the same vectors for the same rules.
+//! That decoder is written in Python, from the specification alone. If it disagrees with the golden
+//! vectors, then the decoder, the vectors or the specification are wrong. Invalid files are left to
+//! `golden/dump.rs`, which checks that both decoders reject them for the same reason.
 
 use std::sync::Mutex;
 
@@ -23,23 +23,26 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     compare_blob_ids(sh)
 }
 
-/// Compares the digests of accepted vectors with those in the manifests, of all versions.
+/// Checks that the second decoder gives each valid golden vector the digest that the `MANIFEST` of
+/// its format version lists.
 fn compare_digests(sh: &Shell) -> Result<()> {
+    const FILE_COLUMN: usize = 0;
+    const DIGEST_COLUMN: usize = 3;
+
+    let manifests = cmd!(sh, "git ls-files golden-vectors/*/MANIFEST").read()?;
     let mut count = 0;
-    for manifest in cmd!(sh, "git ls-files golden-vectors/*/MANIFEST")
-        .read()?
-        .lines()
-    {
+    for manifest in manifests.lines() {
         let directory = manifest.trim_end_matches("MANIFEST");
         let text = sh.read_file(manifest)?;
         let mut expected = Vec::new();
         for line in text.lines().filter(|line| line.starts_with("accept/")) {
             let columns: Vec<&str> = line.split('\t').collect();
             let digest = columns
-                .get(3)
+                .get(DIGEST_COLUMN)
                 .with_context(|| format!("{manifest}: `{line}`"))?;
-            expected.push((format!("{directory}{}", columns[0]), *digest));
+            expected.push((format!("{directory}{}", columns[FILE_COLUMN]), *digest));
         }
+
         let files = expected.iter().map(|(file, _)| file);
         let printed = cmd!(sh, "python3 -B {DECODER} {files...}").quiet().read()?;
         let mut printed = printed.lines();
@@ -52,6 +55,7 @@ fn compare_digests(sh: &Shell) -> Result<()> {
             count += 1;
         }
     }
+
     ensure!(
         count > 0,
         "there are no golden vectors; run `cargo xtask regen-golden`"
@@ -60,27 +64,26 @@ fn compare_digests(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// Compares blob IDs for numbers of shards that lead to all variants of the code, and for symbols
-/// that fill blocks of 64 bytes and those that do not.
+/// Checks that the second decoder and the library give random blobs the same IDs.
 fn compare_blob_ids(sh: &Shell) -> Result<()> {
     let decoder = sh.current_dir().join(DECODER);
     let directory = sh.create_temp_dir()?;
     let _inside = sh.push_dir(directory.path());
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut count = 0;
+
+    // The variant of the Reed-Solomon code depends on the number of shards. These cover them all.
     for shards in [4, 5, 6, 7, 10, 13] {
-        let (rows, columns) = matrix(shards);
-        let borders = [2, 62, 64, 66].map(|symbol| rows * columns * symbol);
-        let around = |border: usize| [border - 1, border, border + 1];
-        let lengths = borders.into_iter().chain([1, 2 * columns]).flat_map(around);
-        let (mut names, mut expected) = (Vec::new(), Vec::new());
-        for length in lengths {
+        let mut names = Vec::new();
+        let mut expected = Vec::new();
+        for length in edge_case_lengths(shards) {
             let case = Case::new(shards, length, &mut random);
             let name = format!("{length}-bytes");
             expected.push(format!("{}  {name}", case.blob_id()?));
             sh.write_file(&name, case.blob)?;
             names.push(name);
         }
+
         let shards = shards.to_string();
         let options = ["--blob-id", "--n-shards", &shards];
         let printed = cmd!(sh, "python3 -B {decoder} {options...} {names...}").read()?;
@@ -93,6 +96,19 @@ fn compare_blob_ids(sh: &Shell) -> Result<()> {
     }
     print::note(&format!("it gives {count} blobs the same IDs"));
     Ok(())
+}
+
+/// The blob lengths to test. Erasure coding cuts a blob into a matrix of equally long pieces, the
+/// *symbols*, and processes each symbol in blocks of 64 bytes. So the symbol sizes here are the
+/// minimum of 2 bytes, and the sizes around one block.
+fn edge_case_lengths(shards: u16) -> impl Iterator<Item = usize> {
+    let (rows, columns) = matrix_dimensions(shards);
+    let full_matrices = [2, 62, 64, 66].map(|symbol_size| rows * columns * symbol_size);
+    let one_row = 2 * columns;
+    full_matrices
+        .into_iter()
+        .chain([1, one_row])
+        .flat_map(|length| [length - 1, length, length + 1])
 }
 
 /// A blob, and the number of shards that it is encoded for.
@@ -112,14 +128,15 @@ impl Case {
     /// The blob ID that the library computes.
     pub(super) fn blob_id(&self) -> Result<BlobId> {
         let encoder = BlobEncoder::new(ShardCount::new(self.shards)?);
-        let (length, spill) = (self.blob.len() as u64, Mutex::new(Vec::new()));
-        let metadata = encoder.encode(&self.blob.as_slice(), length, &spill)?;
+        let length = self.blob.len() as u64;
+        let scratch_space = Mutex::new(Vec::new());
+        let metadata = encoder.encode(&self.blob.as_slice(), length, &scratch_space)?;
         Ok(metadata.blob_id())
     }
 }
 
 /// Rows and columns of the matrix that a blob fills (`docs/trust.md`, "Parameters").
-pub(super) fn matrix(shards: u16) -> (usize, usize) {
+pub(super) fn matrix_dimensions(shards: u16) -> (usize, usize) {
     let shards = usize::from(shards);
     let faulty = shards.saturating_sub(1) / 3;
     (shards - 2 * faulty, shards - faulty)

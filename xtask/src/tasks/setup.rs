@@ -14,9 +14,9 @@ use crate::print;
 /// Whether to install what is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Install {
-    /// Only say how.
+    /// Only print the command that would install it.
     No,
-    /// Install as root. Ask any other user, if there is a terminal.
+    /// Ask first, and do not install if there is no terminal. If the user is root, just install.
     Ask,
     Yes,
 }
@@ -28,13 +28,13 @@ impl Install {
     }
 }
 
-/// Something that a task needs.
+/// A tool or library that a task needs.
 #[derive(Clone, Copy)]
 pub(crate) struct Need {
     /// The Debian package that has it, or the crate to install with cargo if the name begins with
     /// `cargo-`.
     package: &'static str,
-    what: &'static str,
+    description: &'static str,
     /// A shell command that fails if it is missing, and otherwise prints its version in the first
     /// line.
     probe: &'static str,
@@ -44,13 +44,13 @@ pub(crate) struct Need {
 const BUILD: [Need; 4] = [
     Need {
         package: "g++",
-        what: "a C++ compiler, for RocksDB",
+        description: "a C++ compiler, for RocksDB",
         // `CXX` is a path, which may have spaces, or a command with arguments.
         probe: r#""${CXX:-c++}" --version || ${CXX:-c++} --version"#,
     },
     Need {
         package: "libclang-dev",
-        what: "libclang and its headers, for RocksDB's Rust bindings",
+        description: "libclang and its headers, for RocksDB's Rust bindings",
         // These are the places where bindgen looks: the variable, the linker's cache, the
         // directory that LLVM names, and Xcode's toolchain. Debian's `libclang1-N` has
         // `libclang-N.so` and `libclang.so.1`, but not the headers, such as `stdbool.h`.
@@ -69,13 +69,13 @@ const BUILD: [Need; 4] = [
     },
     Need {
         package: "python3",
-        what: "Python 3.9 or later, for the second decoder",
+        description: "Python 3.9 or later, for the second decoder",
         probe: "python3 -c 'import sys; sys.version_info >= (3, 9) or exit(1)' && python3 \
             --version",
     },
     Need {
         package: "git",
-        what: "git",
+        description: "git",
         probe: "git --version",
     },
 ];
@@ -83,28 +83,28 @@ const BUILD: [Need; 4] = [
 /// Needed for the tests.
 pub(crate) const JQ: Need = Need {
     package: "jq",
-    what: "jq, for the commands of the manual",
+    description: "jq, for the commands of the manual",
     probe: "jq --version",
 };
 
 /// Needed for the step `deny` of the tests.
 pub(crate) const CARGO_DENY: Need = Need {
     package: "cargo-deny",
-    what: "cargo-deny, which checks dependencies against deny.toml",
+    description: "cargo-deny, which checks dependencies against deny.toml",
     probe: "cargo deny --version",
 };
 
 /// Needed for `cargo xtask fuzz`.
 pub(crate) const CARGO_FUZZ: Need = Need {
     package: "cargo-fuzz",
-    what: "cargo-fuzz, which builds the targets of fuzz/",
+    description: "cargo-fuzz, which builds the targets of fuzz/",
     probe: "cargo fuzz --version",
 };
 
 /// Needed for the binary of a release.
 pub(crate) const CARGO_AUDITABLE: Need = Need {
     package: "cargo-auditable",
-    what: "cargo-auditable, which lists the dependencies in the program",
+    description: "cargo-auditable, which lists the dependencies in the program",
     // `cargo-auditable` has no option for its version: it passes all arguments on to cargo.
     probe: "command -v cargo-auditable",
 };
@@ -113,12 +113,12 @@ pub(crate) const CARGO_AUDITABLE: Need = Need {
 pub(crate) const PACKAGING: [Need; 2] = [
     Need {
         package: "cargo-deb",
-        what: "cargo-deb, which makes the package",
+        description: "cargo-deb, which makes the package",
         probe: "cargo deb --version",
     },
     Need {
         package: "dpkg-dev",
-        what: "dpkg-dev, which finds the libraries that the package depends on",
+        description: "dpkg-dev, which finds the libraries that the package depends on",
         probe: "dpkg-shlibdeps --version",
     },
 ];
@@ -127,17 +127,17 @@ pub(crate) const PACKAGING: [Need; 2] = [
 pub(crate) const HOSTS: [Need; 4] = [
     Need {
         package: "debootstrap",
-        what: "debootstrap, which makes the Debian that the package is tested in",
+        description: "debootstrap, which makes the Debian that the package is tested in",
         probe: "debootstrap --version",
     },
     Need {
         package: "iproute2",
-        what: "ip, which connects the hosts",
+        description: "ip, which connects the hosts",
         probe: "ip -Version",
     },
     Need {
         package: "procps",
-        what: "pgrep, which finds each host's systemd",
+        description: "pgrep, which finds each host's systemd",
         probe: "pgrep --version",
     },
     JQ,
@@ -146,60 +146,70 @@ pub(crate) const HOSTS: [Need; 4] = [
 /// Needed for the test of a release's package.
 pub(crate) const LINTIAN: Need = Need {
     package: "lintian",
-    what: "lintian, which checks the package against Debian's policy",
+    description: "lintian, which checks the package against Debian's policy",
     probe: "lintian --version",
 };
 
 /// Needed for the test of a release's binary.
 pub(crate) const QEMU: Need = Need {
     package: "qemu-user",
-    what: "qemu-user, which emulates an old CPU",
+    description: "qemu-user, which emulates an old CPU",
     probe: "qemu-x86_64 --version",
 };
 
-/// Makes sure that the tools of every build and those in `more` are installed, and prints their
+/// Makes sure that the tools of every build and the `extra` ones are installed, and prints their
 /// versions in one line. If tools are missing and not to be installed, the error contains the
 /// command that installs them.
-pub(crate) fn run(install: Install, more: &[Need]) -> Result<()> {
+pub(crate) fn run(install: Install, extra: &[Need]) -> Result<()> {
     let sh = Shell::new()?;
-    let needs = [&BUILD[..], more].concat();
-    let missing = |need: &&Need| find(&sh, need.probe).is_none();
-    let wanted: Vec<&Need> = needs.iter().filter(missing).collect();
-    if !wanted.is_empty() {
+    let needs = [&BUILD[..], extra].concat();
+    let is_missing = |need: &&Need| probe_version(&sh, need.probe).is_none();
+    let missing: Vec<&Need> = needs.iter().filter(is_missing).collect();
+
+    if !missing.is_empty() {
         print::heading("something is missing");
-        for need in &wanted {
-            print::note(&format!("missing: {}", need.what));
+        for need in &missing {
+            print::note(&format!("missing: {}", need.description));
         }
         let is_root = cmd!(sh, "id -u").read()? == "0";
-        let Some(command) = command(&wanted, PackageManager::find(&sh), is_root) else {
+        let Some(command) = install_command(&missing, PackageManager::find(&sh), is_root) else {
             bail!("install the missing tools with this system's package manager");
         };
-        if !is_agreed(install, is_root, &command)? {
+        if !may_install(install, is_root, &command)? {
             bail!("something is missing; this installs it:\n\n    {command}\n");
         }
         cmd!(sh, "sh -c {command}").run()?;
-        if let Some(need) = needs.iter().find(missing) {
-            bail!("installed, but still not found: {}", need.what);
+        if let Some(need) = needs.iter().find(is_missing) {
+            bail!("installed, but still not found: {}", need.description);
         }
     }
-    let found = needs.iter().filter_map(|need| find(&sh, need.probe));
-    let found: Vec<String> = found.collect();
+
+    let found: Vec<String> = needs
+        .iter()
+        .filter_map(|need| probe_version(&sh, need.probe))
+        .collect();
     print::note(&format!("found {}", found.join(", ")));
     Ok(())
 }
 
-fn find(sh: &Shell, probe: &str) -> Option<String> {
+/// Runs `probe`, and returns its first line, or `None` if the tool is missing.
+fn probe_version(sh: &Shell, probe: &str) -> Option<String> {
     let printed = cmd!(sh, "sh -c {probe}").ignore_stderr().read().ok()?;
     printed.lines().next().map(str::to_owned)
 }
 
-/// The shell command that installs what is missing; `None` if that needs an unknown `manager`.
-fn command(missing: &[&Need], manager: Option<PackageManager>, is_root: bool) -> Option<String> {
+/// The shell command that installs the `missing` tools. Returns `None` if they include a system
+/// package, but no package `manager` was found.
+fn install_command(
+    missing: &[&Need],
+    manager: Option<PackageManager>,
+    is_root: bool,
+) -> Option<String> {
     let packages = missing.iter().map(|need| need.package);
     let (cargo, system): (Vec<_>, Vec<_>) = packages.partition(|name| name.starts_with("cargo-"));
     let mut commands = Vec::new();
     if !system.is_empty() {
-        commands.push(manager?.install(&system, is_root));
+        commands.push(manager?.install_command(&system, is_root));
     }
     if !cargo.is_empty() {
         commands.push(format!("cargo install --locked {}", cargo.join(" ")));
@@ -207,14 +217,22 @@ fn command(missing: &[&Need], manager: Option<PackageManager>, is_root: bool) ->
     Some(commands.join(" && "))
 }
 
-fn is_agreed(install: Install, is_root: bool, command: &str) -> Result<bool> {
-    if install != Install::Ask || is_root {
-        return Ok(install != Install::No);
+fn may_install(install: Install, is_root: bool, command: &str) -> Result<bool> {
+    match install {
+        Install::No => Ok(false),
+        Install::Yes => Ok(true),
+        Install::Ask if is_root => Ok(true),
+        Install::Ask => ask_to_run(command),
     }
-    let (stdin, mut stdout) = (std::io::stdin(), std::io::stdout());
+}
+
+fn ask_to_run(command: &str) -> Result<bool> {
+    let stdin = std::io::stdin();
+    let mut stdout = std::io::stdout();
     if !stdin.is_terminal() || !stdout.is_terminal() {
         return Ok(false);
     }
+
     write!(stdout, "\n    {command}\n\nRun this now? [y/N] ")?;
     stdout.flush()?;
     let mut answer = String::new();
@@ -227,17 +245,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_installed_unasked() {
-        let agreed = |install, is_root| is_agreed(install, is_root, "true").unwrap();
+    fn setup_installs_without_a_prompt_only_with_yes_or_as_root() {
+        let agreed = |install, is_root| may_install(install, is_root, "true").unwrap();
         assert!(!agreed(Install::No, true) && !agreed(Install::No, false));
         assert!(agreed(Install::Yes, false) && agreed(Install::Ask, true));
     }
 
     #[test]
-    fn the_command_is_one_that_a_user_can_paste() {
+    fn install_command_combines_system_packages_and_crates() {
         let [compiler, libclang, ..] = &BUILD;
         assert_eq!(
-            command(
+            install_command(
                 &[compiler, libclang, &CARGO_DENY],
                 Some(PackageManager::Apt),
                 false
@@ -247,14 +265,14 @@ mod tests {
              --no-install-recommends g++ libclang-dev && cargo install --locked cargo-deny"
         );
         assert_eq!(
-            command(&[&CARGO_DENY], None, true).unwrap(),
+            install_command(&[&CARGO_DENY], None, true).unwrap(),
             "cargo install --locked cargo-deny"
         );
     }
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn setup_misses_debians_libclang_without_its_headers() {
+    fn libclang_probe_requires_the_headers_on_debian() {
         let sh = Shell::new().unwrap();
         let root = sh.create_temp_dir().unwrap();
         sh.change_dir(root.path());
@@ -274,17 +292,23 @@ mod tests {
         sh.set_var("LIBCLANG_PATH", "");
 
         let [_, libclang, ..] = &BUILD;
-        assert_eq!(find(&sh, libclang.probe), None);
+        assert_eq!(probe_version(&sh, libclang.probe), None);
         sh.write_file("lib/llvm-14/lib/clang/14.0.6/include/stdbool.h", "")
             .unwrap();
-        assert_eq!(find(&sh, libclang.probe).as_deref(), Some(library));
+        assert_eq!(probe_version(&sh, libclang.probe).as_deref(), Some(library));
     }
 
     #[test]
-    fn what_is_missing_is_not_found() {
+    fn probe_returns_its_first_line_only_on_success() {
         let sh = Shell::new().unwrap();
-        assert_eq!(find(&sh, "echo one; echo two").as_deref(), Some("one"));
-        assert_eq!(find(&sh, "no-such-program-anywhere --version"), None);
-        assert_eq!(find(&sh, "echo old; exit 1"), None);
+        assert_eq!(
+            probe_version(&sh, "echo one; echo two").as_deref(),
+            Some("one")
+        );
+        assert_eq!(
+            probe_version(&sh, "no-such-program-anywhere --version"),
+            None
+        );
+        assert_eq!(probe_version(&sh, "echo old; exit 1"), None);
     }
 }

@@ -13,11 +13,12 @@ use super::{api, demo, dist, fuzz, linking, platforms, second_opinion, structure
 use crate::cargo::{self, Profile};
 use crate::{golden, print};
 
-/// What a step needs to know about the run.
+/// The settings and results that all steps of a run share.
 pub(super) struct Context<'a> {
     pub(super) sh: &'a Shell,
     /// Whether to install missing tools without asking.
     pub(super) yes: bool,
+    /// Whether the step `deny` will run, so that the step `setup` must look for `cargo-deny`.
     pub(super) needs_deny: bool,
     /// The results of the tests so far.
     pub(super) tally: RefCell<Tally>,
@@ -31,12 +32,13 @@ impl Context<'_> {
 
 pub(super) struct Step {
     pub(super) name: &'static str,
-    /// What holds when the step passes.
-    pub(super) claim: &'static str,
+    /// A statement that is true if the step passes, such as "the code is formatted".
+    pub(super) description: &'static str,
     /// A slow step needs a separate build or takes minutes, and runs only with `--all` or `--only`.
     pub(super) is_slow: bool,
-    /// Whether the step runs beside the others with `--all`. It must not replace their programs,
-    /// and needs its own target directory, because they would wait for cargo's lock.
+    /// Whether the step runs concurrently with the others under `--all`. Such a step must not
+    /// rebuild the binaries that they run. It needs its own target directory, or they would wait
+    /// for cargo's lock.
     pub(super) is_background: bool,
     pub(super) tool: Option<Tool>,
     action: Action,
@@ -47,7 +49,7 @@ pub(super) struct Step {
 pub(super) struct Tool {
     /// A shell command that fails if the tool is missing.
     pub(super) probe: &'static str,
-    pub(super) source: &'static str,
+    pub(super) install_hint: &'static str,
 }
 
 enum Action {
@@ -55,10 +57,10 @@ enum Action {
     Task(fn(&Context<'_>) -> Result<()>),
 }
 
-fn step(name: &'static str, claim: &'static str, action: Action) -> Step {
+fn step(name: &'static str, description: &'static str, action: Action) -> Step {
     Step {
         name,
-        claim,
+        description,
         is_slow: false,
         is_background: false,
         tool: None,
@@ -77,8 +79,11 @@ impl Step {
         self
     }
 
-    fn needs(mut self, probe: &'static str, source: &'static str) -> Self {
-        self.tool = Some(Tool { probe, source });
+    fn needs(mut self, probe: &'static str, install_hint: &'static str) -> Self {
+        self.tool = Some(Tool {
+            probe,
+            install_hint,
+        });
         self
     }
 
@@ -100,17 +105,17 @@ const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --ch
     mypy --strict --cache-dir=/dev/null tools/fleet.py tools/snapshot_decoder.py tools/stand_in.py";
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
-/// Advisories are checked on a schedule instead, so that a new one does not fail an unrelated
-/// change.
+/// This omits security advisories. CI checks them on a schedule, so that a new advisory does not
+/// fail an unrelated change.
 const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnecessary-skip \
     bans licenses sources";
 /// Clippy checks RocksDB's multi-threaded handles, which nodes use. The tests are built with the
-/// others.
+/// single-threaded handles, so both kinds are compiled.
 const CLIPPY: &str = "cargo clippy --locked --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings";
 const RUSTDOC: &str = "RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps";
 const CROSS_PROBE: &str = "test -x \"$CROSS_RUST/bin/cargo\"";
-const CROSS_SOURCE: &str = "set CROSS_RUST to the directory of a toolchain with that target";
+const CROSS_HINT: &str = "set CROSS_RUST to the directory of a toolchain with that target";
 const ARM64_PROBE: &str = "test -x \"$CROSS_RUST/bin/cargo\" && qemu-aarch64 --version && \
     aarch64-linux-gnu-gcc --version";
 const FLEET_PROBE: &str = "unshare --map-root-user --mount --net --uts strace -o /dev/null true";
@@ -137,7 +142,7 @@ pub(super) fn steps() -> Vec<Step> {
             .needs("actionlint --version", "`actionlint` from conda-forge"),
         step("deny", "licences, sources and versions are allowed", Command(DENY)).slow(),
         step("without-rocksdb", "commands on files need no database", Task(without_rocksdb)).slow(),
-        step("golden", "the golden vectors are unchanged", Task(|_| golden::run(true, false))),
+        step("golden", "the golden vectors are unchanged", Task(check_golden)),
         step("clippy", "Rust has no lints", Command(CLIPPY)).slow(),
         step("tests", "all crates pass, with a real RocksDB", Task(tests)),
         step("doc-tests", "the examples run", Task(doc_tests)),
@@ -156,7 +161,7 @@ pub(super) fn steps() -> Vec<Step> {
             .needs("test \"$(uname -m)\" = x86_64 && unshare --mount losetup --find",
                 "root, mount namespaces and loop devices, on x86-64"),
         step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
-        step("api", "the public API matches api/", Task(|_| api::run(true, "dev"))).slow(),
+        step("api", "the public API matches api/", Task(check_api)).slow(),
         step("package", "each release file runs the main job", Task(package)).slow(),
         step("old-cpu", "that binary runs on any x86-64 CPU",
             Task(|c| dist::test_on_old_cpu(c.sh, Profile::Dev))).slow()
@@ -183,11 +188,11 @@ pub(super) fn steps() -> Vec<Step> {
             .in_background(),
         step("macos", "the workspace and its tests type-check for macOS",
             Task(|c| platforms::check_macos(c.sh))).slow()
-            .needs(CROSS_PROBE, CROSS_SOURCE)
+            .needs(CROSS_PROBE, CROSS_HINT)
             .in_background(),
         step("windows", "the pure crates type-check for Windows",
             Task(|c| platforms::check_windows(c.sh))).slow()
-            .needs(CROSS_PROBE, CROSS_SOURCE)
+            .needs(CROSS_PROBE, CROSS_HINT)
             .in_background(),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow()
             .in_background(),
@@ -202,31 +207,45 @@ pub(super) fn steps() -> Vec<Step> {
 
 fn set_up(context: &Context<'_>) -> Result<()> {
     let mut needs = vec![setup::JQ];
-    needs.extend(context.needs_deny.then_some(setup::CARGO_DENY));
+    if context.needs_deny {
+        needs.push(setup::CARGO_DENY);
+    }
     setup::run(Install::ask_unless(context.yes), &needs)
 }
 
-/// Type-checks the workspace with the toolchain in `$MINIMUM_RUST`. This crate declares a newer
-/// minimum.
+fn check_golden(_: &Context<'_>) -> Result<()> {
+    let check = true;
+    let allow_break = false;
+    golden::run(check, allow_break)
+}
+
+fn check_api(_: &Context<'_>) -> Result<()> {
+    let check = true;
+    api::run(check, "dev")
+}
+
+/// Type-checks the workspace with the toolchain in `$MINIMUM_RUST`. `xtask` is excluded, because it
+/// declares a newer minimum version.
 fn minimum_rust(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let bin = sh.var("MINIMUM_RUST")? + "/bin";
     let metadata = cargo::metadata(sh)?;
     let cli = metadata
         .packages
         .into_iter()
-        .find(|p| p.name == "snapshot-cli");
+        .find(|package| package.name == "snapshot-cli");
     let declared = cli.and_then(|cli| cli.rust_version).unwrap_or_default();
     let found = cmd!(sh, "{bin}/rustc --version").read()?;
     ensure!(
         found.starts_with(&format!("rustc {declared}.")),
         "MINIMUM_RUST has {found}, but Cargo.toml declares {declared}"
     );
+
     let target = metadata.target_directory.join("minimum-rust");
     let check = cmd!(
         sh,
         "{bin}/cargo check --locked --workspace --exclude=xtask --target-dir {target}"
     );
-    // Nothing is linked, so a library directory only keeps the build scripts from compiling C++.
+    // Nothing is linked, so the build scripts may assume prebuilt libraries, and compile no C++.
     let libraries = ["ROCKSDB_LIB_DIR", "SNAPPY_LIB_DIR"].map(|name| (name, &target));
     // For the same reason, the C libraries need no optimization.
     let check = check.envs(libraries).env("CFLAGS", "-O0");
@@ -246,8 +265,8 @@ const WITHOUT_ROCKSDB: [&str; 9] = [
     "xtask",
 ];
 
-/// Checks that these packages do not depend on RocksDB, and tests the CLI without its features. The
-/// libraries are the same code as in the step `tests`.
+/// Checks that no package in [`WITHOUT_ROCKSDB`] depends on RocksDB, and tests the CLI without its
+/// default features. The step `tests` already covers the libraries.
 fn without_rocksdb(context: &Context<'_>) -> Result<()> {
     let sh = context.sh;
     let packages = WITHOUT_ROCKSDB.iter().flat_map(|name| ["--package", name]);
@@ -288,8 +307,8 @@ fn portable_os(context: &Context<'_>) -> Result<()> {
     context.run_tests(&["--package=snapshot-file"], &[])
 }
 
-/// Packs the binary of the tests. `cargo xtask dist --test` repeats this step, `old-cpu`,
-/// `lintian` and `hosts` with the optimized binary.
+/// Builds and tests the release files with the dev binary. `cargo xtask dist --test` repeats this
+/// step, `old-cpu`, `lintian` and `hosts` with the optimized binary.
 fn package(Context { sh, yes, .. }: &Context<'_>) -> Result<()> {
     setup::run(Install::ask_unless(*yes), &setup::PACKAGING)?;
     cargo::build(sh, Profile::Dev, &["blob-snapshot"])?;
@@ -313,28 +332,29 @@ fn disks(Context { sh, .. }: &Context<'_>) -> Result<()> {
     .run()?)
 }
 
-/// The programs that the fault campaign and the fleets run.
+/// The programs that the steps `faults`, `power-loss` and `fleet` need.
 const PROGRAMS: [&str; 3] = ["blob-snapshot", "fault-injection", "reference-node"];
 
-/// Runs a sample of the fault campaign, in about a minute.
+/// Runs a sample of the cases of `cargo xtask faults`, in about a minute.
 fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
     let bounds = ["--count=400", "--interleavings=100", "--random-kills=20"];
     Ok(cmd!(sh, "{program} {bounds...}").run()?)
 }
 
-/// Cuts the power at a sample of the moments of each command, and after its success.
+/// Simulates a power failure at a few points during each command, and after it has succeeded.
 fn power_loss(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
     // The mounts end with the namespace.
     Ok(cmd!(sh, "unshare --mount {program} power-loss --count=8").run()?)
 }
 
-/// Plays the histories that an earlier release fails, and a few with all faults.
+/// Simulates a fleet of operators who use each other as peers while faults occur. It runs the
+/// scenarios that exposed bugs in earlier releases, and then a few random ones.
 fn fleet(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let binary = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("blob-snapshot");
-    for histories in ["--regressions", "--seeds=1-4"] {
-        cmd!(sh, "python3 -B tools/fleet.py {binary} {histories}").run()?;
+    for scenarios in ["--regressions", "--seeds=1-4"] {
+        cmd!(sh, "python3 -B tools/fleet.py {binary} {scenarios}").run()?;
     }
     Ok(())
 }

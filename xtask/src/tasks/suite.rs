@@ -1,6 +1,8 @@
 //! Runs test binaries, counts their results, and stops a binary in which a test hangs.
 //!
-//! Rust's test harness has no timeout, and counts a test that skipped itself as passed.
+//! Rust's test harness has no timeout, and counts a test that skipped itself as passed. So a test
+//! that cannot run, for example without root, records that in a file, the *skip log*. Each line has
+//! the test's name, a tab and the reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
@@ -22,11 +24,12 @@ use crate::print;
 /// How long a binary may run without finishing a test.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// The variable that names a program which runs its arguments as an ordinary user. If it is set,
-/// only the tests that skip themselves for that user run as the current user.
+/// The environment variable that names a wrapper program, which runs its arguments as an ordinary
+/// user. If it is set, all tests run through the wrapper. Tests that skip themselves there then run
+/// again as the current user.
 const AS_USER: &str = "XTASK_AS_USER";
 
-/// The results of tests.
+/// The combined results of all test binaries.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     passed: usize,
@@ -68,28 +71,29 @@ impl Tally {
     }
 }
 
-/// Runs the tests of the selected packages whose names pass `filter`.
+/// Runs tests, and adds their results to `tally`. `selection` has the arguments for cargo that
+/// choose packages, and `filter` has the arguments for the test harness that choose tests.
 pub(super) fn run(
     sh: &Shell,
     selection: &[&str],
     filter: &[&str],
     tally: &mut Tally,
 ) -> Result<()> {
-    let as_user = sh.var_os(AS_USER).map(PathBuf::from);
+    let wrapper = sh.var_os(AS_USER).map(PathBuf::from);
     let is_ci = sh.var_os("CI").is_some();
     let failed_before = tally.failed.len();
 
     for binary in build(sh, selection)? {
         print::note(&format!("running {}", binary.name));
-        let mut run = binary.run(sh, as_user.as_deref(), filter)?;
+        let mut run = binary.run(sh, wrapper.as_deref(), filter)?;
 
-        if as_user.is_some() && !run.skipped.is_empty() {
+        if wrapper.is_some() && !run.skipped.is_empty() {
             let skipped = std::mem::take(&mut run.skipped);
             tally.add(run);
             print::note("running the tests that an ordinary user has skipped");
-            let mut exactly = vec!["--exact"];
-            exactly.extend(skipped.keys().map(String::as_str));
-            run = binary.run(sh, None, &exactly)?;
+            let mut only_skipped = vec!["--exact"];
+            only_skipped.extend(skipped.keys().map(String::as_str));
+            run = binary.run(sh, None, &only_skipped)?;
             let repeated = run.passed + run.failed.len() + run.skipped.len();
             ensure!(
                 repeated == skipped.len(),
@@ -110,10 +114,10 @@ pub(super) fn run(
 }
 
 pub(super) fn run_doc_tests(sh: &Shell, tally: &mut Tally) -> Result<()> {
-    // The time limit is not for compiling the libraries.
+    // Compile the libraries first, so that this does not count against the timeout.
     cmd!(sh, "cargo test --locked --workspace --no-run --quiet").run()?;
     let command = cmd!(sh, "cargo test --locked --workspace --doc");
-    let run = watch("the examples", command.into(), TIMEOUT)?;
+    let run = run_harness("the examples", command.into(), TIMEOUT)?;
     let has_passed = run.failed.is_empty();
     tally.add(run);
     ensure!(has_passed, "some examples failed");
@@ -121,10 +125,10 @@ pub(super) fn run_doc_tests(sh: &Shell, tally: &mut Tally) -> Result<()> {
 }
 
 struct TestBinary {
-    /// The package's directory and the target.
+    /// The package's directory name and the cargo target, such as `snapshot-store (it)`.
     name: String,
     path: PathBuf,
-    package: PathBuf,
+    package_dir: PathBuf,
 }
 
 fn build(sh: &Shell, selection: &[&str]) -> Result<Vec<TestBinary>> {
@@ -144,7 +148,7 @@ fn build(sh: &Shell, selection: &[&str]) -> Result<Vec<TestBinary>> {
             binaries.push(TestBinary {
                 name: format!("{directory} ({target})"),
                 path: path.into(),
-                package: package.into(),
+                package_dir: package.into(),
             });
         }
     }
@@ -173,12 +177,12 @@ impl TestBinary {
         command
             .arg(format!("--test-threads={threads}"))
             .args(filter)
-            .current_dir(&self.package)
-            .env("CARGO_MANIFEST_DIR", &self.package)
+            .current_dir(&self.package_dir)
+            .env("CARGO_MANIFEST_DIR", &self.package_dir)
             .env("INSTA_WORKSPACE_ROOT", sh.current_dir())
             .env(test_support::SKIP_LOG, &skip_log);
 
-        let mut run = watch(&self.name, command, TIMEOUT)?;
+        let mut run = run_harness(&self.name, command, TIMEOUT)?;
         run.read_skip_log(&fs::read_to_string(skip_log)?)?;
         Ok(run)
     }
@@ -189,21 +193,22 @@ impl TestBinary {
 struct Run {
     passed: usize,
     failed: BTreeSet<String>,
-    /// The reason for each test.
+    /// Maps the name of each skipped test to the reason.
     skipped: BTreeMap<String, String>,
     /// The tests that are running, and that the harness has reported as slow.
     slow: BTreeSet<String>,
-    /// Whether the harness is printing the output of failed tests, which may quote other results.
-    is_quoting: bool,
+    /// Whether the harness is printing the output of failed tests, which may contain lines that
+    /// look like results.
+    is_in_failure_output: bool,
 }
 
 impl Run {
     fn read_line(&mut self, line: &str) {
-        self.is_quoting |= line == "failures:";
+        self.is_in_failure_output |= line == "failures:";
         let Some(report) = line.strip_prefix("test ") else {
             return;
         };
-        if self.is_quoting {
+        if self.is_in_failure_output {
             return;
         }
 
@@ -234,7 +239,7 @@ impl Run {
 }
 
 /// Runs a test harness, and passes its output on. Kills it if it prints nothing for `timeout`.
-fn watch(name: &str, mut command: Command, timeout: Duration) -> Result<Run> {
+fn run_harness(name: &str, mut command: Command, timeout: Duration) -> Result<Run> {
     let spawned = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
     let mut process = spawned.with_context(|| format!("cannot run {name}"))?;
     let output = BufReader::new(process.stdout.take().expect("the output is piped"));
@@ -276,14 +281,14 @@ mod tests {
         tally.summary()
     }
 
-    fn watch_script(script: &str, timeout: Duration) -> Run {
+    fn run_script(script: &str, timeout: Duration) -> Run {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        watch("script", command, timeout).unwrap()
+        run_harness("script", command, timeout).unwrap()
     }
 
     #[test]
-    fn summary_counts_skipped_tests_apart() {
+    fn summary_counts_skipped_tests_separately() {
         let mut run = Run::default();
         let output = "test a ... ok\ntest b ... ok\ntest c ... FAILED\nfailures:\ntest d ... ok";
         output.lines().for_each(|line| run.read_line(line));
@@ -309,13 +314,13 @@ mod tests {
 
     #[test]
     fn timeout_kills_a_hanging_binary() {
-        let run = watch_script("exec sleep 1000", Duration::from_millis(50));
+        let run = run_script("exec sleep 1000", Duration::from_millis(50));
         assert!(summary(run)[0].contains("SIGKILL"));
     }
 
     #[test]
     fn crash_without_a_failed_test_is_a_failure() {
-        let run = watch_script("exit 7", TIMEOUT);
+        let run = run_script("exit 7", TIMEOUT);
         assert_eq!(summary(run)[0], "FAILED: script ended with exit status: 7");
     }
 }

@@ -20,10 +20,10 @@ pub(crate) struct Options {
     #[arg(long)]
     all: bool,
     /// Run only this step (may be given several times)
-    #[arg(long, value_name = "STEP", value_parser = names())]
+    #[arg(long, value_name = "STEP", value_parser = step_names())]
     only: Vec<String>,
     /// Skip this step (may be given several times)
-    #[arg(long, value_name = "STEP", value_parser = names())]
+    #[arg(long, value_name = "STEP", value_parser = step_names())]
     skip: Vec<String>,
     /// Continue after a step fails
     #[arg(long)]
@@ -35,11 +35,11 @@ pub(crate) struct Options {
     #[arg(long)]
     list: bool,
     /// Run this step without a heading or summary, for another process of this task
-    #[arg(long, hide = true, value_parser = names())]
+    #[arg(long, hide = true, value_parser = step_names())]
     background_step: Option<String>,
 }
 
-fn names() -> PossibleValuesParser {
+fn step_names() -> PossibleValuesParser {
     steps().into_iter().map(|step| step.name).into()
 }
 
@@ -49,70 +49,83 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.list {
         for step in &steps {
             let when = if step.is_slow { " (with --all)" } else { "" };
-            print::line(&format!("{:<15} {}{when}", step.name, step.claim));
+            print::line(&format!("{:<15} {}{when}", step.name, step.description));
         }
         return Ok(());
     }
+
     let sh = repo::shell()?;
     if options.all {
         sh.set_var(test_support::sweep::FULL, "1");
     }
-    let is_chosen = |step: &&Step| options.includes(step);
-    let count = steps.iter().filter(is_chosen).count();
-    let needs_deny = steps.iter().filter(is_chosen).any(|s| s.name == "deny");
+    let chosen: Vec<&Step> = steps.iter().filter(|step| options.includes(step)).collect();
+    let needs_deny = chosen.iter().any(|step| step.name == "deny");
     let context = Context {
         sh: &sh,
         yes: options.yes,
         needs_deny,
         tally: RefCell::default(),
     };
-    let is_delegated = |step: &&Step| options.background_step.as_deref() == Some(step.name);
-    if let Some(step) = steps.iter().find(is_delegated) {
+
+    // With `--background-step`, this is a child process that runs one step for its parent.
+    if let Some(name) = &options.background_step
+        && let Some(step) = steps.iter().find(|step| step.name == name)
+    {
         return step.run(&context);
     }
+    run_steps(&context, &chosen, options)
+}
 
+fn run_steps(context: &Context<'_>, steps: &[&Step], options: &Options) -> Result<()> {
+    let count = steps.len();
     let mut background = BTreeMap::new();
-    let (mut number, mut outcomes, mut again) = (0, Vec::new(), Vec::new());
-    for step in steps.iter().filter(is_chosen) {
-        if !again.is_empty() && !options.keep_going {
-            break;
-        }
-        number += 1;
-        let Step { name, claim, .. } = step;
-        print::heading(&format!("step {number} of {count}, {name}: {claim}"));
-        let outcome = attempt(&context, step, background.remove(step.name));
+    let mut outcomes = Vec::new();
+    let mut retry_options = Vec::new();
+    for (number, step) in (1..).zip(steps) {
+        let Step {
+            name, description, ..
+        } = step;
+        print::heading(&format!("step {number} of {count}, {name}: {description}"));
+        let outcome = run_step(context, step, background.remove(step.name));
 
-        // Background steps need the tools that `setup` installs.
-        if options.all && step.name == "setup" && matches!(outcome, StepOutcome::Passed(_)) {
-            for later in steps.iter().filter(is_chosen).filter(|s| s.is_background) {
-                background.insert(later.name, Background::start_step(&sh, later.name)?);
+        // Background steps start after `setup`, because they need the tools that it installs.
+        let has_set_up = step.name == "setup" && matches!(outcome, StepOutcome::Passed(_));
+        if options.all && has_set_up {
+            for later in steps.iter().filter(|step| step.is_background) {
+                background.insert(later.name, Background::start_step(context.sh, later.name)?);
             }
         }
-        if matches!(outcome, StepOutcome::Failed(_)) {
-            again.push(format!("--only {}", step.name));
-        }
+
+        let has_failed = matches!(outcome, StepOutcome::Failed(_));
         outcomes.push((step.name, outcome));
+        if has_failed {
+            retry_options.push(format!("--only {}", step.name));
+            if !options.keep_going {
+                break;
+            }
+        }
     }
+
     print::heading("summary");
     summary(&outcomes).iter().for_each(|line| print::note(line));
-    if number < count {
+    if outcomes.len() < count {
         print::note("the later steps did not run: --keep-going runs them");
     }
     for line in context.tally.borrow().summary() {
         print::note(&line);
     }
 
-    // Without it, a sweep would run only its sample.
+    // Without `--all`, some tests run only a sample of their cases, and might miss the failure.
     let all = if options.all { "--all " } else { "" };
     ensure!(
-        again.is_empty(),
+        retry_options.is_empty(),
         "to repeat the failed steps, run `cargo xtask test {all}{}`",
-        again.join(" ")
+        retry_options.join(" ")
     );
     Ok(())
 }
 
-/// How a step ended: after how many seconds, or why it did not run.
+/// How a step ended. The numbers are its duration in seconds.
 enum StepOutcome {
     Passed(u64),
     Failed(u64),
@@ -120,19 +133,27 @@ enum StepOutcome {
 }
 
 /// Runs `step`, or waits for it if it was `started` in the background.
-fn attempt(context: &Context<'_>, step: &Step, started: Option<Background>) -> StepOutcome {
+fn run_step(context: &Context<'_>, step: &Step, started: Option<Background>) -> StepOutcome {
     let start = Instant::now();
-    let result = match step.tool.filter(|tool| !succeeds(context.sh, tool.probe)) {
-        Some(Tool { source, .. }) if context.sh.var_os("CI").is_none() => {
-            print::note(&format!("skipped, because its tool is missing: {source}"));
+    let result = if let Some(Tool {
+        probe,
+        install_hint,
+    }) = step.tool
+        && !succeeds(context.sh, probe)
+    {
+        if context.sh.var_os("CI").is_none() {
+            print::note(&format!(
+                "skipped, because its tool is missing: {install_hint}"
+            ));
             return StepOutcome::ToolMissing;
         }
-        Some(Tool { source, .. }) => Err(anyhow!("its tool is required in CI: {source}")),
-        None => match started {
-            Some(started) => started.finish(&mut io::stdout()),
-            None => step.run(context),
-        },
+        Err(anyhow!("its tool is required in CI: {install_hint}"))
+    } else if let Some(started) = started {
+        started.finish(&mut io::stdout())
+    } else {
+        step.run(context)
     };
+
     match result {
         Ok(()) => StepOutcome::Passed(start.elapsed().as_secs()),
         Err(error) => {
@@ -165,8 +186,9 @@ fn summary(outcomes: &[(&str, StepOutcome)]) -> Vec<String> {
 impl Options {
     fn includes(&self, step: &Step) -> bool {
         let is_in = |names: &[String]| names.iter().any(|name| name == step.name);
-        let builds_for_skipped = step.name == "fuzz-build" && self.skip.iter().any(|s| s == "fuzz");
-        if is_in(&self.skip) || builds_for_skipped {
+        let skips_fuzzing = self.skip.iter().any(|name| name == "fuzz");
+        let is_unneeded_build = step.name == "fuzz-build" && skips_fuzzing;
+        if is_in(&self.skip) || is_unneeded_build {
             return false;
         }
         if !self.only.is_empty() {
@@ -188,16 +210,18 @@ mod tests {
     #[test]
     fn steps_are_chosen_by_name() {
         let chosen = |all, only: &[&str], skip: &[&str]| {
-            let own = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
+            let to_strings = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
             let options = Options {
                 all,
-                only: own(only),
-                skip: own(skip),
+                only: to_strings(only),
+                skip: to_strings(skip),
                 ..Options::default()
             };
-            let chosen = steps().into_iter();
-            let chosen = chosen.filter(|step| options.includes(step));
-            chosen.map(|step| step.name).collect::<Vec<_>>()
+            steps()
+                .into_iter()
+                .filter(|step| options.includes(step))
+                .map(|step| step.name)
+                .collect::<Vec<_>>()
         };
         assert_eq!(chosen(true, &[], &[]).len(), steps().len());
         assert_eq!(chosen(false, &["fmt", "clippy"], &["fmt"]), ["clippy"]);
@@ -220,12 +244,12 @@ mod tests {
             tally: RefCell::default(),
         };
         let step = steps().into_iter().find(|step| step.name == "links");
-        let outcome = attempt(&context, &step.unwrap(), None);
+        let outcome = run_step(&context, &step.unwrap(), None);
         assert!(matches!(outcome, StepOutcome::Failed(_)));
     }
 
     #[test]
-    fn a_step_that_did_not_run_counts_as_skipped() {
+    fn summary_lists_steps_with_missing_tools_as_not_run() {
         let outcomes = [
             ("fmt", StepOutcome::Passed(2)),
             ("fuzz", StepOutcome::ToolMissing),

@@ -1,16 +1,17 @@
-// Reads blobs from the file that is named, each with the number of shards and its length in front (u16 and u32,
-// little-endian), and prints the ID that Walrus's released encoder gives each.
+// Prints the ID that Walrus's released encoder gives each blob in the file named by the argument.
+// Each blob is preceded by its number of shards (u16) and its length (u32), both little-endian.
 
 const { readFileSync } = require("node:fs");
 const { BlobEncoder } = require("@mysten/walrus-wasm");
 
 const cases = readFileSync(process.argv[1]);
-for (let at = 0; at < cases.length; ) {
-  const shards = cases.readUInt16LE(at);
-  const start = at + 6;
-  at = start + cases.readUInt32LE(at + 2);
+for (let offset = 0; offset < cases.length; ) {
+  const shards = cases.readUInt16LE(offset);
+  const start = offset + 6;
+  const end = start + cases.readUInt32LE(offset + 2);
   const encoder = new BlobEncoder(shards);
-  const [blobId] = encoder.compute_metadata(cases.subarray(start, at));
+  const [blobId] = encoder.compute_metadata(cases.subarray(start, end));
   encoder.free();
   console.log(Buffer.from(blobId).toString("base64url"));
+  offset = end;
 }

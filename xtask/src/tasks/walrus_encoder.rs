@@ -2,13 +2,17 @@
 //!
 //! The encoder is a package for Node.js, which is downloaded into the target directory. The project
 //! never depends on it.
+//!
+//! Erasure coding cuts a blob into a matrix of equally long pieces, the *symbols*. The number of
+//! shards determines the matrix's rows and columns, and the blob's length then determines the size
+//! of a symbol, which is always even.
 
 use anyhow::{Context as _, Result, ensure};
 use rand::{Rng as _, SeedableRng as _, seq::IndexedRandom as _};
 use rand_chacha::ChaCha8Rng;
 use xshell::{Shell, cmd};
 
-use super::second_opinion::{Case, matrix};
+use super::second_opinion::{Case, matrix_dimensions};
 use crate::{cargo, print, repo};
 
 /// The released encoder. Blob IDs never change, so a newer release must compute the same ones.
@@ -16,8 +20,8 @@ const PACKAGE: &str = "@mysten/walrus-wasm@0.3.0";
 
 const SCRIPT: &str = include_str!("walrus_encoder.js");
 
-/// The longest blob, in bytes, so that all of them are encoded in a minute or two.
-const LONGEST: usize = 2 << 20;
+/// With this limit in bytes, all blobs together are encoded in a minute or two.
+const MAX_BLOB_LENGTH: usize = 2 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -29,21 +33,27 @@ pub(crate) struct Options {
     seed: u64,
 }
 
-/// Compares blobs of lengths around the borders of symbols and rows, for few and many shards.
+/// Checks that both encoders give random blobs the same IDs.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let sh = repo::shell()?;
     install(&sh)?;
     print::note("encoding, which takes about a second for each blob");
     let mut random = ChaCha8Rng::seed_from_u64(options.seed);
-    let cases: Vec<Case> = (0..options.count).map(|_| case(&mut random)).collect();
-    let theirs = encode(&sh, &cases)?;
-    let (ids, count) = (theirs.lines().count(), cases.len());
+    let cases: Vec<Case> = (0..options.count)
+        .map(|_| random_case(&mut random))
+        .collect();
+    let their_ids = encode(&sh, &cases)?;
+    let id_count = their_ids.lines().count();
+    let count = cases.len();
     ensure!(
-        ids == count,
-        "the released encoder gave {ids} IDs for {count} blobs"
+        id_count == count,
+        "the released encoder gave {id_count} IDs for {count} blobs"
     );
-    for (index, (case, theirs)) in cases.iter().zip(theirs.lines()).enumerate() {
-        let (ours, length, shards) = (case.blob_id()?, case.blob.len(), case.shards);
+
+    for (index, (case, theirs)) in cases.iter().zip(their_ids.lines()).enumerate() {
+        let ours = case.blob_id()?;
+        let length = case.blob.len();
+        let shards = case.shards;
         ensure!(
             ours.to_string() == theirs,
             "blob {index} of seed {}, {length} bytes for {shards} shards, has the ID {ours}, but \
@@ -51,6 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             options.seed
         );
     }
+
     let longest = cases.iter().map(|case| case.blob.len()).max();
     let mainnet = cases.iter().filter(|case| case.shards == 1000).count();
     print::note(&format!(
@@ -67,8 +78,8 @@ fn install(sh: &Shell) -> Result<()> {
     sh.change_dir(directory);
     // Without this file, npm would look for a project in the directories above.
     sh.write_file("package.json", "{ \"private\": true }\n")?;
-    let quiet = ["--ignore-scripts", "--no-audit", "--no-fund"];
-    cmd!(sh, "npm install --silent {quiet...} --save-exact {PACKAGE}")
+    let flags = ["--ignore-scripts", "--no-audit", "--no-fund"];
+    cmd!(sh, "npm install --silent {flags...} --save-exact {PACKAGE}")
         .run()
         .context("this needs Node.js with npm, and the registry of npm")
 }
@@ -88,22 +99,27 @@ fn encode(sh: &Shell, cases: &[Case]) -> Result<String> {
 }
 
 /// Makes a blob that ends at the border of a symbol or row, or a byte before or after it.
-fn case(random: &mut ChaCha8Rng) -> Case {
+fn random_case(random: &mut ChaCha8Rng) -> Case {
     let mut pick = |choices: &[usize]| *choices.choose(random).expect("there are choices");
     let shards = pick(&[4, 5, 6, 7, 10, 13, 64, 100, 333, 1000, 1000]) as u16;
-    let (rows, columns) = matrix(shards);
+    let (rows, columns) = matrix_dimensions(shards);
     let symbols = rows * columns;
-    let mut size = pick(&[2, 4, 6, 8, 62, 64, 66, 128, 1430, 4098]);
-    while symbols * size > LONGEST {
-        size = pick(&[2, 4, 6, 8]);
+    let mut symbol_size = pick(&[2, 4, 6, 8, 62, 64, 66, 128, 1430, 4098]);
+    while symbols * symbol_size > MAX_BLOB_LENGTH {
+        symbol_size = pick(&[2, 4, 6, 8]);
     }
-    // A blob with fewer full symbols would get shorter symbols.
-    let fewest = symbols * (size - 2) / size + 1;
-    let mut full = random.random_range(fewest..=symbols);
-    if random.random() {
-        full = full.next_multiple_of(columns);
+
+    // The blob must be too long for the next smaller symbol size, or the encoder would choose that.
+    let smaller_capacity = symbols * (symbol_size - 2);
+    let min_filled_symbols = smaller_capacity / symbol_size + 1;
+    let mut filled_symbols = random.random_range(min_filled_symbols..=symbols);
+    let fills_last_row: bool = random.random();
+    if fills_last_row {
+        filled_symbols = filled_symbols.next_multiple_of(columns);
     }
-    let length = (full * size + random.random_range(0..=2)).saturating_sub(1);
+
+    let border = filled_symbols * symbol_size;
+    let length = (border + random.random_range(0..=2)).saturating_sub(1);
     Case::new(shards, length, random)
 }
 
@@ -112,10 +128,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blobs_are_of_all_kinds_and_the_same_for_a_seed() {
+    fn random_cases_are_varied_and_determined_by_the_seed() {
         let cases = |seed| {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
-            let cases = (0..100).map(|_| case(&mut random));
+            let cases = (0..100).map(|_| random_case(&mut random));
             let shapes = cases.map(|case| (case.shards, case.blob.len()));
             shapes.collect::<Vec<_>>()
         };
@@ -123,13 +139,17 @@ mod tests {
         assert_eq!(shapes, cases(1));
         assert_ne!(shapes, cases(2));
         let ends_with_a_row = |(shards, length): &&(u16, usize)| {
-            let (rows, columns) = matrix(*shards);
+            let (rows, columns) = matrix_dimensions(*shards);
             let size = length.div_ceil(rows * columns).next_multiple_of(2);
             length % (columns * size) == 0
         };
         let count = shapes.iter().filter(ends_with_a_row).count();
         assert!((10..50).contains(&count), "{count}");
         assert!(shapes.iter().any(|(shards, _)| *shards == 1000));
-        assert!(shapes.iter().all(|(_, length)| *length <= LONGEST + 1));
+        assert!(
+            shapes
+                .iter()
+                .all(|(_, length)| *length <= MAX_BLOB_LENGTH + 1)
+        );
     }
 }
