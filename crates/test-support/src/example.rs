@@ -23,8 +23,8 @@ pub struct Example {
     _directory: TempDir,
 }
 
-/// Makes an [`Example`] of each version the working directory in turn. That is safe because each
-/// documentation test has a process of its own.
+/// Yields an [`Example`] for each format version, and changes the working directory to that
+/// example's directory. That is safe because each documentation test has a process of its own.
 pub fn each_version() -> impl Iterator<Item = Example> {
     let fixtures = [
         (FormatVersion::V1, "counted.bin"),
@@ -32,10 +32,10 @@ pub fn each_version() -> impl Iterator<Item = Example> {
     ];
     fixtures
         .into_iter()
-        .map(|(version, file)| enter(version, file))
+        .map(|(version, file)| create_and_enter(version, file))
 }
 
-fn enter(version: FormatVersion, file: &str) -> Example {
+fn create_and_enter(version: FormatVersion, file: &str) -> Example {
     let fixtures =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../snapshot-store/tests/fixtures/node-b");
     let directory = TempDir::new().expect("a temporary directory");
@@ -54,6 +54,7 @@ fn enter(version: FormatVersion, file: &str) -> Example {
     let snapshot = fs::read(fixtures.join(file)).expect("a fixture");
     fs::write("snapshot_epoch_11.bin", &snapshot).expect("written");
 
+    // This file has the content digests of both versions.
     let digests = fs::read_to_string(fixtures.join("v2.txt")).expect("a fixture");
     let name = format!("content_v{version} ");
     let content = digests.lines().find_map(|line| line.strip_prefix(&name));

@@ -1,5 +1,7 @@
-//! Divides by five the timeouts and retry pauses that `snapshot-transport` passes through
-//! `net::scaled`. All other limits, such as `--timeout`, keep the real time.
+//! Speeds up tests that wait for network timeouts.
+//!
+//! The *fast clock* divides by five the timeouts and retry pauses that `snapshot-transport` passes
+//! through `net::scaled`. All other limits, such as `--timeout`, keep the real time.
 //!
 //! The setting is an environment variable, so the programs that the test starts inherit it. A
 //! release build ignores the variable, and the test then takes the real time.
@@ -38,7 +40,8 @@ pub fn ran_in_child() -> bool {
     true
 }
 
-/// The setting, if it is on, for a program whose environment is cleared.
+/// The name and value of the environment variable, if it is set. A test that clears a program's
+/// environment uses this to pass the fast clock on.
 pub fn variable() -> Option<(&'static str, OsString)> {
     env::var_os(VARIABLE).map(|value| (VARIABLE, value))
 }

@@ -1,4 +1,5 @@
-//! Finds the golden vectors. A test that uses one and fails says that their bytes are released.
+//! Finds the golden vectors, the fixed reference files of the format. If a test fails after using a
+//! vector, it prints a warning that the vectors must not change.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -35,9 +36,9 @@ pub fn read(name: &str) -> Vec<u8> {
 pub fn explain_failure() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let report = panic::take_hook();
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |failure| {
-            report(failure);
+            previous_hook(failure);
             if EXPLAINS_FAILURE.replace(false) {
                 eprintln!("\n{RELEASED}");
             }

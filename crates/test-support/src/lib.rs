@@ -23,7 +23,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs, thread};
 
-/// The variable that names the file in which `cargo xtask test` collects the skipped tests.
+/// The environment variable that names the file in which `cargo xtask test` collects skipped tests.
 pub const SKIP_LOG: &str = "XTASK_SKIP_LOG";
 
 /// Reports that the calling test leaves out some or all of its checks, because a prerequisite is
@@ -86,13 +86,15 @@ pub fn child(test: &str) -> Command {
     child_via(&[], &env::current_exe().expect("this binary"), test)
 }
 
-/// As [`child`], for a test in `binary`, which the program and arguments in `wrapper` start.
+/// A command that runs one test of `binary`. `wrapper` is a program and its arguments, which
+/// precede `binary` on the command line. It may be empty.
 pub fn child_via(wrapper: &[&str], binary: &Path, test: &str) -> Command {
-    // A test binary succeeds if the name matches no test.
+    // A test binary succeeds if the name matches no test, so check that the test exists.
     let mut list = Command::new(binary);
     let listed = list.args(["--list", "--exact", test]).output();
     let listed = listed.expect("the binary runs").stdout;
     assert!(listed.starts_with(test.as_bytes()), "no test {test}");
+
     let mut words = wrapper.iter().map(Path::new).chain([binary]);
     let mut command = Command::new(words.next().expect("a program"));
     command.args(words).args(["--exact", test, "--nocapture"]);

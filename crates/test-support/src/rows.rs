@@ -1,5 +1,5 @@
-//! Builders of IDs, rows and snapshots. Tests change the fields that they are about with the struct
-//! update syntax.
+//! Builders of IDs, rows and snapshots. A test overrides the fields that matter to it with the
+//! struct update syntax.
 
 use snapshot_format::{
     BlobId, CountedHeader, Encoder, Epoch, EventId, FormatVersion, ObjectId, PerObjectBlobInfoV1,
@@ -50,7 +50,8 @@ pub const fn header(epoch: Epoch) -> CountedHeader {
     }
 }
 
-/// The counts of a snapshot of `version` that has rows only in the three `tables`, and `marks`.
+/// The entry counts of a snapshot of `version`, given its numbers of rows and of marks. Any other
+/// section is empty.
 pub fn counts_in(
     version: FormatVersion,
     tables: PerTable<u64>,
@@ -78,7 +79,7 @@ pub fn snapshot(epoch: Epoch, rows: u32) -> Vec<u8> {
     for row in 0..rows {
         let mut key = [0; 32];
         key[..4].copy_from_slice(&row.to_be_bytes());
-        // This makes all rows of the blob's matrix different.
+        // Erasure coding cuts the file into pieces. These scrambled bytes make all pieces differ.
         key[4..8].copy_from_slice(&row.wrapping_mul(0x9e37_79b9).to_be_bytes());
         let record = Record::StoragePoolInfo(pool_row(1, epoch.0 + 1 + row % 50));
         let added = encoder.record(&ObjectId::new(key), &record);

@@ -1,5 +1,5 @@
-//! HTTP/1.1 on loopback: requests, answers, and a server that answers as a closure says and records
-//! the requests.
+//! A minimal HTTP/1.1 server for tests, on the loopback interface. It records each request, and
+//! gets the answer from a closure, its *script*.
 
 use std::io::{BufRead, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
@@ -27,12 +27,12 @@ pub fn listen<T>(serve: impl Fn(TcpStream) -> T + Send + Sync + 'static) -> Stri
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     pub method: String,
-    /// Without the first slash.
+    /// The path, without the leading slash.
     pub path: String,
     pub query: String,
     /// The request line and the headers.
     pub head: String,
-    /// The first byte and the byte after the last.
+    /// The start and the exclusive end of the bytes that the `Range` header requests.
     pub range: Option<(usize, usize)>,
     pub body: Vec<u8>,
     /// The number of earlier requests to this server.
@@ -42,14 +42,19 @@ pub struct Request {
 }
 
 impl Request {
-    /// Reads a request up to its body.
+    /// Reads the request line and the headers, but not the body.
     pub fn read(stream: &mut impl BufRead) -> Option<Self> {
         let mut request = Self::default();
+        // The head ends with an empty line, which has only the two bytes CR and LF.
         while stream.read_line(&mut request.head).ok()? > 2 {}
+
         let mut words = request.head.split(' ');
-        let (method, target) = (words.next()?, words.next()?.trim_start_matches('/'));
+        let method = words.next()?;
+        let target = words.next()?.trim_start_matches('/');
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        (request.method, request.path, request.query) = (method.into(), path.into(), query.into());
+        request.method = method.into();
+        request.path = path.into();
+        request.query = query.into();
         request.range = request.header("range").and_then(|range| {
             let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
             Some((first.parse().ok()?, last.parse::<usize>().ok()? + 1))
@@ -59,32 +64,41 @@ impl Request {
 
     pub fn header(&self, name: &str) -> Option<&str> {
         let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
-        Some(headers.find(|it| it.0.eq_ignore_ascii_case(name))?.1)
+        let (_, value) = headers.find(|(key, _)| key.eq_ignore_ascii_case(name))?;
+        Some(value)
     }
 
     /// Numbers this request, and appends it to the earlier ones.
     pub(crate) fn record(&mut self, requests: &Mutex<Vec<Self>>) {
         let mut requests = requests.lock().expect("no panic");
         self.number = requests.len();
-        self.before = requests.iter().filter(|it| it.path == self.path).count();
+        self.before = requests
+            .iter()
+            .filter(|earlier| earlier.path == self.path)
+            .count();
         requests.push(self.clone());
     }
 }
 
-/// The status, lines of headers, and body. For [`Scripted`], the status 0 stands for silence.
+/// An HTTP response: the status, the header lines with their line ends, and the body.
+///
+/// If the status is 0, [`Scripted`] sends nothing and waits until the client hangs up.
 pub struct Answer(pub u16, pub String, pub Vec<u8>);
 
 impl Answer {
     pub fn head(&self) -> String {
-        let (status, headers, length) = (self.0, &self.1, self.2.len());
+        let Self(status, headers, body) = self;
+        let length = body.len();
         format!(
             "HTTP/1.1 {status} -\r\n{headers}Content-Length: {length}\r\nConnection: close\r\n\r\n"
         )
     }
 
     pub fn send(&self, stream: &mut impl Write) -> Option<()> {
+        let Self(_, _, body) = self;
         stream.write_all(self.head().as_bytes()).ok()?;
-        stream.write_all(&self.2).and_then(|()| stream.flush()).ok()
+        stream.write_all(body).ok()?;
+        stream.flush().ok()
     }
 }
 
@@ -106,11 +120,13 @@ pub fn file(request: &Request, path: &Path) -> Answer {
     let Some((start, end)) = request.range else {
         return Answer(200, headers, bytes);
     };
-    let [first, last] = [start, end - 1].map(|it| it.min(length - 1));
+    let first = start.min(length - 1);
+    let last = (end - 1).min(length - 1);
     let headers = format!("{headers}Content-Range: bytes {first}-{last}/{length}\r\n");
     Answer(206, headers, bytes[first..=last].to_vec())
 }
 
+/// A server that answers with a script until the process ends.
 pub struct Scripted {
     /// Host and port.
     pub host: String,
@@ -144,6 +160,9 @@ impl Scripted {
     /// The request line and headers of each request so far.
     pub fn heads(&self) -> Vec<String> {
         let requests = self.requests.lock().expect("no panic");
-        requests.iter().map(|it| it.head.clone()).collect()
+        requests
+            .iter()
+            .map(|request| request.head.clone())
+            .collect()
     }
 }

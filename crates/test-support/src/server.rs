@@ -1,4 +1,5 @@
-//! A mirror that serves files from memory and misbehaves on request.
+//! An HTTP server for tests of downloads. It serves files from memory, and the test chooses a
+//! [`Fault`] for each request.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read as _, Write as _};
@@ -14,7 +15,7 @@ use crate::scripted::{Answer, answer, listen, with_header};
 /// Files by their path, without the first slash.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
-/// What is wrong with an answer.
+/// The way in which the server misbehaves in one answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Nothing,
@@ -26,27 +27,28 @@ pub enum Fault {
     WrongByte,
     /// It sends the whole file, whatever was asked for.
     Whole,
-    /// It sends the whole file in chunks and without its length, as a program that generates its
+    /// It sends the whole file in chunks and without its length, like a server that generates its
     /// answers.
     Chunked,
-    /// It sends the range with the status of a whole file.
+    /// It sends only the requested range, but with status 200 instead of 206.
     PartAsWhole,
     /// It sends the block of this many bytes in which the range begins, as a cache does.
     Block(usize),
     /// The header says that the file is compressed in this way.
     Encoded(&'static str),
-    /// It refuses a range that ends behind the end of the file.
+    /// It refuses a range that ends after the end of the file.
     StrictRange,
     /// It sends a login page in place of every file.
     Page,
-    /// The header says that the file is longer than any can be.
+    /// The header says that the file has the implausible size of 1 TiB.
     Huge,
     /// The header says that the range begins one byte later.
     WrongRange,
     Missing,
     /// It answers with this status, 429 or 503, and asks to be tried again at once.
     Busy(u16),
-    /// It answers with this status and the XML of a provider, whether it has the file or not.
+    /// It answers with this status, such as "403 Forbidden", and this body, such as a storage
+    /// provider's XML error, whether it has the file or not.
     Says(&'static str, &'static str),
     /// It redirects to another URL, which has the file.
     Redirect,
@@ -62,11 +64,17 @@ pub enum Fault {
 /// What happens to a byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// One bit is flipped, another one at each position.
+    /// One bit is flipped. The byte's position determines which bit.
     Flipped,
     Removed,
     Doubled,
 }
+
+/// The first byte that a TLS client sends.
+const TLS_HANDSHAKE: u8 = 22;
+
+/// The first byte of each SOCKS 5 message.
+const SOCKS_VERSION: u8 = 5;
 
 const LOGIN_PAGE: &str = "\u{feff}\n<!DOCTYPE html><html><head><title>Wi-Fi</title><style>a > b \
     {}</style><script>if (a < b) {}</script></head><body>\n  Please <b>log in</b></body></html>";
@@ -113,29 +121,27 @@ impl Server {
 }
 
 impl Shared {
+    /// Answers one request. Returns `None` if that fails, for example because the client hangs up.
     fn serve(&self, mut stream: &TcpStream, behaviour: impl Fn(&Request) -> Fault) -> Option<()> {
         let mut first = [0];
         stream.peek(&mut first).ok()?;
-        // The start of a TLS handshake, which is a bad request for a web server without TLS.
-        if first == [22] {
+        // A TLS handshake is a bad request for a web server without TLS.
+        if first == [TLS_HANDSHAKE] {
             answer(400, "").send(&mut stream)?;
             // Closing with unread bytes would reset the connection.
             return stream.read_to_end(&mut Vec::new()).ok().map(drop);
         }
-        // The version of SOCKS. As a proxy, this server connects to itself, whatever address it is
-        // asked for.
-        if first == [5] {
-            stream.read_exact(&mut [0; 3]).ok()?;
-            stream.write_all(&[5, 0]).ok()?;
-            stream.read_exact(&mut [0; 10]).ok()?;
-            stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).ok()?;
+        if first == [SOCKS_VERSION] {
+            accept_socks_handshake(stream)?;
         }
+
         let mut request = Request::read(&mut BufReader::new(stream))?;
         request.record(&self.requests);
         let fault = match request.query.as_str() {
             "redirected" => Fault::Nothing,
             _ => behaviour(&request),
         };
+
         let answer = match (fault, self.files.get(&request.path)) {
             (Fault::Says(status, body), _) => answer(status[..3].parse().ok()?, body),
             (Fault::Missing, _) | (_, None) => answer(404, ""),
@@ -146,40 +152,42 @@ impl Shared {
             (Fault::Redirect, _) => {
                 with_header(302, &format!("Location: /{}?redirected", request.path))
             }
-            (_, Some(file)) => match part(file, request.range, fault) {
-                Some(part) => return self.send(stream, part, fault),
+            (_, Some(file)) => match file_answer(file, request.range, fault) {
+                Some(answer) => return self.send(stream, answer, fault),
                 None => with_header(416, &format!("Content-Range: bytes */{}", file.len())),
             },
         };
         answer.send(&mut stream)
     }
 
-    /// Sends the part of a file with the faults that concern its bytes.
-    fn send(&self, mut stream: &TcpStream, part: Answer, fault: Fault) -> Option<()> {
-        let mut head = part.head().into_bytes();
-        let Answer(status, headers, mut body) = part;
-        let (open_head, middle) = (format!("HTTP/1.1 {status} -\r\n{headers}"), body.len() / 2);
-        let (mut piece, mut endless) = (usize::MAX, Vec::new());
+    /// Sends the result of [`file_answer`], and applies `fault` if it affects the transmission.
+    fn send(&self, mut stream: &TcpStream, answer: Answer, fault: Fault) -> Option<()> {
+        let mut head = answer.head().into_bytes();
+        let Answer(status, headers, mut body) = answer;
+        // This head lacks `Content-Length` and the final empty line.
+        let open_head = format!("HTTP/1.1 {status} -\r\n{headers}");
+        let middle = body.len() / 2;
+        let mut piece_len = usize::MAX;
+        let mut endless_tail = Vec::new();
+
         match fault {
             Fault::Cut => body.truncate(body.len() - middle),
-            Fault::Drip(bytes) => piece = bytes,
+            Fault::Drip(bytes) => piece_len = bytes,
             Fault::WrongByte => *body.get_mut(middle)? ^= 1,
             Fault::Replaced => body.fill(0),
             Fault::Chunked => {
                 head =
                     (open_head + "Transfer-Encoding: chunked\r\nConnection: close\r\n\r\n").into();
-                let chunk =
-                    |it: &[u8]| [format!("{:x}\r\n", it.len()).as_bytes(), it, b"\r\n"].concat();
-                body = body
-                    .chunks(10_000)
-                    .chain([&[][..]])
-                    .flat_map(chunk)
-                    .collect();
+                body = chunked(&body);
             }
-            Fault::EndlessBody => (head, endless) = ((open_head + "\r\n").into(), vec![0; 4096]),
+            Fault::EndlessBody => {
+                head = (open_head + "\r\n").into();
+                endless_tail = vec![0; 4096];
+            }
             Fault::EndlessHeaders => {
-                (head, body) = (open_head.into(), Vec::new());
-                endless = format!("X-Padding: {}\r\n", "x".repeat(4000)).into();
+                head = open_head.into();
+                body.clear();
+                endless_tail = format!("X-Padding: {}\r\n", "x".repeat(4000)).into();
             }
             Fault::Head(at, change) if at < head.len() => {
                 match change {
@@ -191,24 +199,52 @@ impl Shared {
             }
             _ => {}
         }
+
         stream.write_all(&head).ok()?;
-        for piece in body.chunks(piece) {
+        for piece in body.chunks(piece_len) {
             stream.write_all(piece).ok()?;
             if let Fault::Drip(_) = fault {
                 #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
                 thread::sleep(Duration::from_millis(5));
             }
         }
-        while !endless.is_empty() {
-            stream.write_all(&endless).ok()?;
+        while !endless_tail.is_empty() {
+            stream.write_all(&endless_tail).ok()?;
         }
         Some(())
     }
 }
 
-/// The answer to a request for `range`, with the faults that concern its headers. `None` if the
-/// range is unsatisfiable.
-fn part(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Option<Answer> {
+/// Acts as a SOCKS 5 proxy that ignores the requested address. This server then answers the HTTP
+/// request itself.
+fn accept_socks_handshake(mut stream: &TcpStream) -> Option<()> {
+    const NO_AUTHENTICATION: [u8; 2] = [SOCKS_VERSION, 0];
+    const CONNECTED: [u8; 10] = [SOCKS_VERSION, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+
+    let mut greeting = [0; 3];
+    stream.read_exact(&mut greeting).ok()?;
+    stream.write_all(&NO_AUTHENTICATION).ok()?;
+
+    let mut connect_request = [0; 10];
+    stream.read_exact(&mut connect_request).ok()?;
+    stream.write_all(&CONNECTED).ok()
+}
+
+/// Encodes `body` in HTTP's chunked transfer encoding, which ends with an empty chunk.
+fn chunked(body: &[u8]) -> Vec<u8> {
+    let empty_chunk: &[u8] = &[];
+    let mut encoded = Vec::new();
+    for chunk in body.chunks(10_000).chain([empty_chunk]) {
+        encoded.extend(format!("{:x}\r\n", chunk.len()).as_bytes());
+        encoded.extend(chunk);
+        encoded.extend(b"\r\n");
+    }
+    encoded
+}
+
+/// Builds the answer to a request for `range` of `file`, and applies `fault` if it affects the
+/// status, the headers or the range. Returns `None` if the range is unsatisfiable.
+fn file_answer(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Option<Answer> {
     let encoding = match fault {
         Fault::Encoded(name) => format!("Content-Encoding: {name}\r\n"),
         _ => String::new(),
@@ -226,6 +262,7 @@ fn part(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Option<Answ
         (Some(range), _) => range,
     };
     let body = file.get(start..end.min(file.len()))?;
+
     let (first, size) = match fault {
         Fault::WrongRange => (start + 1, file.len() + 1),
         Fault::Huge => (start, 1 << 40),

@@ -1,5 +1,5 @@
 //! Creates large databases for benchmarks quickly, without processing events. The databases pass
-//! `check`.
+//! `blob-snapshot check`.
 //!
 //! Every row is a function of the seed and its number, so threads write SST files in parallel.
 
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use node_tables::merge::{BlobInfoOperand, ChangeType, StoragePoolOperand, merge};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
-use rand::RngCore as _;
+use rand::RngCore;
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, TransactionDigest};
@@ -26,20 +26,22 @@ pub const EPOCH: Epoch = Epoch(21);
 
 const ROWS_PER_FILE: u64 = 500_000;
 
-/// Rows of `per_object_blob_info` for each pooled object, and pooled objects for each storage pool.
+/// The number of rows of `per_object_blob_info` for each pooled object.
 const ROWS_PER_POOLED: u64 = 20;
+
+/// The number of objects in each storage pool.
 const POOLED_PER_POOL: u64 = 50;
 
 /// One blob in this many is invalid.
 const BLOBS_PER_INVALID: u64 = 10_000;
 
-/// A large node has more table files than a process may open.
+/// A large node has more SST files than a process may open.
 const MAX_OPEN_FILES: i32 = 256;
 
-/// 32-bit words of the ChaCha stream that one row takes.
+/// Each row draws from its own section of the seed's random stream, of this many 32-bit words.
 const WORDS_PER_ROW: u128 = 32;
 
-/// Each object is certified in the epoch in which it is registered.
+/// The changes in the life of each object. Both happen in the same epoch.
 pub(crate) const LIFE: [ChangeType; 2] = [ChangeType::Register, ChangeType::Certify];
 
 #[derive(Clone, Copy, Debug, PartialEq, clap::Args)]
@@ -58,8 +60,17 @@ pub struct BenchPlan {
     pub sliver_files: usize,
 }
 
+/// The random values from which one row is built. The row of a storage pool uses only the object's
+/// ID, the object's epoch as its start, and `end_epoch`.
+struct RowValues {
+    object: BlobObject,
+    /// The last event that changed the object.
+    event: EventId,
+    end_epoch: Epoch,
+}
+
 impl BenchPlan {
-    /// A compacted database without shards.
+    /// The plan for a compacted database without shards.
     pub const fn new(rows: u64, seed: u64) -> Self {
         Self {
             rows,
@@ -78,32 +89,30 @@ impl BenchPlan {
         }
     }
 
-    /// The row of `table` with this number: an object, its last event, and its end. A storage pool
-    /// takes the ID and the epochs of such an object. IDs ascend with the numbers.
-    fn row(&self, table: Table, number: u64) -> (BlobObject, EventId, Epoch) {
-        let (mut rng, counts) = (crate::random(self.seed, 0), self.counts());
+    /// Generates the row of `table` with this number. Object IDs ascend with the numbers.
+    fn row(&self, table: Table, number: u64) -> RowValues {
+        let counts = self.counts();
+        let mut rng = crate::random(self.seed, 0);
         // Each table has a separate part of the stream, so no blob is in two tables.
-        rng.set_word_pos(((table as u128) << 48 | u128::from(number)) * WORDS_PER_ROW);
-        let [mut key, mut blob_id, mut tx_digest] = [[0; 32]; 3];
-        rng.fill_bytes(&mut key);
-        // The key space is divided evenly among the rows, and each row has a random key in its
-        // part.
-        let start = |number: u64| (u128::from(number) << 64) / u128::from(counts[table].max(1));
-        let jitter = (u128::from(rng.next_u64()) * (start(number + 1) - start(number))) >> 64;
-        // This is below 2^64, where the last part ends.
-        key[..8].copy_from_slice(&((start(number) + jitter) as u64).to_be_bytes());
+        let section = ((table as u128) << 48) | u128::from(number);
+        rng.set_word_pos(section * WORDS_PER_ROW);
+
+        let key = ascending_key(&mut rng, number, counts[table]);
+        let mut blob_id = [0; 32];
         rng.fill_bytes(&mut blob_id);
+        let mut tx_digest = [0; 32];
         rng.fill_bytes(&mut tx_digest);
         let epoch = Epoch(1 + rng.next_u32() % (EPOCH.0 - 1));
         let end_epoch = Epoch(1 + EPOCH.0 + rng.next_u32() % 40);
-        let dice = rng.next_u32();
+        let random_bits = rng.next_u32();
+
         let storage = if table == Table::PerObjectPooledBlobInfo {
-            let (pool, ..) = self.row(Table::StoragePoolInfo, number % counts.storage_pool_info);
-            Storage::Pool(pool.object_id)
+            let pool = self.row(Table::StoragePoolInfo, number % counts.storage_pool_info);
+            Storage::Pool(pool.object.object_id)
         } else {
             Storage::Own {
                 end_epoch,
-                deletable: dice & 1 == 0,
+                deletable: random_bits & 1 == 0,
             }
         };
         let object = BlobObject {
@@ -114,10 +123,30 @@ impl BenchPlan {
         };
         let event = EventId {
             tx_digest: TransactionDigest::new(tx_digest),
-            event_seq: u64::from(dice >> 30),
+            event_seq: u64::from(random_bits >> 30),
         };
-        (object, event, end_epoch)
+        RowValues {
+            object,
+            event,
+            end_epoch,
+        }
     }
+}
+
+/// Draws a random key for the row `number` of `rows`, such that keys ascend with the numbers.
+///
+/// The 2^64 values of a key's first eight bytes are divided into one range for each row.
+fn ascending_key(rng: &mut impl RngCore, number: u64, rows: u64) -> [u8; 32] {
+    let mut key = [0; 32];
+    rng.fill_bytes(&mut key);
+
+    let range_start = |number: u64| (u128::from(number) << 64) / u128::from(rows.max(1));
+    let range_length = range_start(number + 1) - range_start(number);
+    let offset = (u128::from(rng.next_u64()) * range_length) >> 64;
+    // The sum fits, because the last range ends at 2^64.
+    let prefix = (range_start(number) + offset) as u64;
+    key[..8].copy_from_slice(&prefix.to_be_bytes());
+    key
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -138,29 +167,18 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
     );
     take_empty_dir(dir)?;
     let tables = Tables::open(&dir.join(DATABASE), Tuning::uncompacted())?;
+
     let counts = plan.counts();
     for (table, &rows) in counts.iter() {
         ingest(&tables, table.into(), rows, |number| {
-            let (object, event, end_epoch) = plan.row(table, number);
-            let operands = if table == Table::StoragePoolInfo {
-                let create = StoragePoolOperand::Create {
-                    start_epoch: object.epoch,
-                    end_epoch,
-                };
-                vec![create.encode()]
-            } else {
-                LIFE.map(|it| object.own_operand(it, event).1).into()
-            };
-            (
-                *object.object_id.as_bytes(),
-                merged(table.into(), &operands),
-            )
+            table_entry(plan, table, number)
         })?;
     }
     ingest_aggregate(&tables, plan)?;
     write_cursor(&tables, plan)?;
     tables.set_status(NodeStatus::Active)?;
     tables.flush(tables.families())?;
+
     let created = BenchDb {
         database: tables.path().to_path_buf(),
         rows: plan.rows,
@@ -173,6 +191,29 @@ pub fn make_bench_db(dir: &Path, plan: &BenchPlan) -> Result<BenchDb> {
     Ok(created)
 }
 
+/// The key and the stored value of the row of `table` with this number.
+fn table_entry(plan: &BenchPlan, table: Table, number: u64) -> ([u8; 32], Vec<u8>) {
+    let RowValues {
+        object,
+        event,
+        end_epoch,
+    } = plan.row(table, number);
+    let operands = if table == Table::StoragePoolInfo {
+        let create = StoragePoolOperand::Create {
+            start_epoch: object.epoch,
+            end_epoch,
+        };
+        vec![create.encode()]
+    } else {
+        Vec::from(LIFE.map(|change| {
+            let (_table, operand) = object.own_operand(change, event);
+            operand
+        }))
+    };
+    let value = merged(table.into(), &operands);
+    (*object.object_id.as_bytes(), value)
+}
+
 /// Fills `family` with compacted files. `entry` returns the key and value for each number below
 /// `count`, in key order.
 fn ingest(
@@ -182,9 +223,10 @@ fn ingest(
     entry: impl Fn(u64) -> ([u8; 32], Vec<u8>) + Sync,
 ) -> Result<()> {
     let scratch = tempfile::tempdir_in(tables.path())?;
-    let files = count.div_ceil(ROWS_PER_FILE) as usize;
-    let files = crate::in_parallel(files, files, |_, file| {
-        let first = file as u64 * ROWS_PER_FILE;
+    let file_count = count.div_ceil(ROWS_PER_FILE) as usize;
+    let threads = file_count;
+    let files = crate::in_parallel(threads, file_count, |_, file_index| {
+        let first = file_index as u64 * ROWS_PER_FILE;
         let entries = (first..count.min(first + ROWS_PER_FILE)).map(&entry);
         let path = scratch.path().join(format!("{first}.sst"));
         let options = options::writer_options(family, &MergeFailures::new());
@@ -222,15 +264,16 @@ fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     let mut blobs = Vec::new();
     for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
         for number in 0..plan.counts()[table] {
-            blobs.push((plan.row(table, number).0.blob_id, table, number));
+            blobs.push((plan.row(table, number).object.blob_id, table, number));
         }
     }
     blobs.sort_unstable_by_key(|&(blob_id, ..)| blob_id);
     let family = ColumnFamily::AggregateBlobInfo;
     ingest(tables, family, blobs.len() as u64, |index| {
         let (blob_id, table, number) = blobs[index as usize];
-        let (object, event, _) = plan.row(table, number);
-        let mut operands = Vec::from(LIFE.map(|it| object.aggregate_operand(it, event).encode()));
+        let RowValues { object, event, .. } = plan.row(table, number);
+        let mut operands =
+            Vec::from(LIFE.map(|change| object.aggregate_operand(change, event).encode()));
         if index % BLOBS_PER_INVALID == 0 {
             let mark = BlobInfoOperand::MarkInvalid {
                 epoch: object.epoch,
@@ -242,13 +285,14 @@ fn ingest_aggregate(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     })
 }
 
-/// Gives one row in `interval` of `per_object_blob_info` a merge operand in a new table file, which
-/// each scan must apply. The operand extends an object to its present end, so no row changes.
+/// Adds a merge operand to every `interval`-th row of `per_object_blob_info`, in a new SST file, so
+/// that each scan has to merge. The operand extends an object to the end epoch that it already has,
+/// so no row changes.
 pub(crate) fn add_operands(tables: &Tables, plan: &BenchPlan, interval: usize) -> Result<()> {
     let table = Table::PerObjectBlobInfo;
     let family = tables.family(table.name())?;
     for number in (0..plan.rows).step_by(interval) {
-        let (object, event, _) = plan.row(table, number);
+        let RowValues { object, event, .. } = plan.row(table, number);
         let (_, operand) = object.own_operand(ChangeType::Extend, event);
         tables
             .database()
@@ -257,7 +301,7 @@ pub(crate) fn add_operands(tables: &Tables, plan: &BenchPlan, interval: usize) -
     tables.flush([table.name()])
 }
 
-/// Adds active shards to the closed database in `path`, which has none, and spreads `files` table
+/// Adds active shards to the closed database in `path`, which has none, and spreads `files` SST
 /// files over their sliver families. Each file holds one small sliver, since no command reads
 /// slivers.
 pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
@@ -293,14 +337,15 @@ pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
     Ok(crate::sync_file_system(path)?)
 }
 
-/// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB has no option for
-/// that, and syncs each file when it writes it and again when it ingests it, which takes minutes
-/// for 50,000 files.
+/// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB syncs each file when
+/// it writes it and again when it ingests it, which takes minutes for 50,000 files. It has no
+/// option to skip these syncs.
 #[cfg(target_os = "linux")]
 fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     use nix::libc::{SYS_fdatasync, SYS_fsync};
     use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
+    // The two listed system calls return 0 without running. All others are allowed.
     let filter: BpfProgram = SeccompFilter::new(
         [(SYS_fsync, Vec::new()), (SYS_fdatasync, Vec::new())].into(),
         SeccompAction::Allow,
@@ -323,13 +368,15 @@ fn without_syncs(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
 fn write_cursor(tables: &Tables, plan: &BenchPlan) -> Result<()> {
     // Two events were handled for every row.
     let events = plan.rows * 2;
-    let (family, latest) = (ColumnFamily::LatestHandledEventIndex.name(), events - 1);
+    let latest = events - 1;
+    let family = ColumnFamily::LatestHandledEventIndex.name();
     let key = LATEST_HANDLED_EVENT_INDEX_KEY;
     tables.put(family, key, &latest.to_le_bytes())?;
-    let (_, last, _) = plan.row(Table::PerObjectBlobInfo, plan.rows - 1);
-    tables.advance_cursor(last, events)
+    let last_row = plan.row(Table::PerObjectBlobInfo, plan.rows - 1);
+    tables.advance_cursor(last_row.event, events)
 }
 
+/// The value of a new row after `operands` have been merged into it.
 fn merged(family: ColumnFamily, operands: &[Vec<u8>]) -> Vec<u8> {
     merge(family, None, operands.iter().map(Vec::as_slice)).expect("the operands are valid")
 }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use snapshot_format::{BlobId, Epoch};
 
-/// The chain and the other nodes, as one node sees them. It outlives the node's processes.
+/// The chain and the other nodes, as one node sees them. It survives the node's restarts.
 #[derive(Debug)]
 pub struct Chain {
     /// The shards that the node owns in each epoch, from epoch 0. The last entry holds for later
@@ -20,9 +20,9 @@ pub struct ChainState {
     epoch: Epoch,
     /// The invalid blobs, whose data other nodes have deleted.
     pub(crate) invalid: HashSet<BlobId>,
-    /// The last epoch for which the node attested to have all data of its shards, or 0.
+    /// The last epoch for which the node has reported that it has all data of its shards, or 0.
     pub synced: Epoch,
-    /// The node's first vote in each epoch.
+    /// The snapshot blob ID for which the node first voted in each epoch.
     pub(crate) votes: BTreeMap<Epoch, BlobId>,
 }
 
@@ -56,7 +56,10 @@ impl Chain {
     /// committee.
     pub fn shards(&self, epoch: Epoch) -> &[u16] {
         let shards = self.shards.get(epoch.0 as usize);
-        shards.or(self.shards.last()).map_or(&[], Vec::as_slice)
+        match shards.or(self.shards.last()) {
+            Some(shards) => shards,
+            None => &[],
+        }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, ChainState> {

@@ -37,18 +37,19 @@ pub const OTHERS: [&str; 8] = [
     "shard-0/pending-recover-slivers",
 ];
 
-/// The column families of each shard. The first two have blob IDs and slivers, the third has the
-/// shard's status.
+const PRIMARY_SLIVERS: &str = "primary-slivers";
+
+/// The column families of each shard. The first two map blob IDs to slivers.
 const OF_SHARD: [&str; 5] = [
-    "primary-slivers",
+    PRIMARY_SLIVERS,
     "secondary-slivers",
     "status",
     "sync-progress",
     "pending-recover-slivers",
 ];
 
-/// The minimum size in bytes of a primary sliver that is stored in a blob file. Secondary slivers
-/// are always in SST files.
+/// RocksDB stores a primary sliver of at least this many bytes in a *blob file*, its kind of file
+/// for large values. Secondary slivers are always in SST files.
 const MIN_BLOB_SIZE: u64 = 32;
 
 /// Settings of a node's RocksDB. None of them may change a row.
@@ -59,7 +60,7 @@ pub struct Tuning {
     pub auto_compaction: bool,
     pub compression: DBCompressionType,
     pub block_bytes: usize,
-    /// Whether old logs go to `archive/` in the database's directory for two days, as a node's do.
+    /// Whether old WAL files stay in the database's `archive/` for two days, as on a real node.
     pub archive_logs: bool,
     /// Whether RocksDB counts its operations, which slows down each merge.
     pub statistics: bool,
@@ -123,11 +124,19 @@ impl Tuning {
     }
 }
 
+/// The names of a shard's column families, starting with primary slivers, secondary slivers and
+/// status.
 pub fn of_shard(shard: u16) -> [String; 5] {
     OF_SHARD.map(|name| format!("shard-{shard}/{name}"))
 }
 
-/// The names of all column families of a node that has storage for `shards`.
+/// The names of the column families with a shard's primary and secondary slivers.
+pub(crate) fn sliver_families(shard: u16) -> [String; 2] {
+    let [primary, secondary, ..] = of_shard(shard);
+    [primary, secondary]
+}
+
+/// The names of all column families of a node that stores `shards`.
 pub(crate) fn all(shards: &BTreeSet<u16>) -> Vec<String> {
     let always = [
         DEFAULT,
@@ -144,12 +153,15 @@ pub(crate) fn all(shards: &BTreeSet<u16>) -> Vec<String> {
     always.map(ToOwned::to_owned).chain(of_shards).collect()
 }
 
-/// The shards for which the database in `path` has storage. The set is empty if the database does
-/// not exist.
+/// The shards that have column families in the database in `path`. The set is empty if the database
+/// does not exist.
 pub(crate) fn existing_shards(path: &Path) -> BTreeSet<u16> {
     let names = Db::list_cf(&Options::default(), path).unwrap_or_default();
-    let shard = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse().ok();
-    names.iter().filter_map(shard).collect()
+    let parse_shard = |name: &String| {
+        let (number, _) = name.strip_prefix("shard-")?.split_once('/')?;
+        number.parse().ok()
+    };
+    names.iter().filter_map(parse_shard).collect()
 }
 
 /// Describes all column families to RocksDB, to open them. Rows that cannot be merged are reported
@@ -169,13 +181,15 @@ pub(crate) fn descriptors(
     all(shards).into_iter().map(descriptor).collect()
 }
 
-/// Column families by name, each with a hash of its rows, and with its files and their levels.
+/// Maps the name of a column family to a summary for comparisons: a hash of its rows, and the name,
+/// level and size of each file.
 pub(crate) type Contents = BTreeMap<&'static str, String>;
 
-/// Reads column families without a merge operator from the closed database in `path`, and changes
-/// no file.
+/// Summarizes the column families `names` of the closed database in `path`, and changes no file.
+/// These families must not need a merge operator.
 pub(crate) fn contents(path: &Path, names: &[&'static str]) -> Result<Contents> {
-    let db = Db::open_cf_for_read_only(&db_options(), path, names, false)?;
+    let fail_if_wal_exists = false;
+    let db = Db::open_cf_for_read_only(&db_options(), path, names, fail_if_wal_exists)?;
     let mut files = db.live_files()?;
     files.sort_by(|a, b| a.name.cmp(&b.name));
     let mut contents = Contents::new();
@@ -194,9 +208,10 @@ pub(crate) fn contents(path: &Path, names: &[&'static str]) -> Result<Contents> 
     Ok(contents)
 }
 
+/// The options of a column family that `snapshot-store` does not define.
 pub(crate) fn other_options(name: &str, tuning: Tuning) -> Options {
     let mut options = Options::default();
-    if name.ends_with(OF_SHARD[0]) {
+    if name.ends_with(PRIMARY_SLIVERS) {
         options.set_enable_blob_files(true);
         options.set_min_blob_size(MIN_BLOB_SIZE);
     }

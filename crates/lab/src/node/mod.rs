@@ -7,6 +7,13 @@
 //! Everything that can influence a snapshot works as in a real node: the column families, the merge
 //! operands, garbage collection, and the order of steps at an epoch boundary. The network, the
 //! committee and blob data are simulated.
+//!
+//! An event is *applied* when its rows are written. It is *complete* when its background work is
+//! done too, and only then can the event cursor pass it. The background job that completes an
+//! `EpochChangeStart` event is called the *finisher*.
+//!
+//! Garbage collection has two phases. Phase 1 deletes the expired rows at the boundary. Phase 2
+//! deletes blob data later, in the background.
 
 pub mod bench_db;
 pub mod chain;
@@ -44,16 +51,27 @@ use crate::node::tables::Tables;
 /// can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeferredWork {
-    /// The finisher of an epoch change: attests that the node is synced, if it has all its data,
-    /// and completes the event.
-    Finish(Event, Option<Epoch>),
+    /// The finisher of an epoch change, which completes the `EpochChangeStart` event.
+    Finish {
+        event: Event,
+        /// The epoch for which the finisher tells the chain that the node has all data of its
+        /// shards. `None` if the node has no shards, or must first run `FillShards`.
+        synced_epoch: Option<Epoch>,
+    },
     /// Fetches the missing slivers of a certified blob, and completes the event.
-    Sync(Event, BlobId),
-    /// Fetches all missing slivers of the node's shards, and attests that the node is synced.
-    Fill,
+    FetchBlob(Event, BlobId),
+    /// Fetches all missing slivers of the node's shards, and tells the chain that it has all data.
+    FillShards,
+    /// Runs phase 2 of this epoch's garbage collection.
     PhaseTwo(Epoch),
-    /// The node's own check of its tables, a scan.
+    /// Scans the three tables, as a real node's consistency check does.
     ConsistencyCheck,
+}
+
+struct ScheduledJob {
+    /// The index of the event before which the job is due.
+    due: u64,
+    work: DeferredWork,
 }
 
 /// Settings of a node. None of them may change a row of the three tables.
@@ -66,16 +84,16 @@ pub struct NodeConfig {
     pub tuning: Tuning,
     /// Whether the database is flushed before the hook takes its checkpoint.
     pub prepare: bool,
-    /// Whether upstream's snapshot writer runs in addition to the hook.
+    /// Whether Walrus's own snapshot writer runs in addition to the hook.
     pub released_writer: bool,
     /// Whether the event handler waits for the file and votes. Otherwise the caller must call
     /// [`ReferenceNode::vote`], as a background task would.
     pub votes_in_handler: bool,
-    /// Events from a boundary to the finisher of its epoch change.
+    /// The number of events from a boundary to the finisher of its epoch change.
     pub finisher_delay: u64,
-    /// Events from a boundary to phase 2 of its garbage collection.
+    /// The number of events from a boundary to phase 2 of its garbage collection.
     pub phase_two_delay: u64,
-    /// Events from a boundary to the node's own check of its tables.
+    /// The number of events from a boundary to the node's consistency check.
     pub consistency_check_delay: u64,
     /// The time to fetch blobs from other nodes, in events. The event cursor does not advance
     /// during a fetch.
@@ -109,15 +127,15 @@ impl NodeConfig {
     }
 }
 
-/// Wraps the node's store, which the hook then calls through the wrapper.
+/// Wraps the hook's interface to the database, so that a test can intercept the hook's calls.
 pub type WrapStore = Box<dyn FnOnce(Arc<dyn NodeStore>, &Tables) -> Arc<dyn NodeStore> + Send>;
 
 /// The parts of a node that a test observes or replaces. By default there are none.
 #[derive(Default)]
 pub struct Instruments {
-    /// Is called at each point of the node's own work.
+    /// The node calls this at each [`Point`] of its own work.
     pub watch: Option<Watch>,
-    /// Is called at each step of the hook's work on disk.
+    /// The hook calls this at each step of its work on disk.
     pub probe: Option<Arc<dyn Probe>>,
     pub store: Option<WrapStore>,
     /// A chain that the test controls. By default, the chain only follows the node's events.
@@ -145,6 +163,7 @@ pub struct Boundary {
     pub reprocessing: bool,
 }
 
+/// A simulated storage node with a real database and the real hook.
 pub struct ReferenceNode {
     pub(crate) tables: Tables,
     snapshots: SnapshotHook,
@@ -157,9 +176,8 @@ pub struct ReferenceNode {
     next_event_index: u64,
     /// The epoch in which the node has yet to vote.
     pending_vote: Option<Epoch>,
-    /// Jobs in the order in which they were scheduled, each with the index of the event before
-    /// which it is due.
-    pub(crate) jobs: Vec<(u64, DeferredWork)>,
+    /// The jobs, in the order in which they were scheduled.
+    jobs: Vec<ScheduledJob>,
 }
 
 impl ReferenceNode {
@@ -171,6 +189,7 @@ impl ReferenceNode {
         Self::open_with(database, config, Instruments::default())
     }
 
+    /// Like [`open`](Self::open), but with a test's `instruments`.
     pub fn open_with(
         database: &Path,
         config: NodeConfig,
@@ -179,6 +198,7 @@ impl ReferenceNode {
         let tables = Tables::open(database, config.tuning)?;
         let watch = instruments.watch.unwrap_or_else(|| Box::new(|_| Ok(())));
         watch(Point::Opened)?;
+
         let mut store: Arc<dyn NodeStore> = tables.database().clone();
         if let Some(wrap) = instruments.store {
             store = wrap(store, &tables);
@@ -189,6 +209,7 @@ impl ReferenceNode {
             hook = hook.probe(probe);
         }
         let hook = hook.node_votes(true).build();
+
         let mut node = Self {
             snapshots: hook.context("cannot make the hook for blob info snapshots")?,
             next_event_index: tables.cursor,
@@ -236,21 +257,23 @@ impl ReferenceNode {
         }
         self.expect_next(event)?;
         (self.watch)(Point::Event)?;
-        self.notice_lag(event)?;
+        self.catch_up_if_behind(event)?;
         self.run_due_jobs()?;
+
         let applied = self.tables.apply(event)?;
         (self.watch)(Point::Applied)?;
         self.next_event_index = event.index + 1;
         self.update_blob_data(event)?;
         (self.watch)(Point::Handled)?;
-        Ok(match applied {
-            true => Handled::Applied,
-            false => Handled::Skipped,
-        })
+        if applied {
+            Ok(Handled::Applied)
+        } else {
+            Ok(Handled::Skipped)
+        }
     }
 
-    /// As [`handle`](Self::handle), without a runtime. Blob info snapshots must be off, so that the
-    /// handler never awaits.
+    /// Like [`handle`](Self::handle), but needs no runtime. Blob info snapshots must be off, so
+    /// that the handler never awaits.
     pub fn handle_now(&mut self, event: &Event) -> Result<Handled> {
         let handling = pin!(self.handle(event));
         match handling.poll(&mut Context::from_waker(Waker::noop())) {
@@ -259,11 +282,12 @@ impl ReferenceNode {
         }
     }
 
-    /// The handler of `EpochChangeStart`. The order is that of `docs/lifecycle.md`, "The boundary".
+    /// Handles `EpochChangeStart`, in the order given in `docs/lifecycle.md`, "The boundary".
     async fn on_epoch_change_start(&mut self, event: &Event) -> Result<Handled> {
         let boundary = self.reach_boundary(event)?;
         let outcome = self.take_snapshot(boundary.at).await;
         (self.watch)(Point::HookReturned)?;
+
         let is_current = !boundary.reprocessing && !boundary.at.catching_up;
         if self.config.released_writer && is_current {
             let version = self.config.format_version(boundary.at.epoch);
@@ -298,7 +322,7 @@ impl ReferenceNode {
             bail!("event {} is no EpochChangeStart", event.index);
         };
         (self.watch)(Point::Boundary)?;
-        self.notice_lag(event)?;
+        self.catch_up_if_behind(event)?;
         let at = EpochBoundary {
             epoch,
             event_id: event.id,
@@ -309,10 +333,12 @@ impl ReferenceNode {
         if self.config.prepare {
             self.snapshots.prepare(at);
         }
+
         self.finish_earlier_boundary()?;
         (self.watch)(Point::EarlierComplete)?;
         let collected = self.collect_garbage(epoch)?;
         (self.watch)(Point::Collected)?;
+
         // Check this before the boundary is finished. Afterwards, the cursor would make a first run
         // look like a replay.
         let reprocessing = self.tables.latest_handled_event_index() >= Some(event.index);
@@ -323,15 +349,16 @@ impl ReferenceNode {
         })
     }
 
+    /// Runs phase 1 of garbage collection, and schedules phase 2 in place of any pending phase 2.
     pub(crate) fn collect_garbage(&mut self, epoch: Epoch) -> Result<Collected> {
-        self.tables.set_collection(COLLECTION_STARTED_KEY, epoch)?;
+        self.tables.set_gc_epoch(COLLECTION_STARTED_KEY, epoch)?;
         let collected = gc::phase_one(&self.tables, epoch, &*self.watch)?;
-        self.take_job(|_, job| matches!(job, DeferredWork::PhaseTwo(_)));
+        self.take_job(|job| matches!(job.work, DeferredWork::PhaseTwo(_)));
         self.schedule(self.config.phase_two_delay, DeferredWork::PhaseTwo(epoch));
         Ok(collected)
     }
 
-    /// Calls the hook, which detects a replayed event by itself and cannot fail the epoch.
+    /// Calls the hook, which detects a replayed event by itself and cannot fail the epoch change.
     pub(crate) async fn take_snapshot(&self, at: EpochBoundary) -> Outcome {
         let version = self.config.format_version(at.epoch);
         self.snapshots
@@ -344,46 +371,47 @@ impl ReferenceNode {
     pub(crate) fn finish_boundary(&mut self, event: &Event, at: EpochBoundary) -> Result<()> {
         self.next_event_index = event.index + 1;
         self.change_epoch(event, at.epoch)?;
-        self.pending_vote = Some(at.epoch).filter(|_| !at.catching_up);
+        self.pending_vote = if at.catching_up { None } else { Some(at.epoch) };
         let delay = self.config.consistency_check_delay;
         self.schedule(delay, DeferredWork::ConsistencyCheck);
         (self.watch)(Point::EpochChanged)?;
         if self.config.finisher_delay == 0 {
+            // This runs the finisher that `change_epoch` has just scheduled.
             self.finish_earlier_boundary()?;
         }
         Ok(())
     }
 
     fn expect_next(&self, event: &Event) -> Result<()> {
-        let (next, got) = (self.next_event_index, event.index);
+        let next = self.next_event_index;
+        let got = event.index;
         ensure!(got == next, "event {got} does not follow: {next} is next");
         Ok(())
     }
 
-    /// Runs the previous boundary's finisher, if it is still scheduled.
+    /// Runs the finisher of the latest epoch change, if it is still scheduled.
     pub(crate) fn finish_earlier_boundary(&mut self) -> Result<()> {
-        let finisher = self.take_job(|_, job| matches!(job, DeferredWork::Finish(..)));
-        finisher.map_or(Ok(()), |finisher| self.run(finisher).map(drop))
+        let finisher = self.take_job(|job| matches!(job.work, DeferredWork::Finish { .. }));
+        if let Some(finisher) = finisher {
+            self.run(finisher)?;
+        }
+        Ok(())
     }
 
-    pub(crate) fn schedule(&mut self, delay: u64, job: DeferredWork) {
+    pub(crate) fn schedule(&mut self, delay: u64, work: DeferredWork) {
         let due = self.next_event_index.saturating_add(delay);
-        self.jobs.push((due, job));
+        self.jobs.push(ScheduledJob { due, work });
     }
 
-    /// Removes and returns the first job that `matches`. The predicate gets the index at which the
-    /// job is due, and the job.
-    pub(crate) fn take_job(
-        &mut self,
-        matches: impl Fn(u64, &DeferredWork) -> bool,
-    ) -> Option<DeferredWork> {
-        let index = self.jobs.iter().position(|(due, job)| matches(*due, job))?;
-        Some(self.jobs.remove(index).1)
+    /// Removes the first job that satisfies `predicate`, and returns its work.
+    fn take_job(&mut self, predicate: impl Fn(&ScheduledJob) -> bool) -> Option<DeferredWork> {
+        let index = self.jobs.iter().position(predicate)?;
+        Some(self.jobs.remove(index).work)
     }
 
     fn run_due_jobs(&mut self) -> Result<()> {
         let next = self.next_event_index;
-        while let Some(job) = self.take_job(|due, _| due <= next) {
+        while let Some(job) = self.take_job(|job| job.due <= next) {
             if !self.run(job)? {
                 self.schedule(1, job);
             }
@@ -395,49 +423,58 @@ impl ReferenceNode {
     /// that it needs.
     pub fn finish_jobs(&mut self) -> Result<()> {
         let mut waiting = Vec::new();
-        // Phase 2 comes last, as only an active node deletes data.
-        let is_early = |_, job: &DeferredWork| !matches!(job, DeferredWork::PhaseTwo(_));
-        while let Some(job) = self
-            .take_job(is_early)
-            .or_else(|| self.take_job(|_, _| true))
-        {
+        while let Some(job) = self.take_job_with_phase_two_last() {
             if !self.run(job)? {
                 waiting.push(job);
             }
         }
-        waiting.into_iter().for_each(|job| self.schedule(1, job));
+        for job in waiting {
+            self.schedule(1, job);
+        }
         Ok(())
+    }
+
+    /// Takes the next job, due or not. Phase 2 comes last, because it deletes data only on an
+    /// active node, and another job may make the node active.
+    fn take_job_with_phase_two_last(&mut self) -> Option<DeferredWork> {
+        let is_phase_two = |job: &ScheduledJob| matches!(job.work, DeferredWork::PhaseTwo(_));
+        self.take_job(|job| !is_phase_two(job))
+            .or_else(|| self.take_job(is_phase_two))
     }
 
     /// Runs a job. Returns `false` if it must be retried, because it could not fetch its data.
     pub(crate) fn run(&mut self, job: DeferredWork) -> Result<bool> {
         match job {
-            DeferredWork::Finish(event, synced) => {
+            DeferredWork::Finish {
+                event,
+                synced_epoch,
+            } => {
                 (self.watch)(Point::Finisher)?;
-                if let Some(epoch) = synced {
+                if let Some(epoch) = synced_epoch {
                     self.chain.lock().synced = epoch;
                 }
                 self.tables.complete(&event)?;
                 (self.watch)(Point::Finished)?;
             }
-            DeferredWork::Sync(event, blob_id) => {
-                if !self.sync(&blob_id)? {
+            DeferredWork::FetchBlob(event, blob_id) => {
+                if !self.fetch_blob(&blob_id)? {
                     return Ok(false);
                 }
                 self.tables.remove_pending(&blob_id)?;
                 self.tables.complete(&event)?;
             }
-            DeferredWork::Fill => return self.fill(),
+            DeferredWork::FillShards => return self.fill_shards(),
             DeferredWork::PhaseTwo(epoch) => {
                 (self.watch)(Point::PhaseTwo)?;
                 if self.tables.status()? == NodeStatus::Active {
                     gc::phase_two(&self.tables)?;
-                    self.tables
-                        .set_collection(COLLECTION_COMPLETED_KEY, epoch)?;
+                    self.tables.set_gc_epoch(COLLECTION_COMPLETED_KEY, epoch)?;
                 }
                 (self.watch)(Point::PhaseTwoDone)?;
             }
-            DeferredWork::ConsistencyCheck => self.tables.count_rows().map(drop)?,
+            DeferredWork::ConsistencyCheck => {
+                self.tables.count_rows()?;
+            }
         }
         Ok(true)
     }

@@ -1,4 +1,8 @@
 //! Points in a node's work at which a test may stop it, as a crash would.
+//!
+//! At an epoch boundary, phase 1 of garbage collection deletes the expired rows. Two background
+//! jobs follow: the *finisher* moves the event cursor past the boundary, and phase 2 deletes blob
+//! data.
 
 /// A point between two steps of a node's work. The writes of the earlier step are complete, and the
 /// later step has not started.
@@ -32,7 +36,7 @@ pub enum Point {
     PhaseTwoDone,
 }
 
-/// Is called when the node is at a point. An error stops the node there.
+/// A callback that the node calls at each point. An error stops the node there.
 pub type Watch = Box<dyn Fn(Point) -> anyhow::Result<()> + Send + Sync>;
 
 /// The error with which a test stops a node, as a crash would.

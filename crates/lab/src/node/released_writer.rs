@@ -1,5 +1,5 @@
-//! A model of upstream's snapshot writer. The hook replaces that writer, but must also work if a
-//! node runs both.
+//! A model of the snapshot writer in released Walrus nodes. The hook replaces that writer, but must
+//! also work if a node runs both.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -14,21 +14,22 @@ use snapshot_store::{CreateOptions, create_versioned};
 
 use crate::node::tables::Tables;
 
-/// Writes the counted snapshot of a boundary unless its file exists, and removes those of other
-/// epochs.
+/// Writes the counted snapshot of a boundary unless its file exists, and removes the snapshots of
+/// other epochs.
 pub(crate) fn write(tables: &Tables, at: EpochBoundary, version: FormatVersion) -> Result<()> {
     let directory = tables.path().join(DIRECTORY);
     fs::create_dir_all(&directory)?;
-    let kept = ArtifactName::finished(ArtifactKind::Snapshot, at.epoch);
-    let path = directory.join(kept.to_string());
+    let current = ArtifactName::finished(ArtifactKind::Snapshot, at.epoch);
+    let path = directory.join(current.to_string());
     if !path.exists() {
         write_file(tables, at, version, &path)
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
+
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_str().and_then(ArtifactName::parse);
-        if name.is_some_and(|name| name.kind == kept.kind && name.epoch != kept.epoch) {
+        if name.is_some_and(|name| name.kind == current.kind && name.epoch != current.epoch) {
             match fs::remove_file(entry.path()) {
                 // The hook removes old snapshots, too.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -52,13 +53,18 @@ fn write_file(
         event_id: at.event_id,
         next_event_index: at.event_index + 1,
     });
-    let (options, progress, mut written) = (CreateOptions::default(), Progress::new(), None);
+
+    let options = CreateOptions::default();
+    let progress = Progress::new();
+    // The callback cannot return its result.
+    let mut written = None;
     tables.database().with_view(&mut |view| {
         let created =
             create_versioned(view, &header, version, &mut file, None, &options, &progress);
         written = Some(created);
     })?;
     written.context("the database gave no view")??;
+
     file.sync_all()?;
     Ok(fs::rename(&unfinished, path)?)
 }

@@ -1,4 +1,8 @@
-//! The data of blobs on a node: metadata, and a pair of slivers in the storage of each shard.
+//! Stores and deletes a simulated node's blob data: each blob's metadata, and its primary and
+//! secondary sliver in each shard. The values are short placeholders.
+//!
+//! A shard's *storage* is its set of column families. A blob's *aggregate row* is its row in
+//! `aggregate_blob_info`.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +13,11 @@ use rocksdb::{IteratorMode, WriteBatch};
 use snapshot_format::{BlobId, Epoch};
 
 use crate::node::families::{
-    METADATA, PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION, of_shard, other_options,
+    METADATA, PENDING_RECOVER_BLOBS, SNAPSHOT_PUBLICATION, of_shard, other_options, sliver_families,
 };
 use crate::node::tables::{Tables, fixed};
 
-/// The status of a shard as nodes store it. Other values do not occur here.
+/// The status of a shard as nodes store it. The simulation needs only these values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShardStatus {
     /// Just created: its data has to be copied.
@@ -38,14 +42,18 @@ impl Tables {
 
     pub(crate) fn remove_shard(&mut self, shard: u16) -> Result<()> {
         self.shards.remove(&shard);
-        let remove = |name: &String| self.database().drop_cf(name);
-        Ok(of_shard(shard).iter().try_for_each(remove)?)
+        for name in of_shard(shard) {
+            self.database().drop_cf(&name)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn has_shard_status(&self, shard: u16, status: ShardStatus) -> Result<bool> {
         let [_, _, family, ..] = of_shard(shard);
-        let stored = self.get(&family, b"")?;
-        Ok(stored.unwrap_or_else(|| vec![ShardStatus::New as u8]) == [status as u8])
+        match self.get(&family, b"")? {
+            Some(stored) => Ok(stored == [status as u8]),
+            None => Ok(status == ShardStatus::New),
+        }
     }
 
     pub(crate) fn set_shard_status(&self, shard: u16, status: ShardStatus) -> Result<()> {
@@ -53,13 +61,13 @@ impl Tables {
         self.put(&family, b"", &[status as u8])
     }
 
-    /// Stores the metadata of a blob and notes it in the aggregate row, as for a client's request
-    /// at any time.
+    /// Stores the metadata of a blob and notes it in the aggregate row. A client can request this
+    /// at any time, independently of events.
     pub fn store_metadata(&self, blob_id: &BlobId) -> Result<()> {
         let mut batch = WriteBatch::default();
         batch.put_cf(&self.family(METADATA)?, blob_id, blob_id);
-        let mark = BlobInfoOperand::MarkMetadataStored(true);
-        self.merge(&mut batch, blob_id, &mark)?;
+        let operand = BlobInfoOperand::MarkMetadataStored(true);
+        self.merge_aggregate(&mut batch, blob_id, &operand)?;
         self.write(batch)
     }
 
@@ -69,7 +77,7 @@ impl Tables {
             if !self.shards.contains(&shard) {
                 return Ok(false);
             }
-            for family in &of_shard(shard)[..2] {
+            for family in &sliver_families(shard) {
                 if self.get(family, blob_id.as_ref())?.is_none() {
                     return Ok(false);
                 }
@@ -87,21 +95,21 @@ impl Tables {
             // A real node panics here, and replays the event after each restart.
             ensure!(self.shards.contains(&shard), "no storage for shard {shard}");
             let sliver = [blob_id.as_bytes().as_slice(), &shard.to_le_bytes()].concat();
-            for family in &of_shard(shard)[..2] {
+            for family in &sliver_families(shard) {
                 batch.put_cf(&self.family(family)?, blob_id, &sliver);
             }
         }
         self.write(batch)
     }
 
-    /// Records that the slivers of a blob have yet to be fetched. Only the length of the value
-    /// matches a real node.
+    /// Records that the slivers of a blob have yet to be fetched. The value is a placeholder of
+    /// the same length as a real node's value.
     pub(crate) fn add_pending(&self, blob_id: &BlobId) -> Result<()> {
         self.put(PENDING_RECOVER_BLOBS, blob_id.as_ref(), &[0; 13])
     }
 
     pub(crate) fn remove_pending(&self, blob_id: &BlobId) -> Result<()> {
-        // Most blobs are never pending, and a tombstone for each would only fill the log.
+        // Most blobs are never pending, and a tombstone for each would only fill the WAL.
         if self.get(PENDING_RECOVER_BLOBS, blob_id.as_ref())?.is_some() {
             let family = self.family(PENDING_RECOVER_BLOBS)?;
             self.database().delete_cf(&family, blob_id)?;
@@ -109,29 +117,31 @@ impl Tables {
         Ok(())
     }
 
-    /// Removes the pending blobs of an earlier process. Their events are replayed, or the node
-    /// checks all blobs.
+    /// Forgets the fetches that were pending before a restart. The node finds these blobs again,
+    /// because it either replays their events or checks all blobs.
     pub(crate) fn drain_pending(&self) -> Result<()> {
         let family = self.family(PENDING_RECOVER_BLOBS)?;
         for row in self.database().iterator_cf(&family, IteratorMode::Start) {
-            self.database().delete_cf(&family, row?.0)?;
+            let (key, _) = row?;
+            self.database().delete_cf(&family, key)?;
         }
         Ok(())
     }
 
     /// Records the publication of the snapshot of `epoch`, with a made-up blob ID.
     pub(crate) fn set_publication(&self, epoch: Epoch) -> Result<()> {
-        let value = [&[0], &epoch.0.to_le_bytes()[..], &[1; 32]].concat();
+        let blob_id = [1; 32];
+        let value = [&[0], &epoch.0.to_le_bytes()[..], &blob_id].concat();
         self.put(SNAPSHOT_PUBLICATION, b"", &value)
     }
 
-    /// The column families that hold blob data. Shards that have moved are excluded, because they
-    /// keep their slivers.
+    /// The column families that hold blob data. Shards that now belong to another node are
+    /// excluded, because their slivers are frozen.
     fn data_families(&self) -> Result<Vec<String>> {
         let mut families = vec![METADATA.to_owned()];
         for &shard in &self.shards {
             if !self.has_shard_status(shard, ShardStatus::LockedToMove)? {
-                families.extend(of_shard(shard).into_iter().take(2));
+                families.extend(sliver_families(shard));
             }
         }
         Ok(families)
@@ -143,7 +153,10 @@ impl Tables {
         for name in self.data_families()? {
             let family = self.family(&name)?;
             for row in self.database().iterator_cf(&family, IteratorMode::Start) {
-                stored.extend(fixed(&row?.0).map(BlobId::new));
+                let (key, _) = row?;
+                if let Ok(bytes) = fixed(&key) {
+                    stored.insert(BlobId::new(bytes));
+                }
             }
         }
         Ok(stored)
@@ -174,11 +187,13 @@ impl Tables {
         })
     }
 
-    /// The blobs for whose aggregate rows `which` holds.
-    pub(crate) fn blobs(&self, which: impl Fn(&BlobInfo) -> bool) -> Result<Vec<BlobId>> {
+    /// The blobs whose aggregate rows satisfy `predicate`.
+    pub(crate) fn blobs(&self, predicate: impl Fn(&BlobInfo) -> bool) -> Result<Vec<BlobId>> {
         let mut blobs = Vec::new();
         self.aggregates(|blob_id, info| {
-            blobs.extend(which(&info).then_some(blob_id));
+            if predicate(&info) {
+                blobs.push(blob_id);
+            }
             Ok(())
         })?;
         Ok(blobs)

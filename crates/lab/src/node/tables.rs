@@ -1,8 +1,11 @@
 //! A node's tables: opening them, applying events to them, reading them back.
 //!
-//! The write path is a node's: merge operands, one batch per event, everything through the
-//! write-ahead log. `ReferenceNode` decides when an event comes, `gc` what garbage collection
-//! deletes, and `shards` has the data of blobs.
+//! Writes work as on a real node: each event is one batch of merge operands, which goes through the
+//! write-ahead log. The `gc` module deletes expired rows, and `shards` stores the data of blobs.
+//!
+//! The database records two positions. The *latest handled event index* is the last event whose
+//! rows are written. The event cursor can lag behind it, because the cursor passes only *complete*
+//! events, whose background work, such as fetching slivers, is done too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -38,14 +41,14 @@ pub struct Tables {
     db: Arc<NodeDb>,
     path: PathBuf,
     pub(crate) tuning: Tuning,
-    /// The shards that there is storage for.
+    /// The shards whose column families exist.
     pub(crate) shards: BTreeSet<u16>,
     failures: MergeFailures,
     latest_handled_event_index: Option<u64>,
-    /// The index of the next event for the event cursor.
+    /// The index of the first event that the event cursor has not passed.
     pub(crate) cursor: u64,
-    /// Complete events that the cursor has not reached, as earlier ones are incomplete.
-    complete: BTreeMap<u64, EventId>,
+    /// The complete events, by index, that wait for an earlier event to complete.
+    completed_ahead: BTreeMap<u64, EventId>,
 }
 
 impl Tables {
@@ -54,8 +57,8 @@ impl Tables {
         Self::open_with(path, tuning, families::existing_shards(path))
     }
 
-    /// As [`open`](Self::open), with storage for `shards`, which must include all existing ones.
-    /// Creating them together is much faster than one by one.
+    /// Like [`open`](Self::open), but with the column families of `shards`, which must include all
+    /// existing shards. Creating shards together is much faster than creating them one by one.
     pub(crate) fn open_with(path: &Path, tuning: Tuning, shards: BTreeSet<u16>) -> Result<Self> {
         let failures = MergeFailures::new();
         let mut options = Options::default();
@@ -63,8 +66,8 @@ impl Tables {
         options.create_missing_column_families(true);
         // This is Walrus's default. With any limit, RocksDB opens only 16 SST files at startup.
         options.set_max_open_files(512_000);
-        // Small databases come and go by the thousand here: threads and statistics would take most
-        // of the time.
+        // Tests open thousands of small databases. Starting threads and dumping statistics would
+        // take most of their time.
         options.set_max_file_opening_threads(1);
         options.set_stats_dump_period_sec(0);
         if tuning.archive_logs {
@@ -74,6 +77,7 @@ impl Tables {
             options.enable_statistics();
             options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
         }
+
         let families = families::descriptors(tuning, &shards, &failures);
         let mut tables = Self {
             db: Arc::new(NodeDb::open_cf_descriptors(&options, path, families)?),
@@ -83,8 +87,9 @@ impl Tables {
             failures,
             latest_handled_event_index: None,
             cursor: 0,
-            complete: BTreeMap::new(),
+            completed_ahead: BTreeMap::new(),
         };
+
         let family = ColumnFamily::LatestHandledEventIndex.name();
         let latest = tables.read(family, LATEST_HANDLED_EVENT_INDEX_KEY, fixed)?;
         tables.latest_handled_event_index = latest.map(u64::from_le_bytes);
@@ -95,11 +100,12 @@ impl Tables {
 
     /// Applies an event: all its rows and the latest handled event index in one batch. Returns
     /// `false`, and writes nothing, if it was applied before. An `EpochChangeStart` writes nothing
-    /// here, and does not count as handled.
+    /// here, so it does not advance that index.
     pub fn apply(&mut self, event: &Event) -> Result<bool> {
         if self.latest_handled_event_index >= Some(event.index) {
             return Ok(false);
         }
+
         let mut batch = WriteBatch::default();
         match event.kind {
             EventKind::Object(change, object) => {
@@ -110,7 +116,7 @@ impl Tables {
                     _ => batch.merge_cf(&family, object.object_id, operand),
                 }
                 let operand = object.aggregate_operand(change, event.id);
-                self.merge(&mut batch, &object.blob_id, &operand)?;
+                self.merge_aggregate(&mut batch, &object.blob_id, &operand)?;
             }
             EventKind::Pool(id, operand) => {
                 let family = self.family(Table::StoragePoolInfo.name())?;
@@ -121,10 +127,11 @@ impl Tables {
                     epoch,
                     status_event: event.id,
                 };
-                self.merge(&mut batch, &blob_id, &operand)?;
+                self.merge_aggregate(&mut batch, &blob_id, &operand)?;
             }
             EventKind::EpochChangeStart(_) => return Ok(true),
         }
+
         let family = self.family(ColumnFamily::LatestHandledEventIndex.name())?;
         let index = event.index.to_le_bytes();
         batch.put_cf(&family, LATEST_HANDLED_EVENT_INDEX_KEY, index);
@@ -140,14 +147,18 @@ impl Tables {
 
     /// Marks an event as complete. The cursor moves over complete events in their order.
     pub(crate) fn complete(&mut self, event: &Event) -> Result<()> {
-        self.complete.insert(event.index, event.id);
-        let (mut last, mut count) = (None, 0);
-        while let Some(id) = self.complete.remove(&(self.cursor + count)) {
+        self.completed_ahead.insert(event.index, event.id);
+        let mut last = None;
+        let mut count = 0;
+        while let Some(id) = self.completed_ahead.remove(&(self.cursor + count)) {
             last = Some(id);
             count += 1;
         }
         self.cursor += count;
-        last.map_or(Ok(()), |id| self.advance_cursor(id, count))
+        if let Some(id) = last {
+            self.advance_cursor(id, count)?;
+        }
+        Ok(())
     }
 
     /// Moves the event cursor on by `increment` events, the last of which is `event_id`.
@@ -179,12 +190,12 @@ impl Tables {
     }
 
     /// The last epoch whose garbage collection started or completed, depending on `key`.
-    pub(crate) fn collection(&self, key: &[u8]) -> Result<Epoch> {
+    pub(crate) fn gc_epoch(&self, key: &[u8]) -> Result<Epoch> {
         let epoch = self.read(GARBAGE_COLLECTOR_FAMILY, key, fixed)?;
         Ok(Epoch(epoch.map_or(0, u32::from_le_bytes)))
     }
 
-    pub(crate) fn set_collection(&self, key: &[u8], epoch: Epoch) -> Result<()> {
+    pub(crate) fn set_gc_epoch(&self, key: &[u8], epoch: Epoch) -> Result<()> {
         self.put(GARBAGE_COLLECTOR_FAMILY, key, &epoch.0.to_le_bytes())
     }
 
@@ -208,8 +219,8 @@ impl Tables {
         Ok(self.db.put_cf(&self.family(family)?, key, value)?)
     }
 
-    /// Hands all merged rows of a table to `visit`, in the order of their keys, from one consistent
-    /// view: `visit` may write.
+    /// Hands all merged rows of a table to `visit`, in key order. The scan does not see later
+    /// writes, so `visit` may write to the table.
     pub fn scan(
         &self,
         table: ColumnFamily,
@@ -240,7 +251,7 @@ impl Tables {
     }
 
     /// Adds a merge operand for the aggregate row of a blob to a batch.
-    pub(crate) fn merge(
+    pub(crate) fn merge_aggregate(
         &self,
         batch: &mut WriteBatch,
         blob_id: &BlobId,
@@ -255,9 +266,16 @@ impl Tables {
         Ok(self.db.write(batch)?)
     }
 
-    /// Writes and empties a batch that has at least `least` entries.
-    pub(crate) fn write_if_full(&self, least: usize, batch: &mut WriteBatch) -> Result<()> {
-        if batch.len() >= least {
+    pub(crate) fn write_unless_empty(&self, batch: WriteBatch) -> Result<()> {
+        if !batch.is_empty() {
+            self.write(batch)?;
+        }
+        Ok(())
+    }
+
+    /// Writes and empties `batch` if it has at least `capacity` entries.
+    pub(crate) fn write_if_full(&self, capacity: usize, batch: &mut WriteBatch) -> Result<()> {
+        if batch.len() >= capacity {
             self.write(std::mem::take(batch))?;
         }
         Ok(())
@@ -269,10 +287,12 @@ impl Tables {
 
     /// Flushes the memtables of these column families into SST files of level 0.
     pub fn flush(&self, families: impl IntoIterator<Item = impl AsRef<str>>) -> Result<()> {
-        let families = families.into_iter().map(|name| self.family(name.as_ref()));
-        let families = families.collect::<Result<Vec<_>, _>>()?;
-        let families: Vec<_> = families.iter().collect();
-        Ok(self.db.flush_cfs_opt(&families, &FlushOptions::default())?)
+        let mut handles = Vec::new();
+        for name in families {
+            handles.push(self.family(name.as_ref())?);
+        }
+        let handles: Vec<_> = handles.iter().collect();
+        Ok(self.db.flush_cfs_opt(&handles, &FlushOptions::default())?)
     }
 
     /// Flushes and compacts everything: no merge operand, no tombstone, nothing in level 0 remains.
@@ -282,9 +302,10 @@ impl Tables {
         // Force a rewrite, because a file that is only moved to a lower level keeps its operands.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         for name in self.families() {
-            let (family, whole) = (self.family(&name)?, None::<&[u8]>);
+            let family = self.family(&name)?;
+            let unbounded = None::<&[u8]>;
             self.db
-                .compact_range_cf_opt(&family, whole, whole, &options);
+                .compact_range_cf_opt(&family, unbounded, unbounded, &options);
         }
         if let Some(failure) = self.failures.last() {
             bail!("cannot merge row {failure}");
@@ -310,15 +331,19 @@ impl Tables {
         self.db.cf_handle(name).with_context(missing)
     }
 
-    /// RocksDB does not say which row could not be merged; the merge operators do.
+    /// Explains a failed read of `family`. RocksDB's error does not name a row that could not be
+    /// merged, so this prefers the failure that the merge operator has recorded.
     fn read_error(&self, family: &str, error: rocksdb::Error) -> anyhow::Error {
-        let failure = self.failures.last();
-        let failure = failure.filter(|failure| failure.column_family.name() == family);
-        failure.map_or(error.into(), |it| anyhow!("cannot merge row {it}"))
+        match self.failures.last() {
+            Some(failure) if failure.column_family.name() == family => {
+                anyhow!("cannot merge row {failure}")
+            }
+            _ => error.into(),
+        }
     }
 }
 
-/// Reads a key or a number of `LEN` bytes.
+/// Converts a stored key or number to an array. Fails unless it has exactly `LEN` bytes.
 pub(crate) fn fixed<const LEN: usize>(bytes: &[u8]) -> Result<[u8; LEN], ValueError> {
     let what = "a key or a number has another length";
     bytes.try_into().map_err(|_| ValueError::Invalid { what })
