@@ -1,6 +1,8 @@
 //! Every command, its line in `--help`, and the function that runs it. Each command has a module
 //! with its options, its help, its steps and its result, and prints only through [`Output`].
 
+#[cfg(all(test, feature = "database", feature = "parquet"))]
+mod api_listing;
 mod attest;
 #[cfg(feature = "database")]
 mod bench;
@@ -26,8 +28,6 @@ mod inspect;
 #[cfg(feature = "database")]
 mod invalid_blobs;
 mod join;
-#[cfg(all(test, feature = "database", feature = "parquet"))]
-mod offered;
 mod prune;
 mod publish;
 mod report;

@@ -6,7 +6,7 @@ use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_store::restore::{Action, KeptMarks, Plan};
 
-use super::peer_lists::Offer;
+use super::peer_lists::CandidateList;
 use super::{ListRequest, Reporter, Request, RestoreInput};
 use crate::advice::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
 use crate::error::{CliError, FailureKind, Result};
@@ -19,7 +19,7 @@ pub(super) struct Marks {
     /// `None` if the snapshot or a complete list has all marks, or if nothing is known.
     pub(super) missing_list: Option<MissingList>,
     /// The lists that only some peers have, each with the command that adds it.
-    pub(super) offers: Vec<(Offer, String)>,
+    pub(super) candidates: Vec<(CandidateList, String)>,
     /// Whether those lists have marks that the node neither keeps nor gets.
     pub(super) lacks_disputed_marks: bool,
     /// The peers that did not answer, if the node does not get all marks.
@@ -193,9 +193,9 @@ fn for_download(
         }
     };
     let search = mirrors.list(epoch, asked.expected, former, reporter)?;
-    for offer in search.offers {
-        let command = adding_command(epoch, offer.digest);
-        marks.offers.push((offer, command));
+    for candidate in search.candidates {
+        let command = adding_command(epoch, candidate.digest);
+        marks.candidates.push((candidate, command));
     }
     marks.lacks_disputed_marks = search.disputed.iter().any(|dispute| !dispute.node_has_it);
     if marks.lacks_disputed_marks || search.found.is_err() {

@@ -6,7 +6,7 @@
 use snapshot_store::restore::{KeptMarks, RestoreWarning};
 
 use super::list::{Marks, MissingList, Remedy};
-use super::peer_lists::Offer;
+use super::peer_lists::CandidateList;
 use super::warning::Warning;
 use super::{Request, RestoreInput};
 use crate::advice::command_line::{cited, has_any};
@@ -30,7 +30,7 @@ pub(super) fn warning(
     if let Some(missing_list) = &marks.missing_list
         && let Some(effect) = effect_of_missing_list(missing_list, marks, warnings)
     {
-        let action = how_to_add_offers(marks).unwrap_or_else(|| how_to_add_list(request));
+        let action = how_to_add_candidates(marks).unwrap_or_else(|| how_to_add_list(request));
         let action = after_retry(marks, action);
         let problem = format!(
             "{}: {effect}; a healthy node's operator can write the complete list with {}",
@@ -44,7 +44,7 @@ pub(super) fn warning(
     if !marks.lacks_disputed_marks {
         return None;
     }
-    let action = how_to_add_offers(marks).unwrap_or_else(|| CONTRADICTION.to_owned());
+    let action = how_to_add_candidates(marks).unwrap_or_else(|| CONTRADICTION.to_owned());
     Some(Warning::needing(
         "the node does not get the disputed marks, and may not become active without a true one",
         after_retry(marks, action),
@@ -64,11 +64,11 @@ fn after_retry(marks: &Marks, action: String) -> String {
 }
 
 /// The commands that add lists which no majority has. Each depends on somebody's confirmation.
-fn how_to_add_offers(marks: &Marks) -> Option<String> {
-    let describe = |(offer, command): &(Offer, String)| {
-        let peer = Escaped(&offer.peer);
+fn how_to_add_candidates(marks: &Marks) -> Option<String> {
+    let describe = |(candidate, command): &(CandidateList, String)| {
+        let peer = Escaped(&candidate.peer);
         let command = cited(command);
-        if marks.lacks_disputed_marks && !offer.needs_confirmed_digest {
+        if marks.lacks_disputed_marks && !candidate.needs_confirmed_digest {
             format!(
                 "if the committee reports all disputed blobs of {peer} as invalid, add their marks \
                  with {command}"
@@ -80,7 +80,7 @@ fn how_to_add_offers(marks: &Marks) -> Option<String> {
             )
         }
     };
-    (!marks.offers.is_empty()).then(|| joined(marks.offers.iter().map(describe), "; "))
+    (!marks.candidates.is_empty()).then(|| joined(marks.candidates.iter().map(describe), "; "))
 }
 
 /// What happens to a node that gets no complete list; `None` if its own marks suffice.

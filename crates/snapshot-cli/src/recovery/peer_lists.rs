@@ -26,11 +26,11 @@ pub(crate) struct ListPlan {
     /// The marks that win. `None` unless more than half of the peers' lists were read.
     pub(crate) list: Option<InvalidBlobs>,
     pub(super) disputed: Vec<Dispute>,
-    pub(super) offers: Vec<Offer>,
+    pub(super) candidates: Vec<CandidateList>,
 }
 
 /// A peer's list that the operator can add with a second command.
-pub(crate) struct Offer {
+pub(crate) struct CandidateList {
     pub(super) peer: String,
     pub(super) digest: InvalidBlobsDigest,
     /// Whether another operator must confirm the digest, even if the list has disputed marks. The
@@ -53,7 +53,7 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
         votes.count(OwnMarks::Retained(&former.marks))
     };
 
-    let mut offers = offers_of_disputed_marks(votes, &count);
+    let mut candidates = candidates_with_disputed_marks(votes, &count);
     // A disputed mark does not make the list incomplete. Otherwise one false mark and one late peer
     // would keep a right node from publishing its list until another repair.
     let is_complete = votes.most_are(InvalidBlobs::is_complete);
@@ -63,37 +63,42 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
         Some(InvalidBlobs::new(votes.epoch, count.winners))
     } else {
         // A node that is restored without a list cannot publish its own. Any list ends that.
-        if offers.is_empty() {
-            offers.extend(addable_lists(votes, &count).pop());
+        if candidates.is_empty() {
+            candidates.extend(addable_lists(votes, &count).pop());
         }
         None
     };
 
     // `status` sends a node without a list here, and does not know the node's own marks.
-    if !is_complete && !offers.iter().any(|offer| is_of_complete_list(votes, offer)) {
-        offers.extend(offer_of_complete_list(votes));
+    if !is_complete
+        && !candidates
+            .iter()
+            .any(|candidate| is_complete_list(votes, candidate))
+    {
+        candidates.extend(complete_candidate(votes));
     }
     Ok(ListPlan {
         list: list.transpose().map_err(CliError::unsound)?,
         disputed: count.disputed,
-        offers,
+        candidates,
     })
 }
 
-/// A complete list that a recovery offers if too few peers have one, whichever marks the node has.
-pub(crate) fn offer_of_complete_list(votes: PeerLists<'_>) -> Option<Offer> {
-    let offers = addable_lists(votes, &votes.count(OwnMarks::Retained(&[])));
-    let longest = offers
+/// A complete list that a recovery suggests if too few peers have one, whichever marks the node
+/// has.
+pub(crate) fn complete_candidate(votes: PeerLists<'_>) -> Option<CandidateList> {
+    let candidates = addable_lists(votes, &votes.count(OwnMarks::Retained(&[])));
+    let longest = candidates
         .into_iter()
-        .rfind(|offer| is_of_complete_list(votes, offer))?;
-    Some(Offer {
+        .rfind(|candidate| is_complete_list(votes, candidate))?;
+    Some(CandidateList {
         needs_confirmed_digest: true,
         ..longest
     })
 }
 
-fn is_of_complete_list(votes: PeerLists<'_>, offer: &Offer) -> bool {
-    votes.lists.read[&offer.digest].is_complete()
+fn is_complete_list(votes: PeerLists<'_>, candidate: &CandidateList) -> bool {
+    votes.lists.read[&candidate.digest].is_complete()
 }
 
 /// Counts the marks that replace the node's `former` ones. The node loses only marks that `status`
@@ -136,26 +141,26 @@ fn require_outvoted(
 }
 
 /// Chooses lists that together have every disputed mark that the node lacks.
-fn offers_of_disputed_marks(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
+fn candidates_with_disputed_marks(votes: PeerLists<'_>, count: &MarkCount) -> Vec<CandidateList> {
     let mut lacking: Vec<&Dispute> = count
         .disputed
         .iter()
         .filter(|dispute| !dispute.node_has_it)
         .collect();
-    let mut offers = Vec::new();
-    for offer in addable_lists(votes, count) {
-        let is_in_offer = |dispute: &&Dispute| dispute.peers.contains(&offer.peer);
-        if lacking.iter().any(is_in_offer) {
-            lacking.retain(|dispute| !is_in_offer(dispute));
-            offers.push(offer);
+    let mut candidates = Vec::new();
+    for candidate in addable_lists(votes, count) {
+        let is_in_candidate = |dispute: &&Dispute| dispute.peers.contains(&candidate.peer);
+        if lacking.iter().any(is_in_candidate) {
+            lacking.retain(|dispute| !is_in_candidate(dispute));
+            candidates.push(candidate);
         }
     }
-    offers
+    candidates
 }
 
 /// The peers' lists that contradict no other mark of a blob, except with a winner. The shortest
 /// comes first, because it adds the fewest other marks.
-fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
+fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<CandidateList> {
     let contradicts_winner = |mark: &InvalidBlob| {
         let position = count
             .winners
@@ -173,19 +178,19 @@ fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<Offer> {
     let is_unsafe =
         |mark: &InvalidBlob| contradicts_winner(mark) || contested.contains(&mark.blob_id);
 
-    let mut offers = Vec::new();
+    let mut candidates = Vec::new();
     for vote in votes.peers.lists(votes.epoch).votes() {
         if let Some(digest) = vote.value
             && let Some(list) = votes.lists.read.get(&digest)
             && !list.blobs().iter().any(is_unsafe)
         {
-            offers.push(Offer {
+            candidates.push(CandidateList {
                 peer: vote.voter.clone(),
                 digest,
                 needs_confirmed_digest: false,
             });
         }
     }
-    offers.sort_by_key(|offer| votes.lists.read[&offer.digest].blobs().len());
-    offers
+    candidates.sort_by_key(|candidate| votes.lists.read[&candidate.digest].blobs().len());
+    candidates
 }

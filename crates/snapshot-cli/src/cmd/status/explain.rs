@@ -139,7 +139,7 @@ impl Explanation {
             REPAIR
         };
         match repairs(check).of_rows(epoch) {
-            Some(repair) => explanation.offer(&repair, advice, check, out),
+            Some(repair) => explanation.suggest(&repair, advice, check, out),
             None => explanation.advice = Some(why_no_repair(&check.facts.chain_for_plan, epoch)),
         }
         explanation
@@ -172,7 +172,7 @@ impl Explanation {
         match repairs.of_marks(epoch, own) {
             Some(mut repair) => {
                 repair.witnesses = marks.witnesses;
-                explanation.offer(&repair, REPAIR, check, out);
+                explanation.suggest(&repair, REPAIR, check, out);
             }
             None if repairs.is_own_snapshot_listed(epoch, own) => {
                 explanation.advice = Some(why_no_repair(&check.facts.chain_for_plan, epoch));
@@ -184,7 +184,13 @@ impl Explanation {
 
     /// Adds the commands of `repair` after their `introduction`, and warns of what the operator
     /// must do before running them.
-    fn offer(&mut self, repair: &Repair, introduction: &str, check: &Check<'_>, out: &mut Output) {
+    fn suggest(
+        &mut self,
+        repair: &Repair,
+        introduction: &str,
+        check: &Check<'_>,
+        out: &mut Output,
+    ) {
         self.advice = Some(format!("{}{introduction}", caution(repair.witnesses)));
         self.witnesses = repair.witnesses;
         self.repair = repair.commands(check.args);

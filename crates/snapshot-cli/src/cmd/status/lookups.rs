@@ -8,7 +8,7 @@ use snapshot_transport::Location;
 
 use crate::error::Result;
 use crate::peers::{Lists, PeerLists, Peers, ask};
-use crate::recovery::peer_lists::{FormerMarks, offer_of_complete_list, plan_list};
+use crate::recovery::peer_lists::{FormerMarks, complete_candidate, plan_list};
 use crate::recovery::plan::PlannedSnapshot;
 
 /// Whether a snapshot can be downloaded.
@@ -56,14 +56,14 @@ pub(super) trait Lookups {
     }
 
     /// Whether a recovery from these `peers` prints a command that adds one peer's complete list.
-    fn offers_complete_list(&self, epoch: Epoch, peers: &Peers) -> bool {
+    fn suggests_complete_list(&self, epoch: Epoch, peers: &Peers) -> bool {
         let lists = &self.lists(epoch);
         let votes = PeerLists {
             peers,
             epoch,
             lists,
         };
-        offer_of_complete_list(votes).is_some()
+        complete_candidate(votes).is_some()
     }
 }
 

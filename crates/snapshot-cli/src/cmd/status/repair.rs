@@ -38,7 +38,7 @@ pub(super) enum MarksAfterRepair {
     /// The snapshot or the peers' lists have them.
     All,
     /// The repair prints a second command, which adds one peer's complete list.
-    Offered,
+    Suggested,
     Missing,
 }
 
@@ -192,9 +192,9 @@ impl<'a, L: Lookups> Repairs<'a, L> {
             MarksAfterRepair::All
         } else if self
             .lookups
-            .offers_complete_list(snapshot.epoch, &self.peers)
+            .suggests_complete_list(snapshot.epoch, &self.peers)
         {
-            MarksAfterRepair::Offered
+            MarksAfterRepair::Suggested
         } else {
             MarksAfterRepair::Missing
         };

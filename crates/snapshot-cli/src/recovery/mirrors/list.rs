@@ -13,14 +13,14 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Reporter, joined};
 use crate::peers::{Dispute, Lists, PeerLists, ask, describe_disputes};
-use crate::recovery::peer_lists::{FormerMarks, ListPlan, Offer, plan_list};
+use crate::recovery::peer_lists::{CandidateList, FormerMarks, ListPlan, plan_list};
 
 /// The result of looking for a list of invalid blobs.
 pub(crate) struct ListSearch {
     /// The list, or why there is none.
     pub(crate) found: Result<FetchedList, String>,
     pub(crate) disputed: Vec<Dispute>,
-    pub(in crate::recovery) offers: Vec<Offer>,
+    pub(in crate::recovery) candidates: Vec<CandidateList>,
 }
 
 /// A list of invalid blobs from the mirrors.
@@ -87,7 +87,7 @@ impl Mirrors {
         Ok(ListSearch {
             found: found.ok_or_else(|| self.why_no_list(epoch)),
             disputed: of_peers.disputed,
-            offers: of_peers.offers,
+            candidates: of_peers.candidates,
         })
     }
 
