@@ -1,4 +1,4 @@
-"""Short, fixed histories that a release has failed. Each says what went wrong then.
+"""Short, fixed histories of a fleet. Each story states the rule that it checks.
 
 A story only orders faults and turns. It has the same operators and rules as a random history, and
 begins when all nodes have published their first snapshot.
@@ -37,12 +37,9 @@ def publish_next_epoch(history: History) -> None:
         history.routine.publish(operator)
 
 
-# Release 0.3.0
-
-
 @story(operators=4)
 def two_against_two(history: History) -> None:
-    """Each side of a tie was told to install the other's rows."""
+    """In a tie, neither side is told to install the other side's rows."""
     history.strike("shared-row", history.network.operators[0])
     publish_next_epoch(history)
     turns(history, *history.network.operators)
@@ -50,7 +47,7 @@ def two_against_two(history: History) -> None:
 
 @story(operators=3)
 def late_mirror(history: History) -> None:
-    """A wrong node's store and its late mirror counted as two peers."""
+    """A wrong node's store and its late mirror must not make a wrong snapshot win."""
     a, _, c = history.network.operators
     history.strike("wrong-row", c)
     history.strike("late-mirror", c)
@@ -63,7 +60,7 @@ def late_mirror(history: History) -> None:
 
 @story(operators=3)
 def store_after_repair(history: History) -> None:
-    """A repair emptied the node's store or, after a rename, left the wrong snapshot in it."""
+    """After a repair, the node's store has the right snapshot, even if the node was renamed."""
     a, b, _ = history.network.operators
     history.strike("wrong-row", a)
     publish_next_epoch(history)
@@ -77,7 +74,7 @@ def store_after_repair(history: History) -> None:
 
 @story(operators=3)
 def short_list(history: History) -> None:
-    """One short list made `bootstrap` restore no marks."""
+    """One incomplete list of invalid blobs must not make `bootstrap` restore no marks."""
     a, b, _ = history.network.operators
     history.strike("joined-late", b)
     publish_next_epoch(history)
@@ -87,7 +84,7 @@ def short_list(history: History) -> None:
 
 @story(operators=3)
 def retired_peer(history: History) -> None:
-    """A retired peer went unnoticed until a disk was lost, and then no command helped."""
+    """`status` reports that a retired peer prevents a recovery, before a disk is lost."""
     a, _, c = history.network.operators
     history.routine.keep = 2
     history.strike("retired", c)
@@ -98,12 +95,9 @@ def retired_peer(history: History) -> None:
     turns(history, a)
 
 
-# Release 0.4.0
-
-
 @story(operators=3)
 def outage_during_recovery(history: History) -> None:
-    """The hint left out the right peer, which was briefly offline. All three nodes ended wrong."""
+    """A suggested command never leaves out a peer because that peer is briefly offline."""
     a, b, c = history.network.operators
     history.strike("wrong-row", c)
     publish_next_epoch(history)
@@ -116,7 +110,7 @@ def outage_during_recovery(history: History) -> None:
 
 @story(operators=3)
 def impostor(history: History) -> None:
-    """A store that claimed the other peer's identity was installed as the only peer."""
+    """A store that claims another peer's identity does not become the only voter."""
     a, b, c = history.network.operators
     tell(history.network, c, Lie(poses_as=b.store, has_false_row=True))
     history.strike("lost-disk", a)
@@ -125,7 +119,7 @@ def impostor(history: History) -> None:
 
 @story(operators=5)
 def marks_repair(history: History) -> None:
-    """A repair that should add a mark installed one peer's file, with its marks and cursor."""
+    """A repair that adds a mark does not install a single peer's false marks or cursor."""
     a, b, *_, e = history.network.operators
     history.strike("missing-mark", a)
     history.strike("wrong-row", e)
@@ -136,7 +130,7 @@ def marks_repair(history: History) -> None:
 
 @story(operators=3)
 def gauge_without_lists(history: History) -> None:
-    """The gauge was 1 for a certified snapshot, although too few peers could send their lists."""
+    """A certified snapshot is not recoverable if too few peers can deliver their lists."""
     a, b, _ = history.network.operators
     history.strike("certification", a)
     history.strike("offline", b)
@@ -145,7 +139,7 @@ def gauge_without_lists(history: History) -> None:
 
 @story(operators=3)
 def gauge_with_future_epoch(history: History) -> None:
-    """The gauge was 0, although `bootstrap` counted the peer with a future epoch."""
+    """The gauge `recoverable` counts a peer that lists a future epoch, as `bootstrap` does."""
     a, b, _ = history.network.operators
     history.strike("future-epoch", b)
     turns(history, a)
@@ -153,7 +147,7 @@ def gauge_with_future_epoch(history: History) -> None:
 
 @story(operators=3)
 def backup_after_repair(history: History) -> None:
-    """After the node's own backup and restore, `publish` listed the wrong snapshot again."""
+    """A withdrawn snapshot stays withdrawn after the repaired node restores its own backup."""
     a, *_ = history.network.operators
     history.strike("wrong-row", a)
     publish_next_epoch(history)
@@ -166,17 +160,14 @@ def backup_after_repair(history: History) -> None:
 
 @story(operators=3)
 def false_mark(history: History) -> None:
-    """Nothing removed a false mark in format version 1."""
+    """The printed advice removes a false mark in format version 1."""
     history.strike("false-mark", history.network.operators[0])
     history.calm()
 
 
-# Release 0.11.0
-
-
 @story(operators=3)
 def wrong_restore(history: History) -> None:
-    """A node that was restored from its own wrong snapshot was `pending` for a whole epoch."""
+    """`status` reports `differs` for a node that was restored from its own wrong snapshot."""
     a, *_ = history.network.operators
     history.strike("wrong-row", a)
     publish_next_epoch(history)
