@@ -1,5 +1,7 @@
-//! The events of the chain, and their merge operands (`docs/tables.md`, "Merge operands").
-//! `workload` makes streams of them.
+//! The chain's events, as the simulated nodes receive them. `workload` generates streams of events.
+//!
+//! A node records an event by writing *merge operands*: changes that RocksDB later applies to a row
+//! (`docs/tables.md`, "Merge operands").
 
 use node_tables::merge::{
     BlobInfoOperand, ChangeInfo, ChangeType, PerObjectOperand, PooledInfo, PooledOperand,
@@ -12,8 +14,9 @@ pub const FIRST_EPOCH: Epoch = Epoch(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Event {
+    /// The event's position in the stream, from 0.
     pub index: u64,
-    /// Its identity on Sui.
+    /// The event's ID on Sui.
     pub id: EventId,
     pub kind: EventKind,
 }
@@ -29,6 +32,7 @@ pub enum EventKind {
     EpochChangeStart(Epoch),
 }
 
+/// A blob object, as an event describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BlobObject {
     pub object_id: ObjectId,
@@ -40,7 +44,8 @@ pub struct BlobObject {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Storage {
-    /// `end_epoch` is the first epoch in which the object is no longer stored. Pools end likewise.
+    /// The object has its own storage. `end_epoch` is the first epoch in which the object is no
+    /// longer stored.
     Own { end_epoch: Epoch, deletable: bool },
     /// The storage belongs to this pool.
     Pool(ObjectId),
@@ -60,11 +65,12 @@ impl EventKind {
 }
 
 impl BlobObject {
-    /// The merge operand of a change for the aggregate row of the object's blob.
+    /// Returns the merge operand that records a change of this object in its blob's row of
+    /// `aggregate_blob_info`.
     pub(crate) fn aggregate_operand(
         &self,
         change_type: ChangeType,
-        id: EventId,
+        event_id: EventId,
     ) -> BlobInfoOperand {
         match self.storage {
             Storage::Own {
@@ -77,7 +83,7 @@ impl BlobObject {
                     deletable,
                     epoch: self.epoch,
                     end_epoch,
-                    status_event: id,
+                    status_event: event_id,
                 },
             },
             Storage::Pool(storage_pool_id) => BlobInfoOperand::PooledBlobChangeStatus {
@@ -86,15 +92,20 @@ impl BlobObject {
                     blob_id: self.blob_id,
                     epoch: self.epoch,
                     storage_pool_id,
-                    status_event: id,
+                    status_event: event_id,
                 },
             },
         }
     }
 
-    /// The table of the object's own row, and the merge operand of a change for that row.
-    pub(crate) fn own_operand(&self, change_type: ChangeType, id: EventId) -> (Table, Vec<u8>) {
-        match self.aggregate_operand(change_type, id) {
+    /// Returns the table that has this object's own row, and the encoded merge operand that records
+    /// a change in that row.
+    pub(crate) fn own_operand(
+        &self,
+        change_type: ChangeType,
+        event_id: EventId,
+    ) -> (Table, Vec<u8>) {
+        match self.aggregate_operand(change_type, event_id) {
             BlobInfoOperand::ChangeStatus { change_info, .. } => {
                 let operand = PerObjectOperand {
                     change_type,

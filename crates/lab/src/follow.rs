@@ -1,7 +1,8 @@
-//! Runs a node as a process that follows a seeded stream of events, and can kill itself with
-//! SIGKILL at a chosen place.
+//! The command `reference-node follow`, which runs a simulated node on a seeded stream of events,
+//! and prints its progress as lines of JSON.
 //!
-//! The process prints one line of JSON for each step.
+//! For crash tests, the process can kill itself with SIGKILL: either at a [`Step`], which is one of
+//! the hook's operations on disk, or at a [`Point`], which is a named place in the node's own work.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ pub struct Follow {
     pub stream: EventStream,
     /// The hook's mode: `checkpoint` keeps a checkpoint of each boundary, `snapshot` and `live`
     /// write a snapshot file
-    #[arg(long, default_value = "checkpoint", value_parser = mode)]
+    #[arg(long, default_value = "checkpoint", value_parser = parse_mode)]
     pub mode: Mode,
     /// Write snapshots as released nodes do, without the hook
     #[arg(long, conflicts_with = "mode")]
@@ -65,7 +66,7 @@ pub struct Follow {
     pub passes: u64,
 }
 
-fn mode(name: &str) -> Result<Mode, serde_json::Error> {
+fn parse_mode(name: &str) -> Result<Mode, serde_json::Error> {
     serde_json::from_value(name.into())
 }
 
@@ -88,12 +89,13 @@ pub enum Message {
     Dying {
         /// The step or point at which the node kills itself.
         at: String,
+        /// The path on which the step operates. It is empty for a point.
         path: PathBuf,
     },
     /// The stream is at its end, and background work is done.
     Ended {
         next_event_index: u64,
-        /// Steps of the hook's work on disk in this process.
+        /// The number of steps that the hook has taken in this process.
         steps: u64,
     },
 }
@@ -101,11 +103,16 @@ pub enum Message {
 /// Follows the stream from the node's next event to the end.
 pub fn follow(plan: &Follow) -> Result<()> {
     fs::create_dir_all(&plan.dir).with_context(|| format!("cannot make {}", plan.dir.display()))?;
-    let (steps, fatal) = (AtomicU64::new(0), plan.kill_at_step);
-    let killer = Arc::new(Killer { steps, fatal });
-    let (passed, fatal, passes) = (AtomicU64::new(0), plan.kill_at_point, plan.passes);
+
+    let killer = Arc::new(Killer {
+        steps_taken: AtomicU64::new(0),
+        kill_at_step: plan.kill_at_step,
+    });
+    let kill_at_point = plan.kill_at_point;
+    let allowed_passes = plan.passes;
+    let passes = AtomicU64::new(0);
     let watch = move |point| {
-        if fatal == Some(point) && passed.fetch_add(1, Ordering::AcqRel) == passes {
+        if kill_at_point == Some(point) && passes.fetch_add(1, Ordering::AcqRel) == allowed_passes {
             kill(format!("{point:?}"), Path::new(""))?;
         }
         Ok(())
@@ -115,7 +122,9 @@ pub fn follow(plan: &Follow) -> Result<()> {
         probe: Some(Arc::clone(&killer) as Arc<dyn Probe>),
         ..Instruments::default()
     };
-    // Short delays, so that all deferred work is due within an epoch of some dozens of events.
+
+    // The delays are counted in events. They are short, so that the node finishes its deferred work
+    // even within an epoch of a few dozen events.
     let config = NodeConfig {
         blob_info_snapshot: BlobInfoSnapshotConfig {
             enabled: !plan.released_writer,
@@ -151,20 +160,8 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
     if plan.settle {
         node.snapshots().idle().await;
     }
-    if let Some(cursor) = node.tables().event_cursor()? {
-        let next = cursor.next_event_index();
-        // The cursor has the ID of the last handled event or, after a restore, of the next event.
-        let later = plan.stream.events().skip_while(|at| at.index + 1 < next);
-        let near: Vec<_> = later.take(2).map(|event| event.id).collect();
-        if !near.is_empty() && !near.contains(&cursor.event_id()) {
-            bail!(
-                "the event {} at which the database in {} stands is not in this stream; give the \
-                 --seed it was made with, or another --dir",
-                cursor.event_id(),
-                plan.dir.display()
-            );
-        }
-    }
+    check_cursor_is_in_stream(plan, node.tables())?;
+
     for event in plan.stream.events() {
         if let EventKind::EpochChangeStart(epoch) = event.kind
             && plan.lose_row_before == Some(epoch)
@@ -189,11 +186,38 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
         // Yield as a real node's handlers do, so that the hook's background tasks can start.
         yield_now().await;
     }
+
     node.snapshots().idle().await;
     report(&Message::Ended {
         next_event_index: node.next_event_index(),
-        steps: killer.steps.load(Ordering::Acquire),
+        steps: killer.steps_taken.load(Ordering::Acquire),
     });
+    Ok(())
+}
+
+/// Fails if the event cursor shows that the database has followed a different stream.
+fn check_cursor_is_in_stream(plan: &Follow, tables: &Tables) -> Result<()> {
+    let Some(cursor) = tables.event_cursor()? else {
+        return Ok(());
+    };
+    let next_index = cursor.next_event_index();
+
+    // The cursor has the ID of the last handled event or, after a restore, of the next event.
+    let expected_ids: Vec<_> = plan
+        .stream
+        .events()
+        .skip_while(|event| event.index + 1 < next_index)
+        .take(2)
+        .map(|event| event.id)
+        .collect();
+    if !expected_ids.is_empty() && !expected_ids.contains(&cursor.event_id()) {
+        bail!(
+            "the event {} at which the database in {} stands is not in this stream; give the \
+             --seed it was made with, or another --dir",
+            cursor.event_id(),
+            plan.dir.display()
+        );
+    }
     Ok(())
 }
 
@@ -213,8 +237,9 @@ fn lose_row(tables: &Tables, epoch: Epoch) -> Result<ObjectId> {
 
 /// Prints a message and flushes it, as the process may be killed right after.
 fn report(message: &Message) {
-    let (mut out, line) = (io::stdout().lock(), serde_json::json!(message));
-    // A reader that has closed the pipe does not keep a node from its work.
+    let mut out = io::stdout().lock();
+    let line = serde_json::json!(message);
+    // The node keeps running even if the reader has closed the pipe.
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
@@ -226,15 +251,16 @@ fn kill(at: String, path: &Path) -> io::Result<()> {
     Err(io::Error::other("the process is alive after SIGKILL"))
 }
 
-/// Counts the hook's steps, and kills the process at the `fatal` one.
+/// Counts the hook's steps, and kills the process before the step numbered `kill_at_step`.
 struct Killer {
-    steps: AtomicU64,
-    fatal: Option<u64>,
+    steps_taken: AtomicU64,
+    kill_at_step: Option<u64>,
 }
 
 impl Probe for Killer {
     fn step(&self, step: Step, path: &Path) -> io::Result<()> {
-        if self.fatal == Some(self.steps.fetch_add(1, Ordering::AcqRel)) {
+        let step_number = self.steps_taken.fetch_add(1, Ordering::AcqRel);
+        if self.kill_at_step == Some(step_number) {
             kill(format!("{step:?}"), path)?;
         }
         Ok(())

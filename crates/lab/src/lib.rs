@@ -1,13 +1,14 @@
 //! Programs that test and measure the project; no other crate depends on this one.
 //!
-//! - [`node`] is a small storage node with real databases, [`workload`] makes its events, and
-//!   [`simulation`] runs clusters of such nodes with seeded faults: the program `reference-node`;
-//! - `faults` fails or kills every command at each of its file operations: `fault-injection`;
-//! - [`mod@bench`] measures the whole job against the way the released node does it:
-//!   `snapshot-bench`.
+//! - `reference-node` runs simulated storage nodes. [`node`] is a small node with a real database,
+//!   [`workload`] generates its events, and [`simulation`] runs clusters with seeded faults.
+//! - `fault-injection` makes each file operation of a command fail, or kills the command there. Its
+//!   code is in `faults`.
+//! - `snapshot-bench` measures the commands and the hook, and compares them with reimplementations
+//!   of Walrus's code. Its code is in [`mod@bench`].
 //!
-//! `cargo doc --open` starts here. Nodes link the crate `node_hook`, and `snapshot_format` defines
-//! the bytes; both are in the sidebar.
+//! If `cargo doc --open` brought you here, see the sidebar for the main crates: nodes link
+//! `node_hook`, and `snapshot_format` defines the file format.
 
 #![expect(
     missing_docs,
@@ -27,7 +28,7 @@ use rand_chacha::ChaCha8Rng;
 
 pub mod bench;
 pub mod event;
-// The supervisor knows the registers and system calls of x86-64.
+// Fault injection depends on the registers and system calls of x86-64.
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 pub mod faults;
 pub mod follow;
@@ -52,15 +53,16 @@ pub fn end(succeeded: Result<bool>) -> ExitCode {
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command.output();
     let output = output.with_context(|| format!("cannot run {command:?}"))?;
-    let (status, stderr) = (output.status, String::from_utf8_lossy(&output.stderr));
+    let status = output.status;
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(status.success(), "{command:?}: {status}: {}", stderr.trim());
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Removes a file, a directory with all that is in it, or nothing.
+/// Removes a file, or a directory with its contents. A missing path is not an error.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
         Ok(_) => fs::remove_file(path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
@@ -79,15 +81,15 @@ pub(crate) fn sync_file_system(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies a file or directory recursively. The files for which `is_linked` holds become hard links.
-pub(crate) fn copy(from: &Path, to: &Path, is_linked: fn(&Path) -> bool) -> io::Result<()> {
+/// Copies a file or directory recursively, but hard-links the files that `should_link` selects.
+pub(crate) fn copy(from: &Path, to: &Path, should_link: fn(&Path) -> bool) -> io::Result<()> {
     if from.is_dir() {
         fs::create_dir_all(to)?;
         fs::read_dir(from)?.try_for_each(|entry| {
             let name = entry?.file_name();
-            copy(&from.join(&name), &to.join(&name), is_linked)
+            copy(&from.join(&name), &to.join(&name), should_link)
         })
-    } else if is_linked(from) {
+    } else if should_link(from) {
         fs::hard_link(from, to)
     } else {
         fs::copy(from, to).map(drop)
@@ -97,45 +99,55 @@ pub(crate) fn copy(from: &Path, to: &Path, is_linked: fn(&Path) -> bool) -> io::
 /// Whether RocksDB never changes this file, so that a hard link is as good as a copy.
 pub(crate) fn is_immutable(path: &Path) -> bool {
     path.extension()
-        .is_some_and(|it| it == "sst" || it == "blob")
+        .is_some_and(|extension| extension == "sst" || extension == "blob")
 }
 
-/// One of the independent streams of random numbers that a seed has.
+/// Returns a random number generator. For one `seed`, each `stream` gives an independent sequence.
 pub(crate) fn random(seed: u64, stream: u64) -> ChaCha8Rng {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(stream);
     rng
 }
 
-/// Calls `work` with the number of a thread and each number below `count`, until a call fails.
-/// Returns the results in order, or the error of the lowest number.
+/// Runs the jobs `0..count` on `threads` threads, by calling `work(thread_index, job)`. After a job
+/// fails, no more jobs start.
+///
+/// Returns the results in the order of the jobs, or the first error in that order.
 pub(crate) fn in_parallel<T: Send, E: Send>(
     threads: usize,
     count: usize,
     work: impl Fn(usize, usize) -> Result<T, E> + Sync,
 ) -> Result<Vec<T>, E> {
-    let next = AtomicUsize::new(0);
-    let run = |thread| {
-        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        let numbers = numbers.take_while(|number| *number < count);
-        let stop = |_: &E| next.store(count, Ordering::Relaxed);
-        let results = numbers.map(|number| (number, work(thread, number).inspect_err(stop)));
-        results.collect::<Vec<_>>()
+    let next_job = AtomicUsize::new(0);
+    let run_jobs = |thread_index| {
+        let mut results = Vec::new();
+        loop {
+            let job = next_job.fetch_add(1, Ordering::Relaxed);
+            if job >= count {
+                return results;
+            }
+            let result = work(thread_index, job);
+            if result.is_err() {
+                // Make all threads skip the remaining jobs.
+                next_job.store(count, Ordering::Relaxed);
+            }
+            results.push((job, result));
+        }
     };
+
     let results: BTreeMap<_, _> = thread::scope(|scope| {
-        let start = |thread| scope.spawn(move || run(thread));
-        let threads = (0..threads.max(1))
-            .map(start)
-            .collect::<Vec<_>>()
-            .into_iter();
-        threads
-            .flat_map(|it| it.join().expect("no panic"))
+        let workers: Vec<_> = (0..threads.max(1))
+            .map(|thread_index| scope.spawn(move || run_jobs(thread_index)))
+            .collect();
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().expect("no panic"))
             .collect()
     });
     results.into_values().collect()
 }
 
-/// Lines of cells as text, each column as wide as its widest cell.
+/// Formats lines of cells as a text table, in which each column is as wide as its widest cell.
 pub fn table(lines: &[Vec<String>]) -> String {
     let mut widths = Vec::new();
     for line in lines {
@@ -144,6 +156,7 @@ pub fn table(lines: &[Vec<String>]) -> String {
             *width = cell.len().max(*width);
         }
     }
+
     let mut text = String::new();
     for line in lines {
         let cells = line.iter().zip(&widths);

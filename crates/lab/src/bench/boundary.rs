@@ -1,5 +1,9 @@
-//! Measures how long a node waits for its file at an epoch boundary, with the hook and with the
-//! baseline, and how much memory the hook adds. The node's wait for its encoder is not measured.
+//! The benchmark step `boundary`. It measures how long a node's events wait for the snapshot file
+//! at an epoch boundary (the *pause*), and how much memory the hook adds. The time for
+//! erasure-coding the file is not included.
+//!
+//! The hook is compared with the *baseline*, our reimplementation of Walrus's writer. In mode
+//! `live`, the hook reads the open database. In mode `snapshot`, it reads a checkpoint.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,13 +12,13 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Result, anyhow, ensure};
-use node_hook::{DurableSnapshot, Mode, Outcome};
+use node_hook::{Mode, Outcome};
 use rand::{RngCore as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_format::{CountedHeader, FormatVersion};
 
 use crate::bench::measure::{Samples, Usage, in_rounds, time};
-use crate::bench::node::{BenchNode, SHARDS, STORAGE, VALUE};
+use crate::bench::node::{BenchNode, Compaction, SHARDS, SLIVER_BYTES, STORAGE_DIR};
 use crate::bench::report::Row;
 use crate::bench::report::Unit::{Mib, Millis};
 use crate::bench::tasks::Task;
@@ -22,49 +26,43 @@ use crate::bench::{Bench, baseline, database_plan, machine, remove};
 use crate::node::bench_db::add_operands;
 use crate::node::families::of_shard;
 
-/// Bytes of slivers in the memtables of a busy node, for each of `--rows`: 256 MB by default.
-const UNFLUSHED_PER_ROW: u64 = 128;
+/// A busy node has this many bytes of slivers in its memtables, times `--rows`: 256 MB by default.
+const UNFLUSHED_BYTES_PER_ROW: u64 = 128;
 
 /// The client of a busy node writes one sliver in this time, which is 25 MiB/s.
 const WRITE_INTERVAL: Duration = Duration::from_micros(2500);
 
-/// In the case with unmerged rows, one row in this many has a merge operand.
+/// In [`Bench::pause_with_operands`], one row in this many has a merge operand.
 const ROWS_PER_OPERAND: usize = 10;
 
 /// Released nodes write this version.
 const VERSION: FormatVersion = FormatVersion::V1;
 
-/// The writer that is measured, and the place at which the node waits for its file.
+/// One side of the comparison: a writer, and the place at which the node waits for its file.
 #[derive(Clone, Copy)]
 enum Side {
     Baseline,
+    /// The hook writes the file, and the node's event handler waits for it.
     Handler(Mode),
+    /// The hook writes the file, and a background task waits for it while events continue.
     Task(Mode),
 }
 
-const SIDES: [Side; 5] = [
-    Side::Baseline,
-    Side::Handler(Mode::Live),
-    Side::Task(Mode::Live),
-    Side::Handler(Mode::Snapshot),
-    Side::Task(Mode::Snapshot),
-];
-
 impl Bench {
     pub(super) fn boundary(&self) -> Result<Vec<Row>> {
-        let node = BenchNode::new(self.rows, false)?;
+        let node = BenchNode::new(self.rows, Compaction::Disabled)?;
         let mut table = self.pauses(&node, None)?;
-        let client = Client::new(&node, self.rows * UNFLUSHED_PER_ROW);
+        let client = Client::new(&node, self.rows * UNFLUSHED_BYTES_PER_ROW);
         table.extend(self.pauses(&node, Some(&client))?);
 
-        // The next process must not replay the client's writes.
+        // Flush, so that the child processes below do not replay the client's writes from the WAL.
         node.tables.flush(node.tables.families())?;
         let database = node.tables.path().to_path_buf();
         drop(node);
         for mode in [Mode::Live, Mode::Snapshot] {
             let task = Task::HookMemory(database.clone(), mode);
-            let added = task.run_in_child()?.peak_mib;
-            let row = Row::new(format!("memory that mode {mode} adds"), added, Mib);
+            let added_mib = task.run_in_child()?.peak_mib;
+            let row = Row::new(format!("memory that mode {mode} adds"), added_mib, Mib);
             table.push(row.target(64.0));
         }
 
@@ -72,28 +70,30 @@ impl Bench {
         Ok(table)
     }
 
-    /// Compacted tables are the hook's best case, because both sides pay the same for a merge.
+    /// Measures the pause when some rows have merge operands, which RocksDB must apply while
+    /// reading. That costs both sides the same time, so the hook's lead is smaller than on
+    /// compacted tables.
     fn pause_with_operands(&self) -> Result<Row> {
-        let node = BenchNode::new(self.rows, false)?;
+        let node = BenchNode::new(self.rows, Compaction::Disabled)?;
         add_operands(&node.tables, &database_plan(self.rows), ROWS_PER_OPERAND)?;
 
         let sides = [Side::Baseline, Side::Handler(Mode::Live)];
-        let samples = self.sample_pauses(&node, None, &sides)?;
+        let [baseline, live] = self.sample_pauses(&node, None, &sides)?;
         let what = "10% unmerged: live in the handler vs baseline";
-        Ok(Row::as_long(what, &samples[1], &samples[0]))
+        Ok(Row::as_long(what, &live, &baseline))
     }
 
     /// Measures `sides` in alternation, and fails unless they write the same file.
-    fn sample_pauses(
+    fn sample_pauses<const N: usize>(
         &self,
         node: &BenchNode,
         client: Option<&Client<'_>>,
-        sides: &[Side],
-    ) -> Result<Vec<Samples>> {
+        sides: &[Side; N],
+    ) -> Result<[Samples; N]> {
         let mut digests = BTreeSet::new();
         let samples = in_rounds(sides.len(), self.runs, |side| {
-            remove(STORAGE.as_ref())?;
-            fs::create_dir(STORAGE)?;
+            remove(STORAGE_DIR.as_ref())?;
+            fs::create_dir(STORAGE_DIR)?;
             if let Some(client) = client {
                 client.fill_memtables()?;
             }
@@ -109,29 +109,42 @@ impl Bench {
             Ok(pause)
         })?;
         ensure!(digests.len() == 1, "the writers disagree: {digests:x?}");
-        Ok(samples)
+        Ok(samples.try_into().expect("each side has its samples"))
     }
 
     /// Compares all sides on one node, which is busy if it has a `client`.
     fn pauses(&self, node: &BenchNode, client: Option<&Client<'_>>) -> Result<Vec<Row>> {
-        let samples = self.sample_pauses(node, client, &SIDES)?;
+        let sides = [
+            Side::Baseline,
+            Side::Handler(Mode::Live),
+            Side::Task(Mode::Live),
+            Side::Handler(Mode::Snapshot),
+            Side::Task(Mode::Snapshot),
+        ];
+        let [
+            baseline,
+            live_in_handler,
+            live_in_task,
+            snapshot_in_handler,
+            snapshot_in_task,
+        ] = self.sample_pauses(node, client, &sides)?;
 
         let load = if client.is_some() { "busy" } else { "idle" };
-        let against_baseline = |side: usize, what: &str| {
+        let against_baseline = |samples: &Samples, what: &str| {
             let what = format!("{load}: {what} vs baseline");
-            Row::as_long(what, &samples[side], &samples[0])
+            Row::as_long(what, samples, &baseline)
         };
-        let in_handler = against_baseline(1, "live in the handler");
-        let in_handler = match client {
-            Some(_) => in_handler.target(0.5).stretch(1.0 / 3.0),
-            None => in_handler.target(0.22),
+        let in_handler_row = against_baseline(&live_in_handler, "live in the handler");
+        let in_handler_row = match client {
+            Some(_) => in_handler_row.target(0.5).stretch(1.0 / 3.0),
+            None => in_handler_row.target(0.22),
         };
-        let in_task = samples[2].seconds() * 1e3;
+        let in_task_millis = live_in_task.seconds() * 1e3;
         Ok(vec![
-            in_handler,
-            Row::new(format!("{load}: live in a task"), in_task, Millis).target(1.0),
-            against_baseline(3, "snapshot in the handler"),
-            against_baseline(4, "snapshot in a task"),
+            in_handler_row,
+            Row::new(format!("{load}: live in a task"), in_task_millis, Millis).target(1.0),
+            against_baseline(&snapshot_in_handler, "snapshot in the handler"),
+            against_baseline(&snapshot_in_task, "snapshot in a task"),
         ])
     }
 }
@@ -147,11 +160,10 @@ fn warm_tables(node: &BenchNode) -> Result<()> {
     Ok(())
 }
 
-/// Returns the pause of event processing, and the digest of the file.
+/// Takes the node through one boundary. Returns the pause, and the digest of the snapshot file.
 fn pass_boundary(node: &BenchNode, side: Side) -> Result<(Usage, u64)> {
     let boundary = node.next_boundary();
     let mut digest = None;
-    let mut keep = |file: DurableSnapshot| digest = Some(file.digest);
 
     let pause = match side {
         Side::Baseline => {
@@ -160,7 +172,7 @@ fn pass_boundary(node: &BenchNode, side: Side) -> Result<(Usage, u64)> {
                 event_id: boundary.event_id,
                 next_event_index: boundary.event_index + 1,
             };
-            let path = Path::new(STORAGE).join("baseline.bin");
+            let path = Path::new(STORAGE_DIR).join("baseline.bin");
             time(|| {
                 digest = Some(baseline::write_at_boundary(&node.tables, &header, &path)?);
                 Ok(())
@@ -169,13 +181,14 @@ fn pass_boundary(node: &BenchNode, side: Side) -> Result<(Usage, u64)> {
         Side::Handler(mode) => {
             let hook = node.hook(mode)?;
             let pause = time(|| {
-                keep(
-                    node.runtime
-                        .block_on(hook.write_snapshot(boundary, VERSION))?,
-                );
+                let file = node
+                    .runtime
+                    .block_on(hook.write_snapshot(boundary, VERSION))?;
+                digest = Some(file.digest);
                 Ok(())
             })?;
-            // The list and the digest must not disturb the next measurement.
+            // The hook goes on to compute the list of invalid blobs and the content digest. That
+            // work must not disturb the next measurement.
             node.runtime.block_on(hook.idle());
             pause
         }
@@ -188,7 +201,7 @@ fn pass_boundary(node: &BenchNode, side: Side) -> Result<(Usage, u64)> {
                 Ok(())
             })?;
             let file = hook.snapshot_file(boundary.epoch, Duration::MAX);
-            keep(node.runtime.block_on(file)?);
+            digest = Some(node.runtime.block_on(file)?.digest);
             node.runtime.block_on(hook.idle());
             pause
         }
@@ -201,26 +214,26 @@ struct Client<'a> {
     node: &'a BenchNode,
     families: Vec<String>,
     sliver: Vec<u8>,
-    written: AtomicU64,
-    /// The bytes that the memtables have at a boundary, at least.
-    unflushed: u64,
+    slivers_written: AtomicU64,
+    /// The bytes of slivers that are written into the memtables before each boundary.
+    unflushed_bytes: u64,
 }
 
 impl<'a> Client<'a> {
-    fn new(node: &'a BenchNode, unflushed: u64) -> Self {
-        let mut sliver = vec![0; VALUE];
+    fn new(node: &'a BenchNode, unflushed_bytes: u64) -> Self {
+        let mut sliver = vec![0; SLIVER_BYTES];
         ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut sliver);
         Self {
             node,
             families: (0..SHARDS).flat_map(of_shard).collect(),
             sliver,
-            written: AtomicU64::new(0),
-            unflushed,
+            slivers_written: AtomicU64::new(0),
+            unflushed_bytes,
         }
     }
 
-    fn write(&self) -> Result<()> {
-        let number = self.written.fetch_add(1, Ordering::Relaxed);
+    fn write_sliver(&self) -> Result<()> {
+        let number = self.slivers_written.fetch_add(1, Ordering::Relaxed);
         let name = &self.families[number as usize % self.families.len()];
         let family = self.node.tables.family(name)?;
         let database = self.node.tables.database();
@@ -231,14 +244,11 @@ impl<'a> Client<'a> {
     fn fill_memtables(&self) -> Result<()> {
         let tables = &self.node.tables;
         tables.flush(&self.families)?;
-        for _ in 0..self.unflushed / VALUE as u64 {
-            self.write()?;
+        for _ in 0..self.unflushed_bytes / SLIVER_BYTES as u64 {
+            self.write_sliver()?;
         }
-        // Deleting a row of the aggregate changes no snapshot of version 1.
-        self.node
-            .rows
-            .iter()
-            .try_for_each(|row| self.node.write(row))
+        // This also deletes keys of `aggregate_blob_info`, which a version 1 snapshot omits.
+        self.node.rewrite_rows()
     }
 
     /// Writes at a steady rate while `work` runs.
@@ -247,17 +257,17 @@ impl<'a> Client<'a> {
         reason = "the pauses set the client's rate"
     )]
     fn writing_during<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        let is_over = AtomicBool::new(false);
+        let should_stop = AtomicBool::new(false);
         thread::scope(|scope| {
             let client = scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
-                    self.write()?;
+                while !should_stop.load(Ordering::Relaxed) {
+                    self.write_sliver()?;
                     thread::sleep(WRITE_INTERVAL);
                 }
                 anyhow::Ok(())
             });
             let result = work();
-            is_over.store(true, Ordering::Relaxed);
+            should_stop.store(true, Ordering::Relaxed);
             client
                 .join()
                 .map_err(|_| anyhow!("the client panicked"))??;

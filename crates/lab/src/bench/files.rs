@@ -1,5 +1,8 @@
-//! The steps that measure one operation on a snapshot: creating, verifying, encoding, restoring and
-//! fetching it.
+//! The benchmark steps that measure one operation on a snapshot: creating, verifying, encoding,
+//! restoring or fetching it.
+//!
+//! Each step returns rows of the table of results. A row can have a `target`, and a harder,
+//! optional `stretch` target. The *baseline* is our reimplementation of Walrus's code.
 
 use std::fs;
 use std::time::Duration;
@@ -8,18 +11,19 @@ use anyhow::Result;
 
 use crate::bench::report::{Row, Unit};
 use crate::bench::tasks::{self, MIB, OUTPUT, RESTORED, Task};
-use crate::bench::{Bench, loopback, new_database};
+use crate::bench::{Bench, FEW_ROUNDS, ONE_ROUND, loopback, new_database};
 
 impl Bench {
     pub(super) fn create(&self) -> Result<Vec<Row>> {
         let db = self.database()?;
         let tasks = [Task::Create(db.into()), Task::BaselineCreate(db.into())];
-        let [ours, baseline] = self.compare_briefly(3, db, &tasks)?;
+        let [ours, baseline] = self.compare_briefly(FEW_ROUNDS, db, &tasks)?;
         let mut table = vec![
             Row::as_fast("create vs baseline (one thread)", &ours, &baseline)
                 .target(5.0)
                 .stretch(7.0),
         ];
+
         if self.is_thorough() {
             let write = Task::Write(self.sealed_snapshot()?.into());
             let [ours, write] = self.compare(db, &[Task::Create(db.into()), write])?;
@@ -29,10 +33,13 @@ impl Bench {
                     .stretch(1.15),
             );
         }
-        let [one, two] = [1, 2].map(|version| Task::create_command(db, version));
-        let [one, two, scan] = self.compare(db, &[one, two, Task::ScanAggregate(db.into())])?;
+
+        // Format version 2 also scans `aggregate_blob_info`, to find the marks. It should add at
+        // most 1.1 times the time of a bare scan.
+        let [v1, v2] = [1, 2].map(|version| Task::create_command(db, version));
+        let [v1, v2, scan] = self.compare(db, &[v1, v2, Task::ScanAggregate(db.into())])?;
         let what = "create version 2 vs version 1 + 1.1 aggregate scans";
-        table.push(Row::as_long(what, &two, &one.plus(1.1, &scan)).target(1.0));
+        table.push(Row::as_long(what, &v2, &v1.plus(1.1, &scan)).target(1.0));
         Ok(table)
     }
 
@@ -45,11 +52,12 @@ impl Bench {
         Ok(vec![row.target(2048.0).stretch(3072.0)])
     }
 
+    /// Compares the command `blob-id` with a simple encoder that holds everything in memory.
     pub(super) fn blob_id(&self) -> Result<Vec<Row>> {
         let file = &self.node_snapshot()?;
         let ours = Task::Program(format!("blob-id {file}"));
         let [ours, plain] =
-            self.compare_briefly(1, file, &[ours, Task::PlainBlobId(file.into())])?;
+            self.compare_briefly(ONE_ROUND, file, &[ours, Task::PlainBlobId(file.into())])?;
         Ok(vec![
             Row::as_fast("blob-id vs a plain program", &ours, &plain)
                 .target(2.0)
@@ -61,7 +69,7 @@ impl Bench {
     pub(super) fn restore(&self) -> Result<Vec<Row>> {
         let file = &self.sealed_snapshot()?;
         let tasks = [Task::Load(file.into()), Task::BaselineLoad(file.into())];
-        let [ours, baseline] = self.compare_briefly(3, file, &tasks)?;
+        let [ours, baseline] = self.compare_briefly(FEW_ROUNDS, file, &tasks)?;
         let row = Row::as_fast("bulk load vs baseline (one thread)", &ours, &baseline);
         Ok(vec![row.target(5.0).stretch(6.0)])
     }
@@ -71,6 +79,7 @@ impl Bench {
         fs::create_dir("mirror")?;
         Task::Program(format!("publish {file} --to mirror")).run_in_child()?;
         let address = loopback::serve("mirror".into(), Duration::ZERO);
+
         let proof = format!("--expect-blob-id={}", tasks::blob_id(&file)?);
         let fetch = Task::Program(format!("fetch --from=http://{address} {proof} -o {OUTPUT}"));
         let [ours, write] = self.compare("mirror", &[fetch, Task::Write(file.into())])?;
@@ -82,8 +91,8 @@ impl Bench {
         ])
     }
 
-    /// The peak memory of four operations at three sizes, beyond that of a process that only opens
-    /// the database.
+    /// Measures the peak memory of four operations at three sizes. It subtracts the memory of an
+    /// idle process, which only opens the database, if the operation uses one.
     pub(super) fn memory(&self) -> Result<Vec<Row>> {
         crate::remove(OUTPUT.as_ref())?;
         let mut table = Vec::new();
@@ -91,14 +100,15 @@ impl Bench {
             let db = &new_database("./scratch", rows)?;
             let diff = Task::Program(format!("diff {OUTPUT} {OUTPUT}"));
             let restore = Task::Restore(OUTPUT.into());
-            for (what, work, idle) in [
+            // The first task writes the snapshot `OUTPUT`, which the other tasks read.
+            for (what, task, idle_task) in [
                 ("create", Task::Create(db.into()), Task::Open(db.into())),
                 ("verify", Task::Verify(OUTPUT.into()), Task::Nothing),
                 ("diff", diff, Task::Nothing),
                 ("restore", restore, Task::Open(RESTORED.into())),
             ] {
-                let peak = work.run_in_child()?.peak_mib;
-                let idle = idle.run_in_child()?.peak_mib;
+                let peak = task.run_in_child()?.peak_mib;
+                let idle = idle_task.run_in_child()?.peak_mib;
                 let row = memory_row(&format!("{what}, {rows} rows"), peak - idle);
                 table.push(row.details(format!("{peak:.0} MiB, {idle:.0} MiB when idle")));
             }
@@ -108,8 +118,8 @@ impl Bench {
     }
 }
 
-fn memory_row(of: &str, mib: f64) -> Row {
-    Row::new(format!("memory of {of}"), mib, Unit::Mib)
+fn memory_row(operation: &str, mib: f64) -> Row {
+    Row::new(format!("memory of {operation}"), mib, Unit::Mib)
         .target(64.0)
         .stretch(32.0)
 }

@@ -1,9 +1,10 @@
-//! Measures the cost per row and the peak memory of each command as the number of rows grows.
+//! The benchmark step `growth`. It measures the time per row and the peak memory of each command as
+//! the number of rows grows.
 
 use anyhow::Result;
 use snapshot_format::{FormatVersion, Framing};
 
-use crate::bench::measure::{Samples, in_rounds, percentile};
+use crate::bench::measure::{Samples, in_rounds, maximum, minimum};
 use crate::bench::report::{Row, Unit};
 use crate::bench::tasks::{self, OUTPUT, Task};
 use crate::bench::{Bench, measure, new_database};
@@ -12,9 +13,9 @@ use crate::node::bench_db::EPOCH;
 /// The sizes, as multiples of `--rows`.
 const SIZES: [f64; 5] = [0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// The indexes of `--rows` itself and of 10 times that.
-const USUAL: usize = 1;
-const LARGEST: usize = 4;
+/// The index in [`SIZES`] of `--rows` itself, with which the other sizes are compared.
+const BASE_INDEX: usize = 1;
+const LARGEST_INDEX: usize = SIZES.len() - 1;
 
 impl Bench {
     /// Measures each command at all sizes in alternation, so that a disturbance affects them all.
@@ -28,42 +29,51 @@ impl Bench {
             tasks::create_snapshot(db.as_ref(), Framing::Sealed, FormatVersion::V1, &file)?;
             inputs.push((db, file));
         }
+
         let mut table = Vec::new();
-        for name in ["create", "digest", "verify", "diff", "restore", "check"] {
-            let samples = in_rounds(SIZES.len(), self.runs, |side| {
-                let (db, file) = &inputs[side];
-                let (input, line) = match name {
+        for command in ["create", "digest", "verify", "diff", "restore", "check"] {
+            let samples = in_rounds(SIZES.len(), self.runs, |size_index| {
+                let (db, file) = &inputs[size_index];
+                let (input, arguments) = match command {
                     "create" => return measure(db, &Task::create_command(db, 1)),
                     "digest" => (db, format!("{db} --epoch={EPOCH}")),
                     "verify" => (file, file.clone()),
                     "diff" => (file, format!("{file} {file}")),
                     "restore" => (file, format!("{file} --db {OUTPUT}")),
-                    _ => (db, format!("{db} --scratch-dir .")),
+                    "check" => (db, format!("{db} --scratch-dir .")),
+                    _ => unreachable!(),
                 };
-                measure(input, &Task::Program(format!("{name} {line}")))
+                measure(input, &Task::Program(format!("{command} {arguments}")))
             })?;
-            table.extend(rows(name, &samples));
+            table.extend(result_rows(command, &samples));
         }
         Ok(table)
     }
 }
 
-/// The results of the command `name`, which has `samples` for each size.
-fn rows(name: &str, samples: &[Samples]) -> [Row; 3] {
-    // The cost per row at each size, relative to the usual size.
-    let cost = |(runs, size): (&Samples, f64)| runs.times_as_long_as(&samples[USUAL]) / size;
+/// Summarizes the measurements of `command`. `samples` has one element for each of [`SIZES`].
+fn result_rows(command: &str, samples: &[Samples]) -> [Row; 3] {
+    // The time per row at each size, relative to the base size.
+    let cost = |(runs, size): (&Samples, f64)| runs.times_as_long_as(&samples[BASE_INDEX]) / size;
     let costs: Vec<f64> = samples.iter().zip(SIZES).map(cost).collect();
-    let spread = percentile(costs.clone(), 1.0) / percentile(costs.clone(), 0.0);
-    let what = format!("{name}, highest vs lowest cost per row");
-    let spread = Row::new(what, spread, Unit::Times).details(format!("{costs:.2?}"));
-    let what = format!("{name}, cost per row at 10 times the rows");
-    let ten_times = Row {
-        value: costs[LARGEST],
-        ..Row::as_long(what, &samples[LARGEST], &samples[USUAL])
+    let spread = maximum(costs.clone()) / minimum(costs.clone());
+    let what = format!("{command}, highest vs lowest cost per row");
+    let spread_row = Row::new(what, spread, Unit::Times).details(format!("{costs:.2?}"));
+
+    let what = format!("{command}, cost per row at 10 times the rows");
+    let largest_row = Row {
+        value: costs[LARGEST_INDEX],
+        ..Row::as_long(what, &samples[LARGEST_INDEX], &samples[BASE_INDEX])
     };
+
     let peaks: Vec<f64> = samples.iter().map(Samples::peak_mib).collect();
-    let more = percentile(peaks[USUAL..].to_vec(), 1.0) - peaks[USUAL];
-    let more = Row::new(format!("{name}, additional memory"), more, Unit::Mib);
-    let more = more.details(format!("{peaks:.0?} MiB"));
-    [spread.target(1.1), ten_times.target(1.1), more.target(32.0)]
+    let added_mib = maximum(peaks[BASE_INDEX..].to_vec()) - peaks[BASE_INDEX];
+    let what = format!("{command}, additional memory");
+    let memory_row = Row::new(what, added_mib, Unit::Mib).details(format!("{peaks:.0?} MiB"));
+
+    [
+        spread_row.target(1.1),
+        largest_row.target(1.1),
+        memory_row.target(32.0),
+    ]
 }

@@ -1,5 +1,8 @@
-//! Servers on the loopback interface, so that the network does not limit what is measured: a web
-//! server, which is a mirror or an aggregator, and a Sui full node.
+//! The benchmark's servers. They use the loopback interface, so that the network does not limit
+//! what is measured.
+//!
+//! A simulated Sui full node answers queries about the chain. A web server serves snapshots, either
+//! as a plain mirror or as an *aggregator*, which is Walrus's HTTP server for blobs.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
@@ -29,6 +32,8 @@ impl FullNode {
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot run python3, which the benchmark needs for its full node")?;
+
+        // The script prints two URLs on one line. The first is the full node's.
         let mut urls = String::new();
         BufReader::new(process.stdout.take().context("no pipe")?).read_line(&mut urls)?;
         let (url, _) = urls
@@ -42,6 +47,7 @@ impl FullNode {
 }
 
 /// Serves the files in `root` until this process ends, and waits for `delay` before each response.
+/// Returns the server's address.
 pub(super) fn serve(root: PathBuf, delay: Duration) -> String {
     listen(move |stream| answer_all(&root, delay, &stream))
 }
@@ -58,6 +64,7 @@ fn answer_all(root: &Path, delay: Duration, mut stream: &TcpStream) -> io::Resul
             stream.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")?;
             continue;
         };
+
         let size = file.metadata()?.len() as usize;
         let (first, end) = range.unwrap_or((0, size));
         // An aggregator rejects a range that does not end inside the blob.
@@ -65,8 +72,15 @@ fn answer_all(root: &Path, delay: Duration, mut stream: &TcpStream) -> io::Resul
             stream.write_all(b"HTTP/1.1 416 Range Not Satisfiable\r\nContent-Length: 0\r\n\r\n")?;
             continue;
         }
-        let status = range.map_or("200 OK", |_| "206 Partial Content");
-        let (last, length) = (end.min(size) - 1, end.min(size) - first);
+
+        let status = if range.is_some() {
+            "206 Partial Content"
+        } else {
+            "200 OK"
+        };
+        let end = end.min(size);
+        let last = end - 1;
+        let length = end - first;
         write!(
             stream,
             "HTTP/1.1 {status}\r\nContent-Range: bytes {first}-{last}/{size}\r\nContent-Length: \

@@ -14,6 +14,12 @@ const TMPFS: i128 = 0x0102_1994;
 /// `USER_HZ`, the unit of CPU time in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// The positions of user, nice, system, irq, softirq and steal time in `/proc/stat`.
+const MACHINE_CPU_FIELDS: [usize; 6] = [1, 2, 3, 6, 7, 8];
+
+/// The positions of utime, stime, cutime and cstime in `/proc/self/stat`, after the process's name.
+const PROCESS_CPU_FIELDS: [usize; 4] = [11, 12, 13, 14];
+
 #[derive(Clone, Debug, Serialize)]
 pub struct Machine {
     pub processor: String,
@@ -23,46 +29,57 @@ pub struct Machine {
 
 impl Machine {
     pub fn detect() -> Self {
-        let cpuinfo = read("/proc/cpuinfo");
+        let cpuinfo = read_or_empty("/proc/cpuinfo");
         let mut lines = cpuinfo.lines();
         let name = lines.find_map(|line| line.strip_prefix("model name")?.split_once(": "));
         Self {
             processor: name.map_or("unknown", |(_, name)| name).to_owned(),
             processors: thread::available_parallelism().map_or(1, usize::from),
-            kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
+            kernel: read_or_empty("/proc/sys/kernel/osrelease")
+                .trim()
+                .to_owned(),
         }
     }
 }
 
-/// Returns a function that gives the average number of cores that were busy with other work since
-/// this call.
-pub(super) fn watch() -> impl FnOnce() -> f64 {
-    let now = || other_cpu_seconds(&read("/proc/stat"), &read("/proc/self/stat"));
-    let before = now();
+/// Starts measuring *noise*: the average number of cores that are busy with other work. The
+/// returned function ends the measurement, and returns the result.
+pub(super) fn watch_noise() -> impl FnOnce() -> f64 {
+    let other_seconds = || {
+        other_cpu_seconds(
+            &read_or_empty("/proc/stat"),
+            &read_or_empty("/proc/self/stat"),
+        )
+    };
+    let before = other_seconds();
     let start = Instant::now();
-    move || ((now() - before) / start.elapsed().as_secs_f64()).max(0.0)
+    move || ((other_seconds() - before) / start.elapsed().as_secs_f64()).max(0.0)
 }
 
 /// The CPU time since boot that went to other processes, the kernel or the hypervisor.
-fn other_cpu_seconds(all: &str, own: &str) -> f64 {
-    let ticks = |text: &str, wanted: &[usize]| -> f64 {
-        let fields: Vec<&str> = text.split_ascii_whitespace().collect();
-        let field = |&index: &usize| fields.get(index)?.parse::<f64>().ok();
-        wanted.iter().filter_map(field).sum()
-    };
-    // The name of the process may contain spaces.
-    let (_, own) = own.rsplit_once(") ").unwrap_or_default();
-    // user, nice, system, irq, softirq and steal, less utime, stime, cutime and cstime.
-    (ticks(all, &[1, 2, 3, 6, 7, 8]) - ticks(own, &[11, 12, 13, 14])) / TICKS_PER_SECOND
+fn other_cpu_seconds(machine_stat: &str, process_stat: &str) -> f64 {
+    // Skip the name of the process, which may contain spaces.
+    let (_, after_name) = process_stat.rsplit_once(") ").unwrap_or_default();
+    let machine_ticks = sum_fields(machine_stat, &MACHINE_CPU_FIELDS);
+    let process_ticks = sum_fields(after_name, &PROCESS_CPU_FIELDS);
+    (machine_ticks - process_ticks) / TICKS_PER_SECOND
 }
 
-fn read(path: &str) -> String {
+fn sum_fields(text: &str, positions: &[usize]) -> f64 {
+    let fields: Vec<&str> = text.split_ascii_whitespace().collect();
+    positions
+        .iter()
+        .filter_map(|&position| fields.get(position)?.parse::<f64>().ok())
+        .sum()
+}
+
+fn read_or_empty(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
 /// The number that follows `label` at the start of a line of a file in `/proc`.
 pub(super) fn proc_value(path: &str, label: &str) -> Result<f64> {
-    let text = read(path);
+    let text = read_or_empty(path);
     let mut lines = text.lines();
     let value = lines.find_map(|line| line.strip_prefix(label)?.split_whitespace().next());
     Ok(value

@@ -1,4 +1,7 @@
-//! Measures work. The sides of a comparison run in rounds, and are compared within each round.
+//! Measures time for the benchmark, and computes statistics of the results.
+//!
+//! A comparison has several *sides*, such as our writer and Walrus's. In each *round*, every side
+//! runs once. Ratios are computed within a round.
 
 use std::fmt;
 use std::time::Instant;
@@ -42,7 +45,7 @@ fn cpu_seconds() -> Result<f64> {
     Ok(micros as f64 / 1e6)
 }
 
-/// Calls `work` with the index of each side, once per round. Each round starts with another side,
+/// Calls `work` with the index of each side, once per round. Each round starts with the next side,
 /// so that no side always runs first.
 pub fn in_rounds(
     sides: usize,
@@ -51,7 +54,8 @@ pub fn in_rounds(
 ) -> Result<Vec<Samples>> {
     let mut samples = vec![Samples::default(); sides];
     for round in 0..usize::from(rounds) {
-        for side in (0..sides).map(|side| (side + round) % sides) {
+        for position in 0..sides {
+            let side = (position + round) % sides;
             samples[side].0.push(work(side)?);
         }
     }
@@ -75,12 +79,13 @@ impl Samples {
 
     /// The highest peak of all runs.
     pub fn peak_mib(&self) -> f64 {
-        percentile(self.0.iter().map(|run| run.peak_mib), 1.0)
+        maximum(self.0.iter().map(|run| run.peak_mib))
     }
 
-    /// The median of the ratios within each round. The speed of a shared machine can change by 50%
-    /// within seconds, so the medians of two sides are less comparable than their runs in one
-    /// round.
+    /// Divides this side's time by the time of `other` in each round, and returns the median ratio.
+    ///
+    /// That is more reliable than the ratio of the two medians, because the speed of a shared
+    /// machine can change by 50% within seconds.
     pub fn times_as_long_as(&self, other: &Self) -> f64 {
         let rounds = self.0.iter().zip(&other.0);
         median(rounds.map(|(ours, other)| ours.seconds / other.seconds))
@@ -106,15 +111,24 @@ impl fmt::Display for Samples {
     }
 }
 
+pub(super) fn minimum(values: impl IntoIterator<Item = f64>) -> f64 {
+    percentile(values, 0.0)
+}
+
+pub(super) fn maximum(values: impl IntoIterator<Item = f64>) -> f64 {
+    percentile(values, 1.0)
+}
+
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     percentile(values, 0.5)
 }
 
-/// The value below which this share of the values lies; between two values, their mean.
+/// Returns the value at position `share` of the sorted values, from 0.0 (lowest) to 1.0 (highest).
+/// A position between two values gives their mean. Returns NaN if there are no values.
 pub fn percentile(values: impl IntoIterator<Item = f64>, share: f64) -> f64 {
     let mut sorted: Vec<f64> = values.into_iter().collect();
     sorted.sort_by(f64::total_cmp);
     let index = sorted.len().saturating_sub(1) as f64 * share;
-    let at = |index: f64| sorted.get(index as usize).copied().unwrap_or(f64::NAN);
-    f64::midpoint(at(index.floor()), at(index.ceil()))
+    let value_at = |index: f64| sorted.get(index as usize).copied().unwrap_or(f64::NAN);
+    f64::midpoint(value_at(index.floor()), value_at(index.ceil()))
 }

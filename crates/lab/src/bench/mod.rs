@@ -1,8 +1,12 @@
-//! The benchmark: its options, its steps, and the databases and files that they share
+//! The benchmark: its options, its steps, and the databases and files that the steps share
 //! (`docs/performance.md`).
 //!
-//! A missed target is a line in the table, never an error. All paths are relative to the current
-//! directory, which is a scratch directory, so they have no spaces and fit into a command line.
+//! Each step adds rows to a table of results. Many rows compare our code with the *baseline*, a
+//! reimplementation of Walrus's code. If a result misses its target, the table says so, but the
+//! benchmark does not fail.
+//!
+//! The benchmark runs in a scratch directory, and uses only relative paths. These have no spaces,
+//! so command lines need no quoting.
 
 pub mod baseline;
 mod boundary;
@@ -33,6 +37,12 @@ use crate::bench::report::Report;
 use crate::bench::tasks::{OUTPUT, Task};
 use crate::node::bench_db::{BenchPlan, make_bench_db};
 use crate::remove;
+
+// Limits for `Bench::compare_briefly`.
+const FEW_ROUNDS: u16 = 3;
+const ONE_ROUND: u16 = 1;
+
+const DATABASE_SEED: u64 = 5;
 
 /// A part of the table. The steps up to `Live` run by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -99,7 +109,7 @@ impl Bench {
     /// Runs the selected steps, and reports progress on standard error.
     pub fn run(&self) -> Result<Report> {
         let start = Instant::now();
-        let noise = machine::watch();
+        let noise_since_start = machine::watch_noise();
         let mut table = Vec::new();
         for &step in Step::value_variants() {
             if !self.is_selected(step) {
@@ -128,7 +138,7 @@ impl Bench {
         }
         Ok(Report {
             machine: Machine::detect(),
-            noise: noise(),
+            noise: noise_since_start(),
             rows: self.rows,
             runs: self.runs,
             seconds: start.elapsed().as_secs(),
@@ -137,31 +147,40 @@ impl Bench {
     }
 
     fn is_selected(&self, step: Step) -> bool {
-        let last = if self.all { Step::Memory } else { Step::Live };
-        self.only.contains(&step)
-            || self.only.is_empty() && step <= last
-            || self.growth && step == Step::Growth
+        if self.growth && step == Step::Growth {
+            return true;
+        }
+        if !self.only.is_empty() {
+            return self.only.contains(&step);
+        }
+        let last_step = if self.all { Step::Memory } else { Step::Live };
+        step <= last_step
     }
 
-    /// Whether steps also measure the rows for which the default run has no time.
+    /// Whether steps also take the slow measurements that the default run skips.
     const fn is_thorough(&self) -> bool {
         self.all || !self.only.is_empty()
     }
 
-    /// Measures the tasks in alternation. All of them read `input`.
+    /// Measures the tasks in `--runs` rounds, each of which runs every task once. The path `input`
+    /// is read into the page cache before each task.
     fn compare<const N: usize>(&self, input: &str, tasks: &[Task; N]) -> Result<[Samples; N]> {
         self.compare_briefly(self.runs, input, tasks)
     }
 
-    /// As [`Self::compare`], but with at most `rounds` rounds in the default run, to save time.
+    /// Like [`Self::compare`], but the default run stops after `max_rounds` rounds, to save time.
     fn compare_briefly<const N: usize>(
         &self,
-        rounds: u16,
+        max_rounds: u16,
         input: &str,
         tasks: &[Task; N],
     ) -> Result<[Samples; N]> {
-        let most = if self.is_thorough() { u16::MAX } else { rounds };
-        let samples = in_rounds(N, self.runs.min(most), |side| measure(input, &tasks[side]))?;
+        let rounds = if self.is_thorough() {
+            self.runs
+        } else {
+            self.runs.min(max_rounds)
+        };
+        let samples = in_rounds(N, rounds, |side| measure(input, &tasks[side]))?;
         Ok(std::array::from_fn(|side| samples[side].clone()))
     }
 
@@ -174,7 +193,7 @@ impl Bench {
         Ok(path)
     }
 
-    /// A snapshot of that database, created on first use.
+    /// Returns the path of a snapshot of the shared database. Creates the file on first use.
     fn snapshot(&self, framing: Framing, version: FormatVersion) -> Result<String> {
         let path = format!("./{framing:?}-{version:?}.bin");
         if !fs::exists(&path)? {
@@ -202,13 +221,13 @@ fn measure(input: &str, task: &Task) -> Result<Usage> {
     task.run_in_child()
 }
 
-/// Creates a database in the directory `dir`, which replaces an earlier one.
+/// Replaces the contents of `dir` with a new database, and returns the database's path.
 fn new_database(dir: &str, rows: u64) -> Result<String> {
     remove(dir.as_ref())?;
-    let made = make_bench_db(dir.as_ref(), &database_plan(rows))?;
-    Ok(made.database.display().to_string())
+    let created = make_bench_db(dir.as_ref(), &database_plan(rows))?;
+    Ok(created.database.display().to_string())
 }
 
 fn database_plan(rows: u64) -> BenchPlan {
-    BenchPlan::new(rows.max(1), 5)
+    BenchPlan::new(rows.max(1), DATABASE_SEED)
 }

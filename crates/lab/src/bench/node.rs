@@ -1,5 +1,8 @@
-//! Measures how long the hook pauses a node's event processing at an epoch boundary, with and
-//! without a writing client.
+//! The benchmark steps `pause`, `live` and `full-rate`, and the node on which they run. They
+//! measure how long the hook stops a node's event processing at an epoch boundary (the *pause*).
+//!
+//! In modes `checkpoint` and `snapshot`, the hook takes a RocksDB checkpoint, which must flush all
+//! memtables. In mode `live`, it reads the open database instead.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -30,75 +33,103 @@ use crate::node::tables::Tables;
 /// Shards of the node, which have five column families each.
 pub(super) const SHARDS: u16 = 20;
 
-/// Bytes that each column family of a shard has in memory, for each of `--rows`: 16 MB by default.
-const UNFLUSHED_PER_ROW: usize = 8;
+/// In the step `live`, each column family of a shard has this many bytes in its memtable, times
+/// `--rows`: 16 MB by default.
+const UNFLUSHED_BYTES_PER_ROW: usize = 8;
 
-/// Bytes of a value, which stands for a sliver.
-pub(super) const VALUE: usize = 64 << 10;
+pub(super) const SLIVER_BYTES: usize = 64 << 10;
 
-/// Boundaries in mode `live`. Each comes while the file of the one before is written.
-const BOUNDARIES: u32 = 200;
+/// The number of boundaries in the step `live`. Each boundary arrives while the hook is still
+/// writing the previous boundary's file.
+const LIVE_BOUNDARIES: u32 = 200;
 
-const CHECKPOINTS: usize = 3;
+/// The number of runs of the measurements that must first fill the memtables.
+const SLOW_RUNS: usize = 3;
 
-/// Rows that the node writes again and again, one a batch.
-const ROWS: usize = 10_000;
+/// The number of rows that [`BenchNode::rewrite_rows`] writes.
+const REWRITTEN_ROWS: usize = 10_000;
 
-/// Values that a client writes again and again into each column family of a shard.
-const SLIVERS: u64 = 256;
+/// In the step `full-rate`, the client keeps overwriting this many slivers in each column family.
+const SLIVERS_PER_FAMILY: u64 = 256;
 
-/// The time for which a client has written at full rate when a boundary comes, and for which
-/// `prepare` comes earlier. With few rows it is shorter.
-const LEAD: Duration = Duration::from_secs(10);
-const LEAD_PER_ROW: Duration = Duration::from_micros(5);
+/// The limit of the warm-up, during which the client of the step `full-rate` fills the memtables.
+const MAX_WARM_UP: Duration = Duration::from_secs(10);
+/// The warm-up lasts this long, times `--rows`.
+const WARM_UP_PER_ROW: Duration = Duration::from_micros(5);
 
 /// The directory for checkpoints and for the files of hooks.
-pub(super) const STORAGE: &str = "./storage";
+pub(super) const STORAGE_DIR: &str = "./storage";
 
-type DbRow = (Box<[u8]>, Box<[u8]>);
+type KeyValue = (Box<[u8]>, Box<[u8]>);
 
-/// A node: its tables, and what the hook needs.
+/// Whether RocksDB compacts in the background. Most steps disable that, because a compaction would
+/// slow down whichever measurement happens to be running.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Compaction {
+    Automatic,
+    Disabled,
+}
+
+/// The state of the memtables when a checkpoint starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Memtables {
+    Full,
+    /// They were filled and then flushed, as `SnapshotHook::prepare` flushes them.
+    Flushed,
+}
+
+/// The times of one boundary during which a client writes at full rate.
+struct FullRateTimes {
+    pause_seconds: f64,
+    slowest_write_seconds: f64,
+}
+
+/// The parts of a storage node that the hook needs: an open database, and an async runtime.
 pub(super) struct BenchNode {
     pub(super) tables: Tables,
     pub(super) runtime: Runtime,
     epoch: AtomicU32,
-    /// Rows that the node writes again as they are, so that the tables stay the same.
-    pub(super) rows: Vec<DbRow>,
+    /// The first rows of `per_object_blob_info`.
+    rows_to_rewrite: Vec<KeyValue>,
 }
 
 impl BenchNode {
-    /// A node with `rows` rows. Compactions would disturb one side of a comparison or the other, so
-    /// most nodes have none.
-    pub(super) fn new(rows: u64, auto_compaction: bool) -> Result<Self> {
+    /// Creates a node with `rows` rows. Its files replace those of the previous node.
+    pub(super) fn new(rows: u64, compaction: Compaction) -> Result<Self> {
         let tuning = Tuning {
-            auto_compaction,
+            auto_compaction: compaction == Compaction::Automatic,
             ..Tuning::default().reading_like_a_node()
         };
         let database = new_database("./scratch", rows)?;
         let tables = Tables::open_with(database.as_ref(), tuning, (0..SHARDS).collect())?;
+
         let objects = tables.family(ColumnFamily::PerObjectBlobInfo.name())?;
-        let rows = tables.database().iterator_cf(&objects, IteratorMode::Start);
-        let rows = rows.take(ROWS).collect::<Result<_, _>>()?;
+        let rows_to_rewrite = tables
+            .database()
+            .iterator_cf(&objects, IteratorMode::Start)
+            .take(REWRITTEN_ROWS)
+            .collect::<Result<_, _>>()?;
         drop(objects);
-        remove(STORAGE.as_ref())?;
-        fs::create_dir(STORAGE)?;
+
+        remove(STORAGE_DIR.as_ref())?;
+        fs::create_dir(STORAGE_DIR)?;
         Ok(Self {
             tables,
             runtime: Builder::new_current_thread().enable_time().build()?,
             epoch: AtomicU32::new(0),
-            rows,
+            rows_to_rewrite,
         })
     }
 
-    /// The hook in one mode, with a storage directory for it.
+    /// Builds a hook in `mode`. Each mode has its own directory.
     pub(super) fn hook(&self, mode: Mode) -> Result<SnapshotHook> {
-        let storage = Path::new(STORAGE).join(format!("{mode:?}"));
+        let storage = Path::new(STORAGE_DIR).join(format!("{mode:?}"));
         fs::create_dir_all(&storage)?;
         let config = BlobInfoSnapshotConfig {
             enabled: true,
             mode,
             framing: Framing::Counted,
-            // A wait that is given up would be measured as a short one.
+            // A timeout would make a long pause look short.
             checkpoint_timeout_secs: NonZeroU64::MAX,
             ..BlobInfoSnapshotConfig::default()
         };
@@ -116,8 +147,8 @@ impl BenchNode {
         }
     }
 
-    /// The next boundary, as the node's handler waits for it.
-    fn boundary(&self, hook: &SnapshotHook) -> Result<Usage> {
+    /// Advances to the next epoch, and measures how long the node's event handler waits for `hook`.
+    fn time_boundary(&self, hook: &SnapshotHook) -> Result<Usage> {
         let boundary = self.next_boundary();
         self.epoch.fetch_add(1, Ordering::Relaxed);
         time(|| {
@@ -128,81 +159,92 @@ impl BenchNode {
         })
     }
 
-    /// Writes a row as an event does.
-    pub(super) fn write(&self, (key, value): &DbRow) -> Result<()> {
+    /// Simulates the writes of events: one batch for each row, which touches two tables. The rows
+    /// keep their values, so that all snapshots are equal.
+    pub(super) fn rewrite_rows(&self) -> Result<()> {
         let family = |family: ColumnFamily| self.tables.family(family.name());
-        let mut batch = WriteBatch::default();
-        batch.put_cf(&family(ColumnFamily::PerObjectBlobInfo)?, key, value);
-        batch.delete_cf(&family(ColumnFamily::AggregateBlobInfo)?, key);
-        self.tables.write(batch)
+        for (key, value) in &self.rows_to_rewrite {
+            let mut batch = WriteBatch::default();
+            batch.put_cf(&family(ColumnFamily::PerObjectBlobInfo)?, key, value);
+            batch.delete_cf(&family(ColumnFamily::AggregateBlobInfo)?, key);
+            self.tables.write(batch)?;
+        }
+        Ok(())
     }
 
-    /// Writes `bytes` bytes into each column family of a shard, without a log or flush.
+    /// Writes `bytes` bytes into the memtable of each of the shards' column families, bypassing the
+    /// WAL.
     fn fill_shards(&self, bytes: usize) -> Result<()> {
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         for name in (0..SHARDS).flat_map(of_shard) {
             let family = self.tables.family(&name)?;
-            for key in 0..(bytes / VALUE).max(1) {
-                let (key, value) = (key.to_be_bytes(), vec![key as u8; VALUE.min(bytes)]);
+            for key in 0..(bytes / SLIVER_BYTES).max(1) {
+                let value = vec![key as u8; SLIVER_BYTES.min(bytes)];
                 let database = self.tables.database();
-                database.put_cf_opt(&family, key, value, &unlogged)?;
+                database.put_cf_opt(&family, key.to_be_bytes(), value, &unlogged)?;
             }
         }
         Ok(())
     }
 
-    /// The time of a durable checkpoint alone.
-    fn checkpoint(&self) -> Result<Usage> {
-        let path = Path::new(STORAGE).join("checkpoint");
-        let took = time(|| {
+    /// Measures the creation of a durable checkpoint, without the hook.
+    fn time_checkpoint(&self) -> Result<Usage> {
+        let path = Path::new(STORAGE_DIR).join("checkpoint");
+        let usage = time(|| {
             self.tables.database().create_checkpoint(&path)?;
-            // RocksDB syncs the checkpoint, but not the directory that has its name.
-            Ok(sync_dir(STORAGE.as_ref())?)
+            // RocksDB syncs the checkpoint, but not its parent directory.
+            Ok(sync_dir(STORAGE_DIR.as_ref())?)
         })?;
         remove(&path)?;
-        Ok(took)
+        Ok(usage)
     }
 
-    /// The median milliseconds of a checkpoint with `bytes` bytes in memory for each column family.
-    /// If `prepared`, the node has flushed them before, as `SnapshotHook::prepare` does.
-    fn checkpoint_of_full(&self, bytes: usize, prepared: bool) -> Result<f64> {
+    /// Measures a checkpoint after writing `bytes` bytes to each of the shards' column families.
+    fn median_checkpoint_millis(&self, bytes: usize, memtables: Memtables) -> Result<f64> {
         let mut millis = Vec::new();
-        for _ in 0..CHECKPOINTS {
+        for _ in 0..SLOW_RUNS {
             self.fill_shards(bytes)?;
-            if prepared {
-                self.tables.database().begin_flush(&|| true)?;
+            if memtables == Memtables::Flushed {
+                let should_continue = || true;
+                self.tables.database().begin_flush(&should_continue)?;
                 // Waits for that flush.
                 self.tables.flush((0..SHARDS).flat_map(of_shard))?;
             }
             machine::sync()?;
-            millis.push(self.checkpoint()?.seconds * 1e3);
+            millis.push(self.time_checkpoint()?.seconds * 1e3);
         }
         Ok(median(millis))
     }
 
-    /// Writes at most `writes` incompressible values into all column families of the shards without
-    /// a pause, until `is_over`. Returns the seconds that the slowest write took.
-    fn write_at_full_rate(&self, writes: u64, is_over: &AtomicBool) -> Result<f64> {
-        let mut sliver = vec![0; VALUE];
+    /// Writes incompressible slivers to the shards' column families as fast as possible, until
+    /// `should_stop` is set or `max_writes` is reached. Returns the seconds that the slowest write
+    /// took.
+    fn write_at_full_rate(&self, max_writes: u64, should_stop: &AtomicBool) -> Result<f64> {
+        let mut sliver = vec![0; SLIVER_BYTES];
         ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut sliver);
+
         let mut slowest = 0.0;
         let names: Vec<String> = (0..SHARDS).flat_map(of_shard).collect();
-        let keys = (0..SLIVERS).flat_map(|key| names.iter().map(move |name| (key, name)));
-        for (key, name) in keys.cycle().take(writes as usize) {
-            if is_over.load(Ordering::Relaxed) {
+        let keys =
+            (0..SLIVERS_PER_FAMILY).flat_map(|key| names.iter().map(move |name| (key, name)));
+        for (key, name) in keys.cycle().take(max_writes as usize) {
+            if should_stop.load(Ordering::Relaxed) {
                 break;
             }
-            let (family, key) = (self.tables.family(name)?, key.to_be_bytes());
+            let family = self.tables.family(name)?;
+            let key = key.to_be_bytes();
             let write = || Ok(self.tables.database().put_cf(&family, key, &sliver)?);
             slowest = f64::max(slowest, time(write)?.seconds);
         }
         Ok(slowest)
     }
 
-    /// The seconds of a boundary that comes after a client has written at full rate for `lead`, and
-    /// of the client's slowest write. If `prepared`, `SnapshotHook::prepare` is called that long
-    /// before the boundary.
+    /// Lets a client write at full rate for `warm_up`, and then measures a boundary while the
+    /// client continues.
+    ///
+    /// With `wait_after_prepare`, the node calls `SnapshotHook::prepare` after the warm-up, and
+    /// waits that long before the boundary.
     #[expect(
         clippy::disallowed_methods,
         reason = "the client needs time to fill the memtables"
@@ -210,25 +252,30 @@ impl BenchNode {
     fn boundary_at_full_rate(
         &self,
         hook: &SnapshotHook,
-        writes: u64,
-        lead: Duration,
-        prepared: Option<Duration>,
-    ) -> Result<(f64, f64)> {
-        let is_over = AtomicBool::new(false);
+        max_writes: u64,
+        warm_up: Duration,
+        wait_after_prepare: Option<Duration>,
+    ) -> Result<FullRateTimes> {
+        let should_stop = AtomicBool::new(false);
         thread::scope(|scope| {
-            let client = scope.spawn(|| self.write_at_full_rate(writes, &is_over));
-            thread::sleep(lead);
-            if let Some(before) = prepared {
+            let client = scope.spawn(|| self.write_at_full_rate(max_writes, &should_stop));
+            thread::sleep(warm_up);
+            if let Some(wait) = wait_after_prepare {
                 let _runtime = self.runtime.enter();
                 hook.prepare(self.next_boundary());
-                thread::sleep(before);
+                thread::sleep(wait);
             }
-            let boundary = self.boundary(hook);
-            is_over.store(true, Ordering::Relaxed);
-            let slowest = client.join();
-            let slowest = slowest.map_err(|_| anyhow!("the client panicked"))??;
+            let pause = self.time_boundary(hook);
+
+            should_stop.store(true, Ordering::Relaxed);
+            let slowest_write_seconds = client
+                .join()
+                .map_err(|_| anyhow!("the client panicked"))??;
             self.runtime.block_on(hook.idle());
-            Ok((boundary?.seconds, slowest))
+            Ok(FullRateTimes {
+                pause_seconds: pause?.seconds,
+                slowest_write_seconds,
+            })
         })
     }
 }
@@ -239,23 +286,26 @@ impl Bench {
     pub(super) fn pause(&self) -> Result<Vec<Row>> {
         let mut table = Vec::new();
         for rows in [self.rows / 200, self.rows / 20, self.rows / 2] {
-            let node = BenchNode::new(rows, false)?;
+            let node = BenchNode::new(rows, Compaction::Disabled)?;
             let hooks = [node.hook(Mode::Checkpoint)?, node.hook(Mode::Snapshot)?];
+            // The sides of the comparison are the hooks and, last, a checkpoint without a hook.
             let samples = in_rounds(hooks.len() + 1, self.runs, |side| {
                 machine::sync()?;
                 // Fills the memtables and the WAL, as at the end of an epoch.
-                node.rows.iter().try_for_each(|row| node.write(row))?;
+                node.rewrite_rows()?;
                 let Some(hook) = hooks.get(side) else {
-                    return node.checkpoint();
+                    return node.time_checkpoint();
                 };
-                let pause = node.boundary(hook)?;
+                let pause = node.time_boundary(hook)?;
                 // The hook's background work must not disturb the next measurement.
                 node.runtime.block_on(hook.idle());
                 Ok(pause)
             })?;
+
+            let checkpoint_alone = &samples[hooks.len()];
             for (mode, pauses) in ["checkpoint", "snapshot"].iter().zip(&samples) {
                 let what = format!("pause in mode {mode} vs a checkpoint, {rows} rows");
-                table.push(Row::as_long(what, pauses, &samples[2]).target(1.1));
+                table.push(Row::as_long(what, pauses, checkpoint_alone).target(1.1));
             }
         }
         Ok(table)
@@ -263,39 +313,43 @@ impl Bench {
 
     /// The pause in mode `live` of a node with full memtables, against checkpoints.
     pub(super) fn live(&self) -> Result<Vec<Row>> {
-        let node = BenchNode::new(self.rows / 10, false)?;
-        let bytes = self.rows as usize * UNFLUSHED_PER_ROW;
+        let node = BenchNode::new(self.rows / 10, Compaction::Disabled)?;
+        let bytes = self.rows as usize * UNFLUSHED_BYTES_PER_ROW;
         node.fill_shards(bytes)?;
         let hook = node.hook(Mode::Live)?;
-        let pauses = (0..BOUNDARIES)
-            .map(|_| Ok(node.boundary(&hook)?.seconds * 1e3))
+        let pauses = (0..LIVE_BOUNDARIES)
+            .map(|_| Ok(node.time_boundary(&hook)?.seconds * 1e3))
             .collect::<Result<Vec<f64>>>()?;
         node.runtime.block_on(hook.idle());
-        // The memtables must not be filled twice for the first checkpoint that is measured.
-        node.checkpoint()?;
-        let checkpoint = node.checkpoint_of_full(bytes, false)?;
-        let [typical, slow] = [0.5, 0.99].map(|share| percentile(pauses.clone(), share));
-        let share = typical / checkpoint;
+
+        // This checkpoint only empties the memtables, because the next call fills them again.
+        node.time_checkpoint()?;
+        let checkpoint_millis = node.median_checkpoint_millis(bytes, Memtables::Full)?;
+
+        let median_pause = median(pauses.clone());
+        let p99_pause = percentile(pauses, 0.99);
+        let ratio = median_pause / checkpoint_millis;
         let memtables = format!("{} memtables of {} kB", SHARDS * 5, bytes / 1000);
+
         let mut table = vec![
-            Row::new("pause in mode live, median", typical, Millis)
+            Row::new("pause in mode live, median", median_pause, Millis)
                 .details(memtables)
                 .target(1.0)
                 .stretch(0.2),
-            Row::new("pause in mode live, 99th percentile", slow, Millis)
+            Row::new("pause in mode live, 99th percentile", p99_pause, Millis)
                 .target(25.0)
                 .stretch(5.0),
-            Row::new("pause in mode live vs a checkpoint", share, Times)
-                .details(format!("checkpoint: {checkpoint:.0} ms"))
+            Row::new("pause in mode live vs a checkpoint", ratio, Times)
+                .details(format!("checkpoint: {checkpoint_millis:.0} ms"))
                 .target(0.001)
                 .stretch(0.0001),
         ];
         if self.is_thorough() {
-            let prepared = node.checkpoint_of_full(bytes, true)?;
+            let prepared_millis = node.median_checkpoint_millis(bytes, Memtables::Flushed)?;
             let what = "checkpoint after prepare vs without";
-            let row = Row::new(what, prepared / checkpoint, Times);
+            let row = Row::new(what, prepared_millis / checkpoint_millis, Times);
             table.push(
-                row.details(format!("{prepared:.0} ms"))
+                row.details(format!("{prepared_millis:.0} ms"))
                     .target(0.5)
                     .stretch(0.1),
             );
@@ -306,24 +360,25 @@ impl Bench {
     /// The pause at a boundary while a client writes as fast as it can, and the client's slowest
     /// write.
     pub(super) fn full_rate(&self) -> Result<Vec<Row>> {
-        let lead = LEAD.min(LEAD_PER_ROW * self.rows as u32);
+        let warm_up = MAX_WARM_UP.min(WARM_UP_PER_ROW * self.rows as u32);
         let mut table = Vec::new();
-        for (what, mode, prepared) in [
+        for (what, mode, wait_after_prepare) in [
             ("mode live", Mode::Live, None),
             ("mode snapshot", Mode::Snapshot, None),
-            ("mode snapshot after prepare", Mode::Snapshot, Some(lead)),
+            ("mode snapshot after prepare", Mode::Snapshot, Some(warm_up)),
         ] {
             let mut pauses = Vec::new();
             let mut slowest_write: f64 = 0.0;
-            for _ in 0..CHECKPOINTS {
+            for _ in 0..SLOW_RUNS {
                 // The client writes gigabytes, so each boundary gets a new node, which replaces the
                 // previous one.
-                let node = BenchNode::new(self.rows / 10, true)?;
+                let node = BenchNode::new(self.rows / 10, Compaction::Automatic)?;
                 let hook = node.hook(mode)?;
-                let (pause, write) =
-                    node.boundary_at_full_rate(&hook, self.rows, lead, prepared)?;
-                pauses.push(pause * 1e3);
-                slowest_write = slowest_write.max(write * 1e3);
+                let max_writes = self.rows;
+                let times =
+                    node.boundary_at_full_rate(&hook, max_writes, warm_up, wait_after_prepare)?;
+                pauses.push(times.pause_seconds * 1e3);
+                slowest_write = slowest_write.max(times.slowest_write_seconds * 1e3);
             }
             let what = format!("pause during writes at full rate, {what}");
             let row = Row::new(what, median(pauses), Millis);

@@ -1,4 +1,4 @@
-//! The table of results: its rows, whether each meets its target, and its text.
+//! The benchmark's table of results: its rows, whether each meets its target, and its text.
 
 use std::fmt;
 
@@ -7,8 +7,8 @@ use serde::Serialize;
 use crate::bench::machine::Machine;
 use crate::bench::measure::Samples;
 
-/// With more cores than this busy with other work, times are unreliable. The kernel's work for the
-/// benchmark stays below it.
+/// Times are unreliable if, on average, more cores than this were busy with other work. The
+/// kernel's work for the benchmark also counts as other work, but stays below this limit.
 const MAX_NOISE: f64 = 0.2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -31,7 +31,9 @@ impl Unit {
 
     /// Formats `value` with three significant digits, and without trailing zeros.
     fn format(self, value: f64) -> String {
-        let scale = 10_f64.powi((2.0 - value.abs().log10().floor()).clamp(0.0, 6.0) as i32);
+        let magnitude = value.abs().log10().floor();
+        let decimals = (2.0 - magnitude).clamp(0.0, 6.0);
+        let scale = 10_f64.powi(decimals as i32);
         let suffix = match self {
             Self::TimesAsFast => "x faster",
             Self::Times => "x",
@@ -51,11 +53,13 @@ pub enum Verdict {
     NoTarget,
     Missed,
     Met,
+    /// The value also meets the harder target, which is optional.
     Stretch,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
+    /// The description of what was measured.
     pub what: String,
     pub value: f64,
     pub unit: Unit,
@@ -85,7 +89,8 @@ impl Row {
 
     /// The elapsed time of a command, with its CPU time and its memory.
     pub fn cost(what: &str, runs: Samples) -> Self {
-        let (cpu, memory) = (runs.cpu_seconds(), runs.peak_mib());
+        let cpu = runs.cpu_seconds();
+        let memory = runs.peak_mib();
         let row = Self::new(what, runs.seconds(), Unit::Seconds);
         Self {
             details: format!("CPU {cpu:.2} s; memory {memory:.0} MiB"),
@@ -94,9 +99,10 @@ impl Row {
         }
     }
 
-    /// How many times as long as `other` our side takes.
+    /// A row whose value is the time of `ours` divided by the time of `other`. Lower is better.
     pub fn as_long(what: impl Into<String>, ours: &Samples, other: &Samples) -> Self {
-        let (our_cpu, other_cpu) = (ours.cpu_seconds(), other.cpu_seconds());
+        let our_cpu = ours.cpu_seconds();
+        let other_cpu = other.cpu_seconds();
         Self {
             details: format!("{ours} vs {other}; CPU {our_cpu:.2} s vs {other_cpu:.2} s"),
             samples: vec![ours.clone(), other.clone()],
@@ -104,7 +110,7 @@ impl Row {
         }
     }
 
-    /// How many times as fast as `other` our side is.
+    /// A row whose value is the time of `other` divided by the time of `ours`. Higher is better.
     pub fn as_fast(what: impl Into<String>, ours: &Samples, other: &Samples) -> Self {
         Self {
             value: other.times_as_long_as(ours),
@@ -170,6 +176,7 @@ pub struct Report {
     pub machine: Machine,
     /// The average number of cores that were busy with other work.
     pub noise: f64,
+    /// The size of the measured database, from `--rows`.
     pub rows: u64,
     pub runs: u16,
     /// The duration of the benchmark.
@@ -198,6 +205,7 @@ impl fmt::Display for Report {
                  machine"
             )?;
         }
+
         let heading = ["what", "result", "target", "verdict", "measured"];
         let mut lines = vec![heading.map(str::to_owned).into()];
         lines.extend(self.table.iter().map(Row::cells));

@@ -1,8 +1,9 @@
-//! The work that is measured. Each task runs in a separate process, which reports its time, peak
-//! memory and reads.
+//! The tasks that the benchmark measures. Each task runs in a child process, which reports its
+//! time, peak memory and reads.
 //!
 //! A task opens its database or prepares its input before its clock starts, unless it runs
-//! `blob-snapshot`.
+//! `blob-snapshot`. The modules `baseline` and `upstream` reimplement Walrus's code, for
+//! comparison.
 
 use std::fs::{self, File};
 use std::hint::black_box;
@@ -49,47 +50,55 @@ pub(super) const OUTPUT: &str = "./output";
 /// The database that [`Task::Restore`] creates.
 pub(super) const RESTORED: &str = "./restored";
 
-/// A task reads its path, and most tasks create [`OUTPUT`].
+/// A piece of work to measure. The path in a variant is the task's input, a database or a snapshot.
+/// Most tasks write to [`OUTPUT`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Task {
+    /// Does nothing, to measure the memory of an idle process.
     Nothing,
+    /// Only opens the database.
     Open(PathBuf),
+    /// Creates a sealed snapshot with our library.
     Create(PathBuf),
     BaselineCreate(PathBuf),
+    /// Reads all rows of `aggregate_blob_info`.
     ScanAggregate(PathBuf),
-    /// Writes and syncs a file of the same size.
+    /// Writes and syncs a file that is as large as the given file.
     Write(PathBuf),
     Verify(PathBuf),
-    /// Loads the snapshot's rows into a database, from which no node can start.
+    /// Bulk-loads only the snapshot's rows into a new database. A node would need more tables.
     Load(PathBuf),
     BaselineLoad(PathBuf),
     /// Restores all tables, and reads them back.
     Restore(PathBuf),
     UpstreamLoad(PathBuf, BlobId),
+    /// Computes the blob ID with a simple encoder that holds everything in memory.
     PlainBlobId(PathBuf),
     /// Runs `blob-snapshot` with these arguments.
     Program(String),
-    /// Runs `blob-snapshot status` with these arguments.
+    /// Runs `blob-snapshot status` with these arguments. The verdict must be `agrees`.
     Status(String),
     /// Clones a database, and replaces the clone's tables with a snapshot's tables.
     Replace(PathBuf, String),
-    /// Publishes the node with this configuration file to an empty store.
+    /// Runs `publish` with this node configuration file, to an empty store.
     Publish(String),
     /// Reads the logs of a database, and computes their checksums.
     ReadWal(PathBuf),
-    /// Passes a boundary of a node on this database. Only the memory that the hook adds counts.
+    /// Runs the hook for one boundary on this database, and reports the memory that it adds.
     HookMemory(PathBuf, Mode),
 }
 
-/// Runs `blob-snapshot --json`, which must succeed. `expected` is text in the output that shows
-/// that it did the intended work.
-fn program(line: &str, expected: &str) -> Result<Usage> {
+/// Runs `blob-snapshot --json` with the space-separated `arguments`. The command must succeed. Its
+/// output must contain `expected`, if given, as evidence that it did the intended work.
+fn run_program(arguments: &str, expected: Option<&str>) -> Result<Usage> {
     let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
-    command.arg("--json").args(line.split(' '));
+    command.arg("--json").args(arguments.split(' '));
     let read_before = read_mib()?;
     let usage = time(|| {
         let output = crate::output(&mut command)?;
-        ensure!(output.contains(expected), "{line} printed {output}");
+        if let Some(expected) = expected {
+            ensure!(output.contains(expected), "{arguments} printed {output}");
+        }
         Ok(())
     })?;
     Ok(Usage {
@@ -114,48 +123,55 @@ impl Task {
     }
 
     fn run(&self) -> Result<Usage> {
-        let (progress, to) = (Progress::new(), Path::new(OUTPUT));
+        let progress = Progress::new();
+        let output = Path::new(OUTPUT);
         let usage = match self {
-            Self::Program(line) => return program(line, ""),
-            Self::Status(line) => return program(&format!("status {line}"), r#""agrees""#),
+            // These tasks measure their memory themselves, and return early.
+            Self::Program(arguments) => return run_program(arguments, None),
+            Self::Status(arguments) => {
+                return run_program(&format!("status {arguments}"), Some(r#""agrees""#));
+            }
             Self::Replace(db, file) => {
-                // A restore does not change intact logs.
-                crate::copy(db, to, |file| {
+                // A restore does not change intact WAL files, so they can be hard-linked too.
+                crate::copy(db, output, |file| {
                     crate::is_immutable(file) || logs::is_log(file)
                 })?;
                 machine::sync()?;
-                let line = format!("restore {file} --replace-tables --db {OUTPUT}");
-                return program(&line, r#""replace""#);
+                let arguments = format!("restore {file} --replace-tables --db {OUTPUT}");
+                return run_program(&arguments, Some(r#""replace""#));
             }
             Self::Publish(config) => {
-                fs::create_dir(to)?;
-                return program(&format!("publish --config {config} --to {OUTPUT}"), "");
+                fs::create_dir(output)?;
+                return run_program(&format!("publish --config {config} --to {OUTPUT}"), None);
             }
             Self::HookMemory(db, mode) => return hook_memory(db, *mode),
+
+            // For the remaining tasks, the memory is this process's peak.
             Self::ReadWal(db) => time(|| logs::read_with_checksums(db)),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
             Self::Create(db) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, OUTPUT),
             Self::BaselineCreate(db) => {
                 let db = baseline::open(db)?;
-                time(|| baseline::create(&db, &SealedHeader::offline(EPOCH), to))
+                time(|| baseline::create(&db, &SealedHeader::offline(EPOCH), output))
             }
             Self::ScanAggregate(db) => scan(db, ColumnFamily::AggregateBlobInfo),
-            Self::Write(from) => write_and_sync(from, to),
+            Self::Write(original) => write_and_sync(original, output),
             Self::Verify(file) => time(|| Ok(verify_file_versioned(file, &progress)?)),
-            Self::Load(file) => time(|| Ok(bulk_load(file, to, &progress)?)),
-            Self::BaselineLoad(file) => time(|| baseline::load(file, to)),
+            Self::Load(file) => time(|| Ok(bulk_load(file, output, &progress)?)),
+            Self::BaselineLoad(file) => time(|| baseline::load(file, output)),
             Self::Restore(file) => {
-                let (files, db) = ([file.clone()], Path::new(RESTORED));
+                let files = [file.clone()];
+                let db = Path::new(RESTORED);
                 time(|| Ok(restore(&files, db, &RestoreOptions::default(), &progress)?))
             }
-            Self::UpstreamLoad(file, blob_id) => time(|| upstream::load(file, blob_id, to)),
+            Self::UpstreamLoad(file, blob_id) => time(|| upstream::load(file, blob_id, output)),
             Self::PlainBlobId(file) => {
                 let shards = ShardCount::MAINNET.get().into();
                 time(|| Ok(plain_blob_id::blob_id(&fs::read(file)?, shards)))
             }
         }?;
-        let peak_mib = machine::proc_value("/proc/self/status", "VmHWM:")? / 1024.0;
+        let peak_mib = peak_resident_mib()?;
         Ok(Usage { peak_mib, ..usage })
     }
 }
@@ -166,16 +182,25 @@ pub fn run(task: &str) -> Result<Usage> {
     serde_json::from_str::<Task>(task)?.run()
 }
 
+fn resident_mib() -> Result<f64> {
+    Ok(machine::proc_value("/proc/self/status", "VmRSS:")? / 1024.0)
+}
+
+fn peak_resident_mib() -> Result<f64> {
+    Ok(machine::proc_value("/proc/self/status", "VmHWM:")? / 1024.0)
+}
+
 /// All reads of this process and of the children that it has waited for.
 fn read_mib() -> Result<f64> {
     Ok(machine::proc_value("/proc/self/io", "rchar:")? / MIB)
 }
 
+/// Writes a snapshot of `db` to `output`. The measured time excludes opening the database.
 pub(super) fn create_snapshot(
     db: &Path,
     framing: Framing,
     version: FormatVersion,
-    to: &str,
+    output: &str,
 ) -> Result<Usage> {
     let header = match framing {
         Framing::Sealed => Header::Sealed(SealedHeader::offline(EPOCH)),
@@ -186,6 +211,7 @@ pub(super) fn create_snapshot(
             next_event_index: 1 << 40,
         }),
     };
+
     let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
     if version.has_marks() {
         families.push(ColumnFamily::AggregateBlobInfo);
@@ -195,27 +221,30 @@ pub(super) fn create_snapshot(
         replace: Replace::Allow,
         ..CreateOptions::default()
     };
-    let (to, progress) = (Path::new(to), Progress::new());
-    let create = || create_file_versioned(&db, &header, version, to, &options, &progress);
+
+    let output = Path::new(output);
+    let progress = Progress::new();
+    let create = || create_file_versioned(&db, &header, version, output, &options, &progress);
     time(|| Ok(create()?))
 }
 
 /// The peak memory that all of the hook's work for one boundary adds to a node on `db`.
 fn hook_memory(db: &Path, mode: Mode) -> Result<Usage> {
-    let mib = |label| anyhow::Ok(machine::proc_value("/proc/self/status", label)? / 1024.0);
     let tables = Tables::open(db, Tuning::uncompacted().reading_like_a_node())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()?;
     crate::remove(OUTPUT.as_ref())?;
     fs::create_dir(OUTPUT)?;
-    // This resets the peak to the present size.
+
+    // Writing 5 makes the kernel reset the peak resident size to the current size.
     fs::write("/proc/self/clear_refs", "5")?;
-    let before = mib("VmRSS:")?;
+    let before = resident_mib()?;
 
     let mut settings = SnapshotHookConfig::default();
     settings.mode = mode;
-    let settings = settings.for_node(true, ShardCount::MAINNET.get());
+    let enabled = true;
+    let settings = settings.for_node(enabled, ShardCount::MAINNET.get());
     let registry = prometheus::Registry::new();
     let store = tables.database().clone();
     let hook = SnapshotHook::builder(settings, OUTPUT.as_ref(), &registry, store).build()?;
@@ -231,7 +260,7 @@ fn hook_memory(db: &Path, mode: Mode) -> Result<Usage> {
         Ok(())
     })?;
 
-    let peak_mib = mib("VmHWM:")? - before;
+    let peak_mib = peak_resident_mib()? - before;
     Ok(Usage { peak_mib, ..usage })
 }
 
@@ -241,7 +270,7 @@ fn scan(db: &Path, family: ColumnFamily) -> Result<Usage> {
     time(|| {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
-        let mut iterator = db.raw_iterator_cf_opt(baseline::handle(&db, family)?, options);
+        let mut iterator = db.raw_iterator_cf_opt(baseline::family_handle(&db, family)?, options);
         iterator.seek_to_first();
         while let Some((key, value)) = iterator.item() {
             black_box((key.first(), value.last()));
@@ -251,14 +280,16 @@ fn scan(db: &Path, family: ColumnFamily) -> Result<Usage> {
     })
 }
 
-/// Writes the first MiB of `from` repeatedly, so that the task needs no memory besides the page
-/// cache.
-fn write_and_sync(from: &Path, to: &Path) -> Result<Usage> {
-    let length = fs::metadata(from)?.len() as usize;
+/// Writes and syncs a file that is as large as `original`. It repeats the first MiB of `original`,
+/// so that the task needs no memory besides the page cache.
+fn write_and_sync(original: &Path, output: &Path) -> Result<Usage> {
+    let length = fs::metadata(original)?.len() as usize;
     let mut piece = Vec::new();
-    File::open(from)?.take(1 << 20).read_to_end(&mut piece)?;
+    File::open(original)?
+        .take(1 << 20)
+        .read_to_end(&mut piece)?;
     time(|| {
-        let mut file = File::create_new(to)?;
+        let mut file = File::create_new(output)?;
         for start in (0..length).step_by(piece.len()) {
             file.write_all(&piece[..piece.len().min(length - start)])?;
         }
@@ -268,7 +299,9 @@ fn write_and_sync(from: &Path, to: &Path) -> Result<Usage> {
 
 /// The blob ID of a file for Mainnet's number of shards.
 pub(super) fn blob_id(blob: &str) -> Result<BlobId> {
-    let (file, threads) = (File::open(blob)?, thread::available_parallelism()?);
-    let (scratch, progress) = (Path::new("."), Progress::new());
+    let file = File::open(blob)?;
+    let threads = thread::available_parallelism()?;
+    let scratch = Path::new(".");
+    let progress = Progress::new();
     Ok(encode_blob(&file, ShardCount::MAINNET, scratch, threads, &progress)?.blob_id())
 }

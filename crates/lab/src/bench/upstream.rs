@@ -1,17 +1,17 @@
-//! Our reimplementation of upstream's snapshot loader, from a description of its design. It shares
-//! no code with upstream.
+//! A reimplementation of Walrus's snapshot loader, with which the benchmark compares `bootstrap`.
+//! It follows a description of the loader's design, and shares no code with Walrus.
 //!
-//! It reads the entire file, computes the blob ID with the plain program, decodes all rows, and
-//! writes one batch. Where there is a choice, it takes the faster way: the file is already on the
-//! disk, the aggregate rows are computed in memory and written in key order, and the batch is
-//! synced to the WAL but not flushed.
+//! It reads the entire file, computes the blob ID with the simple encoder `plain_blob_id`, decodes
+//! all rows, and writes one batch. Where there is a choice, it takes the faster way: the file is
+//! already on the disk, the rows of `aggregate_blob_info` are computed in memory and written in key
+//! order, and the batch is synced to the WAL but not flushed.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use node_tables::merge::{BlobInfoOperand, aggregate};
+use node_tables::merge::{BlobInfoOperand, ChangeType, aggregate};
 use node_tables::{
     ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVENT_INDEX_KEY, StoredEventCursor,
 };
@@ -23,12 +23,11 @@ use snapshot_store::Db;
 use snapshot_trust::ShardCount;
 use test_support::plain_blob_id;
 
-use crate::bench::baseline::{MAGIC, create_database, decode, handle, number};
+use crate::bench::baseline::{MAGIC, create_database, decode, family_handle, read_number};
 use crate::event::{BlobObject, Storage};
-use crate::node::bench_db::LIFE;
 
 /// The tag of the section with the marks of invalid blobs.
-const MARKS: u64 = 4;
+const MARKS_TAG: u64 = 4;
 
 /// Loads a counted snapshot of format version 2 into a new database in `dir`. Returns the database,
 /// so that the time for closing it need not be measured.
@@ -40,34 +39,40 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
         "the blob ID does not match"
     );
 
+    // Decode the header and the three tables.
     let input = &mut bytes.as_slice();
-    let preamble = [number::<4>(input)?, number::<4>(input)?];
+    let preamble = [read_number::<4>(input)?, read_number::<4>(input)?];
     ensure!(
         preamble == [MAGIC.into(), 2],
         "the file is not a version 2 snapshot"
     );
-    let (_, cursor): (Epoch, StoredEventCursor) = bcs::from_bytes(field(input)?)?;
+    let (_, cursor): (Epoch, StoredEventCursor) = bcs::from_bytes(read_field(input)?)?;
     let mut rows = Vec::new();
     for (tag, table) in (1..).zip(Framing::Counted.tables()) {
-        for _ in 0..section(input, tag)? {
-            let key: ObjectId = bcs::from_bytes(field(input)?)?;
-            rows.push((table, key, decode(table, field(input)?)?));
+        for _ in 0..read_section_header(input, tag)? {
+            let key: ObjectId = bcs::from_bytes(read_field(input)?)?;
+            rows.push((table, key, decode(table, read_field(input)?)?));
         }
     }
-    let mut blobs = BTreeMap::new();
+
+    // Compute `aggregate_blob_info` from the objects' rows and the marks.
+    let mut aggregate_rows = BTreeMap::new();
     let mut apply = |blob_id: BlobId, operands: &mut dyn Iterator<Item = BlobInfoOperand>| {
-        let row = blobs.entry(blob_id).or_default();
+        let row = aggregate_rows.entry(blob_id).or_default();
         for operand in operands {
             *row = Some(aggregate::apply(*row, &operand)?);
         }
         anyhow::Ok(())
     };
-    for (blob_id, mut operands) in rows.iter().filter_map(|row| operands(row.1, &row.2)) {
-        apply(blob_id, &mut operands)?;
+    for (_, object_id, record) in &rows {
+        if let Some((blob_id, mut operands)) = aggregate_operands(*object_id, record) {
+            apply(blob_id, &mut operands)?;
+        }
     }
-    for _ in 0..section(input, MARKS)? {
-        let blob_id = bcs::from_bytes(field(input)?)?;
-        let (_variant, epoch, status_event): (u8, Epoch, EventId) = bcs::from_bytes(field(input)?)?;
+    for _ in 0..read_section_header(input, MARKS_TAG)? {
+        let blob_id = bcs::from_bytes(read_field(input)?)?;
+        let (_variant, epoch, status_event): (u8, Epoch, EventId) =
+            bcs::from_bytes(read_field(input)?)?;
         let mark = BlobInfoOperand::MarkInvalid {
             epoch,
             status_event,
@@ -75,68 +80,79 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
         apply(blob_id, &mut [mark].into_iter())?;
     }
 
+    // Write all rows and the position in the event stream in one batch.
     let db = create_database(dir, &ColumnFamily::ALL)?;
     let mut batch = WriteBatch::default();
     for (table, key, record) in &rows {
-        batch.put_cf(handle(&db, *table)?, key, bcs::to_bytes(record)?);
+        batch.put_cf(family_handle(&db, *table)?, key, bcs::to_bytes(record)?);
     }
-    let family = handle(&db, ColumnFamily::AggregateBlobInfo)?;
-    for (blob_id, row) in &blobs {
+    let family = family_handle(&db, ColumnFamily::AggregateBlobInfo)?;
+    for (blob_id, row) in &aggregate_rows {
         batch.put_cf(family, blob_id, row.context("a blob has no row")?.encode());
     }
-    let family = handle(&db, ColumnFamily::EventCursor)?;
+
+    let family = family_handle(&db, ColumnFamily::EventCursor)?;
     batch.put_cf(family, EVENT_CURSOR_KEY, cursor.encode());
-    let family = handle(&db, ColumnFamily::LatestHandledEventIndex)?;
-    let latest = cursor.next_event_index().saturating_sub(1);
-    batch.put_cf(family, LATEST_HANDLED_EVENT_INDEX_KEY, latest.to_le_bytes());
+    let family = family_handle(&db, ColumnFamily::LatestHandledEventIndex)?;
+    let latest_index = cursor.next_event_index().saturating_sub(1);
+    batch.put_cf(
+        family,
+        LATEST_HANDLED_EVENT_INDEX_KEY,
+        latest_index.to_le_bytes(),
+    );
+
     let mut durable = WriteOptions::default();
     durable.set_sync(true);
     db.write_opt(batch, &durable)?;
     Ok(db)
 }
 
-/// The blob of an object, and the merge operands of the events that registered and certified the
-/// object.
-fn operands(
+/// Returns an object's blob ID, and the changes (merge operands) that registering and certifying
+/// the object made to that blob's aggregate row. Returns `None` for the row of a pool.
+fn aggregate_operands(
     object_id: ObjectId,
     record: &Record,
 ) -> Option<(BlobId, impl Iterator<Item = BlobInfoOperand>)> {
-    let (blob_id, epoch, certified, event, storage) = match record {
+    let (object, event, certified_epoch) = match record {
         Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) => {
-            let own = Storage::Own {
-                end_epoch: row.end_epoch,
-                deletable: row.deletable,
+            let object = BlobObject {
+                object_id,
+                blob_id: row.blob_id,
+                epoch: row.registered_epoch,
+                storage: Storage::Own {
+                    end_epoch: row.end_epoch,
+                    deletable: row.deletable,
+                },
             };
-            let (registered, certified) = (row.registered_epoch, row.certified_epoch);
-            (row.blob_id, registered, certified, row.event, own)
+            (object, row.event, row.certified_epoch)
         }
         Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => {
-            let pool = Storage::Pool(row.storage_pool_id);
-            let (registered, certified) = (row.registered_epoch, row.certified_epoch);
-            (row.blob_id, registered, certified, row.event, pool)
+            let object = BlobObject {
+                object_id,
+                blob_id: row.blob_id,
+                epoch: row.registered_epoch,
+                storage: Storage::Pool(row.storage_pool_id),
+            };
+            (object, row.event, row.certified_epoch)
         }
         Record::StoragePoolInfo(_) => return None,
     };
-    let object = BlobObject {
-        object_id,
-        blob_id,
-        epoch,
-        storage,
-    };
-    let operands = LIFE.map(|change| object.aggregate_operand(change, event));
-    let count = 1 + usize::from(certified.is_some());
-    Some((blob_id, operands.into_iter().take(count)))
+
+    let operands = [ChangeType::Register, ChangeType::Certify]
+        .map(|change| object.aggregate_operand(change, event));
+    let count = if certified_epoch.is_some() { 2 } else { 1 };
+    Some((object.blob_id, operands.into_iter().take(count)))
 }
 
 /// Reads the start of a section, and returns its number of entries.
-fn section(input: &mut &[u8], tag: u64) -> Result<u64> {
-    ensure!(number::<1>(input)? == tag, "a section is missing");
-    number::<8>(input)
+fn read_section_header(input: &mut &[u8], tag: u64) -> Result<u64> {
+    ensure!(read_number::<1>(input)? == tag, "a section is missing");
+    read_number::<8>(input)
 }
 
 /// Reads a length and that many bytes. All fields are shorter than 128 bytes, so their ULEB128
 /// length is one byte.
-fn field<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
-    let len = number::<1>(input)? as usize;
+fn read_field<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
+    let len = read_number::<1>(input)? as usize;
     input.split_off(..len).context("the file ends early")
 }

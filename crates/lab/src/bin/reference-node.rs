@@ -1,11 +1,10 @@
-//! The program `reference-node`: makes databases to look at and to measure with, and runs nodes.
+//! The program `reference-node`: creates sample databases, and runs simulated storage nodes.
 //!
 //! Only the command line and its output are here. The library does the work, and defines the
 //! arguments of each command.
 
 use std::io::{ErrorKind, Write as _};
-use std::iter;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -87,33 +86,7 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
             let made = make_bench_db(&dir, &plan)?;
             print(json, &made, || format!("{}\n", made.database.display()))
         }
-        Command::Cluster { dir, seed, nodes } => {
-            take_empty_dir(&dir)?;
-            let cluster = Cluster {
-                nodes: Some(nodes),
-                epochs: Some(5),
-                events: Some(2000),
-                ..Cluster::new(seed)
-            };
-            // A table of digests, a line for each boundary and a column for each node.
-            let mut lines = vec![vec!["epoch".to_owned()]];
-            lines[0].extend((0..nodes).map(|number| format!("node {number}")));
-            let counts = simulation::simulate(&cluster, &dir, |epoch, digests| {
-                let cell =
-                    |it: &Option<String>| it.as_deref().unwrap_or("skipped or failed").into();
-                let epoch = iter::once(format!("{:>5}", epoch.0));
-                lines.push(epoch.chain(digests.iter().map(cell)).collect());
-            })?;
-            let [compared, crashes, faults] =
-                ["artifacts compared", CRASHES, FAULTS].map(|name| counts.sum(name));
-            print(json, &lines, || {
-                format!(
-                    "{}checkpoints and snapshots compared byte for byte: {compared}; crashes: \
-                     {crashes}; other faults: {faults}\n",
-                    lab::table(&lines)
-                )
-            })
-        }
+        Command::Cluster { dir, seed, nodes } => run_cluster(&dir, seed, nodes, json),
         Command::Simulate(run) => {
             let counts = simulation::run(&run)?;
             print(json, &counts, || format!("no violation: {:#?}\n", counts.0))
@@ -122,10 +95,44 @@ fn run(Cli { command, json }: Cli) -> Result<()> {
     }
 }
 
-fn print(json: bool, made: &impl Serialize, describe: impl FnOnce() -> String) -> Result<()> {
-    let text = match json {
-        true => serde_json::to_string_pretty(made)? + "\n",
-        false => describe(),
+/// Simulates one cluster, and prints each node's digest at each boundary.
+fn run_cluster(dir: &Path, seed: u64, nodes: usize, json: bool) -> Result<()> {
+    take_empty_dir(dir)?;
+    let cluster = Cluster {
+        nodes: Some(nodes),
+        epochs: Some(5),
+        events: Some(2000),
+        ..Cluster::new(seed)
+    };
+
+    // A table of digests, a line for each boundary and a column for each node.
+    let mut lines = vec![vec!["epoch".to_owned()]];
+    lines[0].extend((0..nodes).map(|number| format!("node {number}")));
+    let counts = simulation::simulate(&cluster, dir, |epoch, digests| {
+        let mut line = vec![format!("{:>5}", epoch.0)];
+        for digest in digests {
+            line.push(digest.as_deref().unwrap_or("skipped or failed").to_owned());
+        }
+        lines.push(line);
+    })?;
+
+    let [compared, crashes, faults] =
+        ["artifacts compared", CRASHES, FAULTS].map(|name| counts.sum(name));
+    print(json, &lines, || {
+        format!(
+            "{}checkpoints and snapshots compared byte for byte: {compared}; crashes: \
+             {crashes}; other faults: {faults}\n",
+            lab::table(&lines)
+        )
+    })
+}
+
+/// Prints `result` as JSON if `json` is set, and otherwise the text that `describe` returns.
+fn print(json: bool, result: &impl Serialize, describe: impl FnOnce() -> String) -> Result<()> {
+    let text = if json {
+        serde_json::to_string_pretty(result)? + "\n"
+    } else {
+        describe()
     };
     match std::io::stdout().write_all(text.as_bytes()) {
         // The reader closed the pipe, as `head` does: not an error.
@@ -135,14 +142,20 @@ fn print(json: bool, made: &impl Serialize, describe: impl FnOnce() -> String) -
 }
 
 fn describe_demo(made: &DemoDb) -> String {
-    let rows = made.tables.iter();
-    let rows = rows.map(|(table, rows)| format!("{:<28} {rows:>10} rows\n", table.name()));
+    let row_counts: String = made
+        .tables
+        .iter()
+        .map(|(table, rows)| format!("{:<28} {rows:>10} rows\n", table.name()))
+        .collect();
     format!(
         "the rows are in compacted files, in level 0 as merge operands, and in the write-ahead \
          log\n\
-         {}epoch        {}\nbegan with   {}:{}\nnext event   {}\ndatabase     {}\ncheckpoint   \
-         {}\n",
-        rows.collect::<String>(),
+         {}epoch        {}\n\
+         began with   {}:{}\n\
+         next event   {}\n\
+         database     {}\n\
+         checkpoint   {}\n",
+        row_counts,
         made.epoch,
         made.event_tx_digest,
         made.event_seq,

@@ -39,6 +39,7 @@ fn run(args: Args) -> Result<()> {
         let usage = lab::bench::tasks::run(&task)?;
         return Ok(serde_json::to_writer(out, &usage)?);
     }
+
     let program = env::current_exe()?;
     let parent = args.dir.unwrap_or_else(|| program.with_file_name(""));
     machine::require_disk(&parent)?;
@@ -46,11 +47,13 @@ fn run(args: Args) -> Result<()> {
         .prefix("snapshot-bench-")
         .tempdir_in(&parent)
         .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
-    let json = args.json.map(std::path::absolute).transpose()?;
+    // Resolve this path before the current directory changes.
+    let json_path = args.json.map(std::path::absolute).transpose()?;
     env::set_current_dir(dir.path())?;
+
     let report = args.bench.run()?;
     write!(out, "{report}")?;
-    if let Some(path) = json {
+    if let Some(path) = json_path {
         fs::write(&path, serde_json::to_string_pretty(&report)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
