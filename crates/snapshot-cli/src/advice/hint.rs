@@ -28,7 +28,7 @@ pub(crate) const OTHER_BLOBS: &str = "check that the snapshot and the database b
 #[derive(Debug, Default)]
 pub(crate) struct Advice {
     steps: Vec<AdviceStep>,
-    pub(crate) on_screen: Option<Box<ScreenText>>,
+    pub(crate) on_terminal: Option<Box<TerminalText>>,
 }
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Advice {
     fn of_step(text: String, option: Option<&'static str>) -> Self {
         Self {
             steps: vec![AdviceStep { text, option }],
-            on_screen: None,
+            on_terminal: None,
         }
     }
 
@@ -69,9 +69,9 @@ impl<T: Into<String>> From<T> for Advice {
     }
 }
 
-/// What a screen shows in place of an error's message and hint, if those are hard to read there.
+/// What a terminal shows in place of an error's message and hint, if those are hard to read there.
 #[derive(Debug)]
-pub(crate) struct ScreenText {
+pub(crate) struct TerminalText {
     pub(crate) message: String,
     pub(crate) steps: RankedSteps,
 }

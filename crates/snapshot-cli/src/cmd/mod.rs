@@ -46,7 +46,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 pub(crate) use self::usage::{add_hyphen_tip, hide_secrets, not_built, require_expanded};
 use crate::args::GlobalArgs;
 use crate::error::{Result, with_exit_codes};
-use crate::output::{Output, is_screen};
+use crate::output::{Output, stdout_is_terminal};
 
 const HELP: &str = with_exit_codes!(
     "Examples:\n",
@@ -82,7 +82,7 @@ pub(crate) struct Cli {
 /// The definition of the command line, with the help that `args` ask for.
 pub(crate) fn command(args: impl Iterator<Item = OsString>) -> clap::Command {
     let mut cli = Cli::command();
-    if is_screen() {
+    if stdout_is_terminal() {
         // This turns clap's wrapping off, because `Output` lays out the help for a terminal.
         cli = cli.term_width(0);
     }

@@ -1,10 +1,10 @@
-//! Makes a result stand out on a screen. A pipe gets the same text without styles or blank lines.
+//! Makes a result stand out on a terminal. A pipe gets the same text without styles or blank lines.
 
 use std::fmt::{self, Display, Formatter};
 
 use anstyle::{AnsiColor, Style};
 
-use super::layout::{Prose, is_command, is_screen};
+use super::layout::{Prose, is_command, stdout_is_terminal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
@@ -41,7 +41,7 @@ pub(crate) struct Emphasized<T>(pub(crate) Tone, pub(crate) T);
 impl<T: Display> Display for Emphasized<T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self(tone, text) = self;
-        if !is_screen() {
+        if !stdout_is_terminal() {
             return text.fmt(f);
         }
         f.write_str(&tone.paint(&Prose(text).to_string()))
@@ -55,21 +55,21 @@ impl<T: Display> Display for DiffLine<T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let line = self.0.to_string();
         let style = match line.chars().next() {
-            Some('-') if is_screen() => AnsiColor::Red.on_default(),
-            Some('+') if is_screen() => AnsiColor::Green.on_default(),
+            Some('-') if stdout_is_terminal() => AnsiColor::Red.on_default(),
+            Some('+') if stdout_is_terminal() => AnsiColor::Green.on_default(),
             _ => Style::new(),
         };
         write!(f, "{style}{line}{style:#}")
     }
 }
 
-/// A blank line between the parts of a result. It is dropped at the top of the screen, and after
+/// A blank line between the parts of a result. It is dropped at the top of the terminal, and after
 /// another blank line.
 pub(crate) struct BlankLine;
 
 impl Display for BlankLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if is_screen() {
+        if stdout_is_terminal() {
             writeln!(f)?;
         }
         Ok(())

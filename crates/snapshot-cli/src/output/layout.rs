@@ -36,8 +36,8 @@ pub(super) fn terminal_width(stream: impl IsTerminal + AsFd) -> Option<usize> {
     columns.filter(|columns| *columns > 0)
 }
 
-/// Whether standard output is a *screen*: a terminal that has a size.
-pub(crate) fn is_screen() -> bool {
+/// Whether standard output is a terminal. A terminal without a size counts as a pipe.
+pub(crate) fn stdout_is_terminal() -> bool {
     terminal_width(io::stdout()).is_some()
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct Commands<'a>(pub(crate) &'a [String]);
 
 impl Display for Commands<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if !is_screen() {
+        if !stdout_is_terminal() {
             return writeln!(f, "  {}", self.0.join("\n  "));
         }
 

@@ -48,7 +48,7 @@ pub(crate) use self::emphasis::{BlankLine, DiffLine, Emphasized, Tone};
 use self::escape::escaped;
 pub(crate) use self::escape::{Escaped, Plain};
 use self::help::lay_out_help;
-pub(crate) use self::layout::{Commands, Prose, is_screen, write_prose};
+pub(crate) use self::layout::{Commands, Prose, stdout_is_terminal, write_prose};
 use self::layout::{lay_out_message, terminal_width};
 #[cfg(feature = "parquet")]
 pub(crate) use self::parquet::ParquetWriter;
@@ -109,11 +109,11 @@ pub(crate) struct Output {
     /// The options of the current command, as hints only mention these.
     options: CommandOptions,
     /// This is looked up once, because a result can have millions of lines.
-    has_results_on_screen: bool,
-    /// Whether the last line on the screen has text, so that a blank line may follow.
+    has_results_on_terminal: bool,
+    /// Whether the last line on the terminal has text, so that a blank line may follow.
     is_after_text: Cell<bool>,
-    /// The number of lines that were printed on the screen.
-    lines_on_screen: Cell<usize>,
+    /// The number of lines that were printed on the terminal.
+    lines_on_terminal: Cell<usize>,
 }
 
 impl Output {
@@ -122,7 +122,7 @@ impl Output {
         Self {
             is_json: args.json,
             quiet: args.quiet,
-            has_results_on_screen: !args.json && is_screen(),
+            has_results_on_terminal: !args.json && stdout_is_terminal(),
             options,
             ..Self::default()
         }
@@ -156,13 +156,14 @@ impl Output {
     }
 
     /// Whether the result and the messages appear together, so that they need not repeat a fact.
-    pub(crate) fn is_one_screen(&self) -> bool {
-        self.has_results_on_screen && terminal_width(io::stderr()).is_some()
+    pub(crate) fn shares_terminal(&self) -> bool {
+        self.has_results_on_terminal && terminal_width(io::stderr()).is_some()
     }
 
-    /// The number of lines printed on a screen so far. A line that the terminal wraps counts once.
-    pub(crate) fn lines_on_screen(&self) -> usize {
-        self.lines_on_screen.get()
+    /// The number of lines printed on a terminal so far. A line that the terminal wraps counts
+    /// once.
+    pub(crate) fn lines_on_terminal(&self) -> usize {
+        self.lines_on_terminal.get()
     }
 
     /// A [`BlankLine`] before the next message.
@@ -412,12 +413,12 @@ impl Output {
             return;
         }
 
-        if let Some(on_screen) = &error.advice.on_screen
+        if let Some(on_terminal) = &error.advice.on_terminal
             && let Some(width) = terminal_width(io::stderr())
         {
             self.blank_line();
-            self.labeled(ERROR, "error", &on_screen.message);
-            self.ranked_steps(&on_screen.steps, width);
+            self.labeled(ERROR, "error", &on_terminal.message);
+            self.ranked_steps(&on_terminal.steps, width);
             return;
         }
 
@@ -455,7 +456,7 @@ impl Output {
         if !text.ends_with('\n') {
             text.push('\n');
         }
-        if self.has_results_on_screen && !self.results_to_stderr {
+        if self.has_results_on_terminal && !self.results_to_stderr {
             text = self.without_extra_blank_lines(&text);
         }
 
@@ -506,14 +507,14 @@ impl Output {
         let _ = anstream::stderr().write_all(text.as_bytes());
     }
 
-    /// The next `text` on the screen, with blank lines only after lines that have text.
+    /// The next `text` on the terminal, with blank lines only after lines that have text.
     fn without_extra_blank_lines(&self, text: &str) -> String {
         let mut shown = String::new();
         for line in text.split_inclusive('\n') {
             let has_text = line != "\n";
             if has_text || self.is_after_text.get() {
                 shown += line;
-                self.lines_on_screen.update(|lines| lines + 1);
+                self.lines_on_terminal.update(|lines| lines + 1);
             }
             self.is_after_text.set(has_text);
         }

@@ -10,7 +10,7 @@ use snapshot_transport::Catalog;
 
 use super::plan::{ChainView, NoPlan, PlanOptions, plan};
 use crate::advice::command_line;
-use crate::advice::hint::{RankedSteps, RiskyStep, ScreenText};
+use crate::advice::hint::{RankedSteps, RiskyStep, TerminalText};
 use crate::error::{CliError, Exit, FailureKind};
 use crate::input::{WHERE_PEERS_ARE_ADDED, location_options};
 use crate::output::{Escaped, by_answer, counted, joined};
@@ -86,13 +86,13 @@ fn no_winner(
         error = error.exiting(Exit::CheckFailed);
     }
 
-    // A screen sets commands apart, and the last resort must not be the only one.
+    // A terminal sets commands apart, and the last resort must not be the only one.
     let retry = format!(
         "{ON_UNREADABLE} with {}",
         command_line::cited(&command_line::without(&[], &[]))
     );
     let groups = by_answer(answers()).into_iter();
-    error.advice.on_screen = Some(Box::new(ScreenText {
+    error.advice.on_terminal = Some(Box::new(TerminalText {
         message: list_answers(groups.map(|(names, has)| (names.join(", "), has))),
         steps: steps(peers, chain, options, purpose, retry),
     }));
@@ -193,7 +193,7 @@ fn steps(
     without_risk(steps)
 }
 
-/// The step about the peers that cannot be read, on a screen that has named them with the cause.
+/// The step about the peers that cannot be read, on a terminal that has named them with the cause.
 pub(crate) const ON_UNREADABLE: &str =
     "first ask the operator of each unreadable peer, and try again";
 

@@ -21,8 +21,8 @@ use super::inputs::InputReport;
 use super::next::NextCommands;
 use crate::input::{ADVICE_IF_EMPTY, Polls, Votes, describe_versions};
 use crate::output::{
-    BlankLine, Commands, Emphasized, Escaped, Tone, UnreadableInput, counted, is_screen, joined,
-    write_prose,
+    BlankLine, Commands, Emphasized, Escaped, Tone, UnreadableInput, counted, joined,
+    stdout_is_terminal, write_prose,
 };
 
 /// The maximum number of ranges that the text lists for one table.
@@ -206,7 +206,7 @@ impl CompareReport {
         f: &mut Formatter<'_>,
     ) -> fmt::Result {
         let names = joined(group.members.iter().map(|input| self.name(*input)), ", ");
-        if is_screen() {
+        if stdout_is_terminal() {
             // The digest would push the names off the screen.
             write_prose!(f, "  {role:6}  {names}")?;
             return writeln!(f, "      content {}", group.content);

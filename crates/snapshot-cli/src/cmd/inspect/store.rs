@@ -140,7 +140,7 @@ impl Display for StoreListing {
     }
 }
 
-/// The entry for a screen that is too narrow for the table.
+/// The entry for a terminal that is too narrow for the table.
 impl Display for ListedSnapshot {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "epoch {}: blob ID {}", self.epoch, self.blob_id)?;

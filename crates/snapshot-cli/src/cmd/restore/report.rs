@@ -16,8 +16,8 @@ use crate::advice::hint::quoted;
 use crate::advice::verbatim::suggested;
 use crate::input::Proof;
 use crate::output::{
-    BlankLine, Emphasized, Escaped, Output, SnapshotReport, Tone, bytes, counted, is_screen,
-    joined, seconds, write_prose,
+    BlankLine, Emphasized, Escaped, Output, SnapshotReport, Tone, bytes, counted, joined, seconds,
+    stdout_is_terminal, write_prose,
 };
 use crate::recovery::{OtherStoragePath, Outcome, Request, Times, Wal};
 
@@ -379,7 +379,7 @@ impl RestoreResult {
             seconds(total),
             snapshot.epoch
         );
-        let separator = if is_screen() { "\n\n" } else { ", " };
+        let separator = if stdout_is_terminal() { "\n\n" } else { ", " };
         writeln!(
             f,
             "{}{separator}format version {}, {}, {}",
@@ -456,7 +456,11 @@ impl RestoreResult {
             steps.extend(self.steps_from_start());
         }
 
-        let separator = if is_screen() { "\n\nthen: " } else { "; then " };
+        let separator = if stdout_is_terminal() {
+            "\n\nthen: "
+        } else {
+            "; then "
+        };
         let next = format!("next: {}", joined(steps, separator));
         writeln!(f, "{BlankLine}{}", Emphasized(Tone::NextStep, next))
     }

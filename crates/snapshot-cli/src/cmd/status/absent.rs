@@ -1,4 +1,4 @@
-//! The peers that have no vote. In a pipe, each line stands alone and names them all. A screen
+//! The peers that have no vote. In a pipe, each line stands alone and names them all. A terminal
 //! names each of them once, together with the peers that have the same reason.
 
 use std::fmt::{self, Display, Formatter};

@@ -18,7 +18,7 @@ use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{
-    BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, is_screen,
+    BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, stdout_is_terminal,
     write_prose,
 };
 use crate::recovery::plan::ChainView;
@@ -66,7 +66,7 @@ pub(super) struct Explanation {
     /// The number of peers on whose word the repair rests.
     #[serde(skip)]
     witnesses: Option<usize>,
-    /// The step without which the repair fails. A screen repeats it next to the commands, because
+    /// The step without which the repair fails. A terminal repeats it next to the commands, because
     /// the warning has scrolled away by then.
     #[serde(skip)]
     precondition: Option<String>,
@@ -125,7 +125,7 @@ impl Explanation {
             return explanation;
         }
         if !is_winner {
-            let advice = wording::no_winner(&check.facts, epoch, own, out.is_one_screen());
+            let advice = wording::no_winner(&check.facts, epoch, own, out.shares_terminal());
             explanation.advice = Some(advice);
             return explanation;
         }
@@ -210,10 +210,10 @@ impl Explanation {
         self.precondition = warn_of_earlier_database(check, out);
     }
 
-    /// On a screen, the condition of a repair is a paragraph of its own.
+    /// On a terminal, the condition of a repair is a paragraph of its own.
     fn write_advice(&self, mut advice: &str, f: &mut Formatter<'_>) -> fmt::Result {
         let caution = caution(self.witnesses);
-        if is_screen()
+        if stdout_is_terminal()
             && let Some(witnesses) = self.witnesses
             && let Some(introduction) = advice.strip_prefix(&caution)
         {
@@ -225,7 +225,7 @@ impl Explanation {
             }
             advice = introduction;
         }
-        if is_screen()
+        if stdout_is_terminal()
             && let Some(precondition) = &self.precondition
         {
             writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, precondition))?;

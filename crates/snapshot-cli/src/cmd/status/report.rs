@@ -1,7 +1,7 @@
 //! The result of `status`, as text and JSON.
 //!
 //! Building the [`Report`] also sets the exit code, and prints the errors and warnings that go with
-//! the verdict, so that they come before the result. On a screen, errors that explain the verdict
+//! the verdict, so that they come before the result. On a terminal, errors that explain the verdict
 //! follow it instead, because they are its evidence and its next step.
 
 use std::fmt::{self, Display, Formatter};
@@ -17,8 +17,8 @@ use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::output::{
-    BlankLine, Emphasized, Escaped, Output, Tone, added_sections, by_answer, grouped_rows,
-    is_screen, joined, one_line, write_prose,
+    BlankLine, Emphasized, Escaped, Output, Tone, added_sections, by_answer, grouped_rows, joined,
+    one_line, stdout_is_terminal, write_prose,
 };
 use crate::peers::{ADVICE_IF_NEWER, Dispute};
 
@@ -44,12 +44,12 @@ pub(super) struct Report {
     pub(super) explanation: Explanation,
     disputed_marks: Vec<Dispute>,
     problems: Vec<String>,
-    /// Empty unless the result and the messages share a screen.
+    /// Empty unless the result and the messages share a terminal.
     #[serde(skip)]
     pub(super) absent: AbsentPeers,
     #[serde(skip)]
     errors_below: Vec<CliError>,
-    /// The number of lines on the screen before the verdict.
+    /// The number of lines on the terminal before the verdict.
     #[serde(skip)]
     lines_above: usize,
 }
@@ -92,7 +92,7 @@ impl Report {
             _ => facts.epoch,
         };
         let mut absent = AbsentPeers::default();
-        if out.is_one_screen() {
+        if out.shares_terminal() {
             errors = merge_unusable_peers(errors);
             if let Some(epoch) = shown_epoch {
                 absent = AbsentPeers::new(facts, epoch);
@@ -104,7 +104,7 @@ impl Report {
         let problems = errors.iter().map(|error| one_line(error)).collect();
         let mut errors_below = Vec::new();
         let errors_explain_verdict = status == Status::Unchecked || node.is_none();
-        if errors_explain_verdict && out.is_one_screen() {
+        if errors_explain_verdict && out.shares_terminal() {
             errors_below = errors;
         } else {
             for error in errors {
@@ -163,7 +163,7 @@ impl Report {
 
     /// Prints the verdict and its evidence as text.
     pub(super) fn print(&mut self, out: &mut Output) -> Result<()> {
-        self.lines_above = out.lines_on_screen();
+        self.lines_above = out.lines_on_terminal();
         out.line(&self)?;
         for error in self.errors_below.drain(..) {
             out.blank_line();
@@ -172,10 +172,10 @@ impl Report {
         Ok(())
     }
 
-    /// Ends a long result on a screen with its verdict, which has scrolled away by then.
+    /// Ends a long result on a terminal with its verdict, which has scrolled away by then.
     pub(super) fn repeat_verdict(&self, out: &mut Output) -> Result<()> {
-        let lines = out.lines_on_screen() - self.lines_above;
-        if !is_screen() || lines <= MAX_LINES_OF_SHORT_RESULT {
+        let lines = out.lines_on_terminal() - self.lines_above;
+        if !stdout_is_terminal() || lines <= MAX_LINES_OF_SHORT_RESULT {
             return Ok(());
         }
 
@@ -218,7 +218,7 @@ impl Report {
             let source = Escaped(&other.source).to_string();
             (source, format!("{} {}", other.kind, other.value))
         });
-        let groups = if is_screen() {
+        let groups = if stdout_is_terminal() {
             by_answer(answers)
         } else {
             answers

@@ -128,7 +128,7 @@ pub(super) fn no_winner(
     facts: &Facts,
     epoch: Epoch,
     own: &DigestRecord,
-    is_on_screen: bool,
+    is_on_terminal: bool,
 ) -> String {
     let mut claims = facts.claims_about(epoch);
     // The reference cannot be outvoted, so the count among the peers may not be the cause.
@@ -143,7 +143,7 @@ pub(super) fn no_winner(
         return advice.to_owned();
     }
 
-    let retry = if is_on_screen {
+    let retry = if is_on_terminal {
         advice::ON_UNREADABLE.to_owned()
     } else {
         advice::on_unreachable(&facts.peers)
