@@ -1,8 +1,10 @@
 //! The fault campaign: runs commands on several threads with a fault in each, judges the results,
 //! and prints them as a table.
 //!
-//! `commands` and `interleave` define the possible cases, this file selects among them, and `judge`
-//! finds violations.
+//! A *case* is one run of a command that is disturbed at one of its file operations, by a fault or
+//! by a concurrent node. A *violation* is a guarantee that the command then breaks. `commands` and
+//! `interleave` define the possible cases, this file selects among them, and `judge` finds
+//! violations.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,15 +17,15 @@ use clap::{Args, ValueEnum as _};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::commands::{self, Command, Fixtures, Kind, Promise};
+use super::commands::{self, Command, FaultKind, Fixtures, Promise};
 use super::interleave::{self, Answers, SCENARIOS, Scenario};
-use super::judge::{Reference, Trial, Violations};
+use super::judge::{Baseline, Trial, Violations};
 use super::starting_node;
 use super::supervise::Run;
 use super::worker::Worker;
 use crate::simulation;
 
-/// Cases after which the campaign reports its progress.
+/// The number of cases between two progress reports.
 const PROGRESS_EVERY: usize = 500;
 
 /// The options that choose the cases of a campaign.
@@ -37,7 +39,7 @@ pub(crate) struct Options {
     only: Vec<String>,
     /// Only these kinds of faults
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
-    kinds: Vec<Kind>,
+    kinds: Vec<FaultKind>,
     /// At most this many faults, chosen by the seed
     #[arg(long, value_name = "N")]
     count: Option<usize>,
@@ -55,19 +57,20 @@ pub(crate) struct Options {
     dir: Option<PathBuf>,
 }
 
-/// The fault or concurrent node in a case, with the result of the command's run without it.
+/// A fault or a concurrent node. Each variant also has the command's undisturbed results, with
+/// which a case is compared.
 #[derive(Clone)]
 enum Disturbance {
-    Fault(Arc<Reference>, Kind),
+    Fault(Arc<Baseline>, FaultKind),
     /// A node writes to the database between two operations of the command.
     Node(Arc<Answers>, Scenario),
 }
 
-/// A case: a command, its disturbance, and the number of the operation at which that takes place.
 #[derive(Clone)]
 struct Case<'a> {
     command: &'a Command,
-    what: Disturbance,
+    disturbance: Disturbance,
+    /// The number of the disturbed operation, from 1. For a random kill, it seeds the delay.
     at: usize,
 }
 
@@ -75,190 +78,281 @@ impl Disturbance {
     fn name(&self) -> String {
         match self {
             Self::Fault(_, kind) => format!("{kind:?}").to_lowercase(),
-            Self::Node(_, (name, ..)) => (*name).to_owned(),
+            Self::Node(_, scenario) => scenario.name.to_owned(),
         }
     }
 }
 
 impl Case<'_> {
     fn name(&self) -> String {
-        format!("{}/{}/{}", self.command.name, self.what.name(), self.at)
+        format!(
+            "{}/{}/{}",
+            self.command.name,
+            self.disturbance.name(),
+            self.at
+        )
     }
 }
 
-/// The results by command and disturbance: the operations at which it can take place, the cases
-/// tried, and the violations.
-type Tally<'a> = BTreeMap<(&'a str, String), [usize; 3]>;
+/// The table of results. Its keys are the names of a command and of a disturbance.
+type Tally<'a> = BTreeMap<(&'a str, String), Counts>;
+
+/// A row of the table of results.
+#[derive(Default)]
+struct Counts {
+    /// The operations at which the disturbance can take place.
+    operations: usize,
+    tried_cases: usize,
+    failed_cases: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CaseResult {
+    /// The program ended before the operation that was to be disturbed.
+    NotReached,
+    Passed,
+    Failed,
+}
+
+impl Counts {
+    fn new(operations: usize) -> Self {
+        Self {
+            operations,
+            ..Self::default()
+        }
+    }
+
+    fn record(&mut self, result: CaseResult) {
+        if result != CaseResult::NotReached {
+            self.tried_cases += 1;
+        }
+        if result == CaseResult::Failed {
+            self.failed_cases += 1;
+        }
+    }
+
+    fn print_row(&self, command: &str, disturbance: &str) {
+        println!(
+            "{command:<22} {disturbance:<26} {:>10} {:>8} {:>10}",
+            self.operations, self.tried_cases, self.failed_cases
+        );
+    }
+}
 
 /// Runs the campaign. Returns `true` if it found no violation.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let root = options.dir.clone().unwrap_or_else(simulation::default_root);
     let dir = tempfile::TempDir::with_prefix_in("faults-", root)?;
     let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
-    let worker = |name: &str| Worker::new(&fixtures, dir.path().join(name));
-    let (commands, mut tally) = (selected(options, &fixtures)?, Tally::new());
-    let cases = cases(options, &commands, &worker("alone")?, &mut tally)?;
-    if let (Some(_), [case]) = (&options.case, &*cases) {
-        let kept = alone(&worker("alone")?, case, options.seed)?;
+    let new_worker = |name: &str| Worker::new(&fixtures, dir.path().join(name));
+
+    let commands = select_commands(options, &fixtures)?;
+    let mut tally = Tally::new();
+    let cases = select_cases(options, &commands, &new_worker("alone")?, &mut tally)?;
+    if options.case.is_some()
+        && let [case] = cases.as_slice()
+    {
+        let has_passed = run_single_case(&new_worker("alone")?, case, options.seed)?;
         let dir = dir.keep().join("alone/case");
         println!("its directory is {}", dir.display());
-        return Ok(kept);
+        return Ok(has_passed);
     }
-    let (start, threads) = (Instant::now(), thread::available_parallelism()?.get());
-    let verdicts = crate::in_parallel(threads, cases.len(), |thread, number| {
-        let (worker, case) = (worker(&format!("worker-{thread}"))?, &cases[number]);
-        let (name, tried) = (case.name(), attempt(&worker, case, options.seed));
-        let tried = tried.with_context(|| format!("case {name}"))?;
+
+    let start = Instant::now();
+    let threads = thread::available_parallelism()?.get();
+    let results = crate::in_parallel(threads, cases.len(), |thread, number| {
+        let worker = new_worker(&format!("worker-{thread}"))?;
+        let case = &cases[number];
+        let name = case.name();
+        let outcome =
+            run_case(&worker, case, options.seed).with_context(|| format!("case {name}"))?;
         if (number + 1).is_multiple_of(PROGRESS_EVERY) {
             let seconds = start.elapsed().as_secs_f64();
             eprintln!("{} of {} cases in {seconds:.0} s", number + 1, cases.len());
         }
-        let again = format!("; again: cargo xtask faults --case '{name}'");
-        anyhow::Ok(tried.map(|(_, broken)| report(&name, &broken, &again)))
+
+        let Some((_, violations)) = outcome else {
+            return Ok(CaseResult::NotReached);
+        };
+        let rerun_hint = format!("; again: cargo xtask faults --case '{name}'");
+        anyhow::Ok(report_violations(&name, &violations, &rerun_hint))
     })?;
-    for (case, is_violated) in cases.iter().zip(verdicts) {
-        let key = (&*case.command.name, case.what.name());
-        let [_, tried, violations] = tally.entry(key).or_default();
-        *tried += usize::from(is_violated.is_some());
-        *violations += usize::from(is_violated == Some(true));
+
+    for (case, result) in cases.iter().zip(results) {
+        let key = (case.command.name.as_str(), case.disturbance.name());
+        tally.entry(key).or_default().record(result);
     }
-    tally.retain(|_, [_, tried, _]| *tried > 0);
-    let total = [0, 1, 2].map(|column| tally.values().map(|row| row[column]).sum());
+    tally.retain(|_, counts| counts.tried_cases > 0);
+    print_table(&tally);
+    println!("in {:.0} s", start.elapsed().as_secs_f64());
+    Ok(tally.values().all(|counts| counts.failed_cases == 0))
+}
+
+fn print_table(tally: &Tally<'_>) {
     println!(
         "\n{:<22} {:<26} operations    tried violations",
         "command", "kind"
     );
-    for ((command, what), row) in tally.into_iter().chain([(("total", String::new()), total)]) {
-        let [operations, tried, violations] = row;
-        println!("{command:<22} {what:<26} {operations:>10} {tried:>8} {violations:>10}");
+    let mut total = Counts::default();
+    for ((command, disturbance), counts) in tally {
+        counts.print_row(command, disturbance);
+        total.operations += counts.operations;
+        total.tried_cases += counts.tried_cases;
+        total.failed_cases += counts.failed_cases;
     }
-    println!("in {:.0} s", start.elapsed().as_secs_f64());
-    Ok(total[2] == 0)
+    total.print_row("total", "");
 }
 
-/// Prints violations with `again`, the command that reproduces them. Returns whether there are any.
-fn report(case: &str, broken: &Violations, again: &str) -> bool {
-    if !broken.is_empty() {
-        println!("violation: {case}: {}{again}", broken.join("; "));
+/// Prints the violations of a case, if it has any, followed by `rerun_hint`.
+fn report_violations(case: &str, violations: &Violations, rerun_hint: &str) -> CaseResult {
+    if violations.is_empty() {
+        return CaseResult::Passed;
     }
-    !broken.is_empty()
+    println!("violation: {case}: {}{rerun_hint}", violations.join("; "));
+    CaseResult::Failed
 }
 
-fn selected(options: &Options, fixtures: &Fixtures) -> Result<Vec<Command>> {
+/// The commands that `--only` and `--case` name, or all commands by default.
+fn select_commands(options: &Options, fixtures: &Fixtures) -> Result<Vec<Command>> {
+    let mut only: Vec<&str> = options.only.iter().map(String::as_str).collect();
+    if let Some(case) = &options.case
+        && let Some(command) = case.split('/').next()
+    {
+        only.push(command);
+    }
+
     let mut commands = commands::all(fixtures);
-    let case = options.case.iter();
-    let case = case.filter_map(|case| case.split('/').next());
-    let only = options.only.iter().map(String::as_str);
-    let only: Vec<&str> = only.chain(case).collect();
     let known: Vec<&str> = commands.iter().map(|command| &*command.name).collect();
     if let Some(name) = only.iter().find(|name| !known.contains(*name)) {
         bail!("no command `{name}`; there are: {}", known.join(", "));
     }
-    commands.retain(|command| only.is_empty() || only.contains(&&*command.name));
+
+    commands.retain(|command| only.is_empty() || only.contains(&command.name.as_str()));
     if options.interleavings == 0 && options.case.is_none() {
-        commands.retain(|command| command.promise != Promise::Answer);
+        commands.retain(|command| command.promise != Promise::ConsistentRead);
     }
     Ok(commands)
 }
 
-/// Runs each command once without a disturbance, and chooses among the cases that its operations
-/// allow.
-fn cases<'a>(
+/// Runs each command without a disturbance to count its operations, and selects among the possible
+/// cases. Adds a row to `tally` for each command and disturbance.
+fn select_cases<'a>(
     options: &Options,
     commands: &'a [Command],
     worker: &Worker<'_>,
     tally: &mut Tally<'a>,
 ) -> Result<Vec<Case<'a>>> {
-    let (mut faults, mut random, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
-    let is_wanted = |kind: &&Kind| options.kinds.is_empty() || options.kinds.contains(kind);
+    let mut faults = Vec::new();
+    let mut random_kills = Vec::new();
+    let mut interleavings = Vec::new();
+    let is_wanted = |kind: &&FaultKind| options.kinds.is_empty() || options.kinds.contains(kind);
     for command in commands {
-        let mut add = |group: &mut Vec<_>, what: Disturbance, operations| {
-            tally.insert((&command.name, what.name()), [operations, 0, 0]);
-            let places = (1..=operations).zip(std::iter::repeat(what));
-            group.extend(places.map(|(at, what)| Case { command, what, at }));
+        let mut add_cases = |group: &mut Vec<_>, disturbance: Disturbance, operations| {
+            tally.insert((&command.name, disturbance.name()), Counts::new(operations));
+            for at in 1..=operations {
+                group.push(Case {
+                    command,
+                    disturbance: disturbance.clone(),
+                    at,
+                });
+            }
         };
-        if command.promise == Promise::Answer {
+
+        if command.promise == Promise::ConsistentRead {
             let answers = Arc::new(Answers::new(worker, command)?);
             for scenario in SCENARIOS {
-                let what = Disturbance::Node(Arc::clone(&answers), scenario);
-                add(&mut nodes, what, answers.operations);
+                let node = Disturbance::Node(Arc::clone(&answers), scenario);
+                add_cases(&mut interleavings, node, answers.operations);
             }
             continue;
         }
-        let (reference, broken) = Reference::new(worker, command)?;
-        let reference = Arc::new(reference);
-        for &kind in Kind::value_variants().iter().filter(is_wanted) {
-            let what = Disturbance::Fault(Arc::clone(&reference), kind);
-            match (kind, command.promise) {
-                (Kind::Random, Promise::Replaced) => add(&mut random, what, options.random_kills),
-                (Kind::Node, promise) if promise != Promise::Replaced => {}
-                _ => add(&mut faults, what, reference.operations(command, kind)),
+
+        let (baseline, violations) = Baseline::new(worker, command)?;
+        let baseline = Arc::new(baseline);
+        let is_repair = command.promise == Promise::Repair;
+        for &kind in FaultKind::value_variants().iter().filter(is_wanted) {
+            let fault = Disturbance::Fault(Arc::clone(&baseline), kind);
+            match kind {
+                FaultKind::Random if is_repair => {
+                    add_cases(&mut random_kills, fault, options.random_kills);
+                }
+                FaultKind::Node if !is_repair => {}
+                _ => add_cases(&mut faults, fault, baseline.count_operations(command, kind)),
             }
         }
-        let is_violated = report(&format!("{}/none", command.name), &broken, "");
-        tally.insert((&command.name, "none".into()), [1, 1, is_violated.into()]);
+
+        // The undisturbed run has its own row, with a single case.
+        let result = report_violations(&format!("{}/none", command.name), &violations, "");
+        let mut counts = Counts::new(1);
+        counts.record(result);
+        tally.insert((&command.name, "none".into()), counts);
     }
+
     if let Some(name) = &options.case {
-        let mut all = [faults, random, nodes].into_iter().flatten();
+        let mut all = [faults, random_kills, interleavings].into_iter().flatten();
         let case = all.find(|case| case.name() == *name);
         return Ok(vec![case.with_context(|| format!("no case {name}"))?]);
     }
+
     let mut rng = crate::random(options.seed, 0);
     faults.shuffle(&mut rng);
-    nodes.shuffle(&mut rng);
+    interleavings.shuffle(&mut rng);
     faults.truncate(options.count.unwrap_or(usize::MAX));
-    nodes.truncate(options.interleavings);
-    Ok([faults, random, nodes].concat())
+    interleavings.truncate(options.interleavings);
+    Ok([faults, random_kills, interleavings].concat())
 }
 
-/// Tries a case. Returns `None` if the program ended before the operation of the fault.
-fn attempt(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<Option<(Run, Violations)>> {
-    let (command, at) = (case.command, case.at);
-    let (reference, kind) = match &case.what {
-        Disturbance::Fault(reference, kind) => (reference, *kind),
+/// Runs and judges a case. Returns `None` if the program ended before operation number `case.at`.
+fn run_case(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<Option<(Run, Violations)>> {
+    let Case { command, at, .. } = *case;
+    let (baseline, kind) = match &case.disturbance {
+        Disturbance::Fault(baseline, kind) => (baseline, *kind),
         Disturbance::Node(answers, scenario) => {
-            return interleave::case(worker, command, answers, *scenario, at);
+            return interleave::run_case(worker, command, answers, *scenario, at);
         }
     };
-    if kind == Kind::Node {
-        return starting_node::case(worker, command, reference, at);
+    if kind == FaultKind::Node {
+        return starting_node::run_case(worker, command, baseline, at);
     }
-    worker.begin(command)?;
-    let ran = if kind == Kind::Random {
+
+    worker.prepare_case(command)?;
+    let run = if kind == FaultKind::Random {
+        // The kill comes after up to 110% of the duration of an undisturbed run.
         let share = crate::random(seed, at as u64).random_range(0.0..1.1);
-        worker.killed(command, reference.duration.mul_f64(share))?
+        worker.run_with_time_limit(command, baseline.duration.mul_f64(share))?
     } else {
-        let (classes, fault) = kind.parts();
-        let ran = worker.command(command, classes, Some((at, fault)))?;
-        if ran.hit.is_none() {
+        let run = worker.run_command(command, kind.classes(), Some((at, kind.fault())))?;
+        if run.faulted_operation.is_none() {
             return Ok(None);
         }
-        ran
+        run
     };
+
     let trial = Trial {
         worker,
-        reference,
+        baseline,
         command,
         kind,
-        ran: &ran,
-        broken: Violations::new(),
+        run: &run,
+        violations: Violations::new(),
     };
-    let broken = trial.judge()?;
-    Ok(Some((ran, broken)))
+    let violations = trial.judge()?;
+    Ok(Some((run, violations)))
 }
 
-/// Tries one case, and prints the output of the command with the verdict.
-fn alone(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bool> {
-    let Some((ran, broken)) = attempt(worker, case, seed)? else {
+/// Runs a case, and prints the command's output and the violations. Returns `true` if there is no
+/// violation.
+fn run_single_case(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bool> {
+    let Some((run, violations)) = run_case(worker, case, seed)? else {
         println!("the program did not come so far");
         return Ok(true);
     };
-    if let Some(hit) = &ran.hit {
-        println!("at {} of {}", hit.name, hit.path.display());
+    if let Some(operation) = &run.faulted_operation {
+        println!("at {} of {}", operation.name, operation.path.display());
     }
-    println!("{:?}\n{}{}", ran.ended, ran.stdout, ran.stderr);
-    for words in &broken {
-        println!("violation: {words}");
+    println!("{:?}\n{}{}", run.exit, run.stdout, run.stderr);
+    for violation in &violations {
+        println!("violation: {violation}");
     }
-    Ok(broken.is_empty())
+    Ok(violations.is_empty())
 }

@@ -1,6 +1,8 @@
-//! Runs commands that read a database while a small node starts, writes, flushes or stops between
-//! two of their operations. The result must match the rows before or after the node's writes, or
-//! the command must exit with code 3.
+//! Tests *readers*, the commands that only read a database, against a concurrent node.
+//!
+//! The reader is paused between two of its file operations, while a scripted node starts, writes,
+//! flushes or stops. The reader's result must match the rows before or after the node's writes, or
+//! the reader must fail with exit code 3.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -18,7 +20,7 @@ use self::Action::{Flush, Wait, Write};
 use super::commands::Command;
 use super::judge::Violations;
 use super::node_writes::{store_new_metadata, store_slivers};
-use super::supervise::{Exit, Fault, ITSELF, Run};
+use super::supervise::{Exit, Fault, Run, THIS_BINARY};
 use super::syscalls::Class;
 use super::worker::Worker;
 use crate::event::{BlobObject, Event, EventKind, Storage};
@@ -28,7 +30,7 @@ use crate::node::tables::Tables;
 /// The command whose output is not compared, because it includes the free space.
 const DRY_RUN: &str = "reads-dry-run";
 
-/// Objects that are registered by one [`Write`].
+/// The number of blob objects that one [`Write`] registers.
 const OBJECTS: u8 = 40;
 
 /// An action of the node that runs concurrently with a reading command.
@@ -54,22 +56,45 @@ pub(crate) enum Action {
     Wait,
 }
 
-/// A name, whether the node is first, and its actions. A node that is first starts before the
-/// reader and runs up to its first [`Wait`]. All other actions run between two of the reader's
-/// operations.
-pub(crate) type Scenario = (&'static str, bool, &'static [Action]);
+/// The script of a node that runs concurrently with a reader.
+#[derive(Clone, Copy)]
+pub(crate) struct Scenario {
+    pub(crate) name: &'static str,
+    /// Whether the node starts before the reader, and runs up to its first [`Wait`]. All other
+    /// actions run while the reader is paused.
+    starts_before_reader: bool,
+    /// A node that reaches a [`Wait`] during the pause keeps running until the reader has exited.
+    actions: &'static [Action],
+}
 
-/// A node whose last action is [`Wait`] keeps running until the reader has exited.
+impl Scenario {
+    const fn stopped_node(name: &'static str, actions: &'static [Action]) -> Self {
+        Self {
+            name,
+            starts_before_reader: false,
+            actions,
+        }
+    }
+
+    const fn running_node(name: &'static str, actions: &'static [Action]) -> Self {
+        Self {
+            name,
+            starts_before_reader: true,
+            actions,
+        }
+    }
+}
+
 pub(crate) const SCENARIOS: [Scenario; 9] = [
-    ("starts-and-stops", false, &[]),
-    ("starts-writes-and-stops", false, &[Write]),
-    ("starts-flushes-and-stops", false, &[Write, Flush]),
-    ("starts", false, &[Wait]),
-    ("starts-and-writes", false, &[Write, Wait]),
-    ("starts-and-flushes", false, &[Write, Flush, Wait]),
-    ("stops", true, &[Wait]),
-    ("writes-and-stops", true, &[Wait, Write]),
-    ("flushes", true, &[Wait, Write, Flush, Wait]),
+    Scenario::stopped_node("starts-and-stops", &[]),
+    Scenario::stopped_node("starts-writes-and-stops", &[Write]),
+    Scenario::stopped_node("starts-flushes-and-stops", &[Write, Flush]),
+    Scenario::stopped_node("starts", &[Wait]),
+    Scenario::stopped_node("starts-and-writes", &[Write, Wait]),
+    Scenario::stopped_node("starts-and-flushes", &[Write, Flush, Wait]),
+    Scenario::running_node("stops", &[Wait]),
+    Scenario::running_node("writes-and-stops", &[Wait, Write]),
+    Scenario::running_node("flushes", &[Wait, Write, Flush, Wait]),
 ];
 
 /// The result of a reader: its exit code, its standard output and its output file.
@@ -82,32 +107,38 @@ struct Answer {
 
 /// The results of a reader before and after the node's writes.
 pub(crate) struct Answers {
-    answers: [Answer; 2],
-    /// Operations of the reader on the database.
+    before: Answer,
+    after: Answer,
+    /// The number of the reader's file operations on the database.
     pub(crate) operations: usize,
 }
 
 impl Answers {
-    /// Runs the command while no node uses the database.
+    /// Runs the reader without and with the node's writes, while no node has the database open.
     pub(crate) fn new(worker: &Worker<'_>, reader: &Command) -> Result<Self> {
-        let ask = || {
-            let ran = worker.command(reader, Class::ALL, None)?;
-            let answer = answer(worker, reader, &ran)?;
-            let answer = answer.with_context(|| format!("{}: {}", reader.name, ran.last_line()))?;
-            anyhow::Ok((answer, ran.operations.len()))
+        let run_reader = || {
+            let run = worker.run_command(reader, Class::ALL, None)?;
+            let answer = read_answer(worker, reader, &run)?;
+            let answer =
+                answer.with_context(|| format!("{}: {}", reader.name, run.exit_summary()))?;
+            anyhow::Ok((answer, run.operations.len()))
         };
-        worker.begin(reader)?;
-        let (before, operations) = ask()?;
-        worker.begin(reader)?;
+
+        worker.prepare_case(reader)?;
+        let (before, operations) = run_reader()?;
+
+        worker.prepare_case(reader)?;
         Node::start(worker, &[Write])?.finish()?;
-        let (after, _) = ask()?;
+        let (after, _) = run_reader()?;
+
         ensure!(
             before != after || reader.name == DRY_RUN,
             "{}: the node's rows do not show: {before:?}",
             reader.name
         );
         Ok(Self {
-            answers: [before, after],
+            before,
+            after,
             operations,
         })
     }
@@ -115,66 +146,74 @@ impl Answers {
 
 /// Runs a reader, and lets the node act before operation number `at`. Returns the violations, or
 /// `None` if the reader exited before that operation.
-pub(crate) fn case(
+pub(crate) fn run_case(
     worker: &Worker<'_>,
     reader: &Command,
     answers: &Answers,
-    (_, is_first, actions): Scenario,
+    scenario: Scenario,
     at: usize,
 ) -> Result<Option<(Run, Violations)>> {
-    worker.begin(reader)?;
-    let start = || Node::start(worker, actions);
-    let mut running = is_first.then(start).transpose()?;
-    let mut meanwhile = || {
-        match &mut running {
-            Some(node) => node.go_on()?,
-            none => *none = Some(start()?),
+    worker.prepare_case(reader)?;
+    let mut node = None;
+    if scenario.starts_before_reader {
+        node = Some(Node::start(worker, scenario.actions)?);
+    }
+
+    let mut let_node_act = || {
+        match &mut node {
+            Some(waiting_node) => waiting_node.resume()?,
+            None => node = Some(Node::start(worker, scenario.actions)?),
         }
         Ok(())
     };
-    let fault = (at, Fault::Meanwhile(&mut meanwhile));
-    let ran = worker.command(reader, Class::ALL, Some(fault))?;
-    if let Some(node) = running {
+    let fault = (at, Fault::Meanwhile(&mut let_node_act));
+    let run = worker.run_command(reader, Class::ALL, Some(fault))?;
+    if let Some(node) = node {
         node.finish()?;
     }
-    let is_refused = ran.ended == Exit::Code(3);
-    if ran.hit.is_none() && !(is_first && is_refused) {
+
+    // A reader that refuses the database of a running node is judged even if it was never paused.
+    let is_refused = run.exit == Exit::Code(3);
+    let refused_running_node = scenario.starts_before_reader && is_refused;
+    if run.faulted_operation.is_none() && !refused_running_node {
         return Ok(None);
     }
-    let mut broken = Violations::new();
-    match answer(worker, reader, &ran)? {
+
+    let mut violations = Violations::new();
+    match read_answer(worker, reader, &run)? {
         Some(_) if reader.name == DRY_RUN => {}
-        Some(answer) if answers.answers.contains(&answer) => {}
-        Some(Answer { code, text, .. }) => broken.push(format!(
+        Some(answer) if answer == answers.before || answer == answers.after => {}
+        Some(Answer { code, text, .. }) => violations.push(format!(
             "exit code {code}, and an answer that is true neither before nor after: {}",
             text.lines().next().unwrap_or("")
         )),
         None if is_refused => {}
-        None => broken.push(ran.last_line()),
+        None => violations.push(run.exit_summary()),
     }
-    if ran.stderr.contains("panicked at") {
-        broken.push(format!("panic: {}", ran.last_line()));
+    if run.stderr.contains("panicked at") {
+        violations.push(format!("panic: {}", run.exit_summary()));
     }
-    Ok(Some((ran, broken)))
+    Ok(Some((run, violations)))
 }
 
-/// The answer of a reader, if it gave one.
-fn answer(worker: &Worker<'_>, reader: &Command, ran: &Run) -> Result<Option<Answer>> {
-    let Exit::Code(code @ (0 | 1)) = ran.ended else {
+/// The answer of a reader, or `None` if it failed. Exit code 1 is an answer, such as "differs".
+fn read_answer(worker: &Worker<'_>, reader: &Command, run: &Run) -> Result<Option<Answer>> {
+    let Exit::Code(code @ (0 | 1)) = run.exit else {
         return Ok(None);
     };
-    let file = fs::read(worker.case().join("out.bin")).ok();
+    let file = fs::read(worker.case_dir().join("out.bin")).ok();
     // The output of these commands includes their duration or the free space, so it differs between
     // runs.
-    let text = if [DRY_RUN, "reads-create"].contains(&&*reader.name) {
+    let text = if [DRY_RUN, "reads-create"].contains(&reader.name.as_str()) {
         String::new()
     } else {
-        let lines = ran.stdout.lines().filter(|line| !line.contains(" in "));
+        let lines = run.stdout.lines().filter(|line| !line.contains(" in "));
         lines.collect::<Vec<_>>().join("\n")
     };
     Ok(Some(Answer { code, text, file }))
 }
 
+/// A child process that executes [`run_node`].
 pub(crate) struct Node {
     child: Child,
     output: BufReader<ChildStdout>,
@@ -184,10 +223,10 @@ impl Node {
     /// Starts a node, and returns when it has ended or waits.
     pub(crate) fn start(worker: &Worker<'_>, actions: &[Action]) -> Result<Self> {
         let actions = actions.iter().map(|action| format!("{action:?}"));
-        let mut child = process::Command::new(ITSELF)
+        let mut child = process::Command::new(THIS_BINARY)
             .args(["node", "db"])
             .args(actions.map(|action| action.to_lowercase()))
-            .current_dir(worker.case())
+            .current_dir(worker.case_dir())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -212,7 +251,7 @@ impl Node {
     }
 
     /// Resumes a waiting node, and returns when it exits or waits again.
-    fn go_on(&mut self) -> Result<()> {
+    fn resume(&mut self) -> Result<()> {
         if let Some(stdin) = &mut self.child.stdin {
             // The write fails if the node could not open the database and has exited.
             let _ = stdin.write_all(b"\n");
@@ -220,6 +259,7 @@ impl Node {
         self.wait_until_ready()
     }
 
+    /// Closes the node's standard input, which ends every [`Wait`], and waits for the node to exit.
     pub(crate) fn finish(mut self) -> Result<()> {
         drop(self.child.stdin.take());
         self.child.wait().context("cannot wait for a node")?;
@@ -240,7 +280,10 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
             Action::StoreMetadata => store_new_metadata(&tables)?,
             Action::DeleteMetadata => delete_some_metadata(&tables)?,
             Flush => tables.flush(tables.families())?,
-            Action::FlushPrimary => tables.flush(&of_shard(0)[..1])?,
+            Action::FlushPrimary => {
+                let [primary_slivers, ..] = of_shard(0);
+                tables.flush([primary_slivers])?;
+            }
             Action::FlushMetadataFlag => {
                 store_new_metadata(&tables)?;
                 tables.flush([ColumnFamily::AggregateBlobInfo.name()])?;
@@ -262,7 +305,7 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
 /// Deletes a blob's metadata together with its aggregate row, as garbage collection does.
 fn delete_some_metadata(tables: &Tables) -> Result<()> {
     let mut batch = WriteBatch::default();
-    if let Some(blob_id) = tables.blobs(claims_metadata)?.first() {
+    if let Some(blob_id) = tables.blobs(has_metadata_flag)?.first() {
         for name in [METADATA, ColumnFamily::AggregateBlobInfo.name()] {
             batch.delete_cf(&tables.family(name)?, blob_id);
         }
@@ -270,18 +313,18 @@ fn delete_some_metadata(tables: &Tables) -> Result<()> {
     tables.write(batch)
 }
 
-/// Whether a node with this aggregate `row` takes the blob's metadata for stored.
-pub(crate) fn claims_metadata(row: &BlobInfo) -> bool {
+/// Whether this `row` of `aggregate_blob_info` has the flag that the blob's metadata is stored.
+pub(crate) fn has_metadata_flag(row: &BlobInfo) -> bool {
     let mut cleared = *row;
     cleared.set_metadata_stored(false);
     cleared != *row
 }
 
-/// Registers objects that depend only on the database, so that runs are comparable.
+/// Registers the same blob objects in every run, so that the answers of two runs are comparable.
 fn register_objects(tables: &mut Tables) -> Result<()> {
-    let latest = tables.latest_handled_event_index();
-    let next = latest.map_or(0, |index| index + 1);
-    for (index, number) in (next..).zip(0..OBJECTS) {
+    let first_index = next_event_index(tables);
+    for (index, number) in (first_index..).zip(0..OBJECTS) {
+        // The object IDs are spread over the range of keys.
         let blob = BlobObject {
             object_id: ObjectId::new([number.wrapping_mul(6) | 1; 32]),
             blob_id: BlobId::new([number; 32]),
@@ -302,9 +345,8 @@ fn register_objects(tables: &mut Tables) -> Result<()> {
 }
 
 fn mark_invalid_blob(tables: &mut Tables) -> Result<()> {
-    let latest = tables.latest_handled_event_index();
     let event = Event {
-        index: latest.map_or(0, |index| index + 1),
+        index: next_event_index(tables),
         id: EventId {
             tx_digest: TransactionDigest::new([OBJECTS; 32]),
             event_seq: 0,
@@ -313,4 +355,10 @@ fn mark_invalid_blob(tables: &mut Tables) -> Result<()> {
     };
     tables.apply(&event)?;
     Ok(())
+}
+
+fn next_event_index(tables: &Tables) -> u64 {
+    tables
+        .latest_handled_event_index()
+        .map_or(0, |index| index + 1)
 }

@@ -1,7 +1,8 @@
 //! Injects an error or a kill at each file operation of a program, and checks the files that
 //! remain.
 //!
-//! `cargo xtask faults` runs this campaign, and `docs/testing.md` lists its requirements.
+//! A *campaign* does that for many commands. `cargo xtask faults` runs it, and `docs/testing.md`
+//! lists the requirements that it checks. This file has the command line of `fault-injection`.
 
 mod campaign;
 mod commands;
@@ -23,7 +24,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use crate::faults::commands::Kind;
+use crate::faults::commands::FaultKind;
 use crate::faults::syscalls::Class;
 
 /// Fails or kills every command at each of its file operations, and checks what it leaves
@@ -59,7 +60,7 @@ enum Part {
         at: Option<usize>,
         /// The kind of fault
         #[arg(long)]
-        kind: Option<Kind>,
+        kind: Option<FaultKind>,
         #[arg(last = true, required = true)]
         program: Vec<OsString>,
     },
@@ -83,6 +84,7 @@ pub fn main() -> ExitCode {
     crate::end(run(Cli::parse()))
 }
 
+/// Runs the subcommand, or else the campaign. Returns `false` if a requirement was violated.
 fn run(cli: Cli) -> Result<bool> {
     match cli.command {
         None => return campaign::run(&cli.campaign),
@@ -100,21 +102,29 @@ fn run(cli: Cli) -> Result<bool> {
     Ok(true)
 }
 
-/// Runs a program and prints its operations. With a `kind`, only the operations to which that fault
-/// applies count.
-fn watch(below: &Path, kind: Option<Kind>, at: Option<usize>, program: &[OsString]) -> Result<()> {
+/// Runs a program, and prints its file operations below the directory `below`.
+///
+/// If a `kind` of fault is given, only the operations to which it applies are numbered and printed,
+/// and operation number `at` gets the fault.
+fn watch(
+    below: &Path,
+    kind: Option<FaultKind>,
+    at: Option<usize>,
+    program: &[OsString],
+) -> Result<()> {
     let output = tempfile::tempdir()?;
-    let (classes, fault) = kind.map(Kind::parts).unzip();
+    let fault = kind.map(FaultKind::fault);
     let plan = supervise::Plan {
         program,
         dir: &std::env::current_dir()?,
         watched: &below.canonicalize()?,
-        classes: classes.unwrap_or(Class::ALL),
+        classes: kind.map_or(Class::ALL, FaultKind::classes),
         output: output.path(),
         limit: supervise::TIME_LIMIT,
     };
-    let ran = supervise::run(&plan, at.zip(fault))?;
-    for (number, operation) in ran.operations.iter().enumerate() {
+    let run = supervise::run(&plan, at.zip(fault))?;
+
+    for (number, operation) in run.operations.iter().enumerate() {
         println!(
             "{} {} {}",
             number + 1,
@@ -122,6 +132,6 @@ fn watch(below: &Path, kind: Option<Kind>, at: Option<usize>, program: &[OsStrin
             operation.path.display()
         );
     }
-    println!("{:?}\n{}{}", ran.ended, ran.stdout, ran.stderr);
+    println!("{:?}\n{}{}", run.exit, run.stdout, run.stderr);
     Ok(())
 }

@@ -1,4 +1,6 @@
-//! The writes with which the fixtures and the scripted node fill a WAL.
+//! Writes slivers and metadata to a test database, so that its WAL has records for a fault to hit.
+//!
+//! Each key is derived from RocksDB's latest sequence number, so every write adds a new row.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +17,8 @@ pub(super) fn store_slivers(tables: &mut Tables) -> Result<()> {
     const BYTES: usize = 10_000;
 
     tables.create_shard(0)?;
-    for family in &of_shard(0)[..2] {
+    let [primary_slivers, secondary_slivers, ..] = of_shard(0);
+    for family in [&primary_slivers, &secondary_slivers] {
         for _ in 0..SLIVERS {
             let key = tables.database().latest_sequence_number().to_be_bytes();
             tables.put(family, &key, &[7; BYTES])?;
@@ -30,7 +33,8 @@ pub(super) fn store_new_metadata(tables: &Tables) -> Result<()> {
     tables.store_metadata(&BlobId::new(blob_id))
 }
 
-/// Compacts the database `db`, which is copied many times, and gives it a short WAL.
+/// Makes the database `db` cheap to copy: compacts it, reopens it to write a short WAL, and deletes
+/// its old info logs.
 pub(super) fn shrink(db: &Path) -> Result<()> {
     Tables::open(db, Tuning::default())?.compact()?;
     store_slivers(&mut Tables::open(db, Tuning::default())?)?;

@@ -11,14 +11,14 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use rand::seq::SliceRandom as _;
 
-use super::commands::{self, Command, Fixtures, Kind};
-use super::judge::{Reference, Trial, Violations};
+use super::commands::{self, Command, FaultKind, Fixtures};
+use super::judge::{Baseline, Trial, Violations};
 use super::supervise::{Exit, Fault};
 use super::syscalls::Class;
 use super::worker::Worker;
 use crate::simulation;
 
-/// The commands whose power is cut.
+/// The names of the commands to test, from [`commands::all`].
 const COMMANDS: [&str; 8] = [
     "create-force",
     "publish",
@@ -30,7 +30,8 @@ const COMMANDS: [&str; 8] = [
     "restore-older-wal",
 ];
 
-/// The power fails before an operation of these classes. Other operations change nothing durably.
+/// The *moments* at which the power can fail: before a sync, and before a file is renamed, removed
+/// or gets other attributes. Other operations change nothing durably.
 const MOMENTS: &[Class] = &[Class::Sync, Class::Name];
 
 #[derive(Debug, Args)]
@@ -54,16 +55,20 @@ enum FileSystem {
 }
 
 impl FileSystem {
-    /// The command that formats an image, and the mount options. These turn off what would hide a
-    /// missing sync.
-    const fn settings(self) -> (&'static str, &'static str) {
+    const fn format_command(self) -> &'static str {
         match self {
-            Self::Ext4 => (
-                "mkfs.ext4 -q -b 4096 -N 2048 -J size=4 -E lazy_itable_init=0",
-                "loop,data=writeback,noauto_da_alloc,commit=600",
-            ),
-            Self::Xfs => ("mkfs.xfs -q", "loop,nouuid"),
-            Self::Btrfs => ("mkfs.btrfs -q", "loop,commit=300"),
+            Self::Ext4 => "mkfs.ext4 -q -b 4096 -N 2048 -J size=4 -E lazy_itable_init=0",
+            Self::Xfs => "mkfs.xfs -q",
+            Self::Btrfs => "mkfs.btrfs -q",
+        }
+    }
+
+    /// These options turn off or delay automatic writes, which would hide a missing sync.
+    const fn mount_options(self) -> &'static str {
+        match self {
+            Self::Ext4 => "loop,data=writeback,noauto_da_alloc,commit=600",
+            Self::Xfs => "loop,nouuid",
+            Self::Btrfs => "loop,commit=300",
         }
     }
 }
@@ -74,36 +79,41 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
     let machine = Machine::new(dir.path(), &fixtures, options.file_system)?;
     let mut commands = commands::all(&fixtures);
-    commands.retain(|command| COMMANDS.contains(&&*command.name));
+    commands.retain(|command| COMMANDS.contains(&command.name.as_str()));
     ensure!(commands.len() == COMMANDS.len(), "a command is unknown");
 
-    let mut violations = 0;
+    let mut total_violations = 0;
     for command in &commands {
-        let (tried, mut broken) = machine.cut_during(command, options)?;
+        let (tried, mut violations) = machine.cut_during(command, options)?;
         for file in machine.lost_after_success(command, None)? {
-            broken.push(format!("after its success, {} is lost", file.display()));
-        }
-        if machine
-            .lost_after_success(command, Some(Fault::NoSyncs))?
-            .is_empty()
-        {
-            broken.push("nothing is lost without its syncs, so this disk shows nothing".to_owned());
+            violations.push(format!("after its success, {} is lost", file.display()));
         }
 
-        for words in &broken {
-            println!("violation: {}: {words}", command.name);
+        // Check the test itself: a command whose syncs are skipped must lose files.
+        let lost_without_syncs = machine.lost_after_success(command, Some(Fault::NoSyncs))?;
+        if lost_without_syncs.is_empty() {
+            violations
+                .push("nothing is lost without its syncs, so this disk shows nothing".to_owned());
+        }
+
+        for violation in &violations {
+            println!("violation: {}: {violation}", command.name);
         }
         println!(
             "{}: {tried} moments, {} violations",
             command.name,
-            broken.len()
+            violations.len()
         );
-        violations += broken.len();
+        total_violations += violations.len();
     }
-    Ok(violations == 0)
+    Ok(total_violations == 0)
 }
 
-/// The images and the mount point.
+/// A simulated machine. Its directory has the mount point `disk`, and three images:
+///
+/// - `empty` is a newly formatted file system;
+/// - `image` is the disk on which a command runs;
+/// - `left` is the copy of `image` at the moment of the power failure.
 struct Machine<'a> {
     dir: &'a Path,
     fixtures: &'a Fixtures,
@@ -115,26 +125,27 @@ impl<'a> Machine<'a> {
         // XFS needs 300 MiB.
         const SIZE: u64 = 320 << 20;
 
-        let (format, mount_options) = file_system.settings();
         File::create(dir.join("empty"))?.set_len(SIZE)?;
         fs::create_dir(dir.join("disk"))?;
         let machine = Self {
             dir,
             fixtures,
-            mount_options,
+            mount_options: file_system.mount_options(),
         };
-        machine.execute(&format!("{format} empty"))?;
+        machine.execute(&format!("{} empty", file_system.format_command()))?;
         Ok(machine)
     }
 
-    /// Cuts the power at the chosen moments of `command`. Returns their number and the violations.
+    /// Cuts the power at the chosen moments of `command`. Returns the number of moments tried, and
+    /// the violations.
     fn cut_during(&self, command: &Command, options: &Options) -> Result<(usize, Violations)> {
+        // Run the command without a failure, to get its expected results and to count its moments.
         let disk = self.boot_with_inputs(command)?;
-        let (reference, mut broken) = Reference::new(&disk.worker, command)?;
-        disk.worker.begin(command)?;
+        let (baseline, mut violations) = Baseline::new(&disk.worker, command)?;
+        disk.worker.prepare_case(command)?;
         let count = disk
             .worker
-            .command(command, MOMENTS, None)?
+            .run_command(command, MOMENTS, None)?
             .operations
             .len();
         drop(disk);
@@ -144,9 +155,9 @@ impl<'a> Machine<'a> {
         moments.truncate(options.count.unwrap_or(count));
         for &at in &moments {
             let disk = self.boot_with_inputs(command)?;
-            let ran = disk
+            let run = disk
                 .worker
-                .command(command, MOMENTS, Some((at, Fault::Kill)))?;
+                .run_command(command, MOMENTS, Some((at, Fault::Kill)))?;
             // The sync of another file commits the journal, as on a busy machine. Names then reach
             // the disk before the data that was not synced.
             File::create(self.dir.join("disk/other"))?.sync_all()?;
@@ -154,20 +165,17 @@ impl<'a> Machine<'a> {
             let disk = self.cut_power(disk)?;
             let trial = Trial {
                 worker: &disk.worker,
-                reference: &reference,
+                baseline: &baseline,
                 command,
-                kind: Kind::Kill,
-                ran: &ran,
-                broken: Violations::new(),
+                kind: FaultKind::Kill,
+                run: &run,
+                violations: Violations::new(),
             };
-            broken.extend(
-                trial
-                    .judge()?
-                    .iter()
-                    .map(|words| format!("moment {at}: {words}")),
-            );
+            for violation in trial.judge()? {
+                violations.push(format!("moment {at}: {violation}"));
+            }
         }
-        Ok((moments.len(), broken))
+        Ok((moments.len(), violations))
     }
 
     /// The files that are missing or different if the power fails just after `command` succeeds.
@@ -177,30 +185,34 @@ impl<'a> Machine<'a> {
         fault: Option<Fault<'_>>,
     ) -> Result<Vec<PathBuf>> {
         let disk = self.boot_with_inputs(command)?;
-        let ran = disk
-            .worker
-            .command(command, MOMENTS, fault.map(|fault| (0, fault)))?;
+        // `Fault::NoSyncs` applies to every sync, and ignores the number of the operation.
+        let fault = fault.map(|fault| (0, fault));
+        let run = disk.worker.run_command(command, MOMENTS, fault)?;
         ensure!(
-            ran.ended == Exit::Code(0),
+            run.exit == Exit::Code(0),
             "{}: {}",
             command.name,
-            ran.last_line()
+            run.exit_summary()
         );
-        let reported = disk.worker.tree()?;
+        let before_failure = disk.worker.tree()?;
 
-        let left = self.cut_power(disk)?.worker.tree()?;
-        Ok(reported.changed(&left).map(Path::to_path_buf).collect())
+        let after_failure = self.cut_power(disk)?.worker.tree()?;
+        Ok(before_failure
+            .changed(&after_failure)
+            .map(Path::to_path_buf)
+            .collect())
     }
 
     /// Mounts a new disk on which the inputs of `command` are durable.
     fn boot_with_inputs(&self, command: &Command) -> Result<Disk<'_>> {
         self.execute("cp --sparse=always empty image")?;
         let disk = self.mount("image")?;
-        disk.worker.begin(command)?;
+        disk.worker.prepare_case(command)?;
         self.execute("sync --file-system disk")?;
         Ok(disk)
     }
 
+    /// Replaces `disk` with a copy that lacks the writes that the kernel has only cached.
     fn cut_power(&self, disk: Disk<'_>) -> Result<Disk<'_>> {
         self.execute("cp --sparse=always image left")?;
         drop(disk);
@@ -215,9 +227,9 @@ impl<'a> Machine<'a> {
         })
     }
 
-    fn execute(&self, line: &str) -> Result<()> {
+    fn execute(&self, command_line: &str) -> Result<()> {
         let mut shell = process::Command::new("sh");
-        crate::output(shell.args(["-c", line]).current_dir(self.dir))?;
+        crate::output(shell.args(["-c", command_line]).current_dir(self.dir))?;
         Ok(())
     }
 }

@@ -1,87 +1,109 @@
-//! Starts a node between two operations of a repair. Either the node finds the database locked, or
-//! the repair changes nothing in it from then on. In both cases, the database stays whole.
+//! Tests a node that starts between two file operations of a repair.
+//!
+//! Either the node must find the database locked, or the repair must change nothing in the database
+//! from then on. In both cases, the database must stay intact.
 
 use anyhow::Result;
 
-use super::commands::{Command, Kind};
+use super::commands::{Command, FaultKind};
 use super::interleave::{Action, Node};
-use super::judge::{Reference, Violations};
-use super::supervise::{Exit, Fault, ITSELF, Operation, Run};
+use super::judge::{Baseline, Violations};
+use super::supervise::{Exit, Fault, Operation, Run, THIS_BINARY};
 use super::worker::Worker;
 use crate::node::families::Contents;
 
 /// Runs the repair `command`, and starts a node before operation number `at`. Returns the
 /// violations, or `None` if the repair exited before that operation.
-pub(crate) fn case(
+pub(crate) fn run_case(
     worker: &Worker<'_>,
     command: &Command,
-    reference: &Reference,
+    baseline: &Baseline,
     at: usize,
 ) -> Result<Option<(Run, Violations)>> {
-    worker.begin(command)?;
+    worker.prepare_case(command)?;
     let mut node = None;
     let mut start = || {
         node = Some(Node::start(worker, &[Action::Wait])?);
         Ok(())
     };
-    let (classes, _) = Kind::Node.parts();
-    let ran = worker.command(command, classes, Some((at, Fault::Meanwhile(&mut start))))?;
+    let classes = FaultKind::Node.classes();
+    let run = worker.run_command(command, classes, Some((at, Fault::Meanwhile(&mut start))))?;
     let Some(mut node) = node else {
         return Ok(None);
     };
+    // A node that finds the database locked exits at once.
     let has_started = node.is_running()?;
     node.finish()?;
 
-    let mut broken = Violations::new();
-    let is_refused = has_started && ran.ended == Exit::Code(3);
-    if ran.ended != Exit::Code(0) && !is_refused {
-        broken.push(ran.last_line());
+    let mut violations = Violations::new();
+    // The repair may fail, with exit code 3, only if the node has opened the database.
+    let is_refused = has_started && run.exit == Exit::Code(3);
+    if run.exit != Exit::Code(0) && !is_refused {
+        violations.push(run.exit_summary());
     }
-    let database = worker.case().join("db");
+
+    let database = worker.case_dir().join("db");
     let changes_database = |operation: &&Operation| {
         let path = &operation.path;
         let is_lock = path.ends_with("LOCK") || path.ends_with(".blob-snapshot-lock");
-        // `LOCK` begins as an anonymous file, which changes the directory only when it is linked.
+        // The repair creates `LOCK` as an anonymous file, by opening the directory itself. The
+        // directory changes only when that file is linked into it.
         let opens_anonymous_file =
             operation.name == "openat" && path.as_os_str() == database.join(".").as_os_str();
         path.starts_with(&database) && !is_lock && !opens_anonymous_file
     };
-    if has_started && let Some(change) = ran.operations[at - 1..].iter().find(changes_database) {
+    // `at` counts from 1.
+    let later_operations = &run.operations[at - 1..];
+    if has_started && let Some(change) = later_operations.iter().find(changes_database) {
         let path = change.path.display();
-        broken.push(format!("{} of {path} while a node runs", change.name));
+        violations.push(format!("{} of {path} while a node runs", change.name));
     }
 
-    broken.extend(finish_repair(worker, command, reference)?);
-    Ok(Some((ran, broken)))
+    if let Some(violation) = finish_repair(worker, command, baseline)? {
+        violations.push(violation);
+    }
+    Ok(Some((run, violations)))
 }
 
-/// Repeats the repair without a node, and returns the first flaw of the database.
+/// Repeats the repair without a node, and compares the database with `baseline`, the result of an
+/// undisturbed repair. Returns the first violation.
 fn finish_repair(
     worker: &Worker<'_>,
     command: &Command,
-    reference: &Reference,
+    baseline: &Baseline,
 ) -> Result<Option<String>> {
     let blob_snapshot = &worker.fixtures.blob_snapshot;
-    for line in ["check --db db --files", &command.line, "check --db db"] {
-        let ran = worker.run(blob_snapshot, line)?;
-        if ran.ended != Exit::Code(0) {
-            return Ok(Some(format!("afterwards, `{line}`: {}", ran.last_line())));
+    for arguments in ["check --db db --files", &command.arguments, "check --db db"] {
+        let run = worker.run(blob_snapshot, arguments)?;
+        if run.exit != Exit::Code(0) {
+            return Ok(Some(format!(
+                "afterwards, `{arguments}`: {}",
+                run.exit_summary()
+            )));
         }
     }
-    if worker.digest()? != reference.digest {
+
+    if worker.digest()? != baseline.digest {
         return Ok(Some("the tables are not the snapshot's".to_owned()));
     }
-    if reference.others.as_ref().map(rows) != Some(rows(&worker.others()?)) {
+    let expected_hashes = baseline.other_families.as_ref().map(row_hashes);
+    if expected_hashes != Some(row_hashes(&worker.other_families()?)) {
         return Ok(Some("rows of other column families changed".to_owned()));
     }
 
-    let node = worker.run(ITSELF.as_ref(), "node db write flush")?;
-    let has_failed = node.ended != Exit::Code(0);
-    Ok(has_failed.then(|| format!("a node does not start: {}", node.last_line())))
+    let node = worker.run(THIS_BINARY.as_ref(), "node db write flush")?;
+    if node.exit != Exit::Code(0) {
+        return Ok(Some(format!(
+            "a node does not start: {}",
+            node.exit_summary()
+        )));
+    }
+    Ok(None)
 }
 
-/// The hashes of the rows, without the files: a node flushes its log when it starts.
-fn rows(contents: &Contents) -> Vec<&str> {
+/// The hash of each column family's rows. In `contents`, each hash is followed by a list of SST
+/// files. Those files may change, because a starting node flushes its WAL.
+fn row_hashes(contents: &Contents) -> Vec<&str> {
     contents
         .values()
         .filter_map(|text| text.split(' ').next())

@@ -1,9 +1,12 @@
 //! Runs a program, counts its file operations in all threads, and lets one of them fail or kills
 //! the program there.
 //!
-//! `syscalls` defines which calls count as operations, and `judge` checks the results. Running code
-//! between fork and exec needs `unsafe`, so the supervisor spawns itself instead, and the child
-//! executes the program in [`launch`].
+//! This process, the *supervisor*, traces the program with `ptrace`. A seccomp filter stops the
+//! program at the system calls that the module `syscalls` lists as file operations.
+//!
+//! The filter must be installed in the child, but running code between fork and exec needs
+//! `unsafe`. So the supervisor spawns its own binary, which calls [`launch`] to install the filter
+//! and execute the program.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -26,10 +29,10 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
-use super::syscalls::{self, Call, Class, Place};
+use super::syscalls::{self, Call, Class, FileArgument};
 
 /// This binary, which spawns itself for its hidden subcommands.
-pub(crate) const ITSELF: &str = "/proc/self/exe";
+pub(crate) const THIS_BINARY: &str = "/proc/self/exe";
 
 /// A program that runs longer than this counts as hanging.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -53,9 +56,11 @@ pub(crate) enum Fault<'a> {
     Meanwhile(&'a mut dyn FnMut() -> Result<()>),
 }
 
+/// The program to run, and which of its operations to count. Only those can get a fault.
 pub(crate) struct Plan<'a> {
     /// The program and its arguments.
     pub(crate) program: &'a [OsString],
+    /// The working directory.
     pub(crate) dir: &'a Path,
     /// Only operations on this path and below it count.
     pub(crate) watched: &'a Path,
@@ -67,6 +72,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) limit: Duration,
 }
 
+/// A system call on a file.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
     pub(crate) name: &'static str,
@@ -84,64 +90,71 @@ pub(crate) enum Exit {
     Hangs,
 }
 
+/// The result of running a program.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
-    pub(crate) ended: Exit,
+    pub(crate) exit: Exit,
     /// The operations that counted.
     pub(crate) operations: Vec<Operation>,
     /// The operation that got the fault, if the program reached it.
-    pub(crate) hit: Option<Operation>,
+    pub(crate) faulted_operation: Option<Operation>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
 impl Run {
-    pub(crate) fn last_line(&self) -> String {
+    /// Describes how the program ended, with the last line of its standard error.
+    pub(crate) fn exit_summary(&self) -> String {
         let mut lines = self.stderr.lines().rev();
         let line = lines.find(|line| !line.trim().is_empty()).unwrap_or("");
         let line: String = line.chars().take(300).collect();
-        format!("{:?}, {line}", self.ended)
+        format!("{:?}, {line}", self.exit)
     }
 }
 
-/// Runs a program, with the fault at the operation with this number, from 1.
+/// Runs a program. `fault` has the number of an operation, counted from 1, and the fault to inject
+/// there.
 pub(crate) fn run(plan: &Plan<'_>, fault: Option<(usize, Fault<'_>)>) -> Result<Run> {
-    let [out, err] = ["out", "err"].map(|name| plan.output.join(name));
-    let mut launcher = Command::new(ITSELF);
+    let stdout_path = plan.output.join("out");
+    let stderr_path = plan.output.join("err");
+    let mut launcher = Command::new(THIS_BINARY);
     // Stopping at operations that are not counted would only take time.
     let calls = syscalls::numbers(plan.classes).map(|number| number.to_string());
     launcher.arg("launch").args(calls).arg("--");
     launcher.args(plan.program).current_dir(plan.dir);
     launcher
-        .stdout(File::create(&out)?)
-        .stderr(File::create(&err)?);
+        .stdout(File::create(&stdout_path)?)
+        .stderr(File::create(&stderr_path)?);
     let child = launcher.spawn().context("cannot run the launcher")?;
     let pid = Pid::from_raw(child.id().try_into()?);
-    let (done, waiting) = mpsc::channel::<()>();
+
+    let (exit_sender, exit_receiver) = mpsc::channel::<()>();
     let limit = plan.limit;
-    let guard = thread::spawn(move || {
-        let late = waiting.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout);
-        late && kill(pid, Signal::SIGKILL).is_ok()
+    let watchdog = thread::spawn(move || {
+        let timed_out = exit_receiver.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout);
+        timed_out && kill(pid, Signal::SIGKILL).is_ok()
     });
-    let mut watch = Watch {
+
+    let mut supervisor = Supervisor {
         plan,
         pid,
         fault,
-        full: false,
+        is_disk_full: false,
         operations: Vec::new(),
-        hit: None,
+        faulted_operation: None,
     };
-    let ended = watch.until_end();
-    let _ = done.send(());
-    let late = guard.join().unwrap_or(false);
-    let text =
+    let exit = supervisor.wait_for_exit();
+    let _ = exit_sender.send(());
+    let timed_out = watchdog.join().unwrap_or(false);
+
+    let read_text =
         |path: &Path| fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Ok(Run {
-        ended: if late { Exit::Hangs } else { ended? },
-        operations: watch.operations,
-        hit: watch.hit,
-        stdout: text(&out)?,
-        stderr: text(&err)?,
+        exit: if timed_out { Exit::Hangs } else { exit? },
+        operations: supervisor.operations,
+        faulted_operation: supervisor.faulted_operation,
+        stdout: read_text(&stdout_path)?,
+        stderr: read_text(&stderr_path)?,
     })
 }
 
@@ -157,28 +170,32 @@ pub(crate) fn launch(calls: &[i64], program: &[OsString]) -> Result<()> {
         std::env::consts::ARCH.try_into()?,
     )?;
     let filter: BpfProgram = filter.try_into()?;
+
     ptrace::traceme().context("cannot be traced")?;
     // While this process is stopped here, the supervisor sets the options of the trace.
     raise(Signal::SIGSTOP)?;
     seccompiler::apply_filter(&filter)?;
+
     let mut program = Command::new(name);
     // `report` writes the date on its page, which has to be the same in each run.
     program.args(arguments).env("SOURCE_DATE_EPOCH", "0");
     Err(program.exec()).context("cannot run the program")
 }
 
-struct Watch<'a, 'b> {
+/// The state of one traced run.
+struct Supervisor<'a, 'b> {
     plan: &'a Plan<'a>,
     pid: Pid,
     fault: Option<(usize, Fault<'b>)>,
-    full: bool,
+    is_disk_full: bool,
     operations: Vec<Operation>,
-    hit: Option<Operation>,
+    faulted_operation: Option<Operation>,
 }
 
-impl Watch<'_, '_> {
-    fn until_end(&mut self) -> Result<Exit> {
-        let mut started = false;
+impl Supervisor<'_, '_> {
+    /// Handles the stops of all threads of the program until it ends.
+    fn wait_for_exit(&mut self) -> Result<Exit> {
+        let mut has_set_options = false;
         loop {
             // Without `__WNOTHREAD` this would also receive events of the programs that other
             // threads supervise.
@@ -190,8 +207,9 @@ impl Watch<'_, '_> {
                     return Ok(Exit::Signal(signal));
                 }
                 Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)) => {
-                    if pid == self.pid && !started {
-                        started = true;
+                    // The first stop comes from `launch`. Each new thread also begins with a stop.
+                    if pid == self.pid && !has_set_options {
+                        has_set_options = true;
                         let options = Options::PTRACE_O_EXITKILL
                             | Options::PTRACE_O_TRACESECCOMP
                             | Options::PTRACE_O_TRACESYSGOOD
@@ -201,13 +219,17 @@ impl Watch<'_, '_> {
                             | Options::PTRACE_O_TRACEVFORK;
                         ptrace::setoptions(pid, options)?;
                     }
-                    go_on(ptrace::cont(pid, None))?;
+                    ignore_killed_thread(ptrace::cont(pid, None))?;
                 }
-                Ok(WaitStatus::Stopped(pid, signal)) => go_on(ptrace::cont(pid, signal))?,
+                Ok(WaitStatus::Stopped(pid, signal)) => {
+                    ignore_killed_thread(ptrace::cont(pid, signal))?;
+                }
                 Ok(WaitStatus::PtraceEvent(pid, _, libc::PTRACE_EVENT_SECCOMP)) => {
-                    go_on(self.operation(pid))?;
+                    ignore_killed_thread(self.handle_syscall(pid))?;
                 }
-                Ok(WaitStatus::PtraceEvent(pid, ..)) => go_on(ptrace::cont(pid, None))?,
+                Ok(WaitStatus::PtraceEvent(pid, ..)) => {
+                    ignore_killed_thread(ptrace::cont(pid, None))?;
+                }
                 // The write that was cut short for `Fault::Torn` has ended.
                 Ok(WaitStatus::PtraceSyscall(_)) => kill(self.pid, Signal::SIGKILL)?,
                 Ok(_) | Err(Errno::EINTR) => {}
@@ -218,7 +240,8 @@ impl Watch<'_, '_> {
 
     /// Handles a system call that is about to begin: counts it, and injects the fault that is
     /// planned there.
-    fn operation(&mut self, thread: Pid) -> nix::Result<()> {
+    fn handle_syscall(&mut self, thread: Pid) -> nix::Result<()> {
+        // These are the registers of a system call on x86-64. `rdx` has the length of a write.
         let mut registers = ptrace::getregs(thread)?;
         let number = registers.orig_rax.cast_signed();
         let arguments = [
@@ -229,31 +252,40 @@ impl Watch<'_, '_> {
             registers.r8,
             registers.r9,
         ];
-        let Some(operation) =
-            syscalls::find(number).and_then(|call| self.counted(thread, call, &arguments))
+        let Some(operation) = syscalls::find(number)
+            .and_then(|call| self.operation_to_count(thread, call, &arguments))
         else {
             return ptrace::cont(thread, None);
         };
+
         let class = operation.class;
         self.operations.push(operation.clone());
         let count = self.operations.len();
+
+        // `Some` skips the call and makes it return that error. `None` lets the call run.
         let errno = match &mut self.fault {
-            // A skipped call returns the negated number, which is 0 here.
-            Some((_, Fault::NoSyncs)) => (class == Class::Sync).then_some(Errno::UnknownErrno),
+            // `UnknownErrno` is 0, so the skipped sync reports success.
+            Some((_, Fault::NoSyncs)) if class == Class::Sync => Some(Errno::UnknownErrno),
+            Some((_, Fault::NoSyncs)) => None,
             Some((at, fault)) if *at == count => {
-                self.hit = Some(operation);
-                let halved = class == Class::Write && arguments[2] > 1;
+                self.faulted_operation = Some(operation);
+                let can_halve_write = class == Class::Write && registers.rdx > 1;
                 match fault {
                     Fault::Error(errno) => Some(*errno),
                     Fault::NoSyncs => None,
                     Fault::DiskFull => {
-                        self.full = true;
+                        self.is_disk_full = true;
                         registers.rdx /= 2;
-                        (!halved).then_some(Errno::ENOSPC)
+                        if can_halve_write {
+                            None
+                        } else {
+                            Some(Errno::ENOSPC)
+                        }
                     }
-                    Fault::Torn if halved => {
+                    Fault::Torn if can_halve_write => {
                         registers.rdx /= 2;
                         ptrace::setregs(thread, registers)?;
+                        // The thread stops again after the write, and the program is killed then.
                         return ptrace::syscall(thread, None);
                     }
                     Fault::Torn | Fault::Kill => return kill(self.pid, Signal::SIGKILL),
@@ -261,20 +293,21 @@ impl Watch<'_, '_> {
                         kill(self.pid, Signal::SIGTERM)?;
                         return ptrace::cont(thread, None);
                     }
-                    Fault::Meanwhile(act) => {
-                        if let Err(error) = act() {
+                    Fault::Meanwhile(callback) => {
+                        if let Err(error) = callback() {
                             eprintln!("error: what was to happen meanwhile: {error:#}");
                         }
                         return ptrace::cont(thread, None);
                     }
                 }
             }
-            _ if self.full && class.needs_space() => Some(Errno::ENOSPC),
+            _ if self.is_disk_full && class.needs_space() => Some(Errno::ENOSPC),
             _ => return ptrace::cont(thread, None),
         };
+
         if let Some(errno) = errno {
             // With an invalid call number, the kernel skips the call and returns the value in
-            // `rax`.
+            // `rax`, where an error is a negated number.
             registers.orig_rax = u64::MAX;
             registers.rax = i64::from(errno as i32).wrapping_neg().cast_unsigned();
         }
@@ -282,21 +315,32 @@ impl Watch<'_, '_> {
         ptrace::cont(thread, None)
     }
 
-    fn counted(&self, thread: Pid, call: &Call, arguments: &[u64; 6]) -> Option<Operation> {
+    /// Describes a system call as an operation, or returns `None` if the plan does not count it.
+    fn operation_to_count(
+        &self,
+        thread: Pid,
+        call: &Call,
+        arguments: &[u64; 6],
+    ) -> Option<Operation> {
         let class = call.class(arguments);
         if !self.plan.classes.contains(&class) {
             return None;
         }
+
         let argument = |number: usize| arguments.get(number).copied().unwrap_or(0);
-        let mut paths = call.places.iter().filter_map(|place| match *place {
-            Place::Descriptor(file) => descriptor(thread, argument(file)),
-            Place::Path(path) => self.path(thread, None, argument(path)),
-            Place::At(at, path) => self.path(thread, Some(argument(at)), argument(path)),
+        let mut paths = call.files.iter().filter_map(|position| match *position {
+            FileArgument::Descriptor(file) => path_of_descriptor(thread, argument(file)),
+            FileArgument::Path(path) => self.resolve_path(thread, None, argument(path)),
+            FileArgument::At(dir, path) => {
+                self.resolve_path(thread, Some(argument(dir)), argument(path))
+            }
         });
+        // If both paths of a rename or link are watched, use the destination.
         let path = paths.rfind(|path| path.starts_with(self.plan.watched))?;
+
         let name = call.name.strip_prefix("SYS_").unwrap_or(call.name);
-        let inode = match *call.places {
-            [Place::Descriptor(file)] if class == Class::Sync => {
+        let inode = match *call.files {
+            [FileArgument::Descriptor(file)] if class == Class::Sync => {
                 let file = format!("/proc/{thread}/fd/{}", argument(file) as i32);
                 fs::metadata(file).ok().map(|metadata| metadata.ino())
             }
@@ -310,13 +354,15 @@ impl Watch<'_, '_> {
         })
     }
 
-    fn path(&self, thread: Pid, at: Option<u64>, address: u64) -> Option<PathBuf> {
-        let path = string(thread, address)?;
+    /// Reads the path at `address` in the thread's memory. A relative path is resolved against the
+    /// open directory `dir_fd`, or else against the working directory.
+    fn resolve_path(&self, thread: Pid, dir_fd: Option<u64>, address: u64) -> Option<PathBuf> {
+        let path = read_path(thread, address)?;
         if path.is_absolute() {
             return Some(path);
         }
-        let dir = match at {
-            Some(at) if at as i32 != libc::AT_FDCWD => descriptor(thread, at)?,
+        let dir = match dir_fd {
+            Some(fd) if fd as i32 != libc::AT_FDCWD => path_of_descriptor(thread, fd)?,
             _ => self.plan.dir.to_path_buf(),
         };
         Some(if path.as_os_str().is_empty() {
@@ -328,21 +374,23 @@ impl Watch<'_, '_> {
 }
 
 /// Ignores ESRCH, because a stopped thread disappears when its program is killed.
-fn go_on(result: nix::Result<()>) -> Result<()> {
+fn ignore_killed_thread(result: nix::Result<()>) -> Result<()> {
     match result {
         Err(Errno::ESRCH) | Ok(()) => Ok(()),
         Err(error) => Err(error).context("cannot let the program go on"),
     }
 }
 
-fn descriptor(thread: Pid, file: u64) -> Option<PathBuf> {
+fn path_of_descriptor(thread: Pid, file: u64) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{thread}/fd/{}", file as i32)).ok()
 }
 
 /// Reads a NUL-terminated path from the traced thread's memory.
-fn string(thread: Pid, address: u64) -> Option<PathBuf> {
+fn read_path(thread: Pid, address: u64) -> Option<PathBuf> {
     const PAGE: usize = 4096;
-    let (mut text, mut from) = (Vec::new(), usize::try_from(address).ok()?);
+
+    let mut text = Vec::new();
+    let mut from = usize::try_from(address).ok()?;
     while from != 0 && text.len() <= PAGE {
         // Reads up to the end of a page: the next page may not be mapped.
         let mut bytes = vec![0; PAGE - from % PAGE];

@@ -1,6 +1,6 @@
 //! The system calls that are file operations, what they do, and which arguments are paths.
 //!
-//! Only tables: nothing is traced or decided here.
+//! The module `supervise` uses this table to choose the calls at which it can inject a fault.
 
 use nix::libc;
 
@@ -17,18 +17,19 @@ pub(crate) enum Class {
     Make,
     /// Renames or removes a file, or changes its attributes.
     Name,
-    /// Opens a file. [`Call::class`] keeps this class only if the flags allow writing to an
-    /// existing file.
+    /// Opens an existing file for writing. The table lists every `open` with this class, and
+    /// [`Call::class`] determines the actual class from its flags.
     Open,
+    /// Reads a file, a directory or their metadata, or locks a file.
     Read,
 }
 
 /// The indexes of the arguments that identify a file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum FileArgument {
     Descriptor(usize),
     Path(usize),
-    /// A path, relative to an open directory.
+    /// A directory's descriptor, and a path relative to that directory.
     At(usize, usize),
 }
 
@@ -37,16 +38,18 @@ pub(crate) struct Call {
     pub(crate) number: i64,
     pub(crate) name: &'static str,
     pub(crate) class: Class,
-    pub(crate) places: &'static [Place],
-    /// The argument that holds the flags of an open.
+    pub(crate) files: &'static [FileArgument],
+    /// The index of the argument that holds the flags of an `open`. Other calls do not use it.
     pub(crate) flags: usize,
 }
 
+/// Builds a table of [`Call`]s. Each row has the constant from `libc`, the [`Class`], a
+/// [`FileArgument`] for each file, and for an `open` the index of its flags.
 macro_rules! calls {
     (
         $(
             $number:ident $class:ident $(
-                $place:ident($($argument:literal),+)
+                $file:ident($($argument:literal),+)
             )+ $(, flags $flags:literal)?;
         )+
     ) => {
@@ -54,7 +57,7 @@ macro_rules! calls {
             number: libc::$number,
             name: stringify!($number),
             class: Class::$class,
-            places: &[$(Place::$place($($argument),+)),+],
+            files: &[$(FileArgument::$file($($argument),+)),+],
             flags: 0 $(+ $flags)?,
         },)+]
     };
@@ -117,14 +120,14 @@ const CALLS: &[Call] = calls! {
     SYS_readlinkat Read At(0, 1);
 };
 
-/// The numbers of the system calls that can belong to these classes. An `open` is always included,
-/// because its class depends on its flags.
+/// The numbers of the system calls that can belong to these classes. An `open` is included for any
+/// class, because its class depends on its flags.
 pub(crate) fn numbers(classes: &[Class]) -> impl Iterator<Item = i64> {
-    let can_be = move |call: &&Call| match call.class {
+    let can_match = move |call: &&Call| match call.class {
         Class::Open => !classes.is_empty(),
         class => classes.contains(&class),
     };
-    CALLS.iter().filter(can_be).map(|call| call.number)
+    CALLS.iter().filter(can_match).map(|call| call.number)
 }
 
 pub(crate) fn find(number: i64) -> Option<&'static Call> {

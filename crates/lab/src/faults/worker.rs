@@ -1,5 +1,7 @@
-//! The working directory of one campaign thread. Each case copies its inputs there, runs a command,
-//! and reads the results.
+//! The working directory of one thread of the fault tests.
+//!
+//! For each test case, a [`Worker`] copies the input files there, runs a command with an injected
+//! fault, and reads the files that remain into a [`Tree`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,13 +12,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::commands::{ARTIFACTS, Command, Fixtures, Promise};
+use super::commands::{Command, Fixtures, HOOK_DIR, Promise};
 use super::supervise::{self, Exit, Fault, Plan, Run, TIME_LIMIT};
 use super::syscalls::Class;
 use crate::node::families::{Contents, OTHERS, contents};
 
 /// A file in the output directory that does not belong to the command, which must not change it.
-pub(crate) const FOREIGN: &str = "notes.txt";
+pub(crate) const FOREIGN_FILE: &str = "notes.txt";
 
 pub(crate) struct Worker<'a> {
     pub(crate) fixtures: &'a Fixtures,
@@ -31,72 +33,88 @@ impl<'a> Worker<'a> {
     }
 
     /// The directory in which the command runs.
-    pub(crate) fn case(&self) -> PathBuf {
+    pub(crate) fn case_dir(&self) -> PathBuf {
         self.dir.join("case")
     }
 
     /// Empties the directory of the case, and copies the inputs of a command there.
-    pub(crate) fn begin(&self, command: &Command) -> Result<()> {
-        let case = self.case();
+    pub(crate) fn prepare_case(&self, command: &Command) -> Result<()> {
+        let case = self.case_dir();
         crate::remove(&case)?;
         fs::create_dir(&case)?;
         for input in command.inputs.split(' ') {
+            // An input is `FIXTURE`, or `FIXTURE=NAME` if its copy gets another name.
             let (fixture, name) = input.split_once('=').unwrap_or((input, input));
-            crate::copy(&self.fixtures.dir.join(fixture), &case.join(name), |_| {
-                false
-            })?;
+            let source = self.fixtures.dir.join(fixture);
+            crate::copy(&source, &case.join(name), |_| false)?;
         }
-        let node = case.join(ARTIFACTS);
-        let beside = if node.exists() { node } else { case };
-        Ok(fs::write(beside.join(FOREIGN), FOREIGN)?)
+
+        let hook_dir = case.join(HOOK_DIR);
+        let output_dir = if hook_dir.exists() { hook_dir } else { case };
+        Ok(fs::write(output_dir.join(FOREIGN_FILE), FOREIGN_FILE)?)
     }
 
-    /// Lists the files in the directory of the case.
+    /// Reads all files in the directory of the case.
     pub(crate) fn tree(&self) -> Result<Tree> {
         let mut tree = Tree::default();
-        tree.add(&self.case(), Path::new(""))?;
+        tree.add(&self.case_dir(), Path::new(""))?;
         Ok(tree)
     }
 
-    /// Runs a command, counts its operations of these classes, and optionally injects a fault into
-    /// one of them.
-    pub(crate) fn command(
+    /// Runs a command, and counts its file operations of these `classes`. `fault` has the number of
+    /// an operation, counted from 1, and the fault to inject there.
+    pub(crate) fn run_command(
         &self,
         command: &Command,
         classes: &[Class],
         fault: Option<(usize, Fault<'_>)>,
     ) -> Result<Run> {
-        let place = command.place(fault.as_ref().map(|(_, fault)| fault));
+        let watched_path = command.watched_path(fault.as_ref().map(|(_, fault)| fault));
         let program = self.program(command);
-        self.supervised(program, &command.line, place, classes, fault, TIME_LIMIT)
+        self.run_supervised(
+            program,
+            &command.arguments,
+            watched_path,
+            classes,
+            fault,
+            TIME_LIMIT,
+        )
     }
 
-    /// Runs a command without counting operations, and kills it after that time.
-    pub(crate) fn killed(&self, command: &Command, after: Duration) -> Result<Run> {
-        self.supervised(self.program(command), &command.line, "", &[], None, after)
+    /// Runs a command without counting operations, and kills it after `limit`.
+    pub(crate) fn run_with_time_limit(&self, command: &Command, limit: Duration) -> Result<Run> {
+        self.run_supervised(
+            self.program(command),
+            &command.arguments,
+            "",
+            &[],
+            None,
+            limit,
+        )
     }
 
-    /// Runs a program to completion. Spaces separate the arguments in `line`.
-    pub(crate) fn run(&self, program: &Path, line: &str) -> Result<Run> {
-        self.supervised(program, line, "", &[], None, TIME_LIMIT)
+    /// Runs a program to completion. Spaces separate the `arguments`.
+    pub(crate) fn run(&self, program: &Path, arguments: &str) -> Result<Run> {
+        self.run_supervised(program, arguments, "", &[], None, TIME_LIMIT)
     }
 
-    /// Runs a program, and counts its operations of these `classes` below `place`.
-    pub(crate) fn supervised(
+    /// Runs a program, and counts its operations of these `classes` below `watched_path`, which is
+    /// relative to the directory of the case.
+    pub(crate) fn run_supervised(
         &self,
         program: &Path,
-        line: &str,
-        place: &str,
+        arguments: &str,
+        watched_path: &str,
         classes: &[Class],
         fault: Option<(usize, Fault<'_>)>,
         limit: Duration,
     ) -> Result<Run> {
-        let mut words = vec![program.into()];
-        words.extend(line.split(' ').map(OsString::from));
+        let mut command_line = vec![program.into()];
+        command_line.extend(arguments.split(' ').map(OsString::from));
         let plan = Plan {
-            program: &words,
-            dir: &self.case(),
-            watched: &self.case().join(place),
+            program: &command_line,
+            dir: &self.case_dir(),
+            watched: &self.case_dir().join(watched_path),
             classes,
             output: &self.dir,
             limit,
@@ -111,21 +129,21 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// The digest of the database `db`, to which the other node's snapshot was restored. Version 2
-    /// covers the marks.
+    /// The file digest of a snapshot of the restored database `db`. It uses format version 2, so
+    /// that it also covers the marks.
     pub(crate) fn digest(&self) -> Result<String> {
-        let epoch = &self.fixtures.other_epoch;
-        let line = format!("digest --files db --format-version 2 --epoch {epoch}");
-        let ran = self.run(&self.fixtures.blob_snapshot, &line)?;
-        let digest = ran.stdout.split_whitespace().next().unwrap_or("");
-        let is_digest = ran.ended == Exit::Code(0) && digest.len() == 16;
-        ensure!(is_digest, ran.last_line());
+        let epoch = &self.fixtures.restored_epoch;
+        let arguments = format!("digest --files db --format-version 2 --epoch {epoch}");
+        let run = self.run(&self.fixtures.blob_snapshot, &arguments)?;
+        let digest = run.stdout.split_whitespace().next().unwrap_or("");
+        let is_digest = run.exit == Exit::Code(0) && digest.len() == 16;
+        ensure!(is_digest, run.exit_summary());
         Ok(digest.to_owned())
     }
 
     /// The contents of the column families in `db` that a restore must not change.
-    pub(crate) fn others(&self) -> Result<Contents> {
-        contents(&self.case().join("db"), &OTHERS)
+    pub(crate) fn other_families(&self) -> Result<Contents> {
+        contents(&self.case_dir().join("db"), &OTHERS)
     }
 }
 
@@ -140,15 +158,19 @@ pub(crate) struct Entry {
 
 /// The recursive contents of a directory, by relative path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tree(pub(crate) BTreeMap<PathBuf, Entry>);
+pub(crate) struct Tree {
+    pub(crate) entries: BTreeMap<PathBuf, Entry>,
+}
 
 impl Tree {
-    fn add(&mut self, dir: &Path, below: &Path) -> Result<()> {
-        for entry in fs::read_dir(dir.join(below))? {
+    /// Adds everything below `root/subdir`, with paths relative to `root`.
+    fn add(&mut self, root: &Path, subdir: &Path) -> Result<()> {
+        for entry in fs::read_dir(root.join(subdir))? {
             let entry = entry?;
-            let (path, metadata) = (below.join(entry.file_name()), entry.metadata()?);
+            let path = subdir.join(entry.file_name());
+            let metadata = entry.metadata()?;
             let bytes = if metadata.is_dir() {
-                self.add(dir, &path)?;
+                self.add(root, &path)?;
                 Vec::new()
             } else if metadata.is_symlink() {
                 let target = fs::read_link(entry.path())?;
@@ -157,23 +179,35 @@ impl Tree {
                 fs::read(entry.path())?
             };
             let mode = metadata.permissions().mode();
-            self.0.insert(path, Entry { mode, bytes });
+            self.entries.insert(path, Entry { mode, bytes });
         }
         Ok(())
     }
 
     pub(crate) fn bytes(&self, path: &Path) -> Option<&[u8]> {
-        Some(&self.0.get(path)?.bytes)
+        Some(&self.entries.get(path)?.bytes)
+    }
+
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.entries.keys().map(PathBuf::as_path)
+    }
+
+    /// Whether any file has exactly these contents.
+    pub(crate) fn has_file_with(&self, bytes: &[u8]) -> bool {
+        self.entries.values().any(|entry| entry.bytes == bytes)
     }
 
     /// The paths in this tree that are missing or different in the other.
     pub(crate) fn changed<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Path> {
-        let differs = |path: &&PathBuf| self.0.get(*path) != other.0.get(*path);
-        self.0.keys().filter(differs).map(PathBuf::as_path)
+        self.paths()
+            .filter(|path| self.entries.get(*path) != other.entries.get(*path))
     }
 
+    /// Like [`Self::changed`], but also includes the paths that only `other` has.
     pub(crate) fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Path> {
-        let new = |path: &&Path| !self.0.contains_key(*path);
-        self.changed(other).chain(other.changed(self).filter(new))
+        let added = other
+            .paths()
+            .filter(|path| !self.entries.contains_key(*path));
+        self.changed(other).chain(added)
     }
 }

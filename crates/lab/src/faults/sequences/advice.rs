@@ -1,4 +1,5 @@
-//! Finds advice to discard a database, and asks RocksDB whether it still reads slivers there.
+//! Finds wasteful advice: error messages of `blob-snapshot` that tell the operator to discard a
+//! database, although RocksDB can still read slivers from it.
 
 use std::fs;
 use std::path::Path;
@@ -7,47 +8,54 @@ use anyhow::Result;
 use rocksdb::IteratorMode;
 use snapshot_store::Db;
 
-use super::observe::{ask, files_in, is_log};
+use super::observe::{files_in, is_wal_file, run_blob_snapshot};
 use crate::faults::worker::Worker;
 use crate::node::families::db_options;
 
-const WORDS_THAT_DISCARD: [&str; 4] = [
+/// A message with one of these phrases advises discarding the database.
+const DISCARD_PHRASES: [&str; 4] = [
     "A lost database",
     "files aside",
     "files elsewhere",
     "to a new directory",
 ];
 
-/// What an operator tries after an alarm. These commands lock the directory, so they get a copy.
-const QUESTIONS: [&str; 3] = [
+/// The commands that an operator tries after an error. They lock the database, so they run on a
+/// copy of it, `../asked`.
+const FOLLOW_UP_COMMANDS: [&str; 3] = [
     "bootstrap --db ../asked --peer no-store --if-absent --dry-run",
     "restore a.bin --db ../asked --dry-run",
     "restore a.bin --db ../asked --replace-tables --allow-other-blobs --dry-run",
 ];
 
-/// A message that would cost slivers for nothing: one of the `alarms`, or the answer to a question.
-pub(super) fn find_wasteful(worker: &Worker<'_>, alarms: &[&String]) -> Result<Option<String>> {
-    let db = worker.case().join("db");
-    if alarms.is_empty() || files_in(&db)?.is_empty() {
+/// Returns the messages with wasteful advice, if there are any. Searches `errors`, which `check`
+/// and `status` have printed, and the errors of the [`FOLLOW_UP_COMMANDS`].
+pub(super) fn find_wasteful(worker: &Worker<'_>, errors: &[String]) -> Result<Option<String>> {
+    let db = worker.case_dir().join("db");
+    if errors.is_empty() || files_in(&db)?.is_empty() {
         return Ok(None);
     }
-    let copy = worker.case().with_file_name("asked");
+    let copy = worker.case_dir().with_file_name("asked");
     crate::remove(&copy)?;
     crate::copy(&db, &copy, |_| false)?;
 
-    let mut messages: Vec<String> = alarms.iter().copied().cloned().collect();
-    for question in QUESTIONS {
-        messages.extend(ask(worker, question)?.err());
+    let mut messages = errors.to_vec();
+    for command in FOLLOW_UP_COMMANDS {
+        if let Err(message) = run_blob_snapshot(worker, command)? {
+            messages.push(message);
+        }
     }
-    messages.retain(|text| WORDS_THAT_DISCARD.iter().any(|words| text.contains(words)));
+    messages.retain(|text| DISCARD_PHRASES.iter().any(|phrase| text.contains(phrase)));
     if messages.is_empty() || !has_readable_slivers(&copy)? {
         return Ok(None);
     }
     Ok(Some(messages.join("\n")))
 }
 
+/// Whether RocksDB can read any sliver from `db`. This changes files, so `db` must be a copy.
 fn has_readable_slivers(db: &Path) -> Result<bool> {
-    // The manual's remedy for a lost `CURRENT` changes nothing if that file is intact.
+    // Point `CURRENT` at the only manifest, as the manual advises if `CURRENT` is lost. An intact
+    // `CURRENT` has that content already.
     let mut manifests = files_in(db)?;
     manifests.retain(|file| file.to_string_lossy().contains("/MANIFEST-"));
     if let [manifest] = &manifests[..] {
@@ -56,7 +64,7 @@ fn has_readable_slivers(db: &Path) -> Result<bool> {
     }
 
     // Each column family is opened alone and without the WAL, so other damage does not count.
-    for log in files_in(db)?.iter().filter(|file| is_log(file)) {
+    for log in files_in(db)?.iter().filter(|file| is_wal_file(file)) {
         fs::remove_file(log)?;
     }
     let options = db_options();

@@ -1,8 +1,11 @@
-//! Plays short random sequences on one directory: what an operator, a node and bad luck do to it in
-//! turn. The campaign cannot find a fault that needs two of them.
+//! Tests short random sequences of steps on one database, such as a repair, a node's crash, or disk
+//! corruption. The module `campaign` injects one fault per run, so it cannot find a bug that needs
+//! two such steps.
 //!
-//! `step` draws the steps from a seed, `play` carries them out, and `rules` judges each one.
-//! `observe` asks RocksDB and the program about the directory, and `advice` checks the advice.
+//! - `step` derives the steps from a seed, and `play` carries them out.
+//! - `observe` examines the database after each step, with RocksDB and `blob-snapshot`.
+//! - `advice` finds error messages that tell the operator to discard a usable database.
+//! - `rules` decides whether a step has broken a rule, such as "no sliver is lost".
 
 mod advice;
 mod observe;
@@ -18,7 +21,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-use self::play::{Player, Setting};
+use self::play::{Player, Setup};
 use self::rules::Rule;
 use super::commands::Fixtures;
 use super::worker::Worker;
@@ -48,24 +51,24 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let dir = tempfile::TempDir::with_prefix_in("sequences-", root)?;
     let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
     let worker = |thread: usize| Worker::new(&fixtures, dir.path().join(thread.to_string()));
-    let setting = Setting::measure(&worker(0)?)?;
+    let setup = Setup::measure(&worker(0)?)?;
 
     let threads = if options.verbose {
         1
     } else {
         thread::available_parallelism()?.get()
     };
-    let results = crate::in_parallel(threads, options.count, |thread, number| {
+    let broken_rules = crate::in_parallel(threads, options.count, |thread, number| {
         let seed = options.seed.wrapping_add(number as u64);
-        let played = play_seed(&worker(thread)?, &setting, seed, options.verbose);
+        let played = play_seed(&worker(thread)?, &setup, seed, options.verbose);
         played.with_context(|| format!("seed {seed}"))
     })?;
 
-    let mut broken = BTreeMap::new();
-    for rule in results.into_iter().flatten() {
-        *broken.entry(rule).or_insert(0) += 1;
+    let mut count_by_rule = BTreeMap::new();
+    for rule in broken_rules.into_iter().flatten() {
+        *count_by_rule.entry(rule).or_insert(0) += 1;
     }
-    for (rule, count) in &broken {
+    for (rule, count) in &count_by_rule {
         println!("{count} broke the rule {rule:?}");
     }
     let seconds = start.elapsed().as_secs_f64();
@@ -73,34 +76,34 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     if options.verbose {
         println!("the directory is {}", dir.keep().join("0/case").display());
     }
-    Ok(broken.is_empty())
+    Ok(count_by_rule.is_empty())
 }
 
 /// Plays the sequence of `seed` up to the first step that breaks a rule, and returns that rule.
 fn play_seed(
     worker: &Worker<'_>,
-    setting: &Setting,
+    setup: &Setup,
     seed: u64,
     is_verbose: bool,
 ) -> Result<Option<Rule>> {
     let steps = step::sequence(seed);
-    let player = Player::new(worker, setting)?;
-    let mut before = setting.first_state.clone();
+    let player = Player::new(worker, setup)?;
+    let mut before = setup.first_state.clone();
 
     for (number, step) in steps.iter().enumerate() {
-        let ran = player.play(step, &before)?;
-        let after = before.next(worker, step)?;
+        let run = player.play(step, &before)?;
+        let after = before.observe_after(worker, step)?;
         if is_verbose {
             println!("{step:?}");
-            if let Some(ran) = &ran {
+            if let Some(run) = &run {
                 println!(
                     "{:?} {:?}\n{}{}",
-                    ran.ended, ran.hit, ran.stdout, ran.stderr
+                    run.exit, run.faulted_operation, run.stdout, run.stderr
                 );
             }
         }
 
-        if let Some((rule, details)) = rules::judge(step, ran.as_ref(), &before, &after) {
+        if let Some((rule, details)) = rules::judge(step, run.as_ref(), &before, &after) {
             println!(
                 "violation: {rule:?}: {details}\n  after {:?}\n  again: cargo xtask faults \
                  sequences --seed {seed} --count 1 --verbose",

@@ -1,4 +1,5 @@
-//! Asks RocksDB and the program about a database, without changing it.
+//! Examines a test database between the steps of a random sequence, without changing it: whether a
+//! node starts on it, which slivers it has, and what `blob-snapshot` reports about it.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -12,16 +13,17 @@ use node_tables::NodeStatus;
 use rocksdb::IteratorMode;
 use snapshot_store::Db;
 
-use crate::faults::interleave::claims_metadata;
+use crate::faults::interleave::has_metadata_flag;
 use crate::faults::worker::Worker;
 use crate::node::families::{METADATA, Tuning, db_options};
 use crate::node::shards::ShardStatus;
 use crate::node::tables::Tables;
 
-/// The result of running a program on the directory, or its error message.
+/// The result of a node or command under test, or its error message. In `Result<Outcome<T>>`, the
+/// outer error means that the test itself could not run.
 pub(super) type Outcome<T> = Result<T, String>;
 
-pub(super) fn is_log(path: &Path) -> bool {
+pub(super) fn is_wal_file(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
@@ -38,21 +40,22 @@ pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Starts a node on a copy of the database, because a start changes the files.
+/// Opens the database as a node does. That changes files, so this function opens a copy.
 pub(super) fn open_copy(worker: &Worker<'_>) -> Result<Tables> {
     Tables::open(&copy_without(worker, |_| false)?, Tuning::uncompacted())
 }
 
 fn copy_without(worker: &Worker<'_>, is_left_out: impl Fn(&Path) -> bool) -> Result<PathBuf> {
-    let db = worker.case().join("db");
+    let db = worker.case_dir().join("db");
     ensure!(db.join("CURRENT").exists(), "there is no database");
-    // Root could open the file anyway.
+    // A node must be able to read and write `LOCK`. Check the mode explicitly, because a test that
+    // runs as root could open the file regardless.
     if let Ok(lock) = fs::metadata(db.join("LOCK")) {
         let mode = lock.permissions().mode() & 0o777;
         ensure!(mode & 0o600 == 0o600, "LOCK has the mode {mode:o}");
     }
 
-    let copy = worker.case().with_file_name("node");
+    let copy = worker.case_dir().with_file_name("node");
     crate::remove(&copy)?;
     fs::create_dir(&copy)?;
     for file in files_in(&db)? {
@@ -64,20 +67,21 @@ fn copy_without(worker: &Worker<'_>, is_left_out: impl Fn(&Path) -> bool) -> Res
 }
 
 pub(super) fn check_files(worker: &Worker<'_>) -> Result<Outcome<()>> {
-    ask(worker, "check db --files")
+    run_blob_snapshot(worker, "check db --files")
 }
 
-/// Runs `status`, whose state lasts for the whole sequence.
+/// Runs `status`, with one state directory for all steps of the sequence.
 pub(super) fn status(worker: &Worker<'_>) -> Result<Outcome<()>> {
-    let line = "status --config ../node.yaml --reference reference --state ../state --n-shards 10";
-    ask(worker, line)
+    let arguments =
+        "status --config ../node.yaml --reference reference --state ../state --n-shards 10";
+    run_blob_snapshot(worker, arguments)
 }
 
-/// Runs the program with the arguments in `line`.
-pub(super) fn ask(worker: &Worker<'_>, line: &str) -> Result<Outcome<()>> {
+/// Runs `blob-snapshot`. Spaces separate the `arguments`.
+pub(super) fn run_blob_snapshot(worker: &Worker<'_>, arguments: &str) -> Result<Outcome<()>> {
     let mut command = Command::new(&worker.fixtures.blob_snapshot);
-    command.args(line.split(' '));
-    let output = command.current_dir(worker.case()).output()?;
+    command.args(arguments.split(' '));
+    let output = command.current_dir(worker.case_dir()).output()?;
     if output.status.success() {
         return Ok(Ok(()));
     }
@@ -85,20 +89,23 @@ pub(super) fn ask(worker: &Worker<'_>, line: &str) -> Result<Outcome<()>> {
     Ok(Err(String::from_utf8_lossy(&printed).trim().to_owned()))
 }
 
+/// Starts a node on a copy of the database, and returns a hash of each of its slivers.
 pub(super) fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
     open_copy(worker)
         .and_then(|node| read_slivers(&node))
         .map_err(|error| format!("{error:#}"))
 }
 
-/// The slivers that a repair must keep. RocksDB opens a copy without the logs for which
-/// `is_damaged` holds, and so finds the slivers in the SST and blob files, and in the intact logs.
+/// The hashes of the slivers that a repair must keep: all slivers that RocksDB finds without the
+/// WAL files for which `is_damaged` holds.
 pub(super) fn intact_slivers(
     worker: &Worker<'_>,
     is_damaged: impl Fn(&Path) -> bool,
 ) -> Result<BTreeSet<u64>> {
-    // RocksDB cannot flush the tables that a repair replaces if their operands have a gap.
     let copy = copy_without(worker, is_damaged)?;
+
+    // Open only the slivers, read-only. Without the damaged log, the blob info tables may lack some
+    // merge operands, and RocksDB could not flush those tables.
     let options = db_options();
     let mut names = Db::list_cf(&options, &copy)?;
     names.retain(|name| name.ends_with("-slivers"));
@@ -114,8 +121,10 @@ pub(super) fn intact_slivers(
     Ok(slivers)
 }
 
-/// Describes what would keep a node that has lost writes from fetching their data again.
-pub(super) fn find_false_claim(worker: &Worker<'_>) -> Result<Option<String>> {
+/// Checks that a node that has lost writes will fetch their data again. The node must be in
+/// recovery, treat each shard as new, and flag only existing metadata as stored. Describes the
+/// first condition that does not hold.
+pub(super) fn find_obstacle_to_recovery(worker: &Worker<'_>) -> Result<Option<String>> {
     let node = open_copy(worker)?;
     let status = node.status()?;
     if status != NodeStatus::RecoveryCatchUp {
@@ -126,7 +135,7 @@ pub(super) fn find_false_claim(worker: &Worker<'_>) -> Result<Option<String>> {
             return Ok(Some(format!("shard {shard} counts as filled")));
         }
     }
-    for blob_id in node.blobs(claims_metadata)? {
+    for blob_id in node.blobs(has_metadata_flag)? {
         if node.get(METADATA, blob_id.as_ref())?.is_none() {
             return Ok(Some(format!("the metadata of {blob_id} counts as stored")));
         }

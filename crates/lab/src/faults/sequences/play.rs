@@ -1,4 +1,8 @@
-//! Carries out the steps of a sequence in a worker's directory.
+//! Carries out the steps of a random test sequence: runs restores and nodes on a database, and
+//! damages its files.
+//!
+//! A step that runs a program can have a *mishap*, which is an injected fault. The mishap strikes
+//! in a *phase*: a subset of the program's file operations, such as its syncs.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -12,37 +16,50 @@ use rocksdb::checkpoint::Checkpoint;
 use snapshot_file::SnapshotReader;
 
 use super::advice::replace_current;
-use super::observe::{files_in, is_log, open_copy, status};
+use super::observe::{files_in, is_wal_file, open_copy, status};
 use super::rules::State;
 use super::step::{Mishap, MishapKind, Phase, Restore, Step};
 use crate::faults::node_writes::shrink;
-use crate::faults::supervise::{Exit, Fault, ITSELF, Run, TIME_LIMIT};
+use crate::faults::supervise::{Exit, Fault, Run, THIS_BINARY, TIME_LIMIT};
 use crate::faults::worker::Worker;
 
-const REPAIR: &str = "--replace-tables --allow-other-blobs";
+const REPAIR_FLAGS: &str = "--replace-tables --allow-other-blobs";
 const METADATA_CHANGES: &str = "store-metadata delete-metadata";
 
 /// The initial state and the measurements that all sequences share.
-pub(super) struct Setting {
+pub(super) struct Setup {
     pub(super) first_state: State,
     /// The number of operations in each phase of a typical run.
     restore_operations: BTreeMap<Phase, usize>,
     node_operations: BTreeMap<Phase, usize>,
 }
 
-impl Setting {
+impl Setup {
+    /// Prepares the input files, and counts the operations of a repair and of a node.
     pub(super) fn measure(worker: &Worker<'_>) -> Result<Self> {
-        let count = |program: &Path, line: &str| -> Result<BTreeMap<Phase, usize>> {
-            let mut counts = BTreeMap::new();
-            for phase in Phase::ALL {
-                reset(worker)?;
-                let (place, classes) = phase.operations();
-                let ran = worker.supervised(program, line, place, classes, None, TIME_LIMIT)?;
-                ensure!(ran.ended == Exit::Code(0), "{line}: {}", ran.last_line());
-                counts.insert(phase, ran.operations.len());
-            }
-            Ok(counts)
-        };
+        let count_operations =
+            |program: &Path, arguments: &str| -> Result<BTreeMap<Phase, usize>> {
+                let mut counts = BTreeMap::new();
+                for phase in Phase::ALL {
+                    reset(worker)?;
+                    let (watched_path, classes) = phase.operations();
+                    let run = worker.run_supervised(
+                        program,
+                        arguments,
+                        watched_path,
+                        classes,
+                        None,
+                        TIME_LIMIT,
+                    )?;
+                    ensure!(
+                        run.exit == Exit::Code(0),
+                        "{arguments}: {}",
+                        run.exit_summary()
+                    );
+                    counts.insert(phase, run.operations.len());
+                }
+                Ok(counts)
+            };
 
         shrink(&worker.fixtures.dir.join("db"))?;
         add_agreeing_snapshot(worker)?;
@@ -50,23 +67,27 @@ impl Setting {
         let first_state = State::observe(worker)?;
         ensure!(first_state.status.is_ok(), "{:?}", first_state.status);
 
-        let repair = format!("restore b.bin --db db {REPAIR} --keep-old");
+        let repair = format!("restore b.bin --db db {REPAIR_FLAGS} --keep-old");
         Ok(Self {
             first_state,
-            restore_operations: count(&worker.fixtures.blob_snapshot, &repair)?,
-            node_operations: count(ITSELF.as_ref(), "node db store")?,
+            restore_operations: count_operations(&worker.fixtures.blob_snapshot, &repair)?,
+            node_operations: count_operations(THIS_BINARY.as_ref(), "node db store")?,
         })
     }
 }
 
-/// Gives the node of the fixtures a snapshot, and a reference with which `status` succeeds.
+/// Adds a snapshot to the input database, and writes a reference file with its digest, so that
+/// `status` succeeds.
 fn add_agreeing_snapshot(worker: &Worker<'_>) -> Result<()> {
     let fixtures = &worker.fixtures.dir;
     let snapshot = fixtures.join("a.counted");
     let epoch = SnapshotReader::open(&snapshot)?.header().epoch();
-    let own = fixtures.join("db").join(node_hook::DIRECTORY);
-    fs::create_dir_all(&own)?;
-    fs::copy(&snapshot, own.join(format!("snapshot_epoch_{epoch}.bin")))?;
+    let snapshot_dir = fixtures.join("db").join(node_hook::DIRECTORY);
+    fs::create_dir_all(&snapshot_dir)?;
+    fs::copy(
+        &snapshot,
+        snapshot_dir.join(format!("snapshot_epoch_{epoch}.bin")),
+    )?;
 
     let mut digest = Command::new(&worker.fixtures.blob_snapshot);
     let output = digest
@@ -78,7 +99,7 @@ fn add_agreeing_snapshot(worker: &Worker<'_>) -> Result<()> {
 
 /// Gives the worker a stopped node's database, two snapshots, and the inputs of `status`.
 fn reset(worker: &Worker<'_>) -> Result<()> {
-    let case = worker.case();
+    let case = worker.case_dir();
     crate::remove(&case)?;
     fs::create_dir(&case)?;
     for name in ["db", "a.bin", "b.bin", "reference"] {
@@ -95,27 +116,27 @@ fn reset(worker: &Worker<'_>) -> Result<()> {
 
 pub(super) struct Player<'a> {
     worker: &'a Worker<'a>,
-    setting: &'a Setting,
+    setup: &'a Setup,
     db: PathBuf,
 }
 
 impl<'a> Player<'a> {
-    pub(super) fn new(worker: &'a Worker<'a>, setting: &'a Setting) -> Result<Self> {
+    pub(super) fn new(worker: &'a Worker<'a>, setup: &'a Setup) -> Result<Self> {
         reset(worker)?;
         Ok(Self {
             worker,
-            setting,
-            db: worker.case().join("db"),
+            setup,
+            db: worker.case_dir().join("db"),
         })
     }
 
-    /// Carries out `step` on the directory, which is in the `state`. Returns the run of its
-    /// program, if it has one.
+    /// Carries out `step`. `state` describes the database before the step. Returns the result of
+    /// the program if the step is a restore or a run of the node.
     pub(super) fn play(&self, step: &Step, state: &State) -> Result<Option<Run>> {
         match *step {
             Step::Restore(restore) => return self.restore(restore, state).map(Some),
-            Step::Node { flushes, mishap } => return self.node(flushes, mishap).map(Some),
-            Step::Copy => self.copy()?,
+            Step::Node { flushes, mishap } => return self.run_node(flushes, mishap).map(Some),
+            Step::Copy => self.replace_with_copy()?,
             Step::Backup { is_read_only } => self.restore_backup(is_read_only, state)?,
             Step::CorruptWal => self.corrupt_newest_wal()?,
             Step::CorruptOlderWal {
@@ -129,61 +150,71 @@ impl<'a> Player<'a> {
                 is_truncated,
             } => self.damage_table(choice, is_truncated)?,
             Step::LoseCurrent { is_emptied } => {
-                replace_current(&self.db, is_emptied.then_some(""))?;
+                let new_text = if is_emptied { Some("") } else { None };
+                replace_current(&self.db, new_text)?;
             }
-            Step::Lose { tried_rocksdb } => self.lose(tried_rocksdb)?,
+            Step::Lose { tried_rocksdb } => self.lose_database(tried_rocksdb)?,
         }
         Ok(None)
     }
 
     fn restore(&self, restore: Restore, state: &State) -> Result<Run> {
-        let mut line = format!("restore {} --db db", restore.snapshot);
+        let mut arguments = format!("restore {} --db db", restore.snapshot);
         if state.has_database() {
-            line += &format!(" {REPAIR}");
+            arguments += &format!(" {REPAIR_FLAGS}");
             if restore.keeps_old {
-                line += " --keep-old";
+                arguments += " --keep-old";
             }
             if state.has_corrupt_wal {
-                line += " --wal-recovery point-in-time";
+                arguments += " --wal-recovery point-in-time";
             }
         }
         if restore.is_dry_run {
-            line += " --dry-run";
+            arguments += " --dry-run";
         }
 
         let program = &self.worker.fixtures.blob_snapshot;
-        let operations = &self.setting.restore_operations;
-        self.run(program, &line, restore.mishap, operations)
+        let operations = &self.setup.restore_operations;
+        self.run_with_mishap(program, &arguments, restore.mishap, operations)
     }
 
-    fn node(&self, flushes: bool, mishap: Option<Mishap>) -> Result<Run> {
+    fn run_node(&self, flushes: bool, mishap: Option<Mishap>) -> Result<Run> {
         const PAGE: u64 = 4096;
 
-        let line = if flushes {
+        let arguments = if flushes {
             "node db store flush"
         } else {
             "node db store"
         };
-        let ran = self.run(ITSELF.as_ref(), line, mishap, &self.setting.node_operations)?;
+        let run = self.run_with_mishap(
+            THIS_BINARY.as_ref(),
+            arguments,
+            mishap,
+            &self.setup.node_operations,
+        )?;
 
-        // The supervisor tears a write in the middle, but the kernel ends it after a whole page.
+        // The injected fault stops a write at half of its bytes. A real kill stops it at the end of
+        // a page, so round the log's length down.
         let is_torn = mishap.is_some_and(|mishap| mishap.kind == MishapKind::TornWrite);
-        if is_torn && let Some(hit) = ran.hit.as_ref().filter(|hit| is_log(&hit.path)) {
-            let log = File::options().write(true).open(&hit.path)?;
+        if is_torn
+            && let Some(write) = &run.faulted_operation
+            && is_wal_file(&write.path)
+        {
+            let log = File::options().write(true).open(&write.path)?;
             log.set_len(log.metadata()?.len() / PAGE * PAGE)?;
         }
-        Ok(ran)
+        Ok(run)
     }
 
-    fn run(
+    fn run_with_mishap(
         &self,
         program: &Path,
-        line: &str,
+        arguments: &str,
         mishap: Option<Mishap>,
         operations: &BTreeMap<Phase, usize>,
     ) -> Result<Run> {
         let Some(mishap) = mishap else {
-            return self.worker.run(program, line);
+            return self.worker.run(program, arguments);
         };
         let fault = match mishap.kind {
             MishapKind::Kill => Fault::Kill,
@@ -192,22 +223,30 @@ impl<'a> Player<'a> {
             MishapKind::IoError => Fault::Error(Errno::EIO),
             MishapKind::FullDisk => Fault::Error(Errno::ENOSPC),
         };
+        // Operations are numbered from 1, and `progress` is in thousandths of the phase.
         let at = 1 + operations[&mishap.phase] * mishap.progress / 1000;
-        let (place, classes) = mishap.phase.operations();
-        self.worker
-            .supervised(program, line, place, classes, Some((at, fault)), TIME_LIMIT)
+        let (watched_path, classes) = mishap.phase.operations();
+        self.worker.run_supervised(
+            program,
+            arguments,
+            watched_path,
+            classes,
+            Some((at, fault)),
+            TIME_LIMIT,
+        )
     }
 
-    fn copy(&self) -> Result<()> {
+    fn replace_with_copy(&self) -> Result<()> {
         let copy = self.db.with_file_name("copy");
         crate::copy(&self.db, &copy, |_| false)?;
         crate::remove(&self.db)?;
         Ok(fs::rename(copy, &self.db)?)
     }
 
-    /// A backup has the files of a checkpoint. Restoring it leaves the directories in place.
+    /// Replaces the database's files with a backup, for which a checkpoint stands in. The
+    /// subdirectories of the database stay.
     fn restore_backup(&self, is_read_only: bool, state: &State) -> Result<()> {
-        if state.slivers.is_err() {
+        if !state.node_starts() {
             return Ok(());
         }
         let backup = self.db.with_file_name("backup");
@@ -229,32 +268,36 @@ impl<'a> Player<'a> {
     }
 
     fn corrupt_older_wal(&self, flush: &str, is_truncated: bool, state: &State) -> Result<()> {
-        if state.slivers.is_err() {
+        if !state.node_starts() {
             return Ok(());
         }
-        // Both logs change slivers and metadata, so that writes after the damage depend on lost
-        // ones.
-        let line = format!("node db store store-metadata {flush} store {METADATA_CHANGES}");
-        self.worker.run(ITSELF.as_ref(), &line)?;
-        // A result that `status` has kept from before the damage must not hide it.
+
+        // The flush starts a second log. The node changes slivers and metadata in both logs, so
+        // that writes in the newer log depend on writes that the damage destroys.
+        let arguments = format!("node db store store-metadata {flush} store {METADATA_CHANGES}");
+        self.worker.run(THIS_BINARY.as_ref(), &arguments)?;
+
+        // Let `status` cache a result now, to test that the cached result does not hide the damage.
         let _ = status(self.worker)?;
         match self.logs_with_records()?.first() {
-            Some(oldest) => corrupt_log(oldest, is_truncated),
+            Some(oldest) if is_truncated => truncate_log(oldest),
+            Some(oldest) => corrupt_log(oldest),
             None => Ok(()),
         }
     }
 
     fn corrupt_newest_wal(&self) -> Result<()> {
         match self.logs_with_records()?.last() {
-            Some(newest) => corrupt_log(newest, false),
+            Some(newest) => corrupt_log(newest),
             None => Ok(()),
         }
     }
 
+    /// The WAL files that are not empty, oldest first.
     fn logs_with_records(&self) -> Result<Vec<PathBuf>> {
         let mut logs = Vec::new();
         for file in files_in(&self.db)? {
-            if is_log(&file) && fs::metadata(&file)?.len() > 0 {
+            if is_wal_file(&file) && fs::metadata(&file)?.len() > 0 {
                 logs.push(file);
             }
         }
@@ -268,7 +311,8 @@ impl<'a> Player<'a> {
             return Ok(());
         }
 
-        // The file may be read-only, or have a link in `db.old`.
+        // Do not truncate the file in place: it may be read-only, or have a hard link in `db.old`,
+        // the copy that `--keep-old` saves.
         let table = &tables[choice % tables.len()];
         let bytes = fs::read(table)?;
         fs::remove_file(table)?;
@@ -278,10 +322,11 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// The files are deleted at once, as by an operator whose disk cannot hold both databases.
-    fn lose(&self, tried_rocksdb: bool) -> Result<()> {
+    /// Deletes the database's files, like an operator who has no room to move them aside.
+    /// `tried_rocksdb` adds the directory `lost`, which RocksDB's own repair leaves behind.
+    fn lose_database(&self, tried_rocksdb: bool) -> Result<()> {
         if tried_rocksdb {
-            // The database was old, so its manifest had a high number.
+            // The high number imitates the manifest of a database that has run for a long time.
             fs::create_dir_all(self.db.join("lost"))?;
             fs::write(self.db.join("lost/MANIFEST-900000"), "corrupt")?;
         }
@@ -292,13 +337,17 @@ impl<'a> Player<'a> {
     }
 }
 
-/// Overwrites some bytes in the middle of a log, or ends it there.
-fn corrupt_log(path: &Path, is_truncated: bool) -> Result<()> {
+/// Overwrites some bytes in the middle of a log.
+fn corrupt_log(path: &Path) -> Result<()> {
     let log = File::options().write(true).open(path)?;
     let middle = log.metadata()?.len() / 2;
-    if is_truncated {
-        // The exact middle may be the end of a record.
-        return Ok(log.set_len(middle + 100)?);
-    }
     Ok(log.write_all_at(b"XXXX", middle)?)
+}
+
+/// Truncates a log inside a record near its middle.
+fn truncate_log(path: &Path) -> Result<()> {
+    let log = File::options().write(true).open(path)?;
+    let middle = log.metadata()?.len() / 2;
+    // The exact middle may be the end of a record.
+    Ok(log.set_len(middle + 100)?)
 }

@@ -1,4 +1,7 @@
-//! The state of the directory between two steps, and the rules that each step must keep.
+//! The rules that each step of a random test sequence must keep.
+//!
+//! A step runs a restore or a node on a database, possibly with an injected fault, or copies or
+//! damages the database. [`judge`] compares the [`State`] before the step with the state after it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,47 +12,51 @@ use snapshot_file::RestoreRecord;
 
 use super::advice;
 use super::observe::{
-    Outcome, check_files, find_false_claim, intact_slivers, is_log, start_node, status,
+    Outcome, check_files, find_obstacle_to_recovery, intact_slivers, is_wal_file, start_node,
+    status,
 };
 use super::step::{Restore, Step};
 use crate::faults::supervise::{Exit, Run};
 use crate::faults::worker::{Tree, Worker};
 
 const CURRENT: &str = "db/CURRENT";
-const KEPT: &str = "db.old/CURRENT";
+/// This file exists once a repair with `--keep-old` has saved the old database as `db.old`.
+const OLD_DATABASE_CURRENT: &str = "db.old/CURRENT";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
-    /// A node that started before a step starts after it.
+    /// If a node can start before a step, it can start afterwards, unless the step is destructive.
     NodeStarts,
+    /// No sliver is lost, unless the step is destructive.
     SliversStay,
-    /// If a repair lets a node start on a WAL that RocksDB had refused, the node has the slivers
-    /// that were flushed or are in an intact log, and claims no data that it lacks. This holds
-    /// however the repair ends.
+    /// A repair *revives* a node that could not start because of a corrupt WAL. A revived node has
+    /// all slivers that were flushed or are in an intact log, and will fetch the data that it
+    /// lacks. This holds however the repair ends.
     RevivedNodeIsSound,
-    /// `check --files` passes if and only if a node starts. It may reject a corrupt WAL, and
-    /// a backup with an empty `LOG`.
+    /// `check --files` passes if and only if a node starts. As an exception, it may fail if writes
+    /// may be lost: with a corrupt WAL, or in a backup with an empty info log (`LOG`).
     CheckAgrees,
     /// `status` fails if no node starts on the database. A crash alone does not make it fail.
     StatusAgrees,
     /// No message advises discarding a database in which RocksDB still reads slivers.
     AdviceKeepsSlivers,
-    /// A restore without a mishap succeeds, and a node starts after it, unless more than the WAL
+    /// A restore without a fault succeeds, and a node starts after it, unless more than the WAL
     /// is damaged.
     RestoreSucceeds,
     /// A dry run changes none of the database's files.
     DryRunOnlyReads,
-    /// A repair that fails reports it if it has cut the WAL.
+    /// If a repair truncates the WAL and then fails, its error mentions the truncation.
     CutIsReported,
     /// A repair with `--keep-old` destroys no byte of the WAL, however it ends.
     WalIsKept,
-    /// A restore names the `db.old` that it creates.
+    /// If a restore creates `db.old`, its output mentions that directory.
     OldDatabaseIsNamed,
 }
 
 /// The state of the directory between two steps.
 #[derive(Clone)]
 pub(super) struct State {
+    /// All files, with their contents.
     tree: Tree,
     /// A hash of each sliver that a node has when it starts, or why no node starts.
     pub(super) slivers: Outcome<BTreeSet<u64>>,
@@ -58,9 +65,10 @@ pub(super) struct State {
     pub(super) status: Outcome<()>,
     /// The messages that break [`Rule::AdviceKeepsSlivers`].
     wasteful_advice: Option<String>,
-    /// The intact slivers, while RocksDB refuses the database only because of its WAL.
+    /// The slivers that a revived node must have. This is set while only a corrupt WAL keeps the
+    /// node from starting.
     stranded_slivers: Option<BTreeSet<u64>>,
-    /// What breaks [`Rule::RevivedNodeIsSound`].
+    /// A description of how this state breaks [`Rule::RevivedNodeIsSound`], if it does.
     unsound_revival: Option<String>,
     /// Whether a step has corrupted the WAL, and neither a node nor a repair has dropped that part.
     pub(super) has_corrupt_wal: bool,
@@ -81,7 +89,7 @@ impl State {
     }
 
     /// The state after `step`. To save time, no node is started if it would see the same files.
-    pub(super) fn next(&self, worker: &Worker<'_>, step: &Step) -> Result<Self> {
+    pub(super) fn observe_after(&self, worker: &Worker<'_>, step: &Step) -> Result<Self> {
         let tree = worker.tree()?;
         if tree == self.tree {
             return Ok(self.clone());
@@ -104,40 +112,56 @@ impl State {
         if is_changed_for_node {
             next.slivers = start_node(worker);
             next.status = status(worker)?;
-            let alarms = [&next.check, &next.status].map(|outcome| outcome.as_ref().err());
-            let alarms: Vec<&String> = alarms.into_iter().flatten().collect();
-            next.wasteful_advice = advice::find_wasteful(worker, &alarms)?;
+            let errors: Vec<String> = [&next.check, &next.status]
+                .into_iter()
+                .filter_map(|outcome| outcome.clone().err())
+                .collect();
+            next.wasteful_advice = advice::find_wasteful(worker, &errors)?;
         }
 
         let may_be_corrupt = self.has_corrupt_wal || step.corrupts_wal();
         next.has_corrupt_wal = may_be_corrupt && next.has_database() && next.check.is_err();
 
-        match (&self.stranded_slivers, &next.slivers) {
-            (Some(intact), Ok(has)) if has.is_superset(intact) => {
-                next.unsound_revival = find_false_claim(worker)?;
+        next.track_revival(worker, step, self)?;
+        Ok(next)
+    }
+
+    /// Sets `stranded_slivers` and `unsound_revival`, given the state `before` the `step`.
+    fn track_revival(&mut self, worker: &Worker<'_>, step: &Step, before: &Self) -> Result<()> {
+        match (&before.stranded_slivers, &self.slivers) {
+            // The step has revived the node.
+            (Some(intact), Ok(found)) => {
+                self.unsound_revival = if found.is_superset(intact) {
+                    find_obstacle_to_recovery(worker)?
+                } else {
+                    Some("intact slivers are gone".to_owned())
+                };
             }
-            (Some(_), Ok(_)) => next.unsound_revival = Some("intact slivers are gone".to_owned()),
-            (Some(intact), Err(_)) if next.has_database() => {
-                next.stranded_slivers = Some(intact.clone());
+            // The node still cannot start.
+            (Some(intact), Err(_)) if self.has_database() => {
+                self.stranded_slivers = Some(intact.clone());
             }
-            (None, Err(_)) if step.corrupts_wal() && self.slivers.is_ok() => {
-                // Only a corrupt older log keeps a node from starting, and the step damages the
-                // oldest log that has records.
-                let oldest = next.logs().first().and_then(|(log, _)| log.file_name());
+            // The step has corrupted the WAL so that the node no longer starts. Damage to the
+            // newest log does not have that effect, so the step has damaged the oldest log.
+            (None, Err(_)) if step.corrupts_wal() && before.node_starts() => {
+                let oldest = self.logs().first().and_then(|(log, _)| log.file_name());
                 let slivers = intact_slivers(worker, |file| file.file_name() == oldest)?;
-                next.stranded_slivers = Some(slivers);
+                self.stranded_slivers = Some(slivers);
             }
             _ => {}
         }
-        Ok(next)
+        Ok(())
+    }
+
+    pub(super) fn node_starts(&self) -> bool {
+        self.slivers.is_ok()
     }
 
     pub(super) fn has_database(&self) -> bool {
         self.file(CURRENT).is_some()
     }
 
-    /// Whether the database is a backup in which RocksDB's report is empty.
-    fn has_empty_report(&self) -> bool {
+    fn is_backup_with_empty_info_log(&self) -> bool {
         let is_backup = self.file("db/IDENTITY").is_none();
         is_backup && self.file("db/LOG").is_some_and(<[u8]>::is_empty)
     }
@@ -146,50 +170,46 @@ impl State {
         self.tree.bytes(path.as_ref())
     }
 
-    /// The database's logs that have records, with their contents.
+    /// The database's WAL files that have records, oldest first, with their contents.
     fn logs(&self) -> Vec<(&Path, &[u8])> {
         let mut logs = Vec::new();
-        for path in self.tree.0.keys() {
+        for path in self.tree.paths() {
             let bytes = self.tree.bytes(path).unwrap_or_default();
-            if is_own_log(path) && !bytes.is_empty() {
-                logs.push((path.as_path(), bytes));
+            if is_wal_of_database(path) && !bytes.is_empty() {
+                logs.push((path, bytes));
             }
         }
         logs
     }
-
-    fn has_file_with(&self, bytes: &[u8]) -> bool {
-        let mut paths = self.tree.0.keys();
-        paths.any(|path| self.tree.bytes(path) == Some(bytes))
-    }
 }
 
-fn is_own_log(path: &Path) -> bool {
-    is_log(path) && path.parent() == Some("db".as_ref())
+fn is_wal_of_database(path: &Path) -> bool {
+    is_wal_file(path) && path.parent() == Some("db".as_ref())
 }
 
-/// The first rule that `step` has broken, with details. `ran` is the run of its program.
+/// The first rule that `step` has broken, with details. `run` is the result of the step's program.
 pub(super) fn judge(
     step: &Step,
-    ran: Option<&Run>,
+    run: Option<&Run>,
     before: &State,
     after: &State,
 ) -> Option<(Rule, String)> {
     if !step.is_destructive()
-        && let Ok(had) = &before.slivers
+        && let Ok(slivers_before) = &before.slivers
     {
         match &after.slivers {
             Err(cause) => return Some((Rule::NodeStarts, cause.clone())),
-            Ok(has) if !has.is_superset(had) => {
-                let lost = had.difference(has).count();
+            Ok(slivers_after) if !slivers_after.is_superset(slivers_before) => {
+                let lost = slivers_before.difference(slivers_after).count();
                 return Some((Rule::SliversStay, format!("{lost} are gone")));
             }
             Ok(_) => {}
         }
     }
 
-    // A node that is killed before its first line leaves the same `LOG` as one that was emptied.
-    let may_have_lost_writes = after.has_corrupt_wal || after.has_empty_report();
+    // A node that is killed before it logs its first line leaves an empty `LOG`. `check` cannot
+    // tell that from a `LOG` that was emptied, so it may fail although a node starts.
+    let may_have_lost_writes = after.has_corrupt_wal || after.is_backup_with_empty_info_log();
     match (&after.check, &after.slivers) {
         (Ok(()), Err(cause)) => {
             return Some((Rule::CheckAgrees, format!("it passes, but {cause}")));
@@ -207,73 +227,80 @@ pub(super) fn judge(
         return Some((Rule::AdviceKeepsSlivers, messages.clone()));
     }
 
-    let (Step::Restore(restore), Some(ran)) = (step, ran) else {
+    let (Step::Restore(restore), Some(run)) = (step, run) else {
         return None;
     };
     if let Some(details) = &after.unsound_revival {
         return Some((Rule::RevivedNodeIsSound, details.clone()));
     }
-    judge_restore(restore, ran, before, after)
+    judge_restore(restore, run, before, after)
 }
 
 fn judge_status(step: &Step, before: &State, after: &State) -> Option<String> {
-    let was_healthy = before.status.is_ok() && before.slivers.is_ok();
-    let has_only_run = was_healthy && matches!(step, Step::Node { .. }) && after.check.is_ok();
+    let was_healthy = before.status.is_ok() && before.node_starts();
+    let must_succeed = was_healthy && matches!(step, Step::Node { .. }) && after.check.is_ok();
     match (&after.status, &after.slivers) {
-        // Without any trace of a database, `status` judges the snapshots as copies.
+        // Without a database, `status` may succeed: it takes the directory for a copy of the
+        // snapshots, and compares only those.
         (Ok(()), Err(cause)) if after.has_database() => Some(format!("it succeeds, but {cause}")),
-        (Err(cause), Ok(_)) if has_only_run => Some(format!("a node starts, but {cause}")),
+        (Err(cause), Ok(_)) if must_succeed => Some(format!("a node starts, but {cause}")),
         _ => None,
     }
 }
 
 fn judge_restore(
     restore: &Restore,
-    ran: &Run,
+    run: &Run,
     before: &State,
     after: &State,
 ) -> Option<(Rule, String)> {
-    let printed = format!("{}{}", ran.stdout, ran.stderr);
-    let is_killed = ran.ended == Exit::Signal(Signal::SIGKILL);
+    let printed = format!("{}{}", run.stdout, run.stderr);
+    let is_killed = run.exit == Exit::Signal(Signal::SIGKILL);
     let is_switched = before.file(CURRENT) != after.file(CURRENT);
 
     let is_repairable = before.check.is_ok() || !before.has_database() || before.has_corrupt_wal;
+    // `--keep-old` refuses to overwrite the `db.old` of an earlier step.
     let is_name_taken = restore.keeps_old && printed.contains("cannot be kept there");
-    if ran.hit.is_none() && ran.ended != Exit::Code(0) && is_repairable && !is_name_taken {
+    let must_succeed = run.faulted_operation.is_none() && is_repairable && !is_name_taken;
+    if must_succeed && run.exit != Exit::Code(0) {
         return Some((Rule::RestoreSucceeds, printed));
     }
 
-    let has_restored = ran.ended == Exit::Code(0) && !restore.is_dry_run;
-    if has_restored && let Err(cause) = after.slivers.as_ref().and(after.check.as_ref()) {
+    let has_restored = run.exit == Exit::Code(0) && !restore.is_dry_run;
+    if has_restored && let Err(cause) = &after.slivers {
+        return Some((Rule::RestoreSucceeds, cause.clone()));
+    }
+    if has_restored && let Err(cause) = &after.check {
         return Some((Rule::RestoreSucceeds, cause.clone()));
     }
 
     if restore.is_dry_run {
-        // A dry run removes its own trial files and lock, also those that a killed run has left.
-        let is_own = |path: &Path| {
+        // A dry run removes its temporary files and its lock, even if a killed run left them.
+        let may_be_removed = |path: &Path| {
             let is_unneeded_lock = path.ends_with("LOCK") && !before.has_database();
             is_unneeded_lock || path.to_string_lossy().contains(".blob-snapshot-")
         };
         let mut changed = before.tree.changed(&after.tree);
-        if let Some(path) = changed.find(|path| !is_own(path)) {
+        if let Some(path) = changed.find(|path| !may_be_removed(path)) {
             return Some((Rule::DryRunOnlyReads, path.display().to_string()));
         }
     }
 
     for (log, bytes) in before.logs() {
-        let is_cut = after.tree.bytes(log) != Some(bytes);
-        let is_reported = ran.stderr.contains("WAL may be truncated");
-        if is_cut && !is_switched && !is_killed && !is_reported {
-            return Some((Rule::CutIsReported, ran.last_line()));
+        let is_truncated = after.tree.bytes(log) != Some(bytes);
+        let is_reported = run.stderr.contains("WAL may be truncated");
+        if is_truncated && !is_switched && !is_killed && !is_reported {
+            return Some((Rule::CutIsReported, run.exit_summary()));
         }
-        if restore.keeps_old && !after.has_file_with(bytes) {
+        if restore.keeps_old && !after.tree.has_file_with(bytes) {
             return Some((Rule::WalIsKept, log.display().to_string()));
         }
     }
 
-    let has_kept = before.file(KEPT).is_none() && after.file(KEPT).is_some();
-    let is_cut_short = matches!(ran.ended, Exit::Signal(_));
-    if has_kept && !is_cut_short && !printed.contains("db.old") {
+    let has_saved_old_database =
+        before.file(OLD_DATABASE_CURRENT).is_none() && after.file(OLD_DATABASE_CURRENT).is_some();
+    let is_ended_by_signal = matches!(run.exit, Exit::Signal(_));
+    if has_saved_old_database && !is_ended_by_signal && !printed.contains("db.old") {
         return Some((Rule::OldDatabaseIsNamed, printed));
     }
     None

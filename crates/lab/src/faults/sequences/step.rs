@@ -1,4 +1,5 @@
-//! The steps of a sequence, and how a seed chooses them.
+//! Generates a random test sequence from a seed. Each step is something that an operator, a node or
+//! a failing disk does to a database.
 
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -22,10 +23,10 @@ pub(super) enum Step {
     Backup { is_read_only: bool },
     /// The disk corrupts a record of the WAL.
     CorruptWal,
-    /// The node flushes some column families, writes more, and stops. The disk then damages the log
-    /// before that flush, which the other column families still need.
+    /// The node flushes some column families, which starts a new WAL file, writes more, and stops.
+    /// The disk then damages the older WAL file, which the other column families still need.
     CorruptOlderWal {
-        /// The node's actions that flush.
+        /// The actions that flush, as arguments of `fault-injection node`.
         flush: &'static str,
         is_truncated: bool,
     },
@@ -59,6 +60,7 @@ impl Step {
 pub(super) struct Restore {
     pub(super) snapshot: &'static str,
     pub(super) is_dry_run: bool,
+    /// Whether a repair gets `--keep-old`, which saves a copy of the old database.
     pub(super) keeps_old: bool,
     pub(super) mishap: Option<Mishap>,
 }
@@ -81,8 +83,8 @@ pub(super) enum MishapKind {
     FullDisk,
 }
 
-/// A selection of a program's file operations. Most operations are dull, so a choice among all of
-/// them would rarely hit the few around the switch.
+/// A subset of a program's file operations, one of which gets the fault. A uniform choice among all
+/// operations would rarely hit the few critical ones around the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Anywhere,
@@ -105,7 +107,8 @@ impl Phase {
         Self::Switching,
     ];
 
-    /// The path below which its operations are, and their classes.
+    /// Returns the path to watch, and the classes of operations on or below it that belong to this
+    /// phase. An empty path stands for the whole working directory.
     pub(super) const fn operations(self) -> (&'static str, &'static [Class]) {
         const CHANGES: &[Class] = &[Write, Change, Sync, Make, Name, Open];
         match self {
@@ -126,33 +129,35 @@ pub(super) fn sequence(seed: u64) -> Vec<Step> {
 
     let mut steps = Vec::new();
     while steps.len() < length {
+        // The width of each range is the weight of its step.
         match rng.random_range(0..20) {
             0..=1 => steps.push(Step::Restore(Restore {
                 is_dry_run: true,
-                ..restore(rng, 0.2)
+                ..restore_with_risk(rng, 0.2)
             })),
-            2..=8 => steps.push(Step::Restore(restore(rng, 0.7))),
-            9..=14 => steps.push(node(rng)),
+            2..=8 => steps.push(Step::Restore(restore_with_risk(rng, 0.7))),
+            9..=14 => steps.push(random_node(rng)),
             15 => steps.push(Step::Copy),
             16 => steps.push(Step::Backup {
                 is_read_only: rng.random(),
             }),
-            17 => steps.extend([Step::CorruptWal, Step::Restore(restore(rng, 0.8))]),
+            17 => steps.extend([Step::CorruptWal, Step::Restore(restore_with_risk(rng, 0.8))]),
             _ => {
                 let tried_rocksdb = rng.random();
                 steps.extend([
                     Step::Lose { tried_rocksdb },
-                    Step::Restore(restore(rng, 0.3)),
+                    Step::Restore(restore_with_risk(rng, 0.3)),
                 ]);
             }
         }
     }
-    steps.extend(ending(rng));
+    steps.extend(random_ending(rng));
     steps
 }
 
-/// Some sequences end in a state where the operator depends on advice.
-fn ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
+/// Chooses the last steps, if any. They cause severe damage, after which the operator depends on
+/// the advice in error messages.
+fn random_ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
     match rng.random_range(0..8) {
         0 | 3 => {
             let flushes = [
@@ -164,15 +169,16 @@ fn ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
                 flush: choose(rng, &flushes),
                 is_truncated: rng.random(),
             };
-            let [first, second] = [0.7, 0.0].map(|risk| Step::Restore(restore(rng, risk)));
-            vec![damage, first, second]
+            let repair = Step::Restore(restore_with_risk(rng, 0.7));
+            let retry = Step::Restore(restore_with_risk(rng, 0.0));
+            vec![damage, repair, retry]
         }
         1 => vec![Step::LoseCurrent {
             is_emptied: rng.random(),
         }],
         2 => {
             let tried_rocksdb = false;
-            vec![Step::Lose { tried_rocksdb }, node(rng)]
+            vec![Step::Lose { tried_rocksdb }, random_node(rng)]
         }
         4 => vec![Step::DamageTable {
             choice: rng.random_range(0..1000),
@@ -182,32 +188,37 @@ fn ending(rng: &mut ChaCha8Rng) -> Vec<Step> {
     }
 }
 
-/// A restore that has a mishap with this `probability`.
-fn restore(rng: &mut ChaCha8Rng, probability: f64) -> Restore {
+/// A random restore. `risk` is the probability that it has a mishap.
+fn restore_with_risk(rng: &mut ChaCha8Rng, risk: f64) -> Restore {
     use MishapKind::{FullDisk, IoError, Kill, Terminate};
 
+    // `Kill` is repeated to make it more likely.
     let kinds = [Kill, Kill, Kill, Terminate, IoError, FullDisk];
-    let has_mishap = rng.random_bool(probability);
+    let has_mishap = rng.random_bool(risk);
     Restore {
         snapshot: choose(rng, &["a.bin", "b.bin"]),
         is_dry_run: false,
         keeps_old: rng.random(),
-        mishap: has_mishap.then(|| mishap(rng, &kinds, &Phase::ALL)),
+        mishap: has_mishap.then(|| random_mishap(rng, &kinds, &Phase::ALL)),
     }
 }
 
-fn node(rng: &mut ChaCha8Rng) -> Step {
+fn random_node(rng: &mut ChaCha8Rng) -> Step {
     let phases = [Phase::Anywhere, Phase::Renaming, Phase::Syncing];
     let mishap = match rng.random_range(0..4) {
         0 => None,
-        1 => Some(mishap(rng, &[MishapKind::TornWrite], &[Phase::Writing])),
-        _ => Some(mishap(rng, &[MishapKind::Kill], &phases)),
+        1 => Some(random_mishap(
+            rng,
+            &[MishapKind::TornWrite],
+            &[Phase::Writing],
+        )),
+        _ => Some(random_mishap(rng, &[MishapKind::Kill], &phases)),
     };
     let flushes = rng.random();
     Step::Node { flushes, mishap }
 }
 
-fn mishap(rng: &mut ChaCha8Rng, kinds: &[MishapKind], phases: &[Phase]) -> Mishap {
+fn random_mishap(rng: &mut ChaCha8Rng, kinds: &[MishapKind], phases: &[Phase]) -> Mishap {
     Mishap {
         kind: choose(rng, kinds),
         phase: choose(rng, phases),
