@@ -140,7 +140,7 @@ fn write<W: Write + Send>(
     out: &mut Output,
 ) -> Result<(W, u64)> {
     let failed = |error| write_error(&args.output.path, error);
-    let mut columns = Columns::released();
+    let mut columns = Columns::stable();
     // These formats name their columns before the first row.
     let mut first_reading = None;
     if format != Format::Jsonl && Columns::can_grow(input.version) {

@@ -1,6 +1,6 @@
 //! Rows of all tables in one set of columns, for `dump` and `get`.
 //!
-//! Every output has the released columns. A field of a later variant gets a column after them, but
+//! Every output has the stable columns. A field of a later variant gets a column after them, but
 //! only in an output that has a row with that field. So the output for a file never changes when
 //! the program learns a new variant.
 
@@ -12,8 +12,8 @@ use snapshot_format::{FieldData, FieldKind, FormatVersion, SectionId, Transactio
 use snapshot_tools::columns::ColumnKind;
 use snapshot_tools::row::AnyRow;
 
-/// The fields in the released columns, after `table` and `key`.
-const RELEASED: &[&str] = &[
+/// The fields in the stable columns, after `table` and `key`.
+const STABLE: &[&str] = &[
     "blob_id",
     "registered_epoch",
     "certified_epoch",
@@ -58,8 +58,8 @@ pub(crate) enum Cell {
 }
 
 impl Columns {
-    pub(crate) fn released() -> Self {
-        Self::of_fields(RELEASED)
+    pub(crate) fn stable() -> Self {
+        Self::of_fields(STABLE)
     }
 
     fn of_fields(names: &[&'static str]) -> Self {
@@ -71,14 +71,14 @@ impl Columns {
         Self(columns)
     }
 
-    /// Whether a row of `version` can have a field without a released column.
+    /// Whether a row of `version` can have a field without a stable column.
     pub(crate) fn can_grow(version: FormatVersion) -> bool {
         let has_later_variant = |section: &SectionId| section.variants().count() > 1;
-        let released_tables = FormatVersion::V2;
+        let stable_tables = FormatVersion::V2;
         SectionId::ALL
             .iter()
             .filter(|section| version.has(**section))
-            .any(|section| has_later_variant(section) || !released_tables.has(*section))
+            .any(|section| has_later_variant(section) || !stable_tables.has(*section))
     }
 
     /// Adds the names of the fields of `row` that have no column yet to `names`.
@@ -243,8 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn columns_start_as_the_released_ones() {
-        let columns = Columns::released();
+    fn columns_start_as_the_stable_ones() {
+        let columns = Columns::stable();
         let got: Vec<_> = columns
             .iter()
             .map(|column| (column.name.as_str(), column.kind))
