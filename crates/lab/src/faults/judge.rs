@@ -547,7 +547,7 @@ impl Trial<'_> {
     /// snapshot of the hook, stays until a newer artifact is complete. Then tests restarts.
     fn judge_hook(&mut self, mode: &str) -> Result<()> {
         let may_end_early = self.kind.kills() || self.hook_refused_to_start();
-        let reached_last_event = self.run.stdout.contains(r#""context":"exit""#);
+        let reached_last_event = self.run.stdout.contains(r#""what":"ended""#);
         self.require(may_end_early || reached_last_event, || {
             "the node did not get to its last event".into()
         });
