@@ -23,7 +23,7 @@ use crate::input::{Installation, ListReport, Proof, read_list, writing_command_o
 use crate::interrupt;
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, warn_of};
 use crate::peers::Dispute;
-use crate::recovery::peer_lists::FormerMarks;
+use crate::recovery::peer_lists::ExistingMarks;
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -253,8 +253,9 @@ fn download(
     if needs_list {
         let epoch = found.header.epoch();
         let expected = args.expect_invalid_blobs;
-        let search = out
-            .reporting(|reporter| mirrors.list(epoch, expected, FormerMarks::default, reporter))?;
+        let search = out.reporting(|reporter| {
+            mirrors.list(epoch, expected, ExistingMarks::default, reporter)
+        })?;
         disputed_marks.clone_from(&search.disputed);
         invalid_blobs = write_list(args, search, epoch, out)?;
     }

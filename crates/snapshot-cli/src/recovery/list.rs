@@ -184,15 +184,15 @@ fn for_download(
     }
 
     // Lists do not have the marks of the snapshot's own epoch.
-    let former = || {
+    let existing = || {
         let mut marks = plan.previous_marks();
         marks.retain(|mark| mark.epoch < epoch);
-        super::peer_lists::FormerMarks {
+        super::peer_lists::ExistingMarks {
             marks,
             are_replaced: asked.replaces_marks,
         }
     };
-    let search = mirrors.list(epoch, asked.expected, former, reporter)?;
+    let search = mirrors.list(epoch, asked.expected, existing, reporter)?;
     for candidate in search.candidates {
         let command = adding_command(epoch, candidate.digest);
         marks.candidates.push((candidate, command));

@@ -15,7 +15,7 @@ use crate::peers::{Dispute, MarkCount, OwnMarks, PeerLists};
 
 /// The marks that the node has before the recovery, ordered by blob ID.
 #[derive(Default)]
-pub(crate) struct FormerMarks {
+pub(crate) struct ExistingMarks {
     pub(super) marks: Vec<InvalidBlob>,
     /// Whether the node loses those that do not win.
     pub(super) are_replaced: bool,
@@ -39,7 +39,7 @@ pub(crate) struct CandidateList {
 }
 
 /// Plans the marks of a recovery. Fails if the missing answers matter too much to go ahead.
-pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<ListPlan> {
+pub(crate) fn plan_list(votes: PeerLists<'_>, existing: &ExistingMarks) -> Result<ListPlan> {
     if votes.most_are_unreadable() {
         let problem = votes.describe_failures().join("; ");
         return Err(
@@ -47,10 +47,10 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, former: &FormerMarks) -> Result<Li
         );
     }
 
-    let count = if former.are_replaced {
-        count_for_replacing(votes, &former.marks)?
+    let count = if existing.are_replaced {
+        count_for_replacing(votes, &existing.marks)?
     } else {
-        votes.count(OwnMarks::Retained(&former.marks))
+        votes.count(OwnMarks::Retained(&existing.marks))
     };
 
     let mut candidates = candidates_with_disputed_marks(votes, &count);
@@ -101,13 +101,13 @@ fn is_complete_list(votes: PeerLists<'_>, candidate: &CandidateList) -> bool {
     votes.lists.read[&candidate.digest].is_complete()
 }
 
-/// Counts the marks that replace the node's `former` ones. The node loses only marks that `status`
-/// disputes, because the operator has asked the committee about no others.
-fn count_for_replacing(votes: PeerLists<'_>, former: &[InvalidBlob]) -> Result<MarkCount> {
+/// Counts the marks that replace the node's `existing` ones. The node loses only marks that
+/// `status` disputes, because the operator has asked the committee about no others.
+fn count_for_replacing(votes: PeerLists<'_>, existing: &[InvalidBlob]) -> Result<MarkCount> {
     let mut count = votes.count(OwnMarks::Retained(&[]));
 
     // These differ from the peers' winners only where the node's vote breaks a tie.
-    let undisputed = votes.count(OwnMarks::Voting(former)).winners;
+    let undisputed = votes.count(OwnMarks::Voting(existing)).winners;
     let blobs: BTreeSet<BlobId> = undisputed.iter().map(|mark| mark.blob_id).collect();
     count
         .disputed
@@ -116,19 +116,19 @@ fn count_for_replacing(votes: PeerLists<'_>, former: &[InvalidBlob]) -> Result<M
     count.winners.extend(undisputed);
     count.winners.sort_by_key(|mark| mark.blob_id);
 
-    require_outvoted(votes, former, &count.winners)?;
+    require_outvoted(votes, existing, &count.winners)?;
     Ok(count)
 }
 
-/// Fails if the node would lose one of its `former` marks although it is not outvoted.
+/// Fails if the node would lose one of its `existing` marks although it is not outvoted.
 fn require_outvoted(
     votes: PeerLists<'_>,
-    former: &[InvalidBlob],
+    existing: &[InvalidBlob],
     winners: &[InvalidBlob],
 ) -> Result<()> {
     let is_undecided =
         |mark: &&InvalidBlob| !winners.contains(mark) && votes.own_mark_could_win(mark);
-    let Some(mark) = former.iter().find(is_undecided) else {
+    let Some(mark) = existing.iter().find(is_undecided) else {
         return Ok(());
     };
     let problem = format!(

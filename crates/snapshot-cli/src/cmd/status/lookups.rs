@@ -8,7 +8,7 @@ use snapshot_transport::Location;
 
 use crate::error::Result;
 use crate::peers::{Lists, PeerLists, Peers, ask};
-use crate::recovery::peer_lists::{FormerMarks, complete_candidate, plan_list};
+use crate::recovery::peer_lists::{ExistingMarks, complete_candidate, plan_list};
 use crate::recovery::plan::PlannedSnapshot;
 
 /// Whether a snapshot can be downloaded.
@@ -42,7 +42,7 @@ pub(super) trait Lookups {
                 epoch,
                 lists,
             },
-            &FormerMarks::default(),
+            &ExistingMarks::default(),
         )
         .map(|plan| plan.list.as_ref().is_some_and(InvalidBlobs::is_complete));
 

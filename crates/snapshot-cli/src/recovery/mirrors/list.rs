@@ -13,7 +13,7 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::interrupt;
 use crate::output::{Escaped, Reporter, joined};
 use crate::peers::{Dispute, Lists, PeerLists, ask, describe_disputes};
-use crate::recovery::peer_lists::{CandidateList, FormerMarks, ListPlan, plan_list};
+use crate::recovery::peer_lists::{CandidateList, ExistingMarks, ListPlan, plan_list};
 
 /// The result of looking for a list of invalid blobs.
 pub(crate) struct ListSearch {
@@ -32,13 +32,13 @@ pub(crate) struct FetchedList {
 }
 
 impl Mirrors {
-    /// Looks for the list of `epoch`. `former` returns the marks that the node has now. It
+    /// Looks for the list of `epoch`. `existing` returns the marks that the node has now. It
     /// reads the database, so it is called only if the peers' lists are counted.
     pub(crate) fn list(
         &self,
         epoch: Epoch,
         expected: Option<InvalidBlobsDigest>,
-        former: impl FnOnce() -> FormerMarks,
+        existing: impl FnOnce() -> ExistingMarks,
         reporter: Reporter<'_>,
     ) -> Result<ListSearch> {
         // A peer is asked only for the list that its catalog names.
@@ -64,7 +64,7 @@ impl Mirrors {
                 epoch,
                 lists: &lists,
             };
-            of_peers = plan_list(votes, &former())?;
+            of_peers = plan_list(votes, &existing())?;
             for warning in [
                 votes.describe_failures(),
                 describe_disputes(&of_peers.disputed),
