@@ -65,7 +65,7 @@ pub(super) struct Explanation {
     repair: Vec<String>,
     /// The number of peers on whose word the repair rests.
     #[serde(skip)]
-    witnesses: Option<usize>,
+    confirming_peers: Option<usize>,
     /// The step without which the repair fails. A terminal repeats it next to the commands, because
     /// the warning has scrolled away by then.
     #[serde(skip)]
@@ -159,7 +159,7 @@ impl Explanation {
             advice: Some(MARKS_UNCONFIRMED.to_owned()),
             ..Self::default()
         };
-        if marks.witnesses.is_none() {
+        if marks.confirming_peers.is_none() {
             return explanation;
         }
         if !check.facts.own_rows_win_for_repair(epoch) {
@@ -171,7 +171,7 @@ impl Explanation {
         let repairs = repairs(check);
         match repairs.of_marks(epoch, own) {
             Some(mut repair) => {
-                repair.witnesses = marks.witnesses;
+                repair.confirming_peers = marks.confirming_peers;
                 explanation.suggest(&repair, REPAIR, check, out);
             }
             None if repairs.is_own_snapshot_listed(epoch, own) => {
@@ -191,8 +191,11 @@ impl Explanation {
         check: &Check<'_>,
         out: &mut Output,
     ) {
-        self.advice = Some(format!("{}{introduction}", caution(repair.witnesses)));
-        self.witnesses = repair.witnesses;
+        self.advice = Some(format!(
+            "{}{introduction}",
+            caution(repair.confirming_peers)
+        ));
+        self.confirming_peers = repair.confirming_peers;
         self.repair = repair.commands(check.args);
         if let Some(blanks) = blanks_in(&self.repair.join(" ")) {
             out.warn(format_args!("before you run the repair, {blanks}"));
@@ -212,13 +215,13 @@ impl Explanation {
 
     /// On a terminal, the condition of a repair is a paragraph of its own.
     fn write_advice(&self, mut advice: &str, f: &mut Formatter<'_>) -> fmt::Result {
-        let caution = caution(self.witnesses);
+        let caution = caution(self.confirming_peers);
         if stdout_is_terminal()
-            && let Some(witnesses) = self.witnesses
+            && let Some(confirming_peers) = self.confirming_peers
             && let Some(introduction) = advice.strip_prefix(&caution)
         {
             let condition = caution.trim_end_matches("; ");
-            if witnesses < ENOUGH_OPERATORS {
+            if confirming_peers < ENOUGH_OPERATORS {
                 writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, condition))?;
             } else {
                 write_prose!(f, "{BlankLine}{condition}")?;
@@ -271,15 +274,15 @@ fn repairs<'a>(check: &'a Check<'a>) -> Repairs<'a, Check<'a>> {
 }
 
 /// The beginning of the advice on a repair that only this number of peers prove.
-fn caution(witnesses: Option<usize>) -> String {
-    let Some(witnesses) = witnesses else {
+fn caution(confirming_peers: Option<usize>) -> String {
+    let Some(confirming_peers) = confirming_peers else {
         return String::new();
     };
     let mut text = format!(
         "this repair rests on the word of {}",
-        counted(witnesses as u64, "operator")
+        counted(confirming_peers as u64, "operator")
     );
-    if witnesses < ENOUGH_OPERATORS {
+    if confirming_peers < ENOUGH_OPERATORS {
         text += &format!(
             ", who may share an error: first ask more operators (add them \
              {WHERE_PEERS_ARE_ADDED}), or the committee"
@@ -301,7 +304,7 @@ pub(super) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &m
             };
             format!(
                 "{limit}{}stop the node, and run {command}",
-                caution(repair.witnesses)
+                caution(repair.confirming_peers)
             )
         }
         None => "repair it with all your peers, once most of them agree and have published a \
@@ -333,7 +336,7 @@ fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair
     if repair.marks == MarksAfterRepair::Missing {
         return None;
     }
-    repair.witnesses = Some(lists.min(repair.witnesses.unwrap_or(lists)));
+    repair.confirming_peers = Some(lists.min(repair.confirming_peers.unwrap_or(lists)));
     Some(repair)
 }
 

@@ -96,7 +96,7 @@ pub(super) struct MarkFacts {
     pub(super) count: MarkCount,
     /// The number of peers on whose word the missing marks win in this run; `None` if any of them
     /// needs a recalled or a forgeable answer.
-    pub(super) witnesses: Option<usize>,
+    pub(super) confirming_peers: Option<usize>,
     /// Whether newer software wrote a list that cannot be read.
     pub(super) has_newer_list: bool,
 }

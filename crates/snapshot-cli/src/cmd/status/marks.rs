@@ -94,16 +94,16 @@ pub(super) fn compare(
         epoch,
         lists: &downloaded,
     };
-    let witnesses = witnesses(&count, &trusted_votes.count(OwnMarks::Voting(&own)));
+    let confirming_peers = confirming_peers(&count, &trusted_votes.count(OwnMarks::Voting(&own)));
     Ok(Some(MarkFacts {
         count,
-        witnesses,
+        confirming_peers,
         has_newer_list: known.has_newer(),
     }))
 }
 
 /// The fewest peers that have one of the missing marks, if the `trusted` count finds all of them.
-fn witnesses(count: &MarkCount, trusted: &MarkCount) -> Option<usize> {
+fn confirming_peers(count: &MarkCount, trusted: &MarkCount) -> Option<usize> {
     if trusted.missing.len() < count.missing.len() {
         return None;
     }

@@ -28,7 +28,7 @@ pub(super) struct Repair {
     options: PlanOptions,
     peers: Vec<Location>,
     /// The number of peers that prove the rows; `None` if the chain does, or the node's own file.
-    pub(super) witnesses: Option<usize>,
+    pub(super) confirming_peers: Option<usize>,
     pub(super) marks: MarksAfterRepair,
 }
 
@@ -169,12 +169,12 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         }
 
         let snapshot = plan.expected?;
-        let mut witnesses = None;
+        let mut confirming_peers = None;
         if !snapshot.is_certified {
             let (_, holders) = self.facts.winner_for_repair(snapshot.epoch)?;
-            witnesses = Some(holders);
+            confirming_peers = Some(holders);
         }
-        self.installing(&snapshot, options, witnesses)
+        self.installing(&snapshot, options, confirming_peers)
     }
 
     /// The repair, unless it would fail at `snapshot` or its lists after the node was stopped.
@@ -182,7 +182,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         &self,
         snapshot: &PlannedSnapshot,
         options: PlanOptions,
-        witnesses: Option<usize>,
+        confirming_peers: Option<usize>,
     ) -> Option<Repair> {
         let chain = &self.facts.chain_for_plan;
         if chain.why_too_old(snapshot.epoch).is_some() {
@@ -206,7 +206,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         Some(Repair {
             options,
             peers: self.peers.named(),
-            witnesses,
+            confirming_peers,
             marks,
         })
     }
