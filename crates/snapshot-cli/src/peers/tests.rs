@@ -358,13 +358,10 @@ fn voters_are_grouped_as_before_while_a_store_of_a_node_fails() {
         (&names[1..], "a"),
         (&names[..], "a"),
     ] {
-        let recalled = with_failures(failing).recalling(&last);
-        assert_eq!(recalled.snapshots(Epoch(6)).holders(|_| true), [voter]);
-        assert_eq!(recalled.lists(Epoch(6)).votes().len(), 1, "{failing:?}");
-        assert_eq!(
-            recalled.lists(Epoch(6)).winner(),
-            Some(&list(&[1]).digest())
-        );
+        let cached = with_failures(failing).or_cached(&last);
+        assert_eq!(cached.snapshots(Epoch(6)).holders(|_| true), [voter]);
+        assert_eq!(cached.lists(Epoch(6)).votes().len(), 1, "{failing:?}");
+        assert_eq!(cached.lists(Epoch(6)).winner(), Some(&list(&[1]).digest()));
     }
 }
 

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | An epoch that the chain has not reached is ignored. | [`Peers::new`] |
 //! | This node's own store is not a peer, but only a mirror. | [`Peers::new`] |
-//! | A store that fails is a voter without a vote, or has its last ballot. | [`Peers::recalling`] |
+//! | A store that fails is a voter without a vote, or has its last ballot. | [`Peers::or_cached`] |
 //! | Stores that claim one node are one voter only where they answer alike. | [`Peers::count`] |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,7 +131,7 @@ impl Peers {
     }
 
     /// The same stores, with the `last` ballot of each one that has failed.
-    pub(crate) fn recalling(&self, last: &LastBallots) -> Self {
+    pub(crate) fn or_cached(&self, last: &LastBallots) -> Self {
         let mut peers = self.clone();
         for store in peers.stores.iter_mut().filter(|store| store.has_failed()) {
             store.ballot = last.get(&store.saved_name()).cloned().unwrap_or_default();
@@ -239,7 +239,7 @@ impl Peers {
     /// answer too. So an impostor cannot silence or replace a peer, and gains no more than a liar.
     pub(super) fn count<T: PartialEq>(&self, question: impl Fn(&Ballot) -> Option<T>) -> Count<T> {
         // A store that several nodes share comes last, because it is a voter only for a node that
-        // has no other store. A recalled ballot must not stand for one of this run.
+        // has no other store. A cached ballot must not stand for one of this run.
         let mut stores: Vec<(usize, &PeerStore)> = self.stores.iter().enumerate().collect();
         stores.sort_by_key(|(_, store)| (store.ballot.publishers.len(), store.has_failed()));
 

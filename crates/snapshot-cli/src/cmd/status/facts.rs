@@ -35,7 +35,7 @@ pub(super) struct Facts {
     /// The answers of this run, which are all that `bootstrap` would have.
     pub(super) peers: Peers,
     /// The same peers, with the last answer of each store that fails.
-    pub(super) recalled_peers: Peers,
+    pub(super) peers_with_cache: Peers,
     pub(super) peers_file: PeersFile,
     pub(super) reference: Reference,
     /// What the chain, the peers and the reference say about each epoch.
@@ -95,7 +95,7 @@ pub(super) struct MarkFacts {
     /// The count, in which a peer that failed has its list of an earlier run.
     pub(super) count: MarkCount,
     /// The number of peers on whose word the missing marks win in this run; `None` if any of them
-    /// needs a recalled or a forgeable answer.
+    /// needs a cached or a forgeable answer.
     pub(super) confirming_peers: Option<usize>,
     /// Whether newer software wrote a list that cannot be read.
     pub(super) has_newer_list: bool,
@@ -112,7 +112,7 @@ pub(super) struct Claim {
     pub(super) rows: Option<Rows>,
     /// Whether the source failed in this run, and made the claim in an earlier one.
     #[serde(skip)]
-    pub(super) is_recalled: bool,
+    pub(super) is_cached: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,7 +143,7 @@ pub(super) enum Rows {
 impl Facts {
     /// Adds a claim for each vote of the peers. A store that fails has its `last` ballot.
     pub(super) fn add_claims_of_peers(&mut self, last: &LastBallots) {
-        let peers = self.peers.recalling(last);
+        let peers = self.peers.or_cached(last);
         for epoch in peers.epochs() {
             for vote in peers.snapshots(epoch).votes() {
                 let Some(snapshot) = vote.value else {
@@ -151,11 +151,11 @@ impl Facts {
                 };
                 let source = Claimant::Peer(vote.voter.clone());
                 let mut claim = Claim::new(epoch, snapshot.into(), source);
-                claim.is_recalled = peers.has_failed(&vote.voter);
+                claim.is_cached = peers.has_failed(&vote.voter);
                 self.claims.push(claim);
             }
         }
-        self.recalled_peers = peers;
+        self.peers_with_cache = peers;
     }
 
     /// The votes of the `peers` and of this node on whether its rows of `epoch` are right.
@@ -225,7 +225,7 @@ impl Facts {
     pub(super) fn newest_in_reference(&self) -> Option<Epoch> {
         self.claims
             .iter()
-            .filter(|claim| claim.is_of_reference() && !claim.is_recalled)
+            .filter(|claim| claim.is_of_reference() && !claim.is_cached)
             .map(|claim| claim.epoch)
             .max()
     }
@@ -290,7 +290,7 @@ impl Claim {
             source,
 
             rows: None,
-            is_recalled: false,
+            is_cached: false,
         }
     }
 

@@ -22,7 +22,7 @@ use super::other::{FailedDownload, Other, is_fault_of_mirrors};
 use super::repair::bootstrap_command;
 use super::sources::Sources;
 use super::verdict::compare_with_network;
-use super::{last_ballots, marks, position, recall};
+use super::{cached_claims, last_ballots, marks, position};
 use crate::advice::procedure::remember_node;
 use crate::error::{CliError, FailureKind, Result, is_newer_snapshot};
 use crate::interrupt::cancellable_progress;
@@ -126,7 +126,7 @@ impl<'a> Check<'a> {
                 self.update(epoch, out)?;
             }
             if !self.args.as_watch {
-                self.recall(epoch);
+                self.apply_claim_cache(epoch);
             }
 
             self.read_headers(epoch);
@@ -157,7 +157,7 @@ impl<'a> Check<'a> {
     /// Compares each claim about `epoch` with the node's record, and returns the overall result.
     fn compare_claims(&mut self, epoch: Epoch) -> Rows {
         if let Some(record) = self.node.record(epoch) {
-            recall::compare_claims(&mut self.facts, epoch, record);
+            cached_claims::compare_claims(&mut self.facts, epoch, record);
         }
         compare_with_network(&self.facts, epoch)
     }
@@ -222,7 +222,7 @@ impl<'a> Check<'a> {
     }
 
     /// Adds what a chain or a reference that fails has claimed about `epoch` in the last run.
-    fn recall(&mut self, epoch: Epoch) {
+    fn apply_claim_cache(&mut self, epoch: Epoch) {
         let Some(saved) = self.node.saved.get_mut(&epoch) else {
             return;
         };
@@ -233,7 +233,8 @@ impl<'a> Check<'a> {
         if self.facts.is_certified(epoch) && !was_certified {
             saved.record.forget_catalogs();
         }
-        saved.claims = recall::recall_claims(&mut self.facts, epoch, &saved.record, earlier);
+        saved.claims =
+            cached_claims::merge_cached_claims(&mut self.facts, epoch, &saved.record, earlier);
     }
 
     /// The snapshots that decide about `epoch` and can be downloaded, each once.

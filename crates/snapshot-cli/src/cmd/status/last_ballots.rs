@@ -46,7 +46,7 @@ pub(super) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
     }
 
     // A catalog can list any number of epochs, but only those near the node's can be compared.
-    let mut ballots = facts.recalled_peers.ballots();
+    let mut ballots = facts.peers_with_cache.ballots();
     let ours = facts.epoch.or(facts.restored).unwrap_or(Epoch(0));
     for ballot in ballots.values_mut() {
         ballot.retain_epochs(|epoch| epoch.0.abs_diff(ours.0) < SAVED_EPOCHS);

@@ -31,7 +31,7 @@ pub(super) fn compare(
     cache: &ListCache,
     out: &mut Output,
 ) -> Result<Option<MarkFacts>> {
-    let peers = &facts.recalled_peers;
+    let peers = &facts.peers_with_cache;
     let Some(saved) = node.saved.get_mut(&epoch) else {
         return Ok(None);
     };

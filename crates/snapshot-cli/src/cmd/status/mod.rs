@@ -1,8 +1,8 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
 //! 1. `gather` collects the `facts` from the `sources`, the `node`, its `marks` and its `position`.
-//!    `recall` and `last_ballots` add what sources that fail have said before. After a restore,
-//!    the `restored` snapshot stands in for the node's own.
+//!    `cached_claims` and `last_ballots` add what sources that fail have said before. After a
+//!    restore, the `restored` snapshot stands in for the node's own.
 //! 2. `verdict` decides, as a pure function, and `readiness` asks for the plan of a lost disk.
 //! 3. The `textfile` and the `report` publish the verdict.
 //! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
@@ -18,6 +18,7 @@
 
 mod absent;
 mod args;
+mod cached_claims;
 mod database;
 mod explain;
 mod facts;
@@ -29,7 +30,6 @@ mod node;
 mod other;
 mod position;
 mod readiness;
-mod recall;
 mod record;
 mod reference;
 mod repair;

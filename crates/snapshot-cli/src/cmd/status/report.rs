@@ -377,7 +377,7 @@ fn compare(
 fn missing_marks(facts: &Facts, epoch: Epoch) -> Vec<Comparison> {
     let with_same_rows: Vec<String> = facts
         .claims_about(epoch)
-        .filter(|claim| claim.is(Rows::Equal) && !claim.is_recalled)
+        .filter(|claim| claim.is(Rows::Equal) && !claim.is_cached)
         .map(|claim| claim.source.to_string())
         .collect();
     facts

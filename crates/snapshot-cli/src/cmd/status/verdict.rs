@@ -172,7 +172,7 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
         .map(|claim| claim.rows.unwrap_or(Rows::Unknown))
         .collect();
     if !facts.is_certified(epoch) {
-        results.push(compare_with_peers(facts, &facts.recalled_peers, epoch));
+        results.push(compare_with_peers(facts, &facts.peers_with_cache, epoch));
     }
     results.into_iter().max().unwrap_or(Rows::Unknown)
 }
@@ -196,7 +196,7 @@ fn compare_with_peers(facts: &Facts, peers: &Peers, epoch: Epoch) -> Rows {
 /// never reported because something could not be seen.
 fn is_confirmed(facts: &Facts, ours: Epoch) -> bool {
     let mut claims = facts.claims_about(ours);
-    let has_fresh_support = claims.any(|claim| !claim.is_recalled && claim.is(Rows::Equal));
+    let has_fresh_support = claims.any(|claim| !claim.is_cached && claim.is(Rows::Equal));
     if !has_fresh_support || facts.are_marks_uncertain() {
         return false;
     }
@@ -244,7 +244,7 @@ pub(super) fn overdue(facts: &Facts) -> Option<String> {
     }
 
     let ours = facts.epoch.or(facts.restored)?;
-    let answered = facts.claims.iter().filter(|claim| !claim.is_recalled);
+    let answered = facts.claims.iter().filter(|claim| !claim.is_cached);
     if let Some(latest) = answered.max_by_key(|claim| claim.epoch)
         && latest.epoch > ours
     {

@@ -21,7 +21,7 @@ pub(super) enum Due {
 pub(super) fn agrees(facts: &Facts, epoch: Epoch) -> String {
     let mut claims = facts.deciding(epoch);
     // `agrees` rests on the answers of this run, unless the chain has decided.
-    claims.retain(|claim| !claim.is_recalled || claim.source == Claimant::Chain);
+    claims.retain(|claim| !claim.is_cached || claim.source == Claimant::Chain);
     format!(
         "agrees with {}",
         sources(facts, epoch, &claims, Rows::Equal)
@@ -33,7 +33,7 @@ pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
     let mut sources = sources(facts, epoch, &claims, Rows::Different);
     if claims
         .iter()
-        .any(|claim| is_differing_line(claim) && claim.is_recalled)
+        .any(|claim| is_differing_line(claim) && claim.is_cached)
     {
         sources += " (the reference has no entry now, so its lines are remembered from an earlier \
                     run: to clear them, write a correct line into it, or omit --reference)";
@@ -180,7 +180,7 @@ fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String
     // The other claims are lines of the reference.
     let (peers, lines): (Vec<&Claim>, Vec<&Claim>) =
         matching.iter().partition(|claim| claim.is_of_peer());
-    let voters = facts.recalled_peers.snapshots(epoch).votes().len();
+    let voters = facts.peers_with_cache.snapshots(epoch).votes().len();
 
     let mut parts = Vec::new();
     match (&peers[..], voters) {

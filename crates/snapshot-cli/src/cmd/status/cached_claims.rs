@@ -1,4 +1,4 @@
-//! Recalls the last claims of a chain or a reference that fails. Nothing here does I/O.
+//! Reuses the cached claims of a chain or a reference that fails. Nothing here does I/O.
 //!
 //! A source that fails for one run must neither start nor end `differs`. For the peers, see
 //! `last_ballots`.
@@ -10,18 +10,18 @@ use super::record::DigestRecord;
 
 /// Adds to `facts` each `earlier` claim about `epoch` that still counts. Then compares all
 /// claims about that epoch with the node's `record`, and returns those to remember.
-pub(super) fn recall_claims(
+pub(super) fn merge_cached_claims(
     facts: &mut Facts,
     epoch: Epoch,
     record: &DigestRecord,
     earlier: Vec<Claim>,
 ) -> Vec<Claim> {
-    let recalled: Vec<Claim> = earlier
+    let cached: Vec<Claim> = earlier
         .into_iter()
         .filter(|claim| still_counts(claim, facts, record))
         .collect();
-    for mut claim in recalled {
-        claim.is_recalled = true;
+    for mut claim in cached {
+        claim.is_cached = true;
         facts.claims.push(claim);
     }
 
