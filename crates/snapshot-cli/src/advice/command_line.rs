@@ -38,7 +38,7 @@ pub(crate) fn has_any(options: &[&str]) -> bool {
 }
 
 /// A `command` as advice quotes it, with the source of each value that is left to fill in.
-pub(crate) fn cited(command: &str) -> String {
+pub(crate) fn quoted_command(command: &str) -> String {
     match blanks_in(command) {
         Some(blanks) => format!("{} ({blanks})", suggested(command)),
         None => suggested(command),

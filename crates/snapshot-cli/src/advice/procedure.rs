@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use snapshot_file::filesystem::is_same_file;
 
-use crate::advice::command_line::{as_node_user, as_this_user, cited};
+use crate::advice::command_line::{as_node_user, as_this_user, quoted_command};
 use crate::advice::hint::quoted_path;
 use crate::advice::storage_dir::{Contents, may_have_manifest};
 use crate::advice::verbatim::suggested;
@@ -38,7 +38,7 @@ pub(crate) fn bootstrap_with(options: &str) -> String {
         Some(node) => node.bootstrap.clone(),
         None => format!("{} bootstrap --config CONFIG", as_node_user()),
     };
-    cited(&format!("{bootstrap} {options}"))
+    quoted_command(&format!("{bootstrap} {options}"))
 }
 
 /// What a command has already learned about the database.

@@ -9,7 +9,7 @@ use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, Resto
 use snapshot_store::wal::{Fault, WalError};
 use snapshot_store::{OpenError, ScanError};
 
-use crate::advice::command_line::{cited, has_any, without};
+use crate::advice::command_line::{has_any, quoted_command, without};
 use crate::advice::hint::Advice;
 use crate::advice::procedure::{Evidence, Procedure};
 use crate::advice::storage_dir::may_have_manifest;
@@ -123,7 +123,7 @@ fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
         && has_any(&["--replace-tables"])
     {
         let repair = without(&["--keep-old"], &["--wal-recovery"]);
-        let command = cited(&format!("{repair} --wal-recovery {mode} --keep-old"));
+        let command = quoted_command(&format!("{repair} --wal-recovery {mode} --keep-old"));
         advice = advice.and(format!(
             "to accept that loss, and keep a copy of the whole WAL, run {command}"
         ));

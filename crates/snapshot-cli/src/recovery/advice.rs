@@ -89,7 +89,7 @@ fn no_winner(
     // A terminal sets commands apart, and the last resort must not be the only one.
     let retry = format!(
         "{ON_UNREADABLE} with {}",
-        command_line::cited(&command_line::without(&[], &[]))
+        command_line::quoted_command(&command_line::without(&[], &[]))
     );
     let groups = by_answer(answers()).into_iter();
     error.advice.on_terminal = Some(Box::new(TerminalText {
@@ -330,7 +330,7 @@ fn last_resort(
              trusts the word of only {} ({}): {}",
             counted(trusted.len() as u64, "peer"),
             Escaped(joined(&trusted, ", ")),
-            command_line::cited(&command)
+            command_line::quoted_command(&command)
         ),
     })
 }

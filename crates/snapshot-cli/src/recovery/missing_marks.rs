@@ -9,7 +9,7 @@ use super::list::{Marks, MissingList, Remedy};
 use super::peer_lists::CandidateList;
 use super::warning::Warning;
 use super::{Request, RestoreInput};
-use crate::advice::command_line::{cited, has_any};
+use crate::advice::command_line::{has_any, quoted_command};
 use crate::advice::verbatim::suggested;
 use crate::input::writing_command_of;
 use crate::output::{Escaped, joined};
@@ -67,7 +67,7 @@ fn after_retry(marks: &Marks, action: String) -> String {
 fn how_to_add_candidates(marks: &Marks) -> Option<String> {
     let describe = |(candidate, command): &(CandidateList, String)| {
         let peer = Escaped(&candidate.peer);
-        let command = cited(command);
+        let command = quoted_command(command);
         if marks.lacks_disputed_marks && !candidate.needs_confirmed_digest {
             format!(
                 "if the committee reports all disputed blobs of {peer} as invalid, add their marks \
@@ -118,7 +118,8 @@ fn effect_of_missing_list(
 }
 
 fn how_to_add_list(request: &Request<'_>) -> String {
-    let command = |options: &str| cited(&format!("{} --replace-tables{options}", request.again));
+    let command =
+        |options: &str| quoted_command(&format!("{} --replace-tables{options}", request.again));
     match request.origin {
         RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => {
             // Otherwise that one peer would become the proof of the rows too.

@@ -8,7 +8,7 @@ use snapshot_file::compression::{Foreign, is_named_compressed};
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 
-use crate::advice::command_line::{cited, shown};
+use crate::advice::command_line::{quoted_command, shown};
 use crate::advice::hint::{quoted_path, unused_path};
 use crate::advice::verbatim::suggested;
 
@@ -92,7 +92,7 @@ impl<'a> Link<'a> {
         };
         let target = quoted_path(&unused_path(name));
         let url = shown(self.url.trim_start_matches("walrus+"), "");
-        let curl = cited(&format!("curl -fL -o {target} {url}"));
+        let curl = quoted_command(&format!("curl -fL -o {target} {url}"));
         format!("download it first: {curl}")
     }
 }
@@ -117,7 +117,7 @@ pub(super) fn advice_on_store(store: &Path, epoch: Option<Epoch>) -> String {
             "fetch a snapshot with {command} (replace BLOB_ID with an ID from a source you trust)"
         )
     };
-    let inspect = cited(&format!("blob-snapshot inspect {store}"));
+    let inspect = quoted_command(&format!("blob-snapshot inspect {store}"));
     format!("{fetch}, or list all epochs with {inspect}")
 }
 

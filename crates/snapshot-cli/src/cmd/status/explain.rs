@@ -13,7 +13,7 @@ use super::repair::{MarksAfterRepair, Repair, Repairs, bootstrap_command};
 use super::skipped::HOW_TO_RENAME;
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
-use crate::advice::command_line::{blanks_in, cited};
+use crate::advice::command_line::{blanks_in, quoted_command};
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
 use crate::input::WHERE_PEERS_ARE_ADDED;
@@ -244,7 +244,8 @@ fn advice_without_snapshot(check: &Check<'_>) -> String {
     match Procedure::of(&check.node.db) {
         // A node that has caught up no longer records how it began.
         repair @ Procedure::DryRun => {
-            let repair = repair.advice(|options| cited(&bootstrap_command(check.args, options)));
+            let repair =
+                repair.advice(|options| quoted_command(&bootstrap_command(check.args, options)));
             format!("{NO_SNAPSHOT}; if it started on an empty disk, {repair}")
         }
         other => {
@@ -296,7 +297,7 @@ pub(super) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &m
     let advice = match repair_of_missing_list(check, verdict) {
         Some(repair) => {
             warn_of_earlier_database(check, out);
-            let command = cited(&repair.bootstrap(check.args));
+            let command = quoted_command(&repair.bootstrap(check.args));
             let limit = if repair.marks == MarksAfterRepair::All {
                 ""
             } else {
