@@ -25,7 +25,7 @@ impl ReadAt for Computed {
 }
 
 #[test]
-fn the_largest_blob_takes_little_memory() {
+fn blob_encoder_uses_little_memory_for_largest_blob() {
     let shards = ShardCount::new(64).unwrap();
     let spill = disk::Disk::unnamed("blob_id_memory").unwrap();
     let encoder = BlobEncoder::new(shards);

@@ -1,6 +1,6 @@
 //! `aggregate_blob_info`: operands that create a row, marks, and errors.
 //!
-//! `aggregate_objects` and `aggregate_pooled` use the helpers of this file.
+//! The other test modules for this table also use the helpers of this file.
 
 use std::num::NonZeroU32;
 
@@ -30,12 +30,13 @@ pub(crate) fn v2(row: ValidBlobInfoV2) -> BlobInfo {
     BlobInfo::V2(BlobInfoV2::Valid(row))
 }
 
-pub(crate) fn permanent(count: u32, end_epoch: u32, by: u8) -> Option<PermanentBlobInfo> {
+/// A row's summary of `count` permanent objects, or `None` if `count` is 0.
+pub(crate) fn permanent(count: u32, end_epoch: u32, event_number: u8) -> Option<PermanentBlobInfo> {
     let count = NonZeroU32::new(count)?;
     Some(PermanentBlobInfo {
         count,
         end_epoch: Epoch(end_epoch),
-        event: event(by),
+        event: event(event_number),
     })
 }
 
@@ -44,14 +45,14 @@ pub(crate) fn change(
     change_type: ChangeType,
     deletable: bool,
     end_epoch: u32,
-    by: u8,
+    event_number: u8,
 ) -> BlobInfoOperand {
     let change_info = ChangeInfo {
         blob_id: blob(1),
         deletable,
         epoch: Epoch(5),
         end_epoch: Epoch(end_epoch),
-        status_event: event(by),
+        status_event: event(event_number),
     };
     BlobInfoOperand::ChangeStatus {
         change_type,
@@ -67,10 +68,10 @@ pub(crate) fn permanent_expired(was_certified: bool) -> BlobInfoOperand {
     BlobInfoOperand::PermanentExpired { was_certified }
 }
 
-fn mark_invalid(epoch: u32, by: u8) -> BlobInfoOperand {
+fn mark_invalid(epoch: u32, event_number: u8) -> BlobInfoOperand {
     BlobInfoOperand::MarkInvalid {
         epoch: Epoch(epoch),
-        status_event: event(by),
+        status_event: event(event_number),
     }
 }
 
@@ -117,18 +118,18 @@ pub(crate) fn rows() -> (ValidBlobInfoV1, ValidBlobInfoV2) {
     (v1, v2)
 }
 
-/// Applies `operand` to both [`rows`]. Expects the V1 row to change as `expect` changes it, and the
-/// fields that the V2 row also has to change there in the same way.
+/// Applies `operand` to both [`rows`], and checks the results. `expect` makes the expected change
+/// to the V1 row. The V2 row must change likewise in the shared fields, and keep its pooled counts.
 pub(crate) fn on_both(operand: BlobInfoOperand, expect: impl FnOnce(&mut ValidBlobInfoV1)) {
-    let (mut one, two) = rows();
-    let merged = [v1(one), v2(two)].map(|row| merge(Some(row), &[operand]));
-    expect(&mut one);
-    let two = with!(
-        ValidBlobInfoV2::from(one),
-        count_pooled_refs_total = two.count_pooled_refs_total,
-        count_pooled_refs_certified = two.count_pooled_refs_certified
+    let (mut v1_row, v2_row) = rows();
+    let merged = [v1(v1_row), v2(v2_row)].map(|row| merge(Some(row), &[operand]));
+    expect(&mut v1_row);
+    let v2_row = with!(
+        ValidBlobInfoV2::from(v1_row),
+        count_pooled_refs_total = v2_row.count_pooled_refs_total,
+        count_pooled_refs_certified = v2_row.count_pooled_refs_certified
     );
-    assert_eq!(merged, [Ok(v1(one)), Ok(v2(two))], "{operand:?}");
+    assert_eq!(merged, [Ok(v1(v1_row)), Ok(v2(v2_row))], "{operand:?}");
 }
 
 /// Expects `operand` to change neither of the [`rows`].
@@ -137,7 +138,7 @@ pub(crate) fn changes_nothing(operand: BlobInfoOperand) {
 }
 
 #[test]
-fn a_registration_creates_a_v1_row() {
+fn aggregate_registration_creates_v1_row() {
     let none = ValidBlobInfoV1::default();
     let deletable = with!(
         none,
@@ -152,7 +153,7 @@ fn a_registration_creates_a_v1_row() {
 }
 
 #[test]
-fn marks_create_a_v1_row() {
+fn aggregate_mark_operands_create_v1_row() {
     for stored in [false, true] {
         let expected = with!(ValidBlobInfoV1::default(), is_metadata_stored = stored);
         let mark = BlobInfoOperand::MarkMetadataStored(stored);
@@ -162,7 +163,7 @@ fn marks_create_a_v1_row() {
 }
 
 #[test]
-fn nothing_else_creates_a_row() {
+fn aggregate_rejects_change_or_expiry_of_missing_row() {
     let no_blob = |operand| refused(ApplyError::NoBlob { operand });
     for deletable in [DELETABLE, PERMANENT] {
         for change_type in LATER_CHANGES {
@@ -179,7 +180,7 @@ fn nothing_else_creates_a_row() {
 }
 
 #[test]
-fn metadata_is_stored_or_not() {
+fn aggregate_metadata_operand_sets_only_its_flag() {
     on_both(BlobInfoOperand::MarkMetadataStored(false), |row| {
         row.is_metadata_stored = false;
     });
@@ -187,7 +188,7 @@ fn metadata_is_stored_or_not() {
 }
 
 #[test]
-fn an_invalid_row_keeps_its_version_and_ignores_everything() {
+fn aggregate_invalid_row_keeps_version_and_ignores_later_operands() {
     let (one, two) = rows();
     for (row, invalid) in [v1(one), v2(two)].into_iter().zip(invalid_rows()) {
         assert_eq!(merge(Some(row), &[mark_invalid(5, 1)]), Ok(invalid));
@@ -207,7 +208,7 @@ fn an_invalid_row_keeps_its_version_and_ignores_everything() {
 }
 
 #[test]
-fn counts_must_not_overflow() {
+fn aggregate_rejects_count_overflow() {
     let none = ValidBlobInfoV1::default();
     let deletable = with!(none, count_deletable_total = u32::MAX);
     let permanent = with!(none, permanent_total = permanent(u32::MAX, 9, 1));
@@ -222,7 +223,7 @@ fn counts_must_not_overflow() {
 }
 
 #[test]
-fn bytes_that_cannot_be_read_are_refused() {
+fn aggregate_rejects_malformed_row_or_operand() {
     let mark = BlobInfoOperand::MarkMetadataStored(true).encode();
     let value = v1(rows().0).encode();
     assert_eq!(

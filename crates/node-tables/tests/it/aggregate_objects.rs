@@ -12,7 +12,7 @@ use crate::aggregate::{
 use crate::common::with;
 
 #[test]
-fn deletable_registration() {
+fn deletable_registration_raises_total_and_latest_end_epoch() {
     on_both(change(ChangeType::Register, DELETABLE, 13, 9), |row| {
         row.count_deletable_total = 4;
         row.latest_seen_deletable_registered_end_epoch = Some(Epoch(13));
@@ -23,7 +23,7 @@ fn deletable_registration() {
 }
 
 #[test]
-fn deletable_certification() {
+fn deletable_certification_raises_count_and_latest_end_epoch() {
     on_both(change(ChangeType::Certify, DELETABLE, 12, 9), |row| {
         row.count_deletable_certified = 3;
         row.latest_seen_deletable_certified_end_epoch = Some(Epoch(12));
@@ -49,7 +49,7 @@ fn deletable_certification_needs_an_uncertified_object() {
 }
 
 #[test]
-fn deletable_extension() {
+fn deletable_extension_only_raises_end_epochs() {
     let later = change(ChangeType::Extend, DELETABLE, 13, 9);
     let extend = |row: &mut ValidBlobInfoV1| {
         row.latest_seen_deletable_registered_end_epoch = Some(Epoch(13));
@@ -66,7 +66,7 @@ fn deletable_extension() {
 }
 
 #[test]
-fn deletable_removal() {
+fn deletable_deletion_or_expiry_decrements_counts() {
     for (was_certified, certified) in [(false, 2), (true, 1)] {
         for operand in [
             change(ChangeType::Delete { was_certified }, DELETABLE, 9, 9),
@@ -81,7 +81,7 @@ fn deletable_removal() {
 }
 
 #[test]
-fn a_deletable_count_that_reaches_0_clears_its_latest_seen_end() {
+fn deletable_expiry_clears_end_epoch_when_count_reaches_0() {
     let none = ValidBlobInfoV1::default();
     let one_left = with!(
         none,
@@ -101,7 +101,7 @@ fn a_deletable_count_that_reaches_0_clears_its_latest_seen_end() {
 }
 
 #[test]
-fn counts_that_are_0_stay_0() {
+fn deletion_or_expiry_does_not_decrement_count_below_0() {
     let stored = with!(ValidBlobInfoV1::default(), is_metadata_stored = true);
     for was_certified in [false, true] {
         for operand in [
@@ -123,7 +123,7 @@ fn counts_that_are_0_stay_0() {
 }
 
 #[test]
-fn permanent_registration() {
+fn permanent_registration_raises_total_and_keeps_latest_end_epoch() {
     for (end_epoch, expected) in [
         (21, permanent(3, 21, 9)),
         (20, permanent(3, 20, 1)),
@@ -135,7 +135,7 @@ fn permanent_registration() {
 }
 
 #[test]
-fn permanent_certification() {
+fn permanent_certification_raises_count_and_keeps_latest_end_epoch() {
     for (end_epoch, expected) in [
         (20, permanent(2, 20, 9)),
         (15, permanent(2, 15, 2)),
@@ -147,7 +147,7 @@ fn permanent_certification() {
 }
 
 #[test]
-fn permanent_certification_needs_an_uncertified_object_that_ends_no_later() {
+fn permanent_certification_is_ignored_without_matching_registration() {
     changes_nothing(change(ChangeType::Certify, PERMANENT, 21, 9));
 
     let certify = change(ChangeType::Certify, PERMANENT, 6, 9);
@@ -164,7 +164,7 @@ fn permanent_certification_needs_an_uncertified_object_that_ends_no_later() {
 }
 
 #[test]
-fn permanent_extension() {
+fn permanent_extension_applies_only_later_end_epoch() {
     let both = change(ChangeType::Extend, PERMANENT, 21, 9);
     on_both(both, |row| {
         row.permanent_total = permanent(2, 21, 9);
@@ -180,7 +180,7 @@ fn permanent_extension() {
 }
 
 #[test]
-fn permanent_expiry() {
+fn permanent_expiry_decrements_counts() {
     for (was_certified, certified) in [(false, permanent(1, 15, 2)), (true, None)] {
         on_both(permanent_expired(was_certified), |row| {
             row.permanent_total = permanent(1, 20, 1);

@@ -42,7 +42,7 @@ fn row() -> ValidBlobInfoV2 {
 }
 
 #[test]
-fn a_registration_creates_a_v2_row_and_nothing_else_does() {
+fn pooled_operand_creates_v2_row_only_on_registration() {
     let expected = with!(ValidBlobInfoV2::default(), count_pooled_refs_total = 1);
     let register = pooled(ChangeType::Register, 5);
     assert_eq!(merge(None, &[register]), Ok(v2(expected)));
@@ -60,7 +60,7 @@ fn a_registration_creates_a_v2_row_and_nothing_else_does() {
 }
 
 #[test]
-fn each_operand_on_a_v2_row() {
+fn pooled_operands_update_counts_of_v2_row() {
     let delete = |was_certified| pooled(ChangeType::Delete { was_certified }, 5);
     let certified_left = with!(row(), count_pooled_refs_total = 1);
     let uncertified_left = with!(
@@ -89,7 +89,7 @@ fn each_operand_on_a_v2_row() {
 }
 
 #[test]
-fn operands_that_do_not_fit_leave_a_v2_row() {
+fn pooled_operands_do_not_move_counts_out_of_range() {
     let certify = pooled(ChangeType::Certify, 1);
     for certified in [2, 3] {
         let row = v2(with!(row(), count_pooled_refs_certified = certified));
@@ -112,7 +112,7 @@ fn operands_that_do_not_fit_leave_a_v2_row() {
 }
 
 #[test]
-fn any_pool_operand_makes_a_v1_row_v2() {
+fn pooled_operands_convert_v1_row_to_v2() {
     let (row, v2_row) = rows();
     let converted = with!(
         v2_row,
@@ -154,7 +154,7 @@ fn certified_since(row: ValidBlobInfoV2, operands: &[BlobInfoOperand]) -> Option
 }
 
 #[test]
-fn a_certification_sets_since_when_the_blob_is_certified() {
+fn initial_certified_epoch_is_start_of_continuous_certification() {
     let none = ValidBlobInfoV2::default();
     let before = with!(
         none,
@@ -191,7 +191,7 @@ fn a_certification_sets_since_when_the_blob_is_certified() {
 }
 
 #[test]
-fn in_v1_a_deletable_object_counts_only_until_the_latest_end_seen() {
+fn initial_certified_epoch_restarts_in_v1_after_deletable_objects_end() {
     for (latest, since) in [(6, 3), (5, 5)] {
         let row = ValidBlobInfoV1 {
             count_deletable_total: 2,
@@ -213,7 +213,7 @@ fn in_v1_a_deletable_object_counts_only_until_the_latest_end_seen() {
 }
 
 #[test]
-fn the_last_certified_object_takes_the_epoch_with_it() {
+fn initial_certified_epoch_is_cleared_with_last_certified_object() {
     let full = with!(
         row(),
         count_deletable_total = 1,

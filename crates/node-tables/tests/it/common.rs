@@ -1,4 +1,4 @@
-//! Values that all tests use, and merging through encoded values.
+//! Shared constants, a typed wrapper around the merge operators, and their expected errors.
 
 use node_tables::ColumnFamily;
 use node_tables::merge::{ApplyError, ChangeType, MergeError};
@@ -17,7 +17,7 @@ pub(crate) const DELETE_CERTIFIED: ChangeType = ChangeType::Delete {
 /// The bytes of `event(5)`: length byte, 32 bytes, sequence number.
 pub(crate) const EVENT_5: [&[u8]; 3] = [&[0x20], &[5; 32], &[5, 0, 0, 0, 0, 0, 0, 0]];
 
-/// Every change but a registration.
+/// The changes that can follow a registration.
 pub(crate) const LATER_CHANGES: [ChangeType; 4] = [
     ChangeType::Certify,
     ChangeType::Extend,
@@ -25,7 +25,7 @@ pub(crate) const LATER_CHANGES: [ChangeType; 4] = [
     DELETE_CERTIFIED,
 ];
 
-/// A row with other values in some fields.
+/// Copies a row and sets the given fields: `with!(row, deleted = true)`.
 macro_rules! with {
     ($row:expr, $($field:ident = $value:expr),+) => {{
         let before = $row;
@@ -37,7 +37,7 @@ macro_rules! with {
 
 pub(crate) use with;
 
-/// Applies operands to a row, both encoded.
+/// Encodes `row` and `operands`, runs the merge operator of `family`, and decodes the result.
 pub(crate) fn merge<Row: Serialize + DeserializeOwned>(
     family: ColumnFamily,
     row: Option<Row>,
@@ -46,14 +46,14 @@ pub(crate) fn merge<Row: Serialize + DeserializeOwned>(
     let row = row.map(|row| bcs::to_bytes(&row).expect("a row"));
     let operands = operands
         .iter()
-        .map(|it| bcs::to_bytes(it).expect("an operand"));
+        .map(|operand| bcs::to_bytes(operand).expect("an operand"));
     let operands: Vec<Vec<u8>> = operands.collect();
     let operands = operands.iter().map(Vec::as_slice);
     let merged = node_tables::merge::merge(family, row.as_deref(), operands)?;
     Ok(bcs::from_bytes(&merged).expect("a merge is canonical"))
 }
 
-/// The result of `merge` if its only operand does not fit the row.
+/// The result of `merge` if its only operand cannot be applied to the row.
 pub(crate) fn refused<T>(source: ApplyError) -> Result<T, MergeError> {
     Err(MergeError::Apply { index: 0, source })
 }
@@ -68,8 +68,8 @@ pub(crate) fn bad_row<T>(source: ValueError) -> Result<T, MergeError> {
     Err(MergeError::StoredValue { source })
 }
 
-/// The error for a value that ends within `field`, at `offset`: the field needs more bytes than are
-/// `left`.
+/// The error for a truncated value: `field` needs `needed` bytes at `offset`, but only `left`
+/// bytes remain.
 pub(crate) fn too_short(
     field: &'static str,
     offset: usize,
@@ -84,7 +84,7 @@ pub(crate) fn too_short(
     }
 }
 
-/// The error for a value with `count` more bytes than it has fields, which end at `offset`.
+/// The error for a value with `count` extra bytes after its last field, which ends at `offset`.
 pub(crate) fn trailing(offset: usize, count: usize) -> ValueError {
     ValueError::TrailingBytes { offset, count }
 }

@@ -31,7 +31,7 @@ fn merge(
 }
 
 #[test]
-fn the_cursor_moves_by_the_increments() {
+fn cursor_advances_by_sum_of_increments() {
     assert_eq!(merge(None, &[step(1, 5)]), Ok(at(1, 5)));
     let steps = [step(2, 1), step(3, 10)];
     assert_eq!(merge(Some(at(1, 5)), &steps), Ok(at(3, 16)));
@@ -39,7 +39,7 @@ fn the_cursor_moves_by_the_increments() {
 }
 
 #[test]
-fn the_index_must_not_overflow() {
+fn cursor_rejects_index_overflow() {
     let (last, step) = (at(1, u64::MAX), step(1, 1));
     assert_eq!(merge(Some(at(1, u64::MAX - 1)), &[step]), Ok(last));
     let field = "next_event_index";
@@ -50,7 +50,7 @@ fn the_index_must_not_overflow() {
 }
 
 #[test]
-fn bytes_that_cannot_be_read_are_refused() {
+fn cursor_rejects_malformed_row_or_operand() {
     let good = step(1, 5).encode();
     let long = [&good[..], &[0]].concat();
     assert_eq!(
@@ -65,7 +65,7 @@ fn bytes_that_cannot_be_read_are_refused() {
 }
 
 #[test]
-fn the_bytes_of_a_cursor() {
+fn cursor_encoding_matches_known_bytes() {
     let expected = [
         &[0, 0x20],
         &[7; 32][..],

@@ -5,7 +5,7 @@ use node_tables::{AnyFamily, ColumnFamily, EVENT_CURSOR_KEY, LATEST_HANDLED_EVEN
 use snapshot_format::{BlobId, ObjectId, Table};
 
 #[test]
-fn names_of_column_families_and_merge_operators() {
+fn column_families_and_merge_operators_have_expected_names() {
     let names = ColumnFamily::ALL.map(|family| (family.name(), family.merge_operator_name()));
     assert_eq!(
         names,
@@ -24,7 +24,7 @@ fn names_of_column_families_and_merge_operators() {
 }
 
 #[test]
-fn names_and_families_are_one_to_one() {
+fn column_family_names_round_trip() {
     for family in ColumnFamily::ALL {
         assert_eq!(ColumnFamily::from_name(family.name()), Some(family));
         assert_eq!(family.to_string(), family.name());
@@ -35,20 +35,20 @@ fn names_and_families_are_one_to_one() {
 }
 
 #[test]
-fn tables_of_a_snapshot_are_column_families() {
+fn column_family_has_same_name_as_its_snapshot_table() {
     for table in Table::ALL {
         assert_eq!(ColumnFamily::from(table).name(), table.name());
     }
 }
 
 #[test]
-fn keys_of_the_families_with_one_row() {
+fn single_row_keys_match_known_bytes() {
     assert_eq!(EVENT_CURSOR_KEY, [0x63, 0x75, 0x72, 0x73, 0x6f, 0x72]);
     assert_eq!(LATEST_HANDLED_EVENT_INDEX_KEY, [0_u8; 0]);
 }
 
 #[test]
-fn keys_are_printed_as_the_ids_that_they_are() {
+fn key_text_prints_id_or_falls_back_to_hex() {
     let id = [7; 32];
     for (family, key, expected) in [
         (
@@ -78,7 +78,7 @@ fn keys_are_printed_as_the_ids_that_they_are() {
 }
 
 #[test]
-fn sections_have_the_column_family_and_merge_operator_of_the_manual() {
+fn sections_have_documented_column_family_and_merge_operator() {
     let manual = include_str!("../../../../docs/tables.md");
     for family in AnyFamily::all() {
         let start = format!("| `{family}` |");

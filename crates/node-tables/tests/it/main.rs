@@ -1,5 +1,5 @@
-//! Merge operators applied to encoded rows (`docs/tables.md`, "Merge operands"), and
-//! `aggregate_blob_info` rebuilt from objects.
+//! Tests the merge operators on encoded rows (`docs/tables.md`, "Merge operands"), and the
+//! rebuilding of `aggregate_blob_info` from blob objects.
 
 mod aggregate;
 mod aggregate_objects;

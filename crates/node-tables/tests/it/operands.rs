@@ -63,7 +63,7 @@ macro_rules! assert_bytes {
 }
 
 #[test]
-fn per_object_operands_are_a_struct() {
+fn per_object_operands_match_known_bytes() {
     let info = change_info_bytes();
     let changes: [(ChangeType, &[u8]); 5] = [
         (ChangeType::Register, &[0]),
@@ -82,7 +82,7 @@ fn per_object_operands_are_a_struct() {
 }
 
 #[test]
-fn pooled_operands_are_an_enum() {
+fn pooled_operand_matches_known_bytes() {
     let info = pooled_info_bytes();
     let operand = PooledOperand::V1 {
         change_type: ChangeType::Certify,
@@ -92,7 +92,7 @@ fn pooled_operands_are_an_enum() {
 }
 
 #[test]
-fn storage_pool_operands() {
+fn storage_pool_operands_match_known_bytes() {
     let create = StoragePoolOperand::Create {
         start_epoch: Epoch(1),
         end_epoch: Epoch(256),
@@ -109,7 +109,7 @@ fn storage_pool_operands() {
 }
 
 #[test]
-fn aggregate_operands() {
+fn aggregate_operands_match_known_bytes() {
     let change = change_info_bytes();
     let pooled = pooled_info_bytes();
     let event_5 = EVENT_5.concat();
@@ -153,7 +153,7 @@ fn aggregate_operands() {
 }
 
 #[test]
-fn cursor_operands() {
+fn cursor_operand_matches_known_bytes() {
     let operand = CursorOperand {
         event_id: event(5),
         increment: 258,
@@ -166,7 +166,7 @@ fn cursor_operands() {
 }
 
 #[test]
-fn operands_that_are_not_canonical_are_refused() {
+fn operand_decoding_rejects_non_canonical_bytes() {
     let good = PerObjectOperand {
         change_type: DELETE_CERTIFIED,
         change_info: change_info(),
@@ -216,7 +216,7 @@ fn operands_that_are_not_canonical_are_refused() {
 }
 
 #[test]
-fn errors_name_the_change() {
+fn apply_error_names_change_type() {
     for (change, name) in [
         (ChangeType::Register, "register"),
         (ChangeType::Certify, "certify"),
@@ -315,7 +315,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn reading_agrees_with_bcs(
+    fn operand_decoding_agrees_with_bcs(
         change_type in change_types(),
         change_info in change_infos(),
         pooled_info in pooled_infos(),

@@ -52,7 +52,7 @@ fn merge(
 }
 
 #[test]
-fn a_registration_creates_the_row() {
+fn per_object_registration_creates_row() {
     for deletable in [false, true] {
         let mut operand = operand(ChangeType::Register);
         operand.change_info.deletable = deletable;
@@ -70,7 +70,7 @@ fn a_registration_creates_the_row() {
 }
 
 #[test]
-fn nothing_else_creates_a_row() {
+fn per_object_rejects_change_before_registration() {
     for change in LATER_CHANGES {
         let error = ApplyError::NotRegistered { change };
         assert_eq!(merge(None, &[operand(change)]), refused(error));
@@ -78,7 +78,7 @@ fn nothing_else_creates_a_row() {
 }
 
 #[test]
-fn each_change_does_one_thing_and_leaves_its_event() {
+fn per_object_change_sets_one_field_and_the_event() {
     for (row, change, expected) in [
         (
             registered(),
@@ -104,7 +104,7 @@ fn each_change_does_one_thing_and_leaves_its_event() {
 }
 
 #[test]
-fn an_extension_sets_the_end_even_to_an_earlier_epoch() {
+fn per_object_extension_accepts_earlier_end_epoch() {
     let mut extend = operand(ChangeType::Extend);
     extend.change_info.end_epoch = Epoch(5);
     let row = merge(Some(certified()), &[extend]).expect("a certified object can be extended");
@@ -112,7 +112,7 @@ fn an_extension_sets_the_end_even_to_an_earlier_epoch() {
 }
 
 #[test]
-fn a_change_that_does_not_fit_the_state_is_refused() {
+fn per_object_rejects_invalid_state_transition() {
     use ChangeType::{Certify, Extend, Register};
     let certified_epoch = Epoch(3);
     let mismatch = |expected, got| ApplyError::WasCertifiedMismatch { expected, got };
@@ -138,7 +138,7 @@ fn a_change_that_does_not_fit_the_state_is_refused() {
 }
 
 #[test]
-fn nothing_happens_to_a_deleted_object() {
+fn per_object_rejects_change_after_deletion() {
     for row in [registered(), certified()] {
         let deleted = with!(row, deleted = true);
         for change in [ChangeType::Register].into_iter().chain(LATER_CHANGES) {
@@ -149,7 +149,7 @@ fn nothing_happens_to_a_deleted_object() {
 }
 
 #[test]
-fn blob_id_and_deletable_must_match() {
+fn per_object_rejects_mismatched_blob_id_or_deletable_flag() {
     let (expected, got) = (blob(1), blob(9));
     let other_blob = ApplyError::BlobIdMismatch { expected, got };
     let (expected, got) = (true, false);
@@ -166,7 +166,7 @@ fn blob_id_and_deletable_must_match() {
 }
 
 #[test]
-fn a_whole_life_in_one_merge() {
+fn per_object_applies_entire_lifecycle_in_one_merge() {
     use ChangeType::{Certify, Extend, Register};
     let life = [Register, Certify, Extend, DELETE_CERTIFIED].map(operand);
     let expected = with!(
@@ -181,7 +181,7 @@ fn a_whole_life_in_one_merge() {
 }
 
 #[test]
-fn an_error_names_the_operand() {
+fn per_object_error_has_index_of_failed_operand() {
     let twice = [
         ChangeType::Register,
         ChangeType::Certify,
@@ -197,7 +197,7 @@ fn an_error_names_the_operand() {
 }
 
 #[test]
-fn bytes_that_cannot_be_read_are_refused() {
+fn per_object_rejects_malformed_row_or_operand() {
     let register = operand(ChangeType::Register).encode();
     let cut = &register[..82];
     let error = too_short("status_event", 75, 8, 7);
@@ -223,7 +223,7 @@ fn bytes_that_cannot_be_read_are_refused() {
 }
 
 #[test]
-fn without_operands_the_row_stays_and_no_row_is_an_error() {
+fn per_object_merge_without_operands_keeps_row_or_fails_if_missing() {
     assert_eq!(merge(Some(certified()), &[]), Ok(certified()));
     assert_eq!(merge(None, &[]), Err(MergeError::Nothing));
 }

@@ -53,7 +53,7 @@ fn merge(
 }
 
 #[test]
-fn a_registration_creates_the_row() {
+fn pooled_registration_creates_row() {
     let expected = PerObjectPooledBlobInfoV1 {
         blob_id: blob(1),
         registered_epoch: Epoch(4),
@@ -65,7 +65,7 @@ fn a_registration_creates_the_row() {
 }
 
 #[test]
-fn nothing_else_creates_a_row() {
+fn pooled_merge_rejects_change_before_registration() {
     for change in LATER_CHANGES {
         let error = ApplyError::NotRegistered { change };
         assert_eq!(merge(None, &[operand(change)]), refused(error));
@@ -73,7 +73,7 @@ fn nothing_else_creates_a_row() {
 }
 
 #[test]
-fn a_certification_keeps_the_pool_of_the_row() {
+fn pooled_certification_keeps_pool_id() {
     let expected = with!(
         registered(),
         certified_epoch = Some(Epoch(4)),
@@ -84,7 +84,7 @@ fn a_certification_keeps_the_pool_of_the_row() {
 }
 
 #[test]
-fn nothing_else_changes_a_row() {
+fn pooled_row_rejects_all_changes_except_first_certification() {
     for row in [registered(), certified()] {
         let merged = merge(Some(row), &[operand(ChangeType::Register)]);
         assert_eq!(merged, refused(ApplyError::AlreadyRegistered));
@@ -102,7 +102,7 @@ fn nothing_else_changes_a_row() {
 }
 
 #[test]
-fn the_blob_id_must_match() {
+fn pooled_merge_rejects_mismatched_blob_id() {
     let (expected, got) = (blob(1), blob(9));
     let error = ApplyError::BlobIdMismatch { expected, got };
     let certify = operand_of(ChangeType::Certify, 9);
@@ -110,7 +110,7 @@ fn the_blob_id_must_match() {
 }
 
 #[test]
-fn bytes_that_cannot_be_read_are_refused() {
+fn pooled_merge_rejects_malformed_row_or_operand() {
     let row = PerObjectPooledBlobInfo::V1(registered()).encode();
     let certify = operand(ChangeType::Certify).encode();
     let unknown = [&[127], &certify[1..]].concat();

@@ -4,7 +4,7 @@ use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, NodeStatus};
 use snapshot_format::{Epoch, ValueError};
 
 #[test]
-fn each_status_has_the_bytes_that_a_node_stores() {
+fn node_status_encoding_matches_known_bytes() {
     let incomplete = NodeStatus::RecoveryCatchUpWithIncompleteHistory {
         first_complete_epoch: Epoch(2),
         epoch_at_start: Epoch(0x0102),
@@ -30,7 +30,7 @@ fn each_status_has_the_bytes_that_a_node_stores() {
 }
 
 #[test]
-fn keys_of_the_collector_are_texts_behind_their_length() {
+fn garbage_collection_keys_are_length_prefixed_strings() {
     for (key, text) in [
         (COLLECTION_STARTED_KEY, "started"),
         (COLLECTION_COMPLETED_KEY, "completed"),

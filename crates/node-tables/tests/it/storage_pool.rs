@@ -39,7 +39,7 @@ fn merge(
 }
 
 #[test]
-fn an_end_epoch_never_falls() {
+fn storage_pool_end_epoch_never_decreases() {
     assert_eq!(merge(None, &[create(3, 9)]), Ok(pool(3, 9)));
     for (extended, expected) in [(12, 12), (9, 9), (4, 9)] {
         let merged = merge(Some(pool(3, 9)), &[extend(extended)]);
@@ -50,7 +50,7 @@ fn an_end_epoch_never_falls() {
 }
 
 #[test]
-fn operands_that_do_not_fit() {
+fn storage_pool_rejects_second_creation_or_extension_of_missing_pool() {
     assert_eq!(merge(None, &[extend(12)]), refused(ApplyError::NoPool));
     let merged = merge(Some(pool(3, 9)), &[create(3, 9)]);
     assert_eq!(merged, refused(ApplyError::PoolExists));
@@ -58,7 +58,7 @@ fn operands_that_do_not_fit() {
 }
 
 #[test]
-fn bytes_that_cannot_be_read_are_refused() {
+fn storage_pool_rejects_malformed_row_or_operand() {
     assert_eq!(
         merge_bytes(FAMILY, None, [&[127, 0, 0, 0, 0][..]]),
         bad_operand(0, ValueError::UnknownVariant { got: 127 })

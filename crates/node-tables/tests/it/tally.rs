@@ -57,12 +57,12 @@ fn pooled(certified: Option<u32>) -> BlobObject {
 }
 
 #[test]
-fn no_object_no_row() {
+fn tally_has_no_row_without_objects() {
     assert_eq!(tally(&[]).row(), Ok(None));
 }
 
 #[test]
-fn deletable_objects_are_counted_and_their_latest_ends_kept() {
+fn tally_counts_deletable_objects_and_keeps_latest_end_epochs() {
     let expected = ValidBlobInfoV1 {
         count_deletable_total: 3,
         count_deletable_certified: 2,
@@ -83,7 +83,7 @@ fn deletable_objects_are_counted_and_their_latest_ends_kept() {
 }
 
 #[test]
-fn permanent_objects_have_the_latest_end_and_its_event() {
+fn tally_keeps_event_of_permanent_object_that_ends_last() {
     let objects = [
         permanent(1, 1, Some(3), 9),
         permanent(2, 2, None, 12),
@@ -100,7 +100,7 @@ fn permanent_objects_have_the_latest_end_and_its_event() {
 }
 
 #[test]
-fn of_objects_that_end_together_the_first_registered_and_then_the_smallest_gives_the_event() {
+fn tally_breaks_ties_by_registration_epoch_then_object_id() {
     let mut objects = [
         permanent(5, 2, Some(4), 9),
         permanent(3, 3, Some(4), 9),
@@ -116,7 +116,7 @@ fn of_objects_that_end_together_the_first_registered_and_then_the_smallest_gives
 }
 
 #[test]
-fn one_pooled_object_makes_version_2() {
+fn tally_builds_v2_row_if_any_object_is_pooled() {
     let objects = [
         pooled(Some(3)),
         pooled(None),
@@ -136,7 +136,7 @@ fn one_pooled_object_makes_version_2() {
 }
 
 #[test]
-fn doubts_are_told_where_they_show() {
+fn tally_reports_ambiguous_permanent_events_as_doubts() {
     let doubts = |objects: &[BlobObject]| tally(objects).doubts();
     let none = Doubts::default();
     assert_eq!(
@@ -162,7 +162,7 @@ fn doubts_are_told_where_they_show() {
 }
 
 #[test]
-fn what_a_row_must_say_is_exact() {
+fn tally_exact_has_counts_and_permanent_end_epochs() {
     let tally = tally(&[
         deletable(None, 30),
         deletable(Some(5), 20),
@@ -183,7 +183,7 @@ fn what_a_row_must_say_is_exact() {
 }
 
 #[test]
-fn one_certified_object_of_any_kind_is_enough() {
+fn tally_any_certified_covers_every_kind_of_object() {
     let of_each_kind = |certified| {
         [
             deletable(certified, 9),
@@ -198,7 +198,7 @@ fn one_certified_object_of_any_kind_is_enough() {
 }
 
 #[test]
-fn rows_that_are_not_deleted_are_objects() {
+fn blob_object_is_built_from_row_unless_deleted() {
     let row = PerObjectBlobInfoV1 {
         blob_id: blob(1),
         registered_epoch: Epoch(2),

@@ -257,7 +257,7 @@ fn check_variants_names_a_new_row_or_operand() {
 }
 
 #[test]
-fn check_variants_does_not_take_an_alias_for_a_variant() {
+fn check_variants_ignores_serde_aliases() {
     #[derive(Serialize, Deserialize)]
     enum Known {
         #[serde(alias = "Register")]

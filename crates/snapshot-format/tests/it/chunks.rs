@@ -59,7 +59,7 @@ fn join(chunks: &[Vec<u8>]) -> Result<SealedHeader, ChunkError> {
 }
 
 #[test]
-fn a_whole_set_is_joined() {
+fn chunk_set_joins_complete_set() {
     let whole = SealedHeader {
         chunk: ChunkPosition::WHOLE,
         ..HEADER
@@ -70,7 +70,7 @@ fn a_whole_set_is_joined() {
 }
 
 #[test]
-fn gaps_repeats_and_strangers_are_refused() {
+fn chunk_set_rejects_missing_repeated_and_mismatched_chunks() {
     let zero = || chunk(0, HEADER, &[1, 2]);
     let one = || chunk(1, HEADER, &[3]);
     let missing = |got| Err(ChunkError::Missing { expected: 2, got });
@@ -131,7 +131,7 @@ fn gaps_repeats_and_strangers_are_refused() {
 }
 
 #[test]
-fn counted_files_and_tables_out_of_order_are_refused() {
+fn chunk_set_rejects_counted_files_and_tables_out_of_order() {
     let header = Header::Counted(CountedHeader {
         epoch: Epoch(7),
         event_id: EventId {
@@ -167,7 +167,7 @@ fn counted_files_and_tables_out_of_order_are_refused() {
 }
 
 #[test]
-fn a_clone_goes_on_from_where_the_decoder_was() {
+fn decoder_clone_resumes_at_same_offset() {
     for name in ["sealed-typical", "counted-typical"] {
         let bytes = file(name);
         let mut whole = Vec::new();
@@ -195,7 +195,7 @@ fn a_clone_goes_on_from_where_the_decoder_was() {
 }
 
 #[test]
-fn a_chunk_ends_where_the_next_entry_would_make_it_too_long() {
+fn chunk_plan_starts_new_chunk_when_entry_would_exceed_limit() {
     // How many chunks there will be is not known yet.
     let header = SealedHeader {
         chunk: ChunkPosition { index: 0, count: 0 },

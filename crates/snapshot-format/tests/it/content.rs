@@ -20,7 +20,7 @@ fn digest(file: &[u8]) -> ContentDigest {
 }
 
 #[test]
-fn the_documented_vector() {
+fn content_digest_matches_documented_vector() {
     let mut second = [0xab; ObjectId::LEN];
     second[31] = 0xac;
     let rows = [
@@ -57,7 +57,7 @@ fn content_digest_of_both_versions_matches_known_values() {
 
 // Rows are hashed as they pass, in pieces of their own length.
 #[test]
-fn many_rows_have_the_digest_of_all_their_bytes() {
+fn content_digest_is_same_row_by_row_and_in_bulk() {
     let (mut hasher, mut rows) = (ContentHasher::new(), Vec::new());
     let count = 6_000_u32;
     for number in 0..count {
@@ -115,7 +115,10 @@ fn range(
 
 proptest! {
     #[test]
-    fn counts_that_are_missing_do_not_show(content in content(), counted in counted_header()) {
+    fn content_digest_ignores_missing_section_counts(
+        content in content(),
+        counted in counted_header(),
+    ) {
         let counted = Content { header: Header::Counted(counted), ..content };
         let mut hasher = ContentHasher::new();
         without_counts(&counted).chunks(100).for_each(|slice| hasher.file(slice));
@@ -174,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn framing_and_header_do_not_show(
+    fn content_digest_ignores_framing_and_header(
         content in content(), sealed in sealed_header(), counted in counted_header(),
     ) {
         let sealed = Content { header: Header::Sealed(sealed), ..content.clone() };
@@ -183,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn any_row_shows(
+    fn content_digest_changes_when_any_row_is_removed(
         content in content(),
         row in any::<prop::sample::Index>(),
         in_table in any::<prop::sample::Index>()

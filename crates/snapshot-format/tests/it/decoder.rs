@@ -13,7 +13,7 @@ fn file(name: &str) -> Vec<u8> {
 
 // SF-010
 #[test]
-fn byte_8_tells_the_framing() {
+fn framing_is_detected_from_byte_8() {
     assert_eq!(Framing::from_byte_8(0), Framing::Sealed);
     for byte in 1..=255 {
         assert_eq!(Framing::from_byte_8(byte), Framing::Counted);
@@ -27,7 +27,7 @@ fn byte_8_tells_the_framing() {
 }
 
 #[test]
-fn a_decoder_that_expects_a_framing_rejects_the_other() {
+fn decoder_rejects_unexpected_framing() {
     let cases = [
         (Framing::Sealed, "counted-typical"),
         (Framing::Counted, "sealed-typical"),
@@ -47,7 +47,7 @@ fn a_decoder_that_expects_a_framing_rejects_the_other() {
 }
 
 #[test]
-fn events_come_in_the_order_of_the_file() {
+fn decoder_emits_events_in_file_order() {
     let cases = [
         (
             "sealed-typical",
@@ -88,7 +88,7 @@ fn events_come_in_the_order_of_the_file() {
 }
 
 #[test]
-fn a_section_without_entries_begins_and_ends() {
+fn decoder_emits_start_and_end_of_empty_section() {
     for name in ["sealed-empty", "counted-empty"] {
         let (events, outcome) = transcript([file(name).as_slice()]);
         let sections = |events: &[Owned]| {
@@ -109,7 +109,7 @@ fn a_section_without_entries_begins_and_ends() {
 
 // SF-083, SF-084
 #[test]
-fn the_status_says_when_the_snapshot_is_complete() {
+fn decoder_reports_complete_exactly_at_last_byte() {
     for vector in vectors::accepted() {
         let (last, head) = vector.bytes.split_last().unwrap();
         let mut decoder = VersionedDecoder::new();
@@ -146,7 +146,7 @@ fn the_status_says_when_the_snapshot_is_complete() {
 
 // SF-092
 #[test]
-fn a_decoder_that_failed_gives_its_error_again() {
+fn decoder_repeats_its_error_after_failure() {
     let sound = file("sealed-typical");
     for vector in vectors::rejected() {
         let mut decoder = VersionedDecoder::new();
@@ -160,7 +160,7 @@ fn a_decoder_that_failed_gives_its_error_again() {
 
 // SF-091
 #[test]
-fn vectors_are_judged_the_same_in_slices_of_any_size() {
+fn decoder_result_for_vectors_does_not_depend_on_slice_size() {
     for vector in vectors::all() {
         let whole = transcript([vector.bytes.as_slice()]);
         for len in [1, 2, 3, 7, 31, 64, 1000, 1064] {
@@ -176,7 +176,7 @@ fn vectors_are_judged_the_same_in_slices_of_any_size() {
 
 // SF-090: a length is refused when it has arrived, not when what it claims has.
 #[test]
-fn claimed_lengths_are_refused_at_once() {
+fn decoder_rejects_oversized_length_before_reading_data() {
     let mut refused = 0;
     for vector in vectors::rejected() {
         if vector.outcome != "LengthLimit" {
@@ -200,7 +200,7 @@ fn claimed_lengths_are_refused_at_once() {
 
 // SF-050
 #[test]
-fn a_chunk_is_decoded_but_is_not_a_whole_snapshot() {
+fn require_whole_rejects_one_chunk_of_several() {
     let decoded = decode(&file("sealed-chunk")).unwrap();
     let chunk = ChunkPosition { index: 1, count: 3 };
     assert_eq!(decoded.header.chunk(), chunk);
@@ -220,7 +220,7 @@ fn a_chunk_is_decoded_but_is_not_a_whole_snapshot() {
 }
 
 #[test]
-fn headers_say_the_same_in_both_framings() {
+fn header_has_same_epoch_and_cursor_in_both_framings() {
     let sealed = decode(&file("sealed-with-cursor")).unwrap().header;
     let counted = decode(&file("counted-typical")).unwrap().header;
     assert_eq!(sealed.epoch(), counted.epoch());
@@ -233,7 +233,7 @@ fn headers_say_the_same_in_both_framings() {
 }
 
 #[test]
-fn a_callback_is_not_called_after_it_failed() {
+fn fallible_callback_is_not_called_after_failure() {
     let mut calls = 0;
     let mut callback = FallibleCallback::of_items(|_item| {
         calls += 1;
@@ -246,7 +246,7 @@ fn a_callback_is_not_called_after_it_failed() {
 }
 
 #[test]
-fn entries_give_their_records() {
+fn entry_decodes_to_typed_record() {
     let mut pools = Vec::new();
     let mut decoder = VersionedDecoder::new();
     let on_item = |item: Item<'_>| {

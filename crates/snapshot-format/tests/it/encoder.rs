@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use crate::common::{Refused, decode, vectors};
+use crate::common::{VecEncodeError, decode, vectors};
 use snapshot_format::{
     AmendableSink, ChunkPosition, CountedHeader, EncodeError, Encoded, Encoder, Entry, EntryBlock,
     EntryError, Epoch, EventId, FormatVersion, Framing, ObjectId, PerObjectBlobInfo, PerTable,
@@ -82,7 +82,7 @@ fn assert_poisoned(mut encoder: Encoder<Vec<u8>>) {
 
 // SF-093: order
 #[test]
-fn keys_that_do_not_increase_are_refused() {
+fn encoder_rejects_unsorted_and_duplicate_keys() {
     for now in [5, 4] {
         let mut encoder = sealed();
         encoder.entry(POOLS, &key(5), &pool()).unwrap();
@@ -94,7 +94,7 @@ fn keys_that_do_not_increase_are_refused() {
 
 // SF-093: order, across blocks and from blocks to entries
 #[test]
-fn keys_that_do_not_increase_from_block_to_block_are_refused() {
+fn encoder_rejects_unsorted_and_duplicate_keys_across_blocks() {
     let block = |keys: [u8; 2]| {
         let mut block = EntryBlock::new(Framing::Sealed, POOLS);
         for byte in keys {
@@ -124,7 +124,7 @@ fn keys_that_do_not_increase_from_block_to_block_are_refused() {
 }
 
 #[test]
-fn a_block_that_refused_an_entry_is_as_before() {
+fn entry_block_is_unchanged_after_rejected_entry() {
     let mut block = EntryBlock::new(Framing::Counted, POOLS);
     block.push(&key(5), &pool()).unwrap();
     let before = block.clone();
@@ -140,7 +140,7 @@ fn a_block_that_refused_an_entry_is_as_before() {
 }
 
 #[test]
-fn a_cleared_block_goes_on_and_a_reset_one_begins_again() {
+fn entry_block_enforces_key_order_across_clear_but_not_reset() {
     let mut block = EntryBlock::with_capacity(Framing::Sealed, POOLS, 100);
     block.push(&key(5), &pool()).unwrap();
     block.clear();
@@ -154,7 +154,7 @@ fn a_cleared_block_goes_on_and_a_reset_one_begins_again() {
 
 // SF-093: keys of another length
 #[test]
-fn a_block_hands_out_the_entries_it_took() {
+fn entry_block_iterates_over_pushed_entries() {
     for framing in [Framing::Sealed, Framing::Counted] {
         let mut block = EntryBlock::new(framing, OBJECTS);
         assert_eq!(block.entries().next(), None);
@@ -172,7 +172,7 @@ fn a_block_hands_out_the_entries_it_took() {
 }
 
 #[test]
-fn keys_of_another_length_are_refused() {
+fn encoder_rejects_wrong_key_length() {
     for len in [0, 31, 33] {
         let mut encoder = counted(pools(1));
         let refused = encoder.entry(POOLS, &vec![5; len], &pool()).unwrap_err();
@@ -185,7 +185,7 @@ fn keys_of_another_length_are_refused() {
 
 // SF-093: values that are not canonical
 #[test]
-fn values_that_are_not_canonical_are_refused() {
+fn encoder_rejects_non_canonical_values() {
     let mut long = pool();
     long.push(0);
     let unknown = [&[0x7f], &pool()[1..]].concat();
@@ -214,7 +214,7 @@ fn values_that_are_not_canonical_are_refused() {
 
 // SF-020, SF-030, SF-093: the order of sections is that of the framing
 #[test]
-fn tables_whose_section_is_closed_are_refused() {
+fn encoder_rejects_tables_out_of_order() {
     let cases = [
         (sealed(), [OBJECTS, POOLED, POOLS]),
         (counted(pools(1)), [OBJECTS, POOLS, POOLED]),
@@ -237,7 +237,7 @@ fn tables_whose_section_is_closed_are_refused() {
 
 // SF-093: counts that do not hold
 #[test]
-fn counts_that_do_not_hold_are_refused() {
+fn encoder_rejects_wrong_row_counts() {
     for (announced, given) in [(2, 1), (0, 1), (u64::MAX, 1)] {
         let mut encoder = counted(pools(announced));
         for byte in 0..given {
@@ -261,7 +261,7 @@ fn counts_that_do_not_hold_are_refused() {
 }
 
 #[test]
-fn blocks_of_the_other_framing_are_refused() {
+fn encoder_rejects_block_of_other_framing() {
     let mut encoder = sealed();
     let refused = encoder
         .append(&EntryBlock::new(Framing::Counted, POOLS))
@@ -276,13 +276,13 @@ fn blocks_of_the_other_framing_are_refused() {
 
 // SF-041
 #[test]
-fn chunks_out_of_range_are_refused() {
+fn encoder_rejects_chunk_index_out_of_range() {
     for (index, count) in [(0, 0), (1, 1), (u32::MAX, u32::MAX)] {
         let header = SealedHeader {
             chunk: ChunkPosition { index, count },
             ..SealedHeader::offline(Epoch(7))
         };
-        let refused: Refused =
+        let refused: VecEncodeError =
             Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).unwrap_err();
         assert!(
             matches!(refused, EncodeError::InvalidHeader(_)),
@@ -307,7 +307,7 @@ impl Sink for Full {
 }
 
 #[test]
-fn a_sink_that_fails_is_not_asked_again() {
+fn encoder_is_poisoned_after_sink_failure() {
     let mut failures = 0;
     for writes_left in 0..20 {
         let mut sink = Full { writes_left };
@@ -335,7 +335,7 @@ fn a_sink_that_fails_is_not_asked_again() {
 }
 
 #[test]
-fn entries_are_collected_for_the_sink() {
+fn encoder_buffers_entries_into_large_writes() {
     #[derive(Debug, Default)]
     struct Writes(Vec<usize>);
     impl Sink for Writes {
@@ -373,7 +373,7 @@ impl Sink for Shared {
 
 // SF-021: a byte that was handed out is final.
 #[test]
-fn nothing_is_patched_afterwards() {
+fn encoder_streams_output_and_only_appends() {
     for framing in [Framing::Sealed, Framing::Counted] {
         let sink = Shared::default();
         let count = 10_000;
@@ -463,7 +463,7 @@ fn counted_later(
 }
 
 #[test]
-fn counts_that_come_later_make_the_same_snapshot() {
+fn counted_later_writes_same_snapshot_as_counted() {
     let counts = PerTable::from_fn(|table| match table {
         OBJECTS => 1,
         POOLS => 300,
@@ -489,7 +489,7 @@ fn counts_that_come_later_make_the_same_snapshot() {
 }
 
 #[test]
-fn a_sink_that_gives_back_other_bytes_is_found_out() {
+fn read_back_detects_corrupt_byte() {
     let size = counted_later(None, 100).unwrap().sink.bytes.len();
     // The first 250 bytes have two counts, and the last 8 are the third.
     let offsets = (0..250)

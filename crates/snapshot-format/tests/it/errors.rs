@@ -39,7 +39,7 @@ fn lines<E: std::error::Error>(errors: &[E]) -> String {
 }
 
 #[test]
-fn decode_errors() {
+fn display_prints_expected_decode_errors() {
     let section = |offset| at(Section::Table(TABLE), offset);
     let errors = [
         DecodeError::WrongMagic {
@@ -122,7 +122,7 @@ fn decode_errors() {
 }
 
 #[test]
-fn value_errors() {
+fn display_prints_expected_value_errors() {
     let errors = [
         ValueError::TooShort {
             field: "blob_id",
@@ -155,7 +155,7 @@ fn value_errors() {
 }
 
 #[test]
-fn entry_errors() {
+fn display_prints_expected_entry_errors() {
     let errors = [
         EntryError::KeyLength {
             table: TABLE,
@@ -176,7 +176,7 @@ fn entry_errors() {
 }
 
 #[test]
-fn encode_errors() {
+fn display_prints_expected_encode_errors() {
     let errors: [EncodeError<std::io::Error>; 7] = [
         EncodeError::InvalidHeader(ValueError::Invalid {
             what: "chunk_index must be below chunk_count",
@@ -205,7 +205,7 @@ fn encode_errors() {
 }
 
 #[test]
-fn causes_are_reachable() {
+fn error_source_returns_cause() {
     fn cause(error: &impl std::error::Error) -> String {
         error.source().map(ToString::to_string).unwrap_or_default()
     }
@@ -221,7 +221,7 @@ fn causes_are_reachable() {
 }
 
 #[test]
-fn one_chunk_of_several() {
+fn not_whole_error_names_chunk_position() {
     let error = NotWhole {
         chunk: ChunkPosition { index: 1, count: 3 },
     };

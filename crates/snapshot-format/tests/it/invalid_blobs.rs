@@ -27,7 +27,7 @@ fn blob(id: u8, epoch: u32) -> InvalidBlob {
 
 /// The golden vectors of lists.
 fn golden() -> Vec<Vector> {
-    vectors::of_version(&vectors::directory().join("invalid-blobs"))
+    vectors::read_manifest(&vectors::directory().join("invalid-blobs"))
 }
 
 fn golden_file(name: &str) -> Vec<u8> {
@@ -63,7 +63,7 @@ fn list() -> impl Strategy<Value = InvalidBlobs> {
 proptest! {
     // SF-112
     #[test]
-    fn a_list_decodes_to_itself(list in list()) {
+    fn list_round_trips(list in list()) {
         let file = list.encode();
         prop_assert_eq!(&InvalidBlobs::decode(&file).unwrap(), &list);
         prop_assert!(file.ends_with(&list.digest().0));
@@ -71,7 +71,7 @@ proptest! {
 
     // SF-112: what is accepted is the one file of its list, whatever was done to the bytes.
     #[test]
-    fn changed_bytes_are_refused_or_the_file_of_another_list(
+    fn list_decoder_rejects_random_mutations(
         (list, bytes) in list().prop_flat_map(|list| {
             let file = mutated(list.encode());
             (Just(list), file)
@@ -87,7 +87,10 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_the_decoder_panic(rest in vec(any::<u8>(), 0..400), count in any::<u64>()) {
+    fn list_decoder_rejects_arbitrary_bytes_without_panic(
+        rest in vec(any::<u8>(), 0..400),
+        count in any::<u64>(),
+    ) {
         prop_assert!(InvalidBlobs::decode(&rest).is_err());
         let mut file = typical().encode();
         file.truncate(12);
@@ -98,7 +101,7 @@ proptest! {
 }
 
 #[test]
-fn accepted_vectors_encode_to_themselves_with_the_digest_listed() {
+fn list_vectors_round_trip_with_manifest_digest() {
     let accepted = golden().into_iter().filter(Vector::is_accepted);
     let checked = accepted.map(|vector| {
         let list = InvalidBlobs::decode(&vector.bytes).expect(&vector.file);
@@ -109,7 +112,7 @@ fn accepted_vectors_encode_to_themselves_with_the_digest_listed() {
 }
 
 #[test]
-fn rejected_vectors_give_the_error_listed_at_the_place_listed() {
+fn list_decoder_rejects_vectors_with_manifest_error_and_offset() {
     let rejected = golden().into_iter().filter(|vector| !vector.is_accepted());
     let checked = rejected.map(|vector| {
         let error = InvalidBlobs::decode(&vector.bytes).expect_err(&vector.file);
@@ -126,7 +129,7 @@ fn rejected_vectors_give_the_error_listed_at_the_place_listed() {
 
 // SF-110, SF-111: these bytes were written by hand, their digest computed by another program.
 #[test]
-fn the_list_that_was_assembled_by_hand_is_what_the_encoder_writes() {
+fn list_encoder_reproduces_hand_assembled_file() {
     let blob = |fill: u8, epoch, event_seq| InvalidBlob {
         blob_id: BlobId::new([0xb0 | fill; 32]),
         epoch: Epoch(epoch),
@@ -176,7 +179,7 @@ fn complete_list_rejects_unsorted_and_late_marks() {
 }
 
 #[test]
-fn no_small_change_goes_unnoticed() {
+fn list_decoder_rejects_every_small_mutation() {
     let file = typical().encode();
     let entries = vec![
         (0..3)
@@ -192,7 +195,7 @@ fn no_small_change_goes_unnoticed() {
 
 // SF-114, SF-115
 #[test]
-fn blobs_out_of_order_and_of_the_epoch_itself_are_no_list() {
+fn list_rejects_unsorted_and_late_marks() {
     let new = |blobs| InvalidBlobs::new(Epoch(25), blobs).unwrap_err();
     for (first, second) in [(2, 1), (1, 1)] {
         let error = new(vec![blob(first, 3), blob(second, 4)]);
@@ -215,7 +218,7 @@ fn blobs_out_of_order_and_of_the_epoch_itself_are_no_list() {
 
 // SF-112, SF-116: the header claims more entries than memory could hold.
 #[test]
-fn a_claimed_count_reserves_no_memory() {
+fn list_decoder_does_not_allocate_for_huge_count() {
     let mut file = typical().encode();
     file[12..20].copy_from_slice(&u64::MAX.to_be_bytes());
     let error = InvalidBlobs::decode(&file).unwrap_err();
@@ -228,7 +231,7 @@ fn a_claimed_count_reserves_no_memory() {
 }
 
 #[test]
-fn neither_kind_of_file_passes_for_the_other() {
+fn list_and_snapshot_decoders_reject_each_others_files() {
     let list = typical().encode();
     let error = decode(&list).unwrap_err();
     assert!(matches!(error, DecodeError::WrongMagic { .. }), "{error}");
@@ -245,7 +248,7 @@ fn neither_kind_of_file_passes_for_the_other() {
 
 // SF-111: a key of their own, so the same bytes have another digest as rows.
 #[test]
-fn no_digest_of_a_list_is_one_of_rows() {
+fn list_digest_uses_different_key_than_content_digest() {
     let empty = InvalidBlobs::new(Epoch(1), Vec::new()).unwrap();
     let file = empty.encode();
     let (body, digest) = file.split_last_chunk::<32>().unwrap();
@@ -257,7 +260,7 @@ fn no_digest_of_a_list_is_one_of_rows() {
 }
 
 #[test]
-fn a_digest_is_read_as_it_is_printed() {
+fn list_digest_round_trips_as_text() {
     let digest = typical().digest();
     let text = digest.to_string();
     assert_eq!(text.len(), 64);

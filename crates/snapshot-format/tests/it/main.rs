@@ -1,4 +1,4 @@
-//! The public interface: bytes, errors and texts, and what holds for any input.
+//! Tests the public API of `snapshot-format` with golden vectors, examples and random inputs.
 
 mod chunks;
 mod common;

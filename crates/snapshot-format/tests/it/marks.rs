@@ -12,7 +12,7 @@ use snapshot_format::{
 };
 
 use crate::common::strategies::{content, counted_header, marks, sealed_header};
-use crate::common::{Content, Refused, begin, decode, decode_slices, vectors};
+use crate::common::{Content, VecEncodeError, decode, decode_slices, new_encoder, vectors};
 
 fn mark(id: u8) -> InvalidBlob {
     InvalidBlob {
@@ -36,10 +36,10 @@ fn encoder(
     header: &Header,
     version: FormatVersion,
     marks: u64,
-) -> Result<Encoder<Vec<u8>>, Refused> {
+) -> Result<Encoder<Vec<u8>>, VecEncodeError> {
     #[expect(clippy::disallowed_methods, reason = "it allows marks in version 1")]
     let counts = Versioned::new(PerTable::default(), version, marks);
-    begin(header, counts, Vec::new())
+    new_encoder(header, counts, Vec::new())
 }
 
 #[test]

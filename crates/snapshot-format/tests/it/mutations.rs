@@ -102,7 +102,7 @@ impl<'a> Trial<'a> {
 }
 
 #[test]
-fn no_small_change_goes_unnoticed() {
+fn decoder_rejects_mutated_file_or_reports_different_digest() {
     let mut report = String::new();
     let mut totals = BTreeMap::<_, (u64, u64)>::new();
     for vector in vectors::accepted() {
@@ -131,7 +131,7 @@ fn no_small_change_goes_unnoticed() {
 }
 
 #[test]
-fn a_changed_header_in_json_is_refused_or_another() {
+fn header_json_mutation_is_rejected_or_round_trips() {
     for name in ["sealed-with-cursor", "counted-typical"] {
         let header = decode(&vectors::bytes(&format!("accept/{name}.bin")))
             .unwrap()

@@ -5,7 +5,7 @@ use std::hash::Hasher as _;
 use crate::common::strategies::{
     content, counted_header, framing, mutated, record, sealed_header, sliced_file, slices, table,
 };
-use crate::common::{Content, Refused, begin, decode, transcript};
+use crate::common::{Content, VecEncodeError, decode, new_encoder, transcript};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use snapshot_format::{
@@ -73,7 +73,7 @@ proptest! {
 
     // SF-070, one way.
     #[test]
-    fn what_was_encoded_decodes_to_itself(content in content()) {
+    fn encoded_snapshot_decodes_to_same_content(content in content()) {
         let encoded = content.encode();
         let decoded = decode(&encoded.sink).unwrap();
         prop_assert_eq!(decoded.header, content.header);
@@ -86,7 +86,7 @@ proptest! {
     // SF-070, the other way: of all byte strings, changed ones included, one is accepted for a
     // content.
     #[test]
-    fn what_is_accepted_encodes_to_itself((file, _cuts) in sliced_file()) {
+    fn decoded_snapshot_encodes_to_same_bytes((file, _cuts) in sliced_file()) {
         if let Ok(content) = Content::decode(&file) {
             prop_assert_eq!(content.bytes(), file);
         }
@@ -94,7 +94,7 @@ proptest! {
 
     // SF-091
     #[test]
-    fn slices_do_not_matter((file, cuts) in sliced_file()) {
+    fn decoder_result_does_not_depend_on_slice_boundaries((file, cuts) in sliced_file()) {
         let whole = transcript([file.as_slice()]);
         prop_assert_eq!(&transcript(slices(&file, cuts)), &whole);
         prop_assert_eq!(&transcript(file.chunks(1)), &whole);
@@ -102,7 +102,7 @@ proptest! {
 
     // SF-092
     #[test]
-    fn no_bytes_make_the_decoder_panic_and_an_error_stays(
+    fn decoder_never_panics_and_repeats_its_error(
         framing in framing(),
         version in proptest::option::of(1..=2_u32),
         bytes in vec(any::<u8>(), 0..200),
@@ -126,7 +126,7 @@ proptest! {
 
     // SF-060, SF-061: the strict reader and the `bcs` crate vouch for each other.
     #[test]
-    fn values_are_read_as_bcs_reads_them((table, value) in value_bytes()) {
+    fn value_decoding_agrees_with_bcs((table, value) in value_bytes()) {
         let read = Record::decode(table, &value);
         // `Record` knows only the first variant.
         let later_variants = 1..SectionId::Table(table).variants().count();
@@ -141,7 +141,7 @@ proptest! {
 
     // SF-061
     #[test]
-    fn variant_indexes_are_known_unknown_or_damage(
+    fn validate_distinguishes_known_unknown_and_corrupt_variant_indexes(
         table in table(),
         index in vec(any::<u8>(), 1..7)
     ) {
@@ -163,7 +163,7 @@ proptest! {
 
     // SF-040, SF-041
     #[test]
-    fn sealed_headers_are_read_as_bcs_reads_them(
+    fn sealed_header_decoding_agrees_with_bcs(
         bytes in sealed_header().prop_flat_map(|header| mutated(header.encode())),
     ) {
         let by_bcs = bcs::from_bytes::<SealedHeader>(&bytes).ok();
@@ -176,7 +176,7 @@ proptest! {
 
     // SF-040
     #[test]
-    fn counted_headers_are_read_as_bcs_reads_them(
+    fn counted_header_decoding_agrees_with_bcs(
         bytes in counted_header().prop_flat_map(|header| mutated(header.encode())),
     ) {
         let expected = counted_by_bcs(&bytes);
@@ -187,7 +187,7 @@ proptest! {
     }
 
     #[test]
-    fn sizes_are_known_without_writing(content in content()) {
+    fn size_functions_predict_encoded_size(content in content()) {
         let encoded = content.encode();
         let lengths = content.rows().map(|(_, record)| record.encode().len());
         let marks = content.marks.as_ref().map(Vec::len);
@@ -195,18 +195,19 @@ proptest! {
         prop_assert_eq!(size(&content.header, lengths) + marks, encoded.sink.len() as u64);
         prop_assert_eq!(encoded.size, encoded.sink.len() as u64);
         prop_assert!(max_size(content.framing(), &content.counts()) + marks >= encoded.size);
-        let encoder = begin(&content.header, content.counts(), CountingSink::default()).unwrap();
+        let encoder =
+            new_encoder(&content.header, content.counts(), CountingSink::default()).unwrap();
         let counted = content.write(encoder);
         prop_assert_eq!(counted.sink.bytes, encoded.size);
         prop_assert_eq!(counted.digest, encoded.digest);
     }
 
     #[test]
-    fn how_entries_are_cut_into_blocks_does_not_matter(
+    fn encoder_output_does_not_depend_on_block_boundaries(
         content in content(),
         mut runs in vec((0..4_usize, any::<bool>()), 1..8),
     ) {
-        let mut encoder = begin(&content.header, content.counts(), Vec::new()).unwrap();
+        let mut encoder = new_encoder(&content.header, content.counts(), Vec::new()).unwrap();
         // Empty runs too, but not for ever.
         runs.push((1, true));
         let mut runs = runs.iter().cycle();
@@ -227,7 +228,7 @@ proptest! {
 
     // SF-093: an encoder refuses exactly what a decoder would reject.
     #[test]
-    fn the_encoder_refuses_what_the_decoder_rejects(
+    fn encoder_and_decoder_reject_same_rows(
         header in crate::common::strategies::header(),
         rows in vec(loose_row(), 0..5),
         sort in any::<bool>(),
@@ -274,7 +275,7 @@ fn append(
     table: Table,
     rows: &Rows,
     as_block: bool,
-) -> Result<(), Refused> {
+) -> Result<(), VecEncodeError> {
     if !as_block {
         for (key, record) in rows {
             encoder.record(key, record)?;
@@ -308,8 +309,8 @@ fn encode_rows(
     header: &Header,
     counts: PerTable<u64>,
     rows: &[LooseRow],
-) -> Result<Vec<u8>, Refused> {
-    let mut encoder = begin(header, counts_v1(counts), Vec::new())?;
+) -> Result<Vec<u8>, VecEncodeError> {
+    let mut encoder = new_encoder(header, counts_v1(counts), Vec::new())?;
     for (table, key, value) in rows {
         encoder.entry(*table, key, value)?;
     }

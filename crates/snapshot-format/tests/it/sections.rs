@@ -9,7 +9,7 @@ use snapshot_format::{
 use crate::common::vectors;
 
 #[test]
-fn sections_are_those_of_the_specification() {
+fn sections_match_specification() {
     let specification = include_str!("../../../../docs/format.md");
     let (_, table) = specification
         .split_once("\n## Sections\n")
@@ -49,7 +49,7 @@ fn sections_have_consecutive_tags_in_every_version() {
 
 /// `diff` reads these sections in its last pass over a file.
 #[test]
-fn sections_after_the_three_tables_have_one_tag_in_both_framings() {
+fn sections_added_after_v1_have_same_tag_in_both_framings() {
     for section in SectionId::ALL {
         if !FormatVersion::V1.has(*section) {
             assert_eq!(section.tag(Framing::Sealed), section.tag(Framing::Counted));
@@ -78,7 +78,7 @@ fn sections_reject_a_raw_row_with_an_invalid_value() {
 }
 
 #[test]
-fn sections_of_a_newer_version_are_not_in_the_digest_of_an_older_one() {
+fn sections_of_newer_version_are_omitted_from_older_digest() {
     let hashed = |file: &[u8]| {
         let mut hasher = ContentHasher::new();
         let pushed = VersionedDecoder::new().push(file, |item| hasher.item(&item));
@@ -133,7 +133,7 @@ fn sections_have_no_golden_value_that_exceeds_max_size() {
 }
 
 #[test]
-fn sections_are_written_from_blocks_that_name_each_invalid_row() {
+fn sections_are_written_via_row_block_which_rejects_invalid_rows() {
     let newest = *FormatVersion::ALL.last().expect("a version");
     let file = test_support::golden::read(&format!("v{newest}/accept/sealed-typical.bin"));
     let mut rows = Vec::new();
@@ -170,7 +170,7 @@ fn sections_are_written_from_blocks_that_name_each_invalid_row() {
 }
 
 #[test]
-fn sections_share_a_block_that_is_reset() {
+fn sections_can_reuse_one_row_block_after_reset() {
     let table = SectionId::Table(Table::StoragePoolInfo);
     let key = ObjectId::new([1; 32]);
     let pool = [0; 9];
@@ -187,7 +187,7 @@ fn sections_share_a_block_that_is_reset() {
 }
 
 #[test]
-fn sections_outside_the_tables_lose_their_counts_on_request() {
+fn sections_added_after_v1_are_zeroed_by_without_counts() {
     let counts = Versioned::from_counts(FormatVersion::V2, |_| 5);
     assert_eq!(counts.rows_in(SectionId::Marks), 5);
 

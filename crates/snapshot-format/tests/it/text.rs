@@ -27,7 +27,11 @@ where
 proptest! {
     // SF-001
     #[test]
-    fn identifiers_parse_back(bytes in bytes32(), event in event_id(), epoch in any::<u32>()) {
+    fn identifiers_round_trip_as_text_and_json(
+        bytes in bytes32(),
+        event in event_id(),
+        epoch in any::<u32>(),
+    ) {
         round_trip(ObjectId::new(bytes))?;
         round_trip(BlobId::new(bytes))?;
         round_trip(TransactionDigest::new(bytes))?;
@@ -38,7 +42,7 @@ proptest! {
 
     // SF-001: one text for one identifier, upper-case hex and leading zeros aside.
     #[test]
-    fn what_parses_prints_the_same(text in "[0-9A-Za-z_-]{40,45}") {
+    fn identifiers_print_exactly_as_parsed(text in "[0-9A-Za-z_-]{40,45}") {
         if let Ok(id) = text.parse::<BlobId>() {
             prop_assert_eq!(id.to_string(), text.clone());
         }
@@ -57,7 +61,7 @@ fn bytes(hex: &str) -> [u8; 32] {
 // SF-001: the genesis checkpoints of Sui's mainnet and testnet, whose first four bytes are the
 // networks' well-known chain identifiers, 35834a8a and 4c78adac.
 #[test]
-fn digests_print_as_sui_prints_them() {
+fn transaction_digests_print_as_sui_prints_them() {
     let known = [
         (
             "4btiuiMPvEENsttpZC7CZ53DruC3MAgfznDbASZ7DR6S",
@@ -106,7 +110,7 @@ fn object_ids_print_as_sui_prints_them() {
 }
 
 #[test]
-fn what_is_no_identifier_is_refused() {
+fn identifiers_reject_malformed_text() {
     fn refuses<T: FromStr<Err: Debug> + Debug>(texts: &[&str]) {
         for text in texts {
             assert!(
@@ -168,7 +172,7 @@ fn what_is_no_identifier_is_refused() {
 }
 
 #[test]
-fn refusals_say_what_was_expected_and_stay_short() {
+fn parse_error_names_expected_format_and_stays_short() {
     let error = "x".repeat(10_000).parse::<BlobId>().unwrap_err();
     let message = error.to_string();
     assert!(
@@ -180,7 +184,7 @@ fn refusals_say_what_was_expected_and_stay_short() {
 
 /// In errors and logs, too.
 #[test]
-fn debugging_shows_the_same_text() {
+fn identifiers_have_same_debug_and_display_output() {
     fn shown<T: Debug + Display>(value: &T) -> [String; 2] {
         [format!("{value:?}"), value.to_string()]
     }
@@ -197,7 +201,7 @@ fn debugging_shows_the_same_text() {
 }
 
 #[test]
-fn a_digest_of_the_other_kind_is_named() {
+fn digest_parse_error_hints_at_other_kind_of_digest() {
     let (file, content) = ("0".repeat(16), "0".repeat(64));
     let errors = [
         (
@@ -221,7 +225,7 @@ fn a_digest_of_the_other_kind_is_named() {
 }
 
 #[test]
-fn a_transaction_digest_has_32_bytes_in_bcs() {
+fn transaction_digest_rejects_wrong_length_in_bcs() {
     let error = bcs::from_bytes::<TransactionDigest>(&[3, 1, 2, 3]).unwrap_err();
     assert!(
         error.to_string().contains("a byte string of 32 bytes"),
@@ -230,7 +234,7 @@ fn a_transaction_digest_has_32_bytes_in_bcs() {
 }
 
 #[test]
-fn names_of_framings_and_tables_parse_or_match_the_node() {
+fn framings_and_tables_serialize_as_their_names() {
     for framing in [Framing::Sealed, Framing::Counted] {
         assert_eq!(framing.to_string().parse(), Ok(framing));
         assert_eq!(serde_json::to_value(framing).unwrap(), framing.name());
@@ -242,7 +246,7 @@ fn names_of_framings_and_tables_parse_or_match_the_node() {
 
 // SF-001: as JSON, identifiers are text; SF-100: a digest has 16 lower-case digits.
 #[test]
-fn json_forms() {
+fn json_of_header_digest_and_counts_is_stable() {
     let mut header = SealedHeader::offline(Epoch(12));
     header.event_cursor = EventCursor {
         event_id: Some(

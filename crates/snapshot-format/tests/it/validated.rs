@@ -17,7 +17,7 @@ fn scan(file: &[u8], slice: usize) -> (Vec<Owned>, Result<Versioned<Decoded>, De
 }
 
 #[test]
-fn of_validated_ends_like_the_strict_decoder() {
+fn of_validated_agrees_with_strict_decoder_on_valid_files() {
     for vector in vectors::accepted() {
         let (expected_items, expected) = transcript([vector.bytes.as_slice()]);
         for slice in [1, 7, 100, 3_000, usize::MAX] {

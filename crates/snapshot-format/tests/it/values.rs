@@ -7,7 +7,7 @@ use snapshot_format::{
 
 // SF-061
 #[test]
-fn variant_indexes_are_minimal_numbers_of_32_bits() {
+fn variant_index_must_be_minimal_uleb128_of_32_bits() {
     let invalid = Err(ValueError::InvalidVariantIndex);
     let cases: [(&[u8], _); 12] = [
         (&[0x00], Ok(0)),
@@ -29,7 +29,7 @@ fn variant_indexes_are_minimal_numbers_of_32_bits() {
 }
 
 #[test]
-fn a_value_that_ends_early_says_where() {
+fn value_error_names_field_and_offset_of_truncation() {
     let expected = ValueError::TooShort {
         field: "end_epoch",
         offset: 5,

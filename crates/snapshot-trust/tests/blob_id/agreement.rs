@@ -41,7 +41,7 @@ fn symbols(count: u16) -> usize {
 }
 
 #[test]
-fn around_each_length_at_which_symbols_grow() {
+fn blob_id_matches_simple_encoder_where_symbol_size_grows() {
     for count in 4..=40 {
         for symbol in [2, 62, 64, 66, 128] {
             let full = symbols(count) * symbol;
@@ -54,7 +54,7 @@ fn around_each_length_at_which_symbols_grow() {
 
 /// This covers blobs that end at, before and behind every border of a symbol and of a row.
 #[test]
-fn every_length_of_symbols_of_two_and_four_bytes() {
+fn blob_id_matches_simple_encoder_for_every_small_length() {
     for count in [4, 5, 6, 7, 10, 13] {
         for length in 0..=symbols(count) * 4 + 1 {
             check(count, length, length);
@@ -63,7 +63,7 @@ fn every_length_of_symbols_of_two_and_four_bytes() {
 }
 
 #[test]
-fn symbols_that_are_worked_on_in_pieces() {
+fn blob_id_matches_simple_encoder_for_large_symbols() {
     for count in [4, 5, 7, 12] {
         for symbol in [4096, 4098, 8192, 8256, 65_534] {
             check(count, symbols(count) * symbol - 3, 77_777);
@@ -72,7 +72,7 @@ fn symbols_that_are_worked_on_in_pieces() {
 }
 
 #[test]
-fn numbers_of_shards_around_powers_of_two() {
+fn blob_id_matches_simple_encoder_for_shard_counts_near_powers_of_two() {
     for count in [63, 64, 65, 100, 127, 128, 129, 255, 257] {
         check(count, symbols(count) + 5, 99);
     }
@@ -82,13 +82,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn any_length(count in 4u16..=40, length in 0usize..40_000, flipped: usize) {
+    fn blob_id_matches_simple_encoder_for_random_lengths(
+        count in 4u16..=40,
+        length in 0usize..40_000,
+        flipped: usize,
+    ) {
         check(count, length, flipped);
     }
 }
 
 #[test]
-fn rows_of_other_places_and_lengths_are_refused() {
+fn row_verifier_rejects_wrong_index_or_length() {
     let blob = pattern(1000);
     let mut verifier = RowVerifier::new(&metadata(&blob, 10));
     let range = verifier.range(0).unwrap();

@@ -6,10 +6,11 @@ use std::os::unix::fs::FileExt as _;
 
 use snapshot_trust::{ReadAt, Spill};
 
+/// A file that serves as the blob encoder's temporary space.
 pub(crate) struct Disk(File);
 
 impl Disk {
-    /// Makes an empty file without a name, which disappears with the process.
+    /// Creates an empty temporary file and unlinks it at once, so it disappears when it is closed.
     pub(crate) fn unnamed(name: &str) -> io::Result<Self> {
         let path = std::env::temp_dir().join(format!("{name}.{}", std::process::id()));
         let mut options = File::options();

@@ -30,7 +30,7 @@ impl ReadAt for Changing {
 }
 
 #[test]
-fn a_blob_that_changes_gets_no_id() {
+fn blob_encoder_fails_if_blob_changes_between_reads() {
     let before = pattern(30_000);
     for place in (0..before.len()).step_by(997) {
         let mut after = before.clone();
@@ -46,7 +46,7 @@ fn a_blob_that_changes_gets_no_id() {
 }
 
 #[test]
-fn a_blob_that_ends_early_is_named_with_the_place() {
+fn blob_encoder_reports_offset_if_blob_is_truncated() {
     let blob = pattern(1000);
     let result = encode(&blob, 1001, 10);
     let Err(EncodeError::Read { offset, source }) = result else {
@@ -57,7 +57,7 @@ fn a_blob_that_ends_early_is_named_with_the_place() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_it_is_read() {
+fn blob_encoder_rejects_oversized_blob_before_reading() {
     let nothing: &[u8] = &[];
     let max = ShardCount::MAINNET.max_length();
     assert_eq!(max, 14_599_533_452);
@@ -68,7 +68,7 @@ fn what_is_too_large_is_refused_before_it_is_read() {
 }
 
 #[test]
-fn too_few_shards_have_no_blobs() {
+fn shard_count_must_be_at_least_4() {
     for count in 0..4 {
         assert_eq!(ShardCount::new(count).unwrap_err().count, count);
     }
@@ -101,7 +101,7 @@ impl Spill for Narrow {
 }
 
 #[test]
-fn a_spill_that_fails_is_an_error() {
+fn blob_encoder_reports_spill_failure() {
     let blob = pattern(5000);
     let all = u64::MAX;
     for (room, kept, expected) in [
@@ -125,7 +125,7 @@ fn a_spill_that_fails_is_an_error() {
 }
 
 #[test]
-fn progress_adds_up_to_the_length_and_can_end_the_work() {
+fn blob_encoder_progress_sums_to_length_and_can_cancel() {
     let spill = Mutex::new(Vec::new());
     for length in [0, 1, 999, 123_457] {
         let blob = pattern(length);
@@ -156,7 +156,7 @@ fn progress_adds_up_to_the_length_and_can_end_the_work() {
 }
 
 #[test]
-fn a_quarter_of_the_progress_is_for_the_rows() {
+fn blob_encoder_reports_quarter_of_progress_for_row_pass() {
     let parts = Mutex::new(Vec::new());
     let keep = |bytes| {
         parts.lock().unwrap().push(bytes);
@@ -173,7 +173,7 @@ fn a_quarter_of_the_progress_is_for_the_rows() {
 }
 
 #[test]
-fn results_do_not_depend_on_the_threads() {
+fn blob_encoder_result_does_not_depend_on_threads() {
     let blob = pattern(5000);
     let several = |work: &(dyn Fn() + Sync)| {
         thread::scope(|scope| (0..3).for_each(|_| _ = scope.spawn(work)));
@@ -192,7 +192,7 @@ fn results_do_not_depend_on_the_threads() {
 
 /// Callers provide threads, and temporary space for half of the blob.
 #[test]
-fn the_encoder_uses_what_it_is_given_and_no_more() {
+fn blob_encoder_uses_given_threads_and_spills_at_most_half_of_blob() {
     let calls = AtomicUsize::new(0);
     let threads = |work: &(dyn Fn() + Sync)| {
         calls.fetch_add(1, Ordering::Relaxed);

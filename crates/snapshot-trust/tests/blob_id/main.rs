@@ -1,4 +1,5 @@
-//! Blob IDs, compared with those of Walrus and of a simple second implementation, and all errors.
+//! Tests the computation of blob IDs and its errors. The expected IDs come from Walrus, and from a
+//! simple second implementation.
 
 mod agreement;
 mod errors;
@@ -18,23 +19,24 @@ fn two_threads(work: &(dyn Fn() + Sync)) {
     });
 }
 
-fn shards(count: u16) -> ShardCount {
-    ShardCount::new(count).unwrap()
+fn shards(shard_count: u16) -> ShardCount {
+    ShardCount::new(shard_count).unwrap()
 }
 
-fn encode(blob: &dyn ReadAt, length: u64, count: u16) -> Result<BlobMetadata, EncodeError> {
+/// Erasure-codes `blob` on two threads, with the encoder's temporary space (the spill) in memory.
+fn encode(blob: &dyn ReadAt, length: u64, shard_count: u16) -> Result<BlobMetadata, EncodeError> {
     let spill = Mutex::new(Vec::new());
-    BlobEncoder::new(shards(count))
+    BlobEncoder::new(shards(shard_count))
         .on_threads(&two_threads)
         .encode(blob, length, &spill)
 }
 
 /// Computes the metadata of a blob in memory.
-fn metadata(blob: &[u8], count: u16) -> BlobMetadata {
-    encode(&blob, blob.len() as u64, count).unwrap()
+fn metadata(blob: &[u8], shard_count: u16) -> BlobMetadata {
+    encode(&blob, blob.len() as u64, shard_count).unwrap()
 }
 
-/// Bytes without a short period.
+/// Returns `length` deterministic bytes whose pattern does not repeat at short intervals.
 fn pattern(length: usize) -> Vec<u8> {
     let byte = |i: usize| (131 * i + 17 * (i / 256) + 29 * (i / 65536)) as u8;
     (0..length).map(byte).collect()

@@ -6,7 +6,7 @@ use snapshot_trust::{BlobMetadata, MetadataError};
 use crate::{metadata, pattern};
 
 #[test]
-fn the_bytes_are_as_documented() {
+fn metadata_encoding_matches_documented_layout() {
     for (count, encoded_count) in [
         (4, &[4][..]),
         (127, &[127]),
@@ -37,7 +37,7 @@ fn the_bytes_are_as_documented() {
 }
 
 #[test]
-fn every_change_is_found() {
+fn metadata_rejects_flipped_bits_and_wrong_length() {
     let metadata = metadata(&pattern(300), 7);
     let bytes = metadata.to_bytes();
     let read = |bytes: &[u8]| BlobMetadata::from_bytes(bytes, metadata.blob_id());
@@ -68,7 +68,7 @@ fn every_change_is_found() {
 }
 
 #[test]
-fn each_error_names_what_is_wrong() {
+fn metadata_error_messages_name_the_defect() {
     let metadata = metadata(&pattern(300), 7);
     let bytes = metadata.to_bytes();
     let with = |offset: usize, removed: usize, added: &[u8]| {

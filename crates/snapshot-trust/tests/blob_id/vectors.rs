@@ -13,7 +13,7 @@ fn counting(length: usize, seed: usize) -> Vec<u8> {
 }
 
 #[test]
-fn texts() {
+fn blob_id_matches_walrus_for_short_texts() {
     let text = b"walrus blob id v1 regression test";
     check(10, text, "RcU82Mwf-CFkv1LaI_2qcpANwpGUuG3TMwnVzZxD2kY");
     let metadata = metadata(text, 10);
@@ -35,7 +35,7 @@ fn texts() {
 }
 
 #[test]
-fn empty_blobs() {
+fn blob_id_matches_walrus_for_empty_blobs() {
     for (count, expected) in [
         (4, "CmzciFdWJP1IIM-rD3cqXlVBXYM0fpAfHahZBvkaZUI"),
         (7, "MLmg-XjRbksCtNo63_AoaVrlezO27Rb9Zns8EUOn3E8"),
@@ -47,7 +47,7 @@ fn empty_blobs() {
 }
 
 #[test]
-fn small_blobs_on_mainnet() {
+fn blob_id_matches_walrus_for_small_blobs_on_mainnet() {
     for (blob, expected) in [
         (vec![42], "0niAAmr9-Q_YFFeP-P6wFZtbwUhk-b7hPwAfCPvW2VE"),
         (vec![0; 1000], "rJL4lspyN0zWTbMDnPGLIJSPbLBeCplfOuyIm05AhdU"),
@@ -77,7 +77,7 @@ fn small_blobs_on_mainnet() {
 }
 
 #[test]
-fn symbols_of_all_kinds_of_length() {
+fn blob_id_matches_walrus_for_various_symbol_sizes() {
     for (length, expected) in [
         (1, "B8JP-LX6iddHMffJGU7HUxEBtx8WuYjCG1wLOtLWo8A"),
         (55, "-Z6sGPuxK3qGZt5fnxlQ68An2SiPzU4kp8HGBTePrSk"),
@@ -92,7 +92,7 @@ fn symbols_of_all_kinds_of_length() {
 }
 
 #[test]
-fn large_blobs_on_mainnet() {
+fn blob_id_matches_walrus_for_large_blobs_on_mainnet() {
     let blob = pattern(1_000_000);
     check(1000, &blob, "0DBoOP8kw1yYG0m_CKWs12YzwHzFjRcoOjFJuqqzM-s");
     let blob = pattern(4_000_000).repeat(8);
@@ -100,7 +100,7 @@ fn large_blobs_on_mainnet() {
 }
 
 #[test]
-fn snapshots_of_a_node() {
+fn blob_id_matches_walrus_for_node_snapshots() {
     let counted = include_bytes!("../../../snapshot-store/tests/fixtures/node-b/counted.bin");
     let sealed = include_bytes!("../../../snapshot-store/tests/fixtures/node-b/sealed.bin");
     for (count, of_counted, of_sealed) in [

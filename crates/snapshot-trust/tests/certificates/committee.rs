@@ -11,7 +11,7 @@ fn refused(n_shards: u16, members: Vec<Member>) -> CommitteeError {
 }
 
 #[test]
-fn members_are_found_by_key() {
+fn committee_finds_members_by_key() {
     let committee = committee(&[5, 3, 2]);
     assert_eq!(committee.n_shards(), 10);
     for index in 0..3 {
@@ -22,7 +22,7 @@ fn members_are_found_by_key() {
 }
 
 #[test]
-fn weights_make_the_number_of_shards() {
+fn committee_weights_must_be_positive_and_sum_to_shard_count() {
     assert!(matches!(
         refused(1000, members(&[400, 599])),
         CommitteeError::Sum {
@@ -61,14 +61,14 @@ fn committee_merges_members_that_share_a_key() {
 }
 
 #[test]
-fn names_prove_nothing_and_need_not_differ() {
+fn committee_allows_duplicate_names() {
     let mut members = members(&[5, 5]);
     members[1].name = members[0].name.clone();
     Committee::new(NETWORK, Epoch(25), 10, members).unwrap();
 }
 
 #[test]
-fn each_key_must_be_one() {
+fn committee_rejects_invalid_public_keys() {
     let mut infinity = [0; 48];
     infinity[0] = 0xc0;
     for bytes in [infinity, [0; 48], [0xff; 48]] {
@@ -82,7 +82,7 @@ fn each_key_must_be_one() {
 }
 
 #[test]
-fn committees_are_read_as_they_are_written() {
+fn committee_round_trips_as_json() {
     let committee = committee(&[5, 3, 2]);
     let document = serde_json::to_vec(&committee).unwrap();
     assert_eq!(Committee::from_json(&document).unwrap(), committee);
@@ -113,7 +113,7 @@ fn import(info: &Value) -> Result<Committee, CommitteeError> {
 }
 
 #[test]
-fn walrus_says_who_is_in_the_committee() {
+fn committee_is_imported_from_walrus_info() {
     let mut info = info(&[&[0, 1, 2, 7, 8], &[3, 9, 4], &[], &[5, 6]]);
     let mut expected = members(&[5, 3, 1, 2]);
     expected.remove(2);
@@ -127,7 +127,7 @@ fn walrus_says_who_is_in_the_committee() {
 }
 
 #[test]
-fn a_shard_is_one_nodes() {
+fn committee_import_rejects_duplicate_unknown_and_missing_shards() {
     let twice = import(&info(&[&[0, 1, 2, 3, 4], &[4, 5, 6, 7, 8, 9]]));
     assert!(matches!(twice, Err(CommitteeError::Shard { shard: 4, .. })));
     let unknown = import(&info(&[&[0, 1, 2, 3, 4, 5, 6, 7, 8, 10]]));

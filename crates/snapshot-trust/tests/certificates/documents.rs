@@ -29,7 +29,7 @@ fn document() -> Value {
 }
 
 #[test]
-fn certificates_are_read_as_they_are_written() {
+fn certificate_round_trips_as_json() {
     let certificate = certificate(statement(1000), &[2, 0, 1]);
     let document = certificate.to_json();
     assert_eq!(Certificate::from_json(&document).unwrap(), certificate);
@@ -37,7 +37,7 @@ fn certificates_are_read_as_they_are_written() {
 }
 
 #[test]
-fn an_attestation_is_a_certificate_with_one_signature() {
+fn attestation_parses_as_certificate_with_one_signature() {
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
     let document = attestation.to_json();
     let read: Attestation = serde_json::from_slice(&document).unwrap();
@@ -49,7 +49,7 @@ fn an_attestation_is_a_certificate_with_one_signature() {
 
 /// The examples of `docs/trust.md` are real, and prove what the page says.
 #[test]
-fn the_examples_of_the_page_hold() {
+fn documented_json_examples_are_valid() {
     let page = include_str!("../../../../docs/trust.md");
     let blocks = page.split("```json\n").skip(1);
     let examples: Vec<&str> = blocks
@@ -75,7 +75,7 @@ fn the_examples_of_the_page_hold() {
 }
 
 #[test]
-fn errors_say_where_and_what() {
+fn certificate_parse_errors_name_position_and_cause() {
     let mut unknown = document();
     unknown["statement"]["blobId"] = json!(1);
     let text = wrong(&unknown);
@@ -128,7 +128,7 @@ fn errors_say_where_and_what() {
 }
 
 #[test]
-fn a_document_is_either_an_attestation_or_a_certificate() {
+fn document_must_be_either_attestation_or_certificate() {
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
     let mut both = document();
     both["public_key"] = json!(attestation.public_key);
@@ -143,7 +143,7 @@ fn a_document_is_either_an_attestation_or_a_certificate() {
 }
 
 #[test]
-fn a_key_signs_once() {
+fn certificate_rejects_duplicate_key() {
     let mut twice = document();
     let pair = twice["signatures"][0].clone();
     twice["signatures"].as_array_mut().unwrap().push(pair);
@@ -160,7 +160,7 @@ fn a_key_signs_once() {
 }
 
 #[test]
-fn endless_documents_are_refused() {
+fn document_is_rejected_above_size_limit() {
     let certificate = certificate(statement(1000), &[0]);
     let mut document = certificate.to_json();
     document.resize(MAX_DOCUMENT, b' ');

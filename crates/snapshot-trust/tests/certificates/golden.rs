@@ -24,7 +24,7 @@ fn statement(framing: Framing) -> Statement {
 }
 
 #[test]
-fn snapshots_have_this_metadata() {
+fn blob_encoder_reproduces_golden_metadata() {
     for framing in [Framing::Counted, Framing::Sealed] {
         let bytes = read(&format!("trust/{framing}-metadata.bin"));
         let snapshot = read(&format!("v1/accept/{framing}-typical.bin"));
@@ -46,7 +46,7 @@ fn snapshots_have_this_metadata() {
 }
 
 #[test]
-fn nodes_sign_these_statements() {
+fn signing_reproduces_golden_attestations() {
     for framing in [Framing::Counted, Framing::Sealed] {
         let statement = statement(framing);
         let bytes = read(&format!("trust/{framing}-statement.bin"));
@@ -62,7 +62,7 @@ fn nodes_sign_these_statements() {
 }
 
 #[test]
-fn certificates_are_proven_by_the_committee() {
+fn judge_reproduces_golden_certificates() {
     let document = read("trust/committee.json");
     let committee = Committee::from_json(&document).unwrap();
     assert_eq!(written(&committee), document);

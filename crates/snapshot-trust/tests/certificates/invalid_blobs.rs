@@ -24,7 +24,7 @@ fn says(digest: u8, signer: usize) -> InvalidBlobsCertificate {
 }
 
 #[test]
-fn a_quorum_proves_a_list_and_one_shard_less_does_not() {
+fn judge_invalid_blobs_accepts_quorum_but_not_one_shard_less() {
     let committee = committee(&[334, 333, 333]);
     let quorum = |inputs: &[_]| judge_invalid_blobs(&committee, Threshold::Quorum, inputs);
     let tally = quorum(&[says(1, 0), says(1, 1)]).unwrap();
@@ -53,7 +53,7 @@ fn a_quorum_proves_a_list_and_one_shard_less_does_not() {
 }
 
 #[test]
-fn different_lists_of_one_epoch_are_an_alarm_whoever_signed_more() {
+fn judge_invalid_blobs_raises_alarm_for_conflicting_lists() {
     let inputs = [says(1, 0), says(2, 1), says(2, 2)];
     let error = judge_invalid_blobs(&committee(&[1, 1, 1]), Threshold::AtLeast(2), &inputs);
     let error = error.unwrap_err();
@@ -69,7 +69,7 @@ fn different_lists_of_one_epoch_are_an_alarm_whoever_signed_more() {
 }
 
 #[test]
-fn statements_of_another_epoch_or_network_do_not_fit() {
+fn judge_invalid_blobs_rejects_other_epoch_or_network() {
     let committee = committee(&[4]);
     let (mut epoch, mut network) = (about(1), about(1));
     epoch.epoch = Epoch(26);
@@ -85,7 +85,7 @@ fn statements_of_another_epoch_or_network_do_not_fit() {
 }
 
 #[test]
-fn a_signature_of_one_kind_is_wrong_for_the_other() {
+fn list_and_snapshot_certificates_are_not_interchangeable() {
     let committee = committee(&[4]);
     let Ok(snapshot) = Attestation::sign(statement(4), &key(0));
     let mut taken = says(1, 0).signatures()[0];
@@ -107,7 +107,7 @@ fn a_signature_of_one_kind_is_wrong_for_the_other() {
 }
 
 #[test]
-fn nodes_sign_the_golden_statement() {
+fn list_statement_and_certificate_match_golden_files() {
     let list = InvalidBlobs::decode(&read("invalid-blobs/accept/typical.bin")).unwrap();
     let committee = Committee::from_json(&read("trust/committee.json")).unwrap();
     let statement = InvalidBlobsStatement::of(committee.network(), &list);

@@ -28,7 +28,7 @@ fn alarm(result: Result<Tally, JudgeError>) -> Alarm {
 }
 
 #[test]
-fn a_quorum_is_more_than_two_thirds() {
+fn quorum_is_more_than_two_thirds() {
     for (total, needed) in [
         (4, 3),
         (5, 4),
@@ -48,7 +48,7 @@ fn a_quorum_is_more_than_two_thirds() {
 }
 
 #[test]
-fn one_shard_less_than_a_quorum_proves_nothing() {
+fn judge_accepts_quorum_but_not_one_shard_less() {
     for total in [4, 5, 6, 7, 10, 100, 1000] {
         let needed = QUORUM.weight(total).unwrap();
         let certificate = [certificate(statement(total), &[0])];
@@ -67,7 +67,7 @@ fn one_shard_less_than_a_quorum_proves_nothing() {
 }
 
 #[test]
-fn inputs_add_up_and_the_missing_are_named() {
+fn judge_merges_inputs_and_names_missing_signers() {
     let committee = committee(&[334, 333, 199, 134]);
     let says = |signers| certificate(statement(1000), signers);
     let tally = judge(&committee, QUORUM, &[says(&[0]), says(&[1])]).unwrap();
@@ -94,7 +94,7 @@ fn inputs_add_up_and_the_missing_are_named() {
 }
 
 #[test]
-fn a_signature_counts_once_however_often_it_comes() {
+fn judge_counts_repeated_signature_once() {
     let committee = committee(&[500, 500]);
     let inputs = vec![certificate(statement(1000), &[0]); 5];
     let tally = no_quorum(judge(&committee, QUORUM, &inputs));
@@ -102,7 +102,7 @@ fn a_signature_counts_once_however_often_it_comes() {
 }
 
 #[test]
-fn friends_count_heads() {
+fn custom_threshold_counts_votes_and_must_exceed_one_third() {
     // The 5 members have one vote each, although the file is encoded for 1000 shards.
     let friends = committee(&[1; 5]);
     let says = |signers| [certificate(statement(1000), signers)];
@@ -135,7 +135,7 @@ fn friends_count_heads() {
 }
 
 #[test]
-fn strangers_count_nothing_and_are_reported() {
+fn judge_reports_unknown_signers_without_counting_them() {
     let committee = committee(&[666, 334]);
     let tally = no_quorum(judge(
         &committee,
@@ -151,7 +151,7 @@ fn strangers_count_nothing_and_are_reported() {
 /// A certificate with many foreign keys must not be slow to judge. These keys are not even valid
 /// points. If their signatures were checked, they would be reported as wrong.
 #[test]
-fn signatures_of_ten_thousand_strangers_are_not_checked() {
+fn judge_does_not_verify_signatures_of_unknown_signers() {
     let ours = signature(statement(1000), 0);
     let mut signatures = vec![ours];
     signatures.extend((0..10_000_u32).map(|number| {
@@ -174,7 +174,7 @@ fn signatures_of_ten_thousand_strangers_are_not_checked() {
 }
 
 #[test]
-fn a_hundred_nodes_need_67_of_them() {
+fn judge_requires_67_of_100_equal_nodes() {
     let committee = committee(&[1; 100]);
     let signers: Vec<usize> = (0..67).collect();
     let enough = certificate(statement(100), &signers);
@@ -186,7 +186,7 @@ fn a_hundred_nodes_need_67_of_them() {
 }
 
 #[test]
-fn a_wrong_signature_is_named_and_spoils_the_quorum() {
+fn judge_rejects_invalid_signature_despite_quorum() {
     let committee = committee(&[667, 333]);
     let mut forged = signature(statement(1000), 1);
     forged.signature = signature(statement(1000), 0).signature;
@@ -204,7 +204,7 @@ fn a_wrong_signature_is_named_and_spoils_the_quorum() {
 
 /// Puts the signature of one statement under another.
 #[test]
-fn signatures_do_not_pass_from_one_statement_to_another() {
+fn judge_rejects_signature_of_other_statement() {
     let committee = committee(&[1000]);
     let signature = signature(statement(1000), 0);
     let other = Certificate::new(other_statement(1000), vec![signature]).unwrap();
@@ -213,7 +213,7 @@ fn signatures_do_not_pass_from_one_statement_to_another() {
 }
 
 #[test]
-fn what_does_not_fit_the_committee_is_refused() {
+fn judge_rejects_mismatched_network_epoch_shards_or_framing() {
     let committee = committee(&[1000]);
     let base = statement(1000);
     for (field, statement) in [
@@ -241,7 +241,7 @@ fn what_does_not_fit_the_committee_is_refused() {
 }
 
 #[test]
-fn a_certificate_of_the_sealed_file_is_not_one_of_the_counted() {
+fn certificate_of_sealed_file_does_not_match_counted_file() {
     let counted = statement(1000);
     let sealed = with(counted, |it| {
         (it.framing, it.size) = (Framing::Sealed, 223_346_700);
@@ -256,7 +256,7 @@ fn a_certificate_of_the_sealed_file_is_not_one_of_the_counted() {
 }
 
 #[test]
-fn two_statements_about_one_snapshot_raise_the_alarm() {
+fn judge_raises_alarm_for_conflicting_statements() {
     let committee = committee(&[900, 60, 40]);
     let (ours, theirs) = (statement(1000), other_statement(1000));
     let inputs = [certificate(theirs, &[2, 1]), certificate(ours, &[0, 1])];
@@ -276,7 +276,7 @@ fn two_statements_about_one_snapshot_raise_the_alarm() {
 /// Statements about the sealed and the counted file do not contradict each other. If both files
 /// have contradictory statements, the alarm is about the sealed one.
 #[test]
-fn an_alarm_is_about_one_file() {
+fn alarm_covers_only_one_framing() {
     let says = |framing, statement| certificate(with(statement, |it| it.framing = framing), &[0]);
     let inputs = [Framing::Counted, Framing::Sealed].map(|framing| {
         [statement(1000), other_statement(1000)].map(|statement| says(framing, statement))
@@ -287,7 +287,7 @@ fn an_alarm_is_about_one_file() {
 }
 
 #[test]
-fn messages_name_members_and_their_shards() {
+fn judge_errors_name_members_and_their_shards() {
     let weights: Vec<u16> = (1..=12).rev().collect();
     let committee = committee(&weights);
     let (ours, theirs) = (statement(78), other_statement(78));
@@ -313,7 +313,7 @@ fn messages_name_members_and_their_shards() {
 
 /// A forger must not be able to hide a contradiction behind another error.
 #[test]
-fn nothing_outvotes_or_hides_the_alarm() {
+fn alarm_takes_precedence_over_quorum_and_other_failures() {
     let committee = committee(&[999, 1]);
     let quorum = certificate(statement(1000), &[0]);
     let nobody = Certificate::new(other_statement(1000), Vec::new()).unwrap();

@@ -32,7 +32,7 @@ fn bytes<const N: usize>(hex: &str) -> [u8; N] {
 }
 
 #[test]
-fn a_nodes_key_makes_the_nodes_signature() {
+fn secret_key_reproduces_signature_of_real_node() {
     let key = SecretKey::from_key_file(FILE.as_bytes()).unwrap();
     assert_eq!(key_file(bytes(NUMBER)), FILE);
     assert_eq!(key.public_key(), PublicKey::new(bytes(PUBLIC_KEY)));
@@ -44,7 +44,7 @@ fn a_nodes_key_makes_the_nodes_signature() {
 }
 
 #[test]
-fn another_message_or_key_does_not_match() {
+fn verify_rejects_other_message_or_key() {
     let signature = Signature::new(bytes(SIGNATURE));
     let message = hex::decode(MESSAGE).unwrap();
     let public_key = PublicKey::new(bytes(PUBLIC_KEY));
@@ -55,7 +55,7 @@ fn another_message_or_key_does_not_match() {
 }
 
 #[test]
-fn points_at_infinity_prove_nothing() {
+fn keys_and_signatures_reject_point_at_infinity() {
     let nobody = PublicKey::new(infinity());
     assert_eq!(nobody.validate(), Err(SignatureError::PublicKey));
     let nothing = Signature::new(infinity());
@@ -72,7 +72,7 @@ fn points_at_infinity_prove_nothing() {
 /// Of the points of the curve, one in 2^125 is of the group. That of the others is not seen by
 /// decompressing them.
 #[test]
-fn points_outside_the_group_are_no_keys() {
+fn public_key_rejects_points_outside_group() {
     let points = (1..=20).map(|x| {
         let mut bytes = [0; 48];
         (bytes[0], bytes[47]) = (0x80, x);
@@ -93,7 +93,7 @@ fn points_outside_the_group_are_no_keys() {
 /// About half of these are points of the curve, and would be a mismatch if the group were not
 /// checked. A signature plus a point of small order would match.
 #[test]
-fn points_outside_the_group_are_no_signatures() {
+fn signature_rejects_points_outside_group() {
     for x in 1..=20 {
         let mut bytes = [0; 96];
         (bytes[0], bytes[95]) = (0x80, x);
@@ -105,7 +105,7 @@ fn points_outside_the_group_are_no_signatures() {
 }
 
 #[test]
-fn attestations_verify() {
+fn attestation_verifies_only_with_signed_statement() {
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
     attestation.verify().unwrap();
     let other = Attestation {
@@ -122,7 +122,7 @@ fn key_files_may_end_with_a_line_break() {
 }
 
 #[test]
-fn what_is_no_key_file_is_refused_by_its_kind() {
+fn key_file_errors_distinguish_scheme_format_and_range() {
     let error = |contents: &[u8]| SecretKey::from_key_file(contents).unwrap_err();
     let with_scheme = |scheme| STANDARD.encode([[scheme].as_slice(), &[1; 32]].concat());
     for (scheme, name) in [(0, "Ed25519"), (1, "Secp256k1"), (2, "Secp256r1")] {

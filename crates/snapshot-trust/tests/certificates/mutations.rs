@@ -15,7 +15,7 @@ use crate::support::{certificate, committee, key, statement};
 const FRAMINGS: [Framing; 2] = [Framing::Counted, Framing::Sealed];
 
 #[test]
-fn changed_metadata_is_refused() {
+fn metadata_rejects_every_small_mutation() {
     for framing in FRAMINGS {
         let name = format!("trust/{framing}-metadata.bin");
         let bytes = read(&name);
@@ -32,7 +32,7 @@ fn changed_metadata_is_refused() {
 /// A change in the network, epoch, version, digest or number of shards gives another valid
 /// statement, which nobody signed.
 #[test]
-fn a_changed_statement_is_refused_or_another() {
+fn statement_mutation_is_rejected_or_round_trips() {
     for framing in FRAMINGS {
         let name = format!("trust/{framing}-statement.bin");
         let bytes = read(&name);
@@ -50,7 +50,7 @@ fn a_changed_statement_is_refused_or_another() {
 }
 
 #[test]
-fn a_changed_document_is_refused_or_another() {
+fn document_mutation_is_rejected_or_round_trips() {
     fn try_all<T: PartialEq + Debug>(
         name: &str,
         parse: impl Fn(&[u8]) -> Option<T>,
@@ -81,7 +81,7 @@ fn a_changed_document_is_refused_or_another() {
 }
 
 #[test]
-fn a_changed_certificate_or_attestation_proves_nothing_else() {
+fn certificate_mutation_never_proves_another_statement() {
     let committee = committee(&[667, 333]);
     let original = certificate(statement(1000), &[0]);
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
@@ -104,7 +104,7 @@ fn a_changed_certificate_or_attestation_proves_nothing_else() {
 }
 
 #[test]
-fn a_changed_committee_has_the_same_weights() {
+fn committee_mutation_is_rejected_or_keeps_weights() {
     let original = committee(&[334, 333, 333]);
     let document = serde_json::to_vec(&original).unwrap();
     let weights = |committee: &Committee| {

@@ -49,7 +49,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn weights_are_counted_as_by_hand(weights in weights(), inputs in inputs()) {
+    fn judge_agrees_with_simple_sum_of_weights(weights in weights(), inputs in inputs()) {
         let committee = committee(&weights);
         let certificates: Vec<Certificate> =
             inputs.iter().map(|signers| certificate(signers)).collect();
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn statements_are_read_as_they_are_written(
+    fn statement_round_trips_as_bytes_and_json(
         (network, root_hash) in any::<([u8; 32], [u8; 32])>(),
         (epoch, version, size, digest) in any::<(u32, u32, u64, u64)>(),
         is_sealed in any::<bool>(),
@@ -103,7 +103,10 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_reader_panic(bytes in any::<Vec<u8>>(), text in any::<String>()) {
+    fn parsers_reject_arbitrary_bytes_without_panic(
+        bytes in any::<Vec<u8>>(),
+        text in any::<String>(),
+    ) {
         for document in [bytes.as_slice(), text.as_bytes()] {
             prop_assert!(Certificate::from_json(document).is_err());
             prop_assert!(snapshot_trust::Committee::from_json(document).is_err());

@@ -7,7 +7,7 @@ use crate::support::{other_statement, statement, with};
 
 /// The expected bytes were assembled by hand from the table in `docs/trust.md`.
 #[test]
-fn the_signed_bytes_are_those_of_the_document() {
+fn statement_encoding_matches_documented_layout() {
     let blob_id = statement(1000).blob_id();
     let expected = [
         "0000b1",
@@ -32,7 +32,7 @@ fn the_signed_bytes_are_those_of_the_document() {
 /// The root hash and blob ID come from Walrus: for the text `walrus blob id v1 regression test` and
 /// 10 shards.
 #[test]
-fn the_blob_id_follows_from_type_size_and_root() {
+fn blob_id_is_derived_from_encoding_type_size_and_root_hash() {
     let root = "dc3457c94140737f55ccfba619f79c96928f3845da745142c7c8e23396eedf88";
     let id = blob_id_of(EncodingType::Rs2, 33, &root.parse().unwrap());
     assert_eq!(
@@ -42,7 +42,7 @@ fn the_blob_id_follows_from_type_size_and_root() {
 }
 
 #[test]
-fn networks_have_names_and_ids() {
+fn network_parses_from_name_or_object_id() {
     let mainnet = "0x2134d52768ea07e8c43570ef975eb3e4c27a39fa6396bef985b5abc58d03ddd2";
     let testnet = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
     let other = format!("0x{}", "07".repeat(32));
@@ -63,7 +63,7 @@ fn networks_have_names_and_ids() {
 }
 
 #[test]
-fn differences_name_each_field() {
+fn statement_differences_name_each_field() {
     let expected = statement(1000);
     assert_eq!(expected.differences(&expected), []);
     let got = with(expected, |it| {
@@ -84,7 +84,7 @@ fn differences_name_each_field() {
 }
 
 #[test]
-fn what_was_signed_for_another_purpose_is_no_statement() {
+fn statement_rejects_bytes_signed_for_other_purpose() {
     // 3 is the application ID of the messages of the storage protocol.
     let mut bytes = statement(1000).to_bytes();
     bytes[2] = 3;
@@ -96,7 +96,7 @@ fn what_was_signed_for_another_purpose_is_no_statement() {
 }
 
 #[test]
-fn statements_that_contradict_themselves_are_refused() {
+fn statement_rejects_invalid_or_inconsistent_fields() {
     let with = |at: usize, byte: u8| {
         let mut bytes = statement(1000).to_bytes();
         bytes[at] = byte;
@@ -120,7 +120,7 @@ fn statements_that_contradict_themselves_are_refused() {
 }
 
 #[test]
-fn each_field_is_signed() {
+fn statement_bytes_cover_every_field() {
     let base = statement(1000);
     let changes: [fn(&mut Statement); 8] = [
         |it| it.network = Network::MAINNET,

@@ -1,4 +1,7 @@
 //! Keys, committees and statements for tests.
+//!
+//! A *statement* describes a snapshot file, and a *certificate* is a statement with the signatures
+//! of nodes. A node's *weight* is its number of shards. Test nodes are numbered from 0.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,9 +14,12 @@ use snapshot_trust::{
 /// A network that is neither Mainnet nor Testnet.
 pub(crate) const NETWORK: Network = Network::new(ObjectId::new([7; 32]));
 
-/// The contents of a key file with this secret number.
+/// The first byte of a decoded key file, which names the signature scheme.
+const BLS_SCHEME: u8 = 4;
+
+/// The contents of a key file whose secret key is the big-endian `number`.
 pub(crate) fn key_file(number: [u8; 32]) -> String {
-    STANDARD.encode([&[4], number.as_slice()].concat())
+    STANDARD.encode([&[BLS_SCHEME], number.as_slice()].concat())
 }
 
 /// The key of node `index`.
@@ -38,16 +44,17 @@ pub(crate) fn statement(n_shards: u16) -> Statement {
     }
 }
 
-/// The statement after `change`.
+/// Returns a copy of `statement` with `change` applied.
 pub(crate) fn with(mut statement: Statement, change: impl FnOnce(&mut Statement)) -> Statement {
     change(&mut statement);
     statement
 }
 
-/// The statement of a node with other tables.
+/// A statement that conflicts with [`statement`]: it has the same epoch, but different hashes.
 pub(crate) fn other_statement(n_shards: u16) -> Statement {
-    with(statement(n_shards), |it| {
-        (it.digest, it.root_hash) = (Digest(1), RootHash::new([4; 32]));
+    with(statement(n_shards), |other| {
+        other.digest = Digest(1);
+        other.root_hash = RootHash::new([4; 32]);
     })
 }
 
@@ -80,7 +87,7 @@ pub(crate) fn signature(statement: Statement, signer: usize) -> KeyedSignature {
     }
 }
 
-/// The numbers of the nodes, such as `0 2`.
+/// The sorted names of `members` without the prefix `node `, such as `0 2`.
 pub(crate) fn names<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
     let names = members.into_iter().map(|member| &member.name);
     let mut numbers: Vec<&str> = names

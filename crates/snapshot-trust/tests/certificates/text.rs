@@ -3,7 +3,7 @@
 use snapshot_trust::plain_text;
 
 #[test]
-fn text_is_read_as_windows_saves_it() {
+fn plain_text_decodes_utf16_and_strips_byte_order_mark() {
     let text = "{\"name\": \"Zo\u{eb} \u{1f980}\"}\r\n";
     let with_mark = format!("\u{feff}{text}");
     let little: Vec<u8> = with_mark

@@ -1,4 +1,5 @@
-//! The objects of Walrus on Sui. `ORIGIN.md` says where the recorded ones come from.
+//! Tests the decoding of Walrus's objects on the Sui chain. `ORIGIN.md` says where the recorded
+//! objects come from.
 
 mod properties;
 
@@ -6,7 +7,9 @@ use snapshot_format::{BlobId, Epoch, ObjectId};
 use snapshot_trust::Network;
 use snapshot_trust::chain::{InnerState, SnapshotState, System};
 
+/// Testnet's recorded system object, from which the IDs of the other objects are derived.
 const SYSTEM: &[u8] = include_bytes!("testnet-system.contents.bcs");
+/// Testnet's recorded inner state, which has the committee and the epoch.
 const INNER: &[u8] = include_bytes!("testnet-inner.contents.bcs");
 
 fn system() -> System {

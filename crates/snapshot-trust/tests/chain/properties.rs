@@ -118,14 +118,17 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
     #[test]
-    fn chain_decodes_any_snapshot_state_and_no_part_of_it(fields in fields(), cut: Index) {
+    fn chain_decodes_any_snapshot_state_and_rejects_truncation(fields in fields(), cut: Index) {
         let bytes = fields.encode();
         prop_assert_eq!(Fields::decode(&bytes), Some(fields));
         prop_assert_eq!(Fields::decode(&bytes[..cut.index(bytes.len())]), None);
     }
 
     #[test]
-    fn chain_ignores_no_byte_of_a_snapshot_state(fields in fields(), change in changes()) {
+    fn chain_snapshot_state_mutation_is_rejected_or_round_trips(
+        fields in fields(),
+        change in changes(),
+    ) {
         let bytes = changed(&fields.encode(), change);
         if let Some(decoded) = Fields::decode(&bytes) {
             prop_assert_eq!(decoded.encode(), bytes);
@@ -151,7 +154,7 @@ proptest! {
     }
 
     #[test]
-    fn chain_reads_a_changed_system_object_from_its_own_bytes(change in changes()) {
+    fn chain_system_object_mutation_is_rejected_or_decoded_exactly(change in changes()) {
         let bytes = changed(SYSTEM, change);
         if let Ok(decoded) = System::decode(system().id, &bytes) {
             prop_assert_eq!(&bytes[..32], decoded.id.as_bytes());
@@ -162,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn chain_takes_no_other_shard_count_from_a_changed_committee(change in changes()) {
+    fn chain_committee_mutation_never_changes_shard_count(change in changes()) {
         if let Ok(decoded) = InnerState::decode(&system(), &changed(INNER, change)) {
             prop_assert_eq!(decoded.shards.get(), 1000);
         }

@@ -1,4 +1,4 @@
-//! Arbitrary snapshots.
+//! Proptest strategies that generate snapshots, their parts, and mutations of their bytes.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use snapshot_format::{
 
 use super::Content;
 
-/// 32 bytes: any, or equal to others but for one byte.
+/// Either 32 random bytes, or a constant fill with one random byte, which gives nearly equal IDs.
 pub(crate) fn bytes32() -> impl Strategy<Value = [u8; 32]> {
     prop_oneof![
         any::<[u8; 32]>(),
@@ -22,9 +22,9 @@ pub(crate) fn bytes32() -> impl Strategy<Value = [u8; 32]> {
             any::<u8>(),
             prop_oneof![Just(0), Just(0x7f), Just(0xff)]
         )
-            .prop_map(|(place, byte, others)| {
-                let mut bytes = [others; 32];
-                bytes[place] = byte;
+            .prop_map(|(position, byte, fill)| {
+                let mut bytes = [fill; 32];
+                bytes[position] = byte;
                 bytes
             }),
     ]
@@ -34,7 +34,7 @@ pub(crate) fn object_id() -> impl Strategy<Value = ObjectId> {
     bytes32().prop_map(ObjectId::new)
 }
 
-/// Any number, the extremes often.
+/// Any epoch, with a bias toward small values and the maximum.
 fn epoch() -> impl Strategy<Value = Epoch> {
     prop_oneof![any::<u32>(), 0..64_u32, Just(u32::MAX)].prop_map(Epoch)
 }
@@ -179,7 +179,7 @@ pub(crate) fn content() -> impl Strategy<Value = Content> {
     })
 }
 
-/// One change to bytes.
+/// One change to a byte string. The `Index` selects the position.
 #[derive(Clone, Debug)]
 pub(crate) enum Mutation {
     Flip(prop::sample::Index, u8),
@@ -187,7 +187,7 @@ pub(crate) enum Mutation {
     Remove(prop::sample::Index),
     Truncate(prop::sample::Index),
     Append(Vec<u8>),
-    /// Sets the byte to one that means something somewhere.
+    /// Overwrites a byte with a value that is special in the format, such as a tag or a key length.
     Set(prop::sample::Index, u8),
 }
 
@@ -197,29 +197,30 @@ impl Mutation {
         match self {
             Self::Append(more) => bytes.extend_from_slice(more),
             _ if len == 0 => {}
-            Self::Flip(place, bit) => bytes[place.index(len)] ^= 1 << (bit % 8),
-            Self::Insert(place, byte) => bytes.insert(place.index(len), *byte),
-            Self::Remove(place) => _ = bytes.remove(place.index(len)),
-            Self::Truncate(place) => bytes.truncate(place.index(len)),
-            Self::Set(place, byte) => bytes[place.index(len)] = *byte,
+            Self::Flip(position, bit) => bytes[position.index(len)] ^= 1 << (bit % 8),
+            Self::Insert(position, byte) => bytes.insert(position.index(len), *byte),
+            Self::Remove(position) => _ = bytes.remove(position.index(len)),
+            Self::Truncate(position) => bytes.truncate(position.index(len)),
+            Self::Set(position, byte) => bytes[position.index(len)] = *byte,
         }
     }
 }
 
 pub(crate) fn mutation() -> impl Strategy<Value = Mutation> {
-    let place = any::<prop::sample::Index>;
-    let telling = prop::sample::select(vec![0x00, 0x01, 0x02, 0x1f, 0x20, 0x21, 0x7f, 0x80, 0xff]);
+    let position = any::<prop::sample::Index>;
+    let special_byte =
+        prop::sample::select(vec![0x00, 0x01, 0x02, 0x1f, 0x20, 0x21, 0x7f, 0x80, 0xff]);
     prop_oneof![
-        (place(), any::<u8>()).prop_map(|(place, bit)| Mutation::Flip(place, bit)),
-        (place(), any::<u8>()).prop_map(|(place, byte)| Mutation::Insert(place, byte)),
-        place().prop_map(Mutation::Remove),
-        place().prop_map(Mutation::Truncate),
+        (position(), any::<u8>()).prop_map(|(position, bit)| Mutation::Flip(position, bit)),
+        (position(), any::<u8>()).prop_map(|(position, byte)| Mutation::Insert(position, byte)),
+        position().prop_map(Mutation::Remove),
+        position().prop_map(Mutation::Truncate),
         vec(any::<u8>(), 1..12).prop_map(Mutation::Append),
-        (place(), telling).prop_map(|(place, byte)| Mutation::Set(place, byte)),
+        (position(), special_byte).prop_map(|(position, byte)| Mutation::Set(position, byte)),
     ]
 }
 
-/// Bytes changed up to twice.
+/// `bytes` after zero, one or two mutations.
 pub(crate) fn mutated(bytes: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
     vec(mutation(), 0..3).prop_map(move |mutations| {
         let mut bytes = bytes.clone();
@@ -230,7 +231,7 @@ pub(crate) fn mutated(bytes: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// A file, sound or changed, and places to cut it.
+/// A snapshot file that may be mutated, and offsets at which [`slices`] can split it.
 pub(crate) fn sliced_file() -> impl Strategy<Value = (Vec<u8>, Vec<usize>)> {
     content()
         .prop_flat_map(|content| mutated(content.bytes()))
@@ -240,7 +241,7 @@ pub(crate) fn sliced_file() -> impl Strategy<Value = (Vec<u8>, Vec<usize>)> {
         })
 }
 
-/// The slices between cuts; some may be empty.
+/// Splits `file` at the offsets in `cuts`. Some slices may be empty.
 pub(crate) fn slices(file: &[u8], mut cuts: Vec<usize>) -> Vec<&[u8]> {
     cuts.extend([0, file.len()]);
     cuts.sort_unstable();

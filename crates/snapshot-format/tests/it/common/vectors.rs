@@ -1,25 +1,29 @@
-//! The golden vectors of all versions, read from `golden-vectors/`.
+//! Reads the golden vectors: fixed files in `golden-vectors/` that a decoder must accept or reject.
+//! Each format version has a directory, whose `MANIFEST` lists the expected results.
 
 use std::path::{Path, PathBuf};
 
-/// A line of a MANIFEST with the bytes it is about.
+/// One file's bytes, and the columns of its line in the manifest.
 #[derive(Clone, Debug)]
 pub(crate) struct Vector {
-    /// The path below `golden-vectors/`, as `v1/accept/sealed-empty.bin`.
+    /// The path below `golden-vectors/`, such as `v1/accept/sealed-empty.bin`.
     pub(crate) file: String,
     pub(crate) bytes: Vec<u8>,
     /// The file's xxhash64 with `0x` in front.
     pub(crate) xxh64: String,
-    /// The digest of an accepted file, the error's name of a rejected one.
+    /// The file digest if the file is valid, or else the name of the expected error.
     pub(crate) outcome: String,
+    /// The section of the expected error, or `-` if the file is valid.
     pub(crate) section: String,
+    /// The byte offset of the expected error, or `-` if the file is valid.
     pub(crate) offset: String,
-    /// The requirements that decide about the file.
+    /// The IDs of the requirements in `docs/format.md` that the file tests, such as `SF-030`.
     pub(crate) requirements: Vec<String>,
 }
 
 impl Vector {
-    /// The manifest decides, because a later version can make a file in `reject/` valid.
+    /// Whether the file is valid. This uses the manifest and not the path, because a later format
+    /// version can make a file in `reject/` valid.
     pub(crate) fn is_accepted(&self) -> bool {
         self.offset == "-"
     }
@@ -37,14 +41,17 @@ pub(crate) fn directory() -> PathBuf {
 pub(crate) fn all() -> Vec<Vector> {
     let versions = std::fs::read_dir(directory()).unwrap();
     let mut versions: Vec<_> = versions.map(|entry| entry.unwrap().path()).collect();
-    // The others have no snapshots.
+    // Only the directories `v1`, `v2` and so on contain snapshots.
     versions.retain(|path| {
         let name = path.file_name().unwrap().as_encoded_bytes();
         path.is_dir() && name.starts_with(b"v")
     });
     versions.sort();
     assert!(!versions.is_empty(), "there are no golden vectors");
-    versions.iter().flat_map(|path| of_version(path)).collect()
+    versions
+        .iter()
+        .flat_map(|path| read_manifest(path))
+        .collect()
 }
 
 pub(crate) fn accepted() -> Vec<Vector> {
@@ -70,7 +77,7 @@ pub(crate) fn bytes_v2(file: &str) -> Vec<u8> {
 }
 
 /// The vectors that the manifest in `directory` lists.
-pub(crate) fn of_version(directory: &Path) -> Vec<Vector> {
+pub(crate) fn read_manifest(directory: &Path) -> Vec<Vector> {
     let manifest = std::fs::read_to_string(directory.join("MANIFEST")).unwrap();
     manifest
         .lines()
