@@ -34,7 +34,7 @@ pub(crate) struct Installation {
 impl Installation {
     /// The node of the configuration in `chain`, or else of the official installation.
     pub(crate) fn of_config(chain: &ChainArgs, out: &mut Output) -> Result<Self> {
-        let chain = chain.or_official_node();
+        let chain = chain.or_default_node();
         let config = chain.config()?.expect("there is a default");
         let db = config.storage_path(out)?.to_owned();
         let has_container_warning = config.known_storage_path().is_none();
@@ -78,7 +78,7 @@ impl Installation {
         needs_network: bool,
     ) -> Result<Self> {
         let chain = if needs_network {
-            chain.or_official_network()
+            chain.or_default_network()
         } else {
             chain.clone()
         };

@@ -75,7 +75,7 @@ impl ChainArgs {
     }
 
     /// These options, with the configuration of the official installation if they name none.
-    pub(in crate::input) fn or_official_node(&self) -> Self {
+    pub(in crate::input) fn or_default_node(&self) -> Self {
         let mut args = self.clone();
         if self.config.is_some() {
             return args;
@@ -91,11 +91,11 @@ impl ChainArgs {
         args
     }
 
-    /// As [`Self::or_official_node`], for a command that needs only a network.
-    pub(in crate::input) fn or_official_network(&self) -> Self {
+    /// As [`Self::or_default_node`], for a command that needs only a network.
+    pub(in crate::input) fn or_default_network(&self) -> Self {
         match self.named_network() {
             Some(_) => self.clone(),
-            None => self.or_official_node(),
+            None => self.or_default_node(),
         }
     }
 
@@ -470,7 +470,7 @@ mod tests {
             ..ChainArgs::default()
         };
         let hosts = |args: &ChainArgs| -> Vec<String> {
-            let chain = args.or_official_node().chain().expect("valid");
+            let chain = args.or_default_node().chain().expect("valid");
             chain.expect("a network").hosts().collect()
         };
 
@@ -478,7 +478,7 @@ mod tests {
             hosts(&args),
             ["http://127.0.0.1:1", "https://fullnode.testnet.sui.io"]
         );
-        assert_eq!(args.or_official_node().as_options(), " --network testnet");
+        assert_eq!(args.or_default_node().as_options(), " --network testnet");
         args.config = Some(DEFAULT_CONFIG.into());
         assert_eq!(hosts(&args), ["http://127.0.0.1:1"]);
     }

@@ -85,7 +85,7 @@ impl TrustArgs {
     #[cfg(feature = "database")]
     pub(crate) fn chain_of_node(&self) -> crate::input::ChainArgs {
         if self.certified {
-            return self.chain.or_official_network();
+            return self.chain.or_default_network();
         }
         self.chain.clone()
     }
@@ -118,7 +118,7 @@ impl TrustArgs {
         requirement.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
 
         if self.certified {
-            let (state, snapshots) = self.chain.or_official_network().certified(None, out)?;
+            let (state, snapshots) = self.chain.or_default_network().certified(None, out)?;
             requirement.shards = state.shards;
             requirement.chain = Some(ChainRequirement {
                 snapshots,
