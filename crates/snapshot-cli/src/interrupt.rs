@@ -111,7 +111,7 @@ pub(crate) fn cancellable_progress() -> Progress {
 }
 
 /// The signal that caused `error`, if one did.
-pub(crate) fn signal_behind(error: &(dyn Error + 'static)) -> Option<i32> {
+pub(crate) fn causing_signal(error: &(dyn Error + 'static)) -> Option<i32> {
     let signal = received()?;
     Cancelled::is_cause_of(error).then_some(signal)
 }

@@ -39,15 +39,15 @@ pub(crate) fn has_any(options: &[&str]) -> bool {
 
 /// A `command` as advice quotes it, with the source of each value that is left to fill in.
 pub(crate) fn quoted_command(command: &str) -> String {
-    match blanks_in(command) {
-        Some(blanks) => format!("{} ({blanks})", suggested(command)),
+    match explain_placeholders(command) {
+        Some(placeholders) => format!("{} ({placeholders})", suggested(command)),
         None => suggested(command),
     }
 }
 
 /// Says where each value comes from that is left to fill in; `None` if `command` is complete.
-pub(crate) fn blanks_in(command: &str) -> Option<String> {
-    const BLANKS: [(&str, &str); 7] = [
+pub(crate) fn explain_placeholders(command: &str) -> Option<String> {
+    const PLACEHOLDERS: [(&str, &str); 7] = [
         (
             "URL",
             "the URL that you gave to that option, which may contain a secret",
@@ -67,9 +67,9 @@ pub(crate) fn blanks_in(command: &str) -> Option<String> {
     if command.contains("***") {
         steps.push("*** with the secret in the URL that you gave to that option".to_owned());
     }
-    for (blank, source) in BLANKS {
-        if command.split([' ', '=']).any(|word| word == blank) {
-            steps.push(format!("{blank} with {source}"));
+    for (placeholder, source) in PLACEHOLDERS {
+        if command.split([' ', '=']).any(|word| word == placeholder) {
+            steps.push(format!("{placeholder} with {source}"));
         }
     }
     (!steps.is_empty()).then(|| format!("replace {}", steps.join(", and ")))
@@ -126,7 +126,7 @@ pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
 
     while let Some(word) = words.next() {
         if !word.starts_with('-') {
-            line.push(shown(&word, &last_option));
+            line.push(printable_value(&word, &last_option));
             continue;
         }
 
@@ -143,7 +143,7 @@ pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
 
         name.clone_into(&mut last_option);
         line.push(match attached {
-            Some(value) => format!("{name}={}", shown(value, name)),
+            Some(value) => format!("{name}={}", printable_value(value, name)),
             None => name.to_owned(),
         });
     }
@@ -151,7 +151,7 @@ pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
 }
 
 /// The `value` of `option`, as it can be printed in a command.
-pub(crate) fn shown(value: &str, option: &str) -> String {
+pub(crate) fn printable_value(value: &str, option: &str) -> String {
     if let Some((_, address)) = value.split_once("://") {
         let address = address.trim_end_matches('/');
         // Providers of full nodes put tokens into the path.

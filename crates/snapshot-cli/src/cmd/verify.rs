@@ -222,7 +222,7 @@ impl VerifyArgs {
         if !self.chunk
             && let Err(error) = require_whole(&summary.header, &report.path)
         {
-            let problem = out.failed(&error.exiting(Exit::CheckFailed));
+            let problem = out.failed(&error.with_exit(Exit::CheckFailed));
             report.problems.push(problem);
         }
 

@@ -130,7 +130,7 @@ impl From<RestoreError> for CliError {
             ..Self::new(kind, error)
         };
         error
-            .exiting(Exit::of_error(is_verdict))
+            .with_exit(Exit::of_error(is_verdict))
             .advise(advice)
             .or_wrong_kind(wrong)
     }

@@ -129,7 +129,7 @@ impl CliError {
 
     /// The command line parses, but its options contradict each other or the inputs.
     pub(crate) fn usage(message: impl Into<Cause>) -> Self {
-        Self::new(FailureKind::Usage, message).exiting(Exit::Usage)
+        Self::new(FailureKind::Usage, message).with_exit(Exit::Usage)
     }
 
     /// An input was read, and is not the sound snapshot or list that it should be.
@@ -142,7 +142,7 @@ impl CliError {
 
     /// A sound snapshot, or a list of invalid blobs, is not what was expected.
     pub(crate) fn unexpected(message: impl Into<Cause>) -> Self {
-        Self::rejection(FailureKind::Unexpected, message).exiting(Exit::CheckFailed)
+        Self::rejection(FailureKind::Unexpected, message).with_exit(Exit::CheckFailed)
     }
 
     pub(crate) fn rejection(kind: FailureKind, message: impl Into<Cause>) -> Self {
@@ -232,7 +232,7 @@ impl CliError {
         self
     }
 
-    pub(crate) fn exiting(mut self, exit: Exit) -> Self {
+    pub(crate) fn with_exit(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
@@ -297,11 +297,11 @@ impl From<ChunkFileError> for CliError {
             ChunkFileError::Write(error) => error.into(),
             ChunkFileError::Read(error) => {
                 let exit = Exit::of_error(error.is_verdict());
-                Self::from(error).exiting(exit)
+                Self::from(error).with_exit(exit)
             }
             error => {
                 let exit = Exit::of_error(error.is_verdict());
-                Self::new(FailureKind::Snapshot, error).exiting(exit)
+                Self::new(FailureKind::Snapshot, error).with_exit(exit)
             }
         }
     }

@@ -58,7 +58,7 @@ impl CliError {
         let exit = Exit::of_error(error.is_verdict());
         let names_location = error.to_string() == format!("cannot open {location}");
         let error = Self::new(FailureKind::Transport, error)
-            .exiting(exit)
+            .with_exit(exit)
             .advise(advice);
         if names_location {
             return error;
@@ -78,7 +78,7 @@ impl CliError {
             error => advice_on_fetching(error, from, proof).into(),
         };
         Self::new(FailureKind::Transport, error)
-            .exiting(exit)
+            .with_exit(exit)
             .advise(advice)
     }
 
@@ -94,7 +94,7 @@ impl CliError {
             String::new()
         };
         Self::new(FailureKind::Transport, error)
-            .exiting(exit)
+            .with_exit(exit)
             .advise(advice)
     }
 }

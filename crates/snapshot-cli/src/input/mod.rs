@@ -54,7 +54,7 @@ pub(crate) use self::snapshot::notes::{
     ADVICE_IF_EMPTY, distinct_nodes, note_not_compared, note_unproven, require_whole, warn_of_chunk,
 };
 pub(crate) use self::snapshot::opened::{Input, warn_of_different_events};
-pub(crate) use self::snapshot::read_args::{Among, InputArgs, InputsArgs, ReadArgs};
+pub(crate) use self::snapshot::read_args::{InputArgs, InputContext, InputsArgs, ReadArgs};
 pub(crate) use self::snapshot::select;
 pub(crate) use self::snapshot::sha256;
 pub(crate) use self::snapshot::temporary::temporary_file;

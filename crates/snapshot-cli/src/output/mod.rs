@@ -64,7 +64,7 @@ pub(crate) use crate::advice::hint::quoted;
 use crate::advice::hint::{CommandOptions, RankedSteps, RiskyStep};
 use crate::args::GlobalArgs;
 use crate::error::{CliError, Exit, FailureKind, Result};
-use crate::interrupt::signal_behind;
+use crate::interrupt::causing_signal;
 
 const ERROR: Style = AnsiColor::Red.on_default().bold();
 const WARNING: Style = AnsiColor::Yellow.on_default().bold();
@@ -321,7 +321,7 @@ impl Output {
 
     pub(crate) fn error(&self, error: &CliError) {
         // A cancelled job is reported once, by `interrupted`.
-        if signal_behind(error).is_none() {
+        if causing_signal(error).is_none() {
             self.failure(error, error.exit as i32);
         }
     }
@@ -329,7 +329,7 @@ impl Output {
     /// Prints why one of several inputs or outputs failed, and returns that on one line.
     pub(crate) fn failed(&mut self, error: &CliError) -> String {
         self.exit = self.exit.max(error.exit);
-        if signal_behind(error).is_some() {
+        if causing_signal(error).is_some() {
             self.is_silenced = true;
         }
         self.error(error);
@@ -590,7 +590,7 @@ pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &
 }
 
 /// Each distinct answer among `answers`, with the names of all who gave it, in their order.
-pub(crate) fn by_answer<N, A: PartialEq>(
+pub(crate) fn group_by_answer<N, A: PartialEq>(
     answers: impl IntoIterator<Item = (N, A)>,
 ) -> Vec<(Vec<N>, A)> {
     let mut groups: Vec<(Vec<N>, A)> = Vec::new();

@@ -38,7 +38,7 @@ pub(crate) enum Meter {
 impl Meter {
     /// Erases the bar, so that a message can be printed in its line. The bar is drawn again below
     /// the message.
-    pub(crate) fn make_room(self) {
+    pub(crate) fn erase_bar(self) {
         if self == Self::Bar {
             // Carriage return, then the control sequence that erases the line.
             let _ = write!(io::stderr(), "\r\x1b[2K");

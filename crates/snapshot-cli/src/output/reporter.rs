@@ -21,12 +21,12 @@ pub(crate) struct Reporter<'a> {
 
 impl Reporter<'_> {
     pub(crate) fn note(&self, text: impl Display) {
-        self.meter.make_room();
+        self.meter.erase_bar();
         (self.on_notice)(Notice::Note(text.to_string()));
     }
 
     pub(crate) fn warn(&self, text: impl Display) {
-        self.meter.make_room();
+        self.meter.erase_bar();
         (self.on_notice)(Notice::Warning(text.to_string()));
     }
 }

@@ -13,7 +13,7 @@ use crate::advice::command_line;
 use crate::advice::hint::{RankedSteps, RiskyStep, TerminalText};
 use crate::error::{CliError, Exit, FailureKind};
 use crate::input::{WHERE_PEERS_ARE_ADDED, location_options};
-use crate::output::{Escaped, by_answer, counted, joined};
+use crate::output::{Escaped, counted, group_by_answer, joined};
 use crate::peers::{Absence, Peers};
 
 /// The number of epochs that are shown for each peer.
@@ -83,7 +83,7 @@ fn no_winner(
         .advise(steps(peers, chain, options, purpose, on_unreachable(peers)).into_line());
     // If no peer has answered, nothing was checked.
     if peers.answers().any(|answer| answer.catalog.is_ok()) {
-        error = error.exiting(Exit::CheckFailed);
+        error = error.with_exit(Exit::CheckFailed);
     }
 
     // A terminal sets commands apart, and the last resort must not be the only one.
@@ -91,7 +91,7 @@ fn no_winner(
         "{ON_UNREADABLE} with {}",
         command_line::quoted_command(&command_line::without(&[], &[]))
     );
-    let groups = by_answer(answers()).into_iter();
+    let groups = group_by_answer(answers()).into_iter();
     error.advice.on_terminal = Some(Box::new(TerminalText {
         message: list_answers(groups.map(|(names, has)| (names.join(", "), has))),
         steps: steps(peers, chain, options, purpose, retry),

@@ -45,7 +45,7 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
     let problem = format!("{epochs}: {problem}");
     let action = "restore a current snapshot";
     match request.origin {
-        RestoreInput::Files(..) => Ok(Some(Warning::needing(problem, action.to_owned()))),
+        RestoreInput::Files(..) => Ok(Some(Warning::with_action(problem, action.to_owned()))),
         RestoreInput::Mirrors(_) => Err(CliError::unexpected(problem).advise(action)),
     }
 }

@@ -19,7 +19,7 @@ use crate::input::history::{
     INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete, describe_unknown_pool,
 };
 use crate::input::{FilesCondition, NodeDatabase, check_files};
-use crate::interrupt::signal_behind;
+use crate::interrupt::causing_signal;
 use crate::output::one_line;
 
 enum Database {
@@ -76,7 +76,7 @@ pub(crate) fn is_present(
         Database::InUse => match check_running(db, reporter) {
             Ok(None) => Ok(true),
             Ok(Some(cause)) => Err(refusal(UNUSABLE, cause, Evidence::Inconclusive)),
-            Err(error) if signal_behind(&error).is_some() => Err(error),
+            Err(error) if causing_signal(&error).is_some() => Err(error),
             Err(error) if error.is_checksum_mismatch() => {
                 Err(refusal(SUSPECT, one_line(&error), Evidence::Inconclusive))
             }

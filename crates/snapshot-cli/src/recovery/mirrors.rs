@@ -21,7 +21,7 @@ use snapshot_transport::{
 use super::Reporter;
 use super::advice::{self, Purpose};
 use super::plan::{Authority, ChainView, PlanOptions, PlannedSnapshot, RecoveryPlan, plan};
-use super::transfer::{Reported, TransferWarnings};
+use super::transfer::{ReportedTroubles, TransferWarnings};
 use crate::error::{CliError, Result, VerifyOptions};
 use crate::interrupt;
 use crate::output::Meter;
@@ -37,7 +37,7 @@ pub(crate) struct Mirrors {
     peers: Peers,
     /// How the progress of transfers is shown.
     meter: Meter,
-    reported: Reported,
+    reported: ReportedTroubles,
 }
 
 /// What is known of the network.
@@ -85,7 +85,7 @@ impl Mirrors {
             chain: chain.state,
             peers,
             meter: reporter.meter,
-            reported: Reported::default(),
+            reported: ReportedTroubles::default(),
         })
     }
 

@@ -37,7 +37,7 @@ pub(super) fn warning(
             missing_list.cause,
             suggested(&writing_command_of(missing_list.epoch))
         );
-        return Some(Warning::needing(problem, action));
+        return Some(Warning::with_action(problem, action));
     }
 
     // The node has the marks that most peers have, but some peers may have more.
@@ -45,7 +45,7 @@ pub(super) fn warning(
         return None;
     }
     let action = how_to_add_candidates(marks).unwrap_or_else(|| CONTRADICTION.to_owned());
-    Some(Warning::needing(
+    Some(Warning::with_action(
         "the node does not get the disputed marks, and may not become active without a true one",
         after_retry(marks, action),
     ))

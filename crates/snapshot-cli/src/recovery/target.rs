@@ -95,7 +95,7 @@ pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
         Escaped(own.display())
     );
     let action = format!("run {}", Escaped(chown(&own)));
-    Some(Warning::needing(problem, action))
+    Some(Warning::with_action(problem, action))
 }
 
 /// Warns if the path for the old database is taken. That is no obstacle if the database already has
@@ -136,7 +136,7 @@ pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning>
         "unless the node runs as root, run {}",
         suggested(&format!("sudo chown -R {user} {}", quoted_path(target)))
     );
-    Some(Warning::needing(problem, action))
+    Some(Warning::with_action(problem, action))
 }
 
 fn is_owned_by_root(path: &Path) -> bool {

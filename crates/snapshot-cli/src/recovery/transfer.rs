@@ -21,9 +21,9 @@ enum Trouble {
 
 /// The troubles that earlier transfers of this run have reported, each with its mirror.
 #[derive(Default)]
-pub(super) struct Reported(RefCell<BTreeSet<(Trouble, String)>>);
+pub(super) struct ReportedTroubles(RefCell<BTreeSet<(Trouble, String)>>);
 
-impl Reported {
+impl ReportedTroubles {
     /// Whether `failure` deserves a warning. Wrong bytes deserve one each time.
     fn is_new(&self, trouble: Trouble, failure: &SourceFailure) -> bool {
         let is_first = self
@@ -37,7 +37,7 @@ impl Reported {
 /// Holds warnings back until it is clear that the transfer continues.
 pub(super) struct TransferWarnings<'a> {
     reporter: Reporter<'a>,
-    reported: &'a Reported,
+    reported: &'a ReportedTroubles,
     has_several_mirrors: bool,
     has_found_snapshot: bool,
     unusable_snapshots: Vec<String>,
@@ -47,7 +47,7 @@ pub(super) struct TransferWarnings<'a> {
 impl<'a> TransferWarnings<'a> {
     pub(super) const fn new(
         reporter: Reporter<'a>,
-        reported: &'a Reported,
+        reported: &'a ReportedTroubles,
         mirrors: usize,
     ) -> Self {
         Self {

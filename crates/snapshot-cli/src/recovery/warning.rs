@@ -25,7 +25,7 @@ impl From<&RestoreWarning> for Warning {
     fn from(warning: &RestoreWarning) -> Self {
         let problem = Escaped(warning.problem());
         match warning.action() {
-            Some(action) => Self::needing(problem, action.to_owned()),
+            Some(action) => Self::with_action(problem, action.to_owned()),
             None => Self::from(problem.to_string()),
         }
     }
@@ -33,7 +33,7 @@ impl From<&RestoreWarning> for Warning {
 
 impl Warning {
     /// A warning about `problem` that the `action` solves.
-    pub(super) fn needing(problem: impl Display, action: String) -> Self {
+    pub(super) fn with_action(problem: impl Display, action: String) -> Self {
         Self {
             problem: problem.to_string(),
             action: Some(action),

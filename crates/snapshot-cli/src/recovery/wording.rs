@@ -132,7 +132,7 @@ const fn is_reported_elsewhere(request: &Request<'_>, warning: &RestoreWarning) 
 fn word(warning: &RestoreWarning) -> Warning {
     let problem = Escaped(warning.problem());
     match warning {
-        RestoreWarning::Owner { path } => Warning::needing(
+        RestoreWarning::Owner { path } => Warning::with_action(
             problem,
             format!(
                 "run {}, with the node's user and group",

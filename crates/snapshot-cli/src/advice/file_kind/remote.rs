@@ -8,7 +8,7 @@ use snapshot_file::compression::{Foreign, is_named_compressed};
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
 
-use crate::advice::command_line::{quoted_command, shown};
+use crate::advice::command_line::{printable_value, quoted_command};
 use crate::advice::hint::{quoted_path, unused_path};
 use crate::advice::verbatim::suggested;
 
@@ -91,7 +91,7 @@ impl<'a> Link<'a> {
             name => name,
         };
         let target = quoted_path(&unused_path(name));
-        let url = shown(self.url.trim_start_matches("walrus+"), "");
+        let url = printable_value(self.url.trim_start_matches("walrus+"), "");
         let curl = quoted_command(&format!("curl -fL -o {target} {url}"));
         format!("download it first: {curl}")
     }
@@ -100,7 +100,7 @@ impl<'a> Link<'a> {
 /// How to get the snapshot of `epoch`, or else the newest one, from `store`.
 pub(super) fn advice_on_store(store: &Path, epoch: Option<Epoch>) -> String {
     let is_peer = can_be_peer(store);
-    let store = shown(&store.to_string_lossy(), "");
+    let store = printable_value(&store.to_string_lossy(), "");
     let mut options = format!("-o {}", quoted_path(&unused_path("snapshot.bin")));
     if let Some(epoch) = epoch {
         options += &format!(" --epoch {epoch}");

@@ -27,8 +27,8 @@ use self::report::InputReport;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Exit, Result, with_exit_codes};
 use crate::input::{
-    Among, ExpectArgs, Input, InputPath, InputsArgs, Participant, Purpose, Summary, distinct_nodes,
-    read_if_list, require_whole,
+    ExpectArgs, Input, InputContext, InputPath, InputsArgs, Participant, Purpose, Summary,
+    distinct_nodes, read_if_list, require_whole,
 };
 use crate::output::{Escaped, Output};
 
@@ -127,7 +127,7 @@ fn read_all(
     // The reports that wait for an earlier argument to be read, by their position.
     let mut waiting = BTreeMap::new();
 
-    let read = |input: Result<Input>, among: Among<'_>, out: &mut Output| -> Result<_> {
+    let read = |input: Result<Input>, among: InputContext<'_>, out: &mut Output| -> Result<_> {
         let report = input
             .and_then(|input| read_input(args, input, among, hashing, differences, out))
             .unwrap_or_else(|error| InputReport::failed(&sources[among.index], out.failed(&error)));
@@ -173,7 +173,7 @@ fn needed_digests(args: &DigestArgs) -> Hashing {
 fn read_input(
     args: &DigestArgs,
     mut input: Input,
-    among: Among<'_>,
+    among: InputContext<'_>,
     hashing: Hashing,
     differences: &mut Vec<CliError>,
     out: &mut Output,
@@ -278,7 +278,7 @@ struct Hashed {
 fn hash(
     args: &DigestArgs,
     input: &mut Input,
-    among: Among<'_>,
+    among: InputContext<'_>,
     hashing: Hashing,
     out: &Output,
 ) -> Result<Hashed> {

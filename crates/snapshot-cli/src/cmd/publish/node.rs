@@ -26,7 +26,7 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::input::{
     ChainArgs, Endpoint, InputPath, Installation, NodeDatabase, NodeNames, mismatch, with_store,
 };
-use crate::interrupt::{clean_up_on_signals, signal_behind};
+use crate::interrupt::{causing_signal, clean_up_on_signals};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
 
 pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result<()> {
@@ -114,7 +114,7 @@ impl<'a> Node<'a> {
                 warn_of_outdated_file(position, holdings, location, out);
                 Ok(database)
             }
-            Err(error) if needs_position || signal_behind(&error).is_some() => {
+            Err(error) if needs_position || causing_signal(&error).is_some() => {
                 return Err(error.context(format_args!("{location} stays as it is")));
             }
             Err(error) => {
@@ -230,7 +230,7 @@ impl<'a> Node<'a> {
                     let certificate = None;
                     publication.list = Some(CertifiedList { list, certificate });
                 }
-                Err(error) if signal_behind(&error).is_some() => return Err(error),
+                Err(error) if causing_signal(&error).is_some() => return Err(error),
                 Err(error) => {
                     out.failed(&error.context("cannot list the invalid blobs"));
                 }
@@ -289,7 +289,7 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     };
 
     let is_public_network = chain.aggregator().is_some();
-    if !is_public_network || signal_behind(&error).is_some() {
+    if !is_public_network || causing_signal(&error).is_some() {
         return Err(error.advise(
             "the blob ID depends on the network's number of shards: retry later, or pass \
              --n-shards",

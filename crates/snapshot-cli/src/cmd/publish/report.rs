@@ -70,7 +70,7 @@ pub(super) fn report(
             report.sent = Some(published.sent);
             report.replaced = published.replaced;
         }
-        Err(error) if interrupt::signal_behind(&error).is_some() => return Err(error),
+        Err(error) if interrupt::causing_signal(&error).is_some() => return Err(error),
         Err(error) => report.error = Some(out.failed(&error)),
     }
     Ok(report)

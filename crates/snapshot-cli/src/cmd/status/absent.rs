@@ -8,7 +8,7 @@ use snapshot_format::Epoch;
 use super::facts::Facts;
 use super::wording;
 use crate::error::{CliError, FailureKind};
-use crate::output::{Escaped, by_answer, write_prose};
+use crate::output::{Escaped, group_by_answer, write_prose};
 use crate::peers::Absence;
 
 const UNUSABLE: &str = "cannot use the peer ";
@@ -24,7 +24,7 @@ impl AbsentPeers {
     pub(super) fn new(facts: &Facts, epoch: Epoch) -> Self {
         Self {
             clauses: Escaped(wording::absences(facts, epoch).join("; ")).to_string(),
-            groups: by_answer(facts.peers.absent(epoch)),
+            groups: group_by_answer(facts.peers.absent(epoch)),
         }
     }
 
@@ -87,7 +87,7 @@ pub(super) fn merge_unusable_peers(errors: Vec<CliError>) -> Vec<CliError> {
         }
     }
 
-    for (peers, cause) in by_answer(causes) {
+    for (peers, cause) in group_by_answer(causes) {
         merged.push(unusable_peer(listed(&peers, "or"), cause));
     }
     merged

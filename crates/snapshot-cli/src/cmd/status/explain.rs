@@ -13,7 +13,7 @@ use super::repair::{MarksAfterRepair, Repair, Repairs, bootstrap_command};
 use super::skipped::HOW_TO_RENAME;
 use super::verdict::{Difference, Status, Verdict};
 use super::{database, wording};
-use crate::advice::command_line::{blanks_in, quoted_command};
+use crate::advice::command_line::{explain_placeholders, quoted_command};
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
 use crate::input::WHERE_PEERS_ARE_ADDED;
@@ -197,8 +197,8 @@ impl Explanation {
         ));
         self.confirming_peers = repair.confirming_peers;
         self.repair = repair.commands(check.args);
-        if let Some(blanks) = blanks_in(&self.repair.join(" ")) {
-            out.warn(format_args!("before you run the repair, {blanks}"));
+        if let Some(placeholders) = explain_placeholders(&self.repair.join(" ")) {
+            out.warn(format_args!("before you run the repair, {placeholders}"));
         }
         // Only `--peer` keeps `bootstrap` from reading the file, and no peer is left to name.
         if let Some(path) = check.args.installation.peers_file.used()

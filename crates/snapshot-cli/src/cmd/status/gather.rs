@@ -18,7 +18,7 @@ use super::args::StatusArgs;
 use super::facts::{Claimant, Facts, Rows, SnapshotId};
 use super::lookups::{Delivery, ListCache, Lookups};
 use super::node::Node;
-use super::other::{FailedDownload, Other, is_fault_of_mirrors};
+use super::other::{FailedDownload, OtherSnapshot, is_fault_of_mirrors};
 use super::repair::bootstrap_command;
 use super::sources::Sources;
 use super::verdict::compare_with_network;
@@ -238,7 +238,7 @@ impl<'a> Check<'a> {
     }
 
     /// The snapshots that decide about `epoch` and can be downloaded, each once.
-    fn others(&self, epoch: Epoch) -> Vec<Other> {
+    fn others(&self, epoch: Epoch) -> Vec<OtherSnapshot> {
         let claims = self.facts.deciding(epoch);
         let blobs: BTreeSet<_> = claims.iter().filter_map(|claim| claim.id.blob()).collect();
         blobs
@@ -333,7 +333,7 @@ impl<'a> Check<'a> {
     }
 
     /// The snapshot `id` of `epoch` with its mirrors; `None` if it cannot be downloaded.
-    pub(super) fn other(&self, epoch: Epoch, id: SnapshotId) -> Option<Other> {
+    pub(super) fn other(&self, epoch: Epoch, id: SnapshotId) -> Option<OtherSnapshot> {
         let (blob_id, n_shards) = id.blob()?;
         let is_certified = self.facts.is_certified(epoch);
         let mirrors = self.mirrors_of(epoch, blob_id, is_certified);
@@ -353,7 +353,7 @@ impl<'a> Check<'a> {
             && catalogs
                 .iter()
                 .all(|catalog| catalog.newer_version(epoch).is_some());
-        Some(Other {
+        Some(OtherSnapshot {
             epoch,
             blob_id,
             shards: ShardCount::new(n_shards).ok()?,

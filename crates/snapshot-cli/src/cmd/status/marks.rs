@@ -18,7 +18,7 @@ use super::saved_marks::own_marks;
 use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, Result};
 use crate::input::Boundary;
-use crate::interrupt::signal_behind;
+use crate::interrupt::causing_signal;
 use crate::output::{Escaped, Output, joined, one_line};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
 
@@ -56,7 +56,7 @@ pub(super) fn compare(
     let earlier = saved.marks.take();
     let marks = match own_marks(earlier, &node.db, &mut node.database, boundary, out) {
         Ok(marks) => saved.marks.insert(marks),
-        Err(error) if signal_behind(&error).is_some() => return Err(error),
+        Err(error) if causing_signal(&error).is_some() => return Err(error),
         // The check of the database's position says that it is not read.
         Err(_) if node.database.is_withheld => return Ok(None),
         Err(_) if !has_database => {

@@ -61,7 +61,7 @@ use self::verdict::{Status, Verdict, verdict};
 use crate::advice::hint::Advice;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::input::ADVICE_IF_CONTAINER;
-use crate::interrupt::{cancellable_progress, signal_behind};
+use crate::interrupt::{cancellable_progress, causing_signal};
 use crate::output::{Output, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
@@ -153,7 +153,7 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliErr
     let mut errors = mem::take(&mut check.sources.errors);
     let verdict = match compared {
         Ok(()) => verdict(&check.facts),
-        Err(error) if signal_behind(&error).is_some() => return Err(error),
+        Err(error) if causing_signal(&error).is_some() => return Err(error),
         Err(error) => {
             errors.push(error);
             Verdict::default()

@@ -27,7 +27,7 @@ pub(super) const DOWNLOAD: &str = "other_snapshot.bin";
 /// The number of differing rows that are shown.
 const MAX_ROWS: usize = 10;
 
-pub(super) struct Other {
+pub(super) struct OtherSnapshot {
     pub(super) epoch: Epoch,
     pub(super) blob_id: BlobId,
     pub(super) shards: ShardCount,
@@ -53,7 +53,7 @@ pub(super) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
     )
 }
 
-impl Other {
+impl OtherSnapshot {
     pub(super) const fn id(&self) -> SnapshotId {
         SnapshotId::Blob(self.blob_id, self.shards.get())
     }

@@ -19,7 +19,7 @@ use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::history::{INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete};
 use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
-use crate::interrupt::signal_behind;
+use crate::interrupt::causing_signal;
 use crate::output::{Output, one_line};
 
 /// Compares the database with the node's newest snapshot, and warns unless it has reached that.
@@ -64,7 +64,7 @@ pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
 
     let database = match node.database.open(&node.db, out) {
         Ok(database) => database,
-        Err(error) if signal_behind(&error).is_some() => return Err(error),
+        Err(error) if causing_signal(&error).is_some() => return Err(error),
         Err(error) => return Ok(unreadable(&error, out)),
     };
     // A node with incomplete history skips events, so its cursor can be past any snapshot.
@@ -117,7 +117,7 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     }
     match node.database.open(&node.db, out) {
         Ok(database) => Ok(check_history(database, out).unwrap_or(DatabaseState::Unsuspected)),
-        Err(error) if signal_behind(&error).is_some() => Err(error),
+        Err(error) if causing_signal(&error).is_some() => Err(error),
         Err(error) if is_checksum_mismatch(&error) => Ok(unreadable(&error, out)),
         Err(_) => Ok(DatabaseState::Unsuspected),
     }

@@ -17,8 +17,8 @@ use super::record::DigestRecord;
 use super::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::output::{
-    BlankLine, Emphasized, Escaped, Output, Tone, added_sections, by_answer, grouped_rows, joined,
-    one_line, stdout_is_terminal, write_prose,
+    BlankLine, Emphasized, Escaped, Output, Tone, added_sections, group_by_answer, grouped_rows,
+    joined, one_line, stdout_is_terminal, write_prose,
 };
 use crate::peers::{ADVICE_IF_NEWER, Dispute};
 
@@ -219,7 +219,7 @@ impl Report {
             (source, format!("{} {}", other.kind, other.value))
         });
         let groups = if stdout_is_terminal() {
-            by_answer(answers)
+            group_by_answer(answers)
         } else {
             answers
                 .map(|(source, value)| (vec![source], value))
@@ -304,7 +304,7 @@ pub(super) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
 /// Prints an `error`, which is only a warning if there is a verdict.
 fn print_problem(error: CliError, status: Status, out: &mut Output) {
     if status == Status::Unchecked {
-        out.error(&error.exiting(Exit::Unusable));
+        out.error(&error.with_exit(Exit::Unusable));
     } else {
         out.warn_with_hint(&one_line(&error), &error);
     }

@@ -97,7 +97,7 @@ fn read_only(location: &Location) -> CliError {
 
 pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
     move |reason| {
-        out.meter().make_room();
+        out.meter().erase_bar();
         out.note(format_args!("trying again: {}", Escaped(reason)));
     }
 }

@@ -104,7 +104,7 @@ impl ReadArgs {
         sources: &[InputPath],
         purpose: Purpose,
         out: &mut Output,
-        mut read: impl FnMut(Result<Input>, Among<'_>, &mut Output) -> T,
+        mut read: impl FnMut(Result<Input>, InputContext<'_>, &mut Output) -> T,
         version: impl Fn(&T) -> Option<FormatVersion>,
     ) -> Vec<T> {
         let mut versions = BTreeSet::new();
@@ -148,7 +148,7 @@ impl ReadArgs {
 
             let result = read(
                 input,
-                Among {
+                InputContext {
                     index,
                     versions: &versions,
                     has_counted_file: framings.has_counted_file,
@@ -190,7 +190,7 @@ impl Framings {
 
 /// An input's place among the inputs of its command.
 #[derive(Clone, Copy)]
-pub(crate) struct Among<'a> {
+pub(crate) struct InputContext<'a> {
     pub(crate) index: usize,
     /// The format versions of all inputs, as far as they are known.
     pub(crate) versions: &'a BTreeSet<FormatVersion>,

@@ -106,7 +106,7 @@ fn reject_attestation(path: &Path) -> Result<()> {
     }
 
     let error = unusable(path, "it is the attestation of one node, not a certificate");
-    Err(error.exiting(Exit::CheckFailed).advise(
+    Err(error.with_exit(Exit::CheckFailed).advise(
         "merge the attestations of enough nodes with `blob-snapshot certify`, or omit \
          --certificate",
     ))
@@ -119,7 +119,7 @@ fn check_signatures(
     signatures: &[KeyedSignature],
     out: &mut Output,
 ) -> Result<()> {
-    let failed = |cause: &str| Err(unusable(path, cause).exiting(Exit::CheckFailed));
+    let failed = |cause: &str| Err(unusable(path, cause).with_exit(Exit::CheckFailed));
     if signatures.is_empty() {
         return failed("it has no signatures");
     }

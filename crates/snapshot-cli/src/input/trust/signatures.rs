@@ -67,7 +67,7 @@ fn rejection(error: JudgeError, paths: &[PathBuf]) -> CliError {
     let advice = advice_on_signatures(&error);
 
     let error = CliError::new(FailureKind::Trust, error)
-        .exiting(exit)
+        .with_exit(exit)
         .advise(advice);
     match faulty_index.and_then(|index| paths.get(index)) {
         Some(path) => error.context(path.display()),
