@@ -1,4 +1,4 @@
-//! Whether a node can start on a database, as far as its files show.
+//! Checks whether a node can start on a database, as far as the database's files show.
 
 use std::path::{Path, PathBuf};
 
@@ -23,10 +23,10 @@ const POOLS: ColumnFamily = ColumnFamily::StoragePoolInfo;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Condition {
-    /// All files that the manifest names are there, with the right lengths, and the logs are intact
-    /// as far as the node needs them. RocksDB can open the database.
+    /// All files that the manifest names exist and have the right lengths, and the WAL is intact as
+    /// far as the node needs it. RocksDB can open the database.
     Whole {
-        /// Which writes the node will drop from its logs, and which files it does not need.
+        /// Warnings about writes that the node will drop from its WAL, and about unneeded files.
         warnings: Vec<OpenWarning>,
     },
     /// There is neither a database nor an interrupted restore. A node would create an empty
@@ -35,16 +35,17 @@ pub enum Condition {
     /// A restore is running. A node that starts now has no database, or one that is being replaced,
     /// so wait.
     Restoring,
-    /// A restore was killed before the database was complete, or in earlier versions before it had
-    /// its name. A node would make an empty database, so restore again first.
+    /// A restore was killed before the new database was complete, or a restore by an earlier
+    /// version was killed before it renamed the database into place. A node would create an empty
+    /// database, so restore again first.
     Unnamed,
-    /// The node's own tool has not finished wiping the database. A node does not start until that
+    /// Walrus's `db-tool` has not finished wiping the database. A node does not start until that
     /// tool has run again.
     Wiping,
 }
 
-/// Tells in which condition the database in the directory `path` is, from its files alone: RocksDB
-/// does not open it, and nothing is written.
+/// Determines the condition of the database in the directory `path` from its files alone. RocksDB
+/// does not open the database, and nothing is written.
 ///
 /// # Errors
 ///
@@ -55,13 +56,15 @@ pub fn condition(path: &Path) -> Result<Condition, RestoreError> {
     Ok(Inspection::of(path, &Progress::new())?.condition)
 }
 
-/// The condition of a database, and what else the same pass over its WAL shows.
+/// The condition of a database, with access to parts of the node's state. The WAL is read only once
+/// for both.
 #[derive(Debug)]
 pub struct Inspection {
-    /// As from [`condition`].
+    /// The condition, as [`condition`] returns it.
     pub condition: Condition,
     path: PathBuf,
-    /// The unflushed writes of the event cursor, the node's status and the storage pools.
+    /// The WAL's unflushed writes to the event cursor, the node's status and the storage pools.
+    /// RocksDB replays this extract instead of the whole WAL.
     extract: Option<Extract>,
 }
 
@@ -70,10 +73,10 @@ impl Inspection {
     ///
     /// # Errors
     ///
-    /// As [`condition`].
+    /// Fails in the same cases as [`condition`].
     pub fn of(path: &Path, progress: &Progress) -> Result<Self, RestoreError> {
         let path = target::resolve(path)?;
-        if let Some(condition) = without_database(&path)? {
+        if let Some(condition) = condition_without_database(&path)? {
             return Ok(Self {
                 condition,
                 path,
@@ -82,7 +85,8 @@ impl Inspection {
         }
 
         let wal_recovery = if rocksdb_logs::is_checkpoint(&path) {
-            // A checkpoint has all rows in its tables, and may end within the node's next record.
+            // A checkpoint has all its rows in SST files. Its WAL may end in the middle of a record
+            // that the node was writing.
             WalRecovery::TolerateTornTail
         } else {
             WalRecovery::Absolute
@@ -91,13 +95,21 @@ impl Inspection {
             wal_recovery,
             ..OpenOptions::default()
         };
-        database::require_finished(&path)?;
         let names = CURSOR_FAMILIES
             .into_iter()
             .chain([NODE_STATUS_FAMILY, POOLS.name()]);
-        let wanted: Vec<_> = names.map(|name| (name, Keep::Rows)).collect();
+        let families_to_extract: Vec<_> = names.map(|name| (name, Keep::Rows)).collect();
+
+        database::require_finished(&path)?;
         let mut warnings = Vec::new();
-        let examined = database::examine(&path, &options, &wanted, progress, &mut warnings)?;
+        let examined = database::examine(
+            &path,
+            &options,
+            &families_to_extract,
+            progress,
+            &mut warnings,
+        )?;
+        // RocksDB refuses a column family that has flushed writes from after damage in the WAL.
         examined.ahead_of_wal.require_none()?;
         database::require_all_files(&path)?;
         Ok(Self {
@@ -113,7 +125,8 @@ impl Inspection {
         database::find_unusual_contents(&self.path).ok()?
     }
 
-    /// As [`next_event_index`](crate::next_event_index), without another pass over the WAL.
+    /// Returns the index after the last event that the node has handled. Unlike
+    /// [`next_event_index`](crate::next_event_index), this does not read the WAL again.
     ///
     /// # Errors
     ///
@@ -125,7 +138,8 @@ impl Inspection {
         NodeState { db, path }.next_event_index()
     }
 
-    /// As [`node_status`](crate::node_status), without another pass over the WAL.
+    /// Returns the node's stored status. Unlike [`node_status`](crate::node_status), this does not
+    /// read the WAL again.
     #[doc(hidden)]
     pub fn node_status(&self) -> Result<Option<NodeStatus>, OpenError> {
         let path = &self.path;
@@ -134,11 +148,12 @@ impl Inspection {
         NodeState { db, path }.status()
     }
 
-    /// As [`Database::unknown_pool`], without another pass over the WAL.
+    /// Runs [`Database::unknown_pool`] without reading the WAL again.
     #[doc(hidden)]
     pub fn unknown_pool(&self) -> Result<Option<MergeFailure>, ScanError> {
         let logs = Logs::from_extract(&self.path, self.extract.as_ref());
-        match Database::open_with_logs(&self.path, None, &logs, &[POOLS.into()]) {
+        let fallback_dir = None;
+        match Database::open_with_logs(&self.path, fallback_dir, &logs, &[POOLS.into()]) {
             Ok(database) => database.unknown_pool(),
             Err(OpenError::RocksDb { source, .. }) if is_checksum_mismatch(&source) => {
                 Err(ScanError::from_rocksdb(POOLS.into(), source))
@@ -149,12 +164,14 @@ impl Inspection {
 }
 
 impl Database {
-    /// The extension of a storage pool that the database lacks, on which a node panics.
+    /// Looks for a merge operand that extends a storage pool for which the database has no row. A
+    /// node panics whenever it reads such an operand.
     ///
     /// # Errors
     ///
-    /// If a block of the table has a wrong checksum. Any other failure proves nothing about the
-    /// node: it may have no such table, or newer operands.
+    /// If a block of `storage_pool_info` has a wrong checksum. Other failures are ignored, because
+    /// they do not show that the node would fail: it may have no such table, or write operands that
+    /// are newer than this program.
     #[doc(hidden)]
     pub fn unknown_pool(&self) -> Result<Option<MergeFailure>, ScanError> {
         let read_all = || {
@@ -174,8 +191,9 @@ impl Database {
 
 /// The condition of `path` if it has no database. `None` if it has a database or stray files, which
 /// the caller must examine.
-fn without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
-    if staging::is_held(path)? {
+fn condition_without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
+    let is_restore_running = staging::is_held(path)?;
+    if is_restore_running {
         return Ok(Some(Condition::Restoring));
     }
     let unreadable = cannot("read", path);
@@ -186,10 +204,15 @@ fn without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
     if exists(&path.join("CURRENT")).map_err(&unreadable)? {
         return Ok(None);
     }
-    if staging::is_left(path).map_err(&unreadable)? || legacy::is_unnamed(path)? {
+    let was_restore_killed =
+        staging::is_left(path).map_err(&unreadable)? || legacy::is_unnamed(path)?;
+    if was_restore_killed {
         return Ok(Some(Condition::Unnamed));
     }
-    // If there are other files, examining them explains what is wrong.
-    let obstacle = staging::find_obstacle(path).map_err(&unreadable)?;
-    Ok(obstacle.is_none().then_some(Condition::Absent))
+
+    match staging::find_obstacle(path).map_err(&unreadable)? {
+        // The caller's examination of the stray files explains what is wrong.
+        Some(_) => Ok(None),
+        None => Ok(Some(Condition::Absent)),
+    }
 }

@@ -1,5 +1,5 @@
-//! What the damage of a database means: which column families it hits, which remedy applies, and
-//! whether RocksDB still opens the database. The advice of all commands follows from this.
+//! Diagnoses a damaged database: which column families are affected, which remedy applies, and
+//! whether RocksDB still opens it. All commands base their advice on this diagnosis.
 //!
 //! An error names only the first fault that a command has met, so the other files are checked too.
 //! Nothing here writes.
@@ -19,55 +19,59 @@ use crate::files::{logs_in, numbered_files};
 use crate::restore::state::is_replaced;
 use crate::rocks::Db;
 
-/// The way out that keeps the most of a damaged database.
+/// The way to recover that preserves the most of a damaged database.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
-    /// A repair replaces every column family that is known to be damaged.
+    /// Run a repair. It replaces every column family that is known to be damaged.
     ReplaceTables,
-    /// A repair that may drop the damaged part of the WAL.
+    /// Run a repair that is allowed to drop the damaged part of the WAL.
     CutWal,
-    /// `CURRENT` must name the manifest again, if there is one.
+    /// Rewrite the file `CURRENT` so that it names the manifest, if a manifest exists.
     RewriteCurrent,
-    /// A repair does not replace the damaged files, but all others are worth keeping.
+    /// The damage is in a column family that a repair does not replace, but the database's intact
+    /// files are worth keeping.
     KeepOtherFiles,
-    /// The manifest is unusable, so nothing says which files have which rows.
+    /// Create a new database. The manifest is unusable, so nothing says which files have which
+    /// rows.
     NewDatabase,
 }
 
-/// Whether RocksDB opens a database as a node does.
+/// Whether RocksDB succeeds in opening a database when a node starts on it.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opens {
     Yes,
     No,
-    /// For example, a node reads only some of its SST files when it starts.
+    /// The result cannot be predicted. For example, a node reads only some of its SST files when it
+    /// starts, which may or may not include the damaged file.
     Unknown,
 }
 
-/// The meaning of a database's damage.
+/// The extent of a database's damage, and its remedy.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Diagnosis {
     /// The database's directory.
     pub db: PathBuf,
     pub remedy: Remedy,
-    /// Whether the error is about the WAL. Worse damage may decide the remedy.
+    /// Whether the diagnosed error is about the WAL. The remedy can still differ from
+    /// [`Remedy::CutWal`], if other files have worse damage.
     pub is_wal_damaged: bool,
     /// The column families with a damaged SST or blob file.
     families: BTreeSet<String>,
-    /// `None` if only a replay of the WAL can tell.
+    /// Whether RocksDB opens the database. `None` if only a replay of the WAL can tell.
     opens: Option<Opens>,
-    /// Whether RocksDB may replay writes that follow the lost ones.
+    /// Whether RocksDB may skip lost writes in the WAL (a *gap*), and replay the writes after them.
     may_replay_after_gap: bool,
 }
 
 impl Diagnosis {
-    /// Diagnoses the database that `error` is about. `None` if the error shows no damage, or names
-    /// its own remedy.
+    /// Diagnoses the database that `error` is about. Returns `None` if the error shows no damage,
+    /// or if its message already says what to do.
     #[must_use]
     pub fn of(error: &OpenError) -> Option<Self> {
-        let refused = |db, remedy| Self::new(db, remedy, Some(Opens::No));
+        let unusable_current = |db| Self::new(db, Remedy::RewriteCurrent, Some(Opens::No));
 
         // No wildcard: each new error needs a decision.
         let mut diagnosis = match error {
@@ -75,12 +79,12 @@ impl Diagnosis {
             | OpenError::WrongSize { file, family, .. }
             | OpenError::CutTable { file, family } => {
                 let mut diagnosis = Self::of_files(parent(file), Remedy::ReplaceTables);
-                diagnosis.add_family(family);
+                diagnosis.add_damaged_family(family);
                 diagnosis
             }
             OpenError::UnopenableTable { file, family, .. } => {
                 let mut diagnosis = Self::of_unopenable_table(parent(file));
-                diagnosis.add_family(family);
+                diagnosis.add_damaged_family(family);
                 diagnosis
             }
             OpenError::RocksDb { path, source } if source.kind() == ErrorKind::Corruption => {
@@ -92,17 +96,17 @@ impl Diagnosis {
             OpenError::Log(error) => match error.damaged_part()? {
                 (db, DamagedPart::Wal) => Self::of_files(db, Remedy::CutWal),
                 (db, DamagedPart::Manifest) => Self::of_manifest(db),
-                (db, DamagedPart::Current) => refused(db, Remedy::RewriteCurrent),
+                (db, DamagedPart::Current) => unusable_current(db),
             },
             OpenError::TruncatedManifest { manifest } => Self::of_manifest(parent(manifest)),
 
             OpenError::NotADatabase { path, found: None } if has_rocksdb_files(path) => {
-                refused(path, Remedy::RewriteCurrent)
+                unusable_current(path)
             }
             OpenError::Unreadable { path, .. }
                 if path.ends_with("CURRENT") && matches!(path.try_exists(), Ok(false)) =>
             {
-                refused(parent(path), Remedy::RewriteCurrent)
+                unusable_current(parent(path))
             }
 
             // Another operation has not finished, or has mixed two copies.
@@ -146,15 +150,16 @@ impl Diagnosis {
     #[must_use]
     pub fn opens(&self) -> Opens {
         let opens = self.opens.unwrap_or_else(|| replay_wal(&self.db));
-        // A node also flushes what it has replayed. That fails with `Merge operator failed` if an
-        // operand after a gap needs a row that is lost.
+        // A successful read-only replay is not conclusive, because a node also flushes what it has
+        // replayed. The flush fails with `Merge operator failed` if a merge operand after a gap
+        // needs a row that was lost in the gap.
         if opens == Opens::Yes && (self.may_replay_after_gap || self.has_unreported_wal_damage()) {
             return Opens::Unknown;
         }
         opens
     }
 
-    /// Whether the WAL is damaged too, although the error is about another file.
+    /// Whether the WAL may be damaged too, although the diagnosed error is about another file.
     fn has_unreported_wal_damage(&self) -> bool {
         if self.is_wal_damaged {
             return false;
@@ -185,9 +190,10 @@ impl Diagnosis {
 
         let mut diagnosis = Self::new(db, remedy, None);
         for (family, error) in damaged_files(db, &manifest) {
-            diagnosis.add_family(&family.name);
-            // RocksDB compares the size of every SST file (`DBImpl::CheckConsistency`), but reads
-            // only a few of them (`VersionBuilder::LoadTableHandlers`).
+            diagnosis.add_damaged_family(&family.name);
+            // At startup, RocksDB checks the size of every SST file (`DBImpl::CheckConsistency`),
+            // but reads only a few files (`VersionBuilder::LoadTableHandlers`). So it may overlook
+            // a file of the right size that has lost its footer (`CutTable`).
             if matches!(error, OpenError::CutTable { .. }) {
                 diagnosis.opens.get_or_insert(Opens::Unknown);
             } else if !error.is_about_blob_file() {
@@ -195,14 +201,16 @@ impl Diagnosis {
             }
         }
 
-        // A node with a lock that this process cannot see may have compacted those files.
+        // If the manifest has changed, a node is running although this process cannot see its lock.
+        // Its compactions may have deleted the files that seemed to be missing.
         if manifest_if_stopped(db) != Some(manifest) {
             return Self::new(db, remedy, Some(Opens::Unknown));
         }
         diagnosis
     }
 
-    /// A node could not open an SST file after a repair. That says nothing about the present.
+    /// Diagnoses an SST file that would keep a node from starting after a repair. Before the
+    /// repair, a node opens other files at startup, so it may still start.
     fn of_unopenable_table(db: &Path) -> Self {
         let mut diagnosis = Self::of_files(db, Remedy::ReplaceTables);
         diagnosis.opens.get_or_insert(Opens::Unknown);
@@ -215,24 +223,27 @@ impl Diagnosis {
         diagnosis
     }
 
-    /// RocksDB has found corruption inside a file, and names that file only in its message.
+    /// Diagnoses corruption that RocksDB has found inside a file. Only the text of `error` says
+    /// which file that is.
     fn of_corruption(db: &Path, error: &rocksdb::Error) -> Self {
         let mut diagnosis = Self::of_files(db, Remedy::ReplaceTables);
         diagnosis.opens.get_or_insert(Opens::Unknown);
 
-        let is_named = |number: &u64| error.as_ref().contains(&format!("/{number:06}.sst"));
+        let is_in_message = |number: &u64| error.as_ref().contains(&format!("/{number:06}.sst"));
         let manifest = rocksdb_logs::read_manifest(db).unwrap_or_default();
         for family in manifest.families.values() {
-            if family.tables.keys().any(is_named) {
-                diagnosis.add_family(&family.name);
+            if family.tables.keys().any(is_in_message) {
+                diagnosis.add_damaged_family(&family.name);
             }
         }
         diagnosis
     }
 
+    /// Diagnoses a damaged manifest.
     fn of_manifest(db: &Path) -> Self {
-        let is_truncated = rocksdb_logs::read_manifest(db).is_ok_and(|read| read.is_truncated());
-        // RocksDB takes some damage for the end of the manifest.
+        let is_truncated =
+            rocksdb_logs::read_manifest(db).is_ok_and(|manifest| manifest.is_truncated());
+        // RocksDB mistakes some damage for the end of the manifest, so ask whether it notices.
         let is_rejected = Db::list_cf(&Options::default(), db)
             .is_err_and(|error| error.kind() == ErrorKind::Corruption);
         let opens = if is_truncated || is_rejected {
@@ -243,7 +254,7 @@ impl Diagnosis {
         Self::new(db, Remedy::NewDatabase, Some(opens))
     }
 
-    fn add_family(&mut self, name: &str) {
+    fn add_damaged_family(&mut self, name: &str) {
         self.families.insert(name.to_owned());
         if !is_replaced(name) {
             self.remedy = Remedy::KeepOtherFiles;
@@ -251,8 +262,8 @@ impl Diagnosis {
     }
 }
 
-/// Whether RocksDB replays the WAL without a gap, in spite of the damage that `error` reports. It
-/// then stops at the damage, or loses nothing to it.
+/// Whether RocksDB replays the WAL without a gap, in spite of the damage that `error` reports. That
+/// is the case if the replay stops at the damage, or if the damage affects no write.
 fn replays_without_gap(error: &OpenError) -> bool {
     let OpenError::Log(error) = error else {
         return false;
@@ -264,16 +275,16 @@ fn replays_without_gap(error: &OpenError) -> bool {
             Fault::Padding => true,
             // RocksDB skips zeroes, and continues with the next block.
             Fault::Zeroed => false,
-            // RocksDB takes some damage for the end of a log, and continues with the next log. Of
-            // several corrupt logs, it remembers only the last.
-            _ => !has_other_log(path),
+            // RocksDB mistakes some damage for the end of a log, and continues with the next log.
+            // So a gap can be ruled out only if no other log has any writes.
+            _ => !may_have_other_nonempty_log(path),
         },
         _ => false,
     }
 }
 
-/// Whether another log than `log` has any bytes, or may have.
-fn has_other_log(log: &Path) -> bool {
+/// Whether the WAL has a nonempty file besides `log`. An I/O error counts as yes.
+fn may_have_other_nonempty_log(log: &Path) -> bool {
     let Ok(logs) = logs_in(parent(log)) else {
         return true;
     };
@@ -287,16 +298,17 @@ fn has_rocksdb_files(dir: &Path) -> bool {
     numbered_files(dir).is_ok_and(|files| !files.is_empty())
 }
 
-/// Asks RocksDB whether it accepts the WAL. It overlooks some damage, and of several corrupt logs
-/// it may remember only the last, so our own reader cannot tell.
+/// Asks RocksDB whether it accepts the WAL. This project's WAL reader cannot predict the answer,
+/// because RocksDB overlooks some damage, and may remember only the last of several corrupt logs.
 ///
 /// RocksDB refuses a column family that has flushed since the corruption. So it is enough to open
-/// the one that has flushed last, which keeps the other unflushed slivers out of memory.
+/// the column family that has flushed last. That avoids loading the unflushed slivers of all other
+/// column families into memory.
 fn replay_wal(db: &Path) -> Opens {
     let Some(manifest) = manifest_if_stopped(db) else {
         return Opens::Unknown;
     };
-    // RocksDB ends the process if a file is in another directory.
+    // RocksDB would end this process if an SST file is in another directory (`path_id > 0`).
     let families = manifest.families.values();
     let mut tables = families.flat_map(|family| family.tables.values());
     if tables.any(|table| table.path_id > 0) {
@@ -310,7 +322,8 @@ fn replay_wal(db: &Path) -> Opens {
         .filter(|family| !family.tables.is_empty() && family.name != "default")
         .max_by_key(|family| family.log_number)
         .map(|family| family.name.as_str());
-    match open_families(db, &Logs::Own, AS_NODE, None, last_flushed) {
+    let fallback_dir = None;
+    match open_families(db, &Logs::Own, AS_NODE, fallback_dir, last_flushed) {
         Ok(_) => Opens::Yes,
         Err(OpenError::AheadOfLogs { .. }) => Opens::No,
         Err(_) => Opens::Unknown,

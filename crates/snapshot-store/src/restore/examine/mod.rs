@@ -1,4 +1,4 @@
-//! Examines the target of a restore before its tables change.
+//! Examines the target of a restore, which is the database's directory, before its tables change.
 //!
 //! [`target`] runs the checks, and collects their results in a [`preflight`]. If the target holds a
 //! database, [`previous`] reads its state, [`target_wal`] checks its WAL, [`sample`] samples its

@@ -1,5 +1,8 @@
-//! The plan of a restore, and its obstacles. The checks of the snapshot and the estimate of disk
-//! space are here; the checks of the database are in `target`.
+//! Collects the results of the checks that run before a restore changes its *target*, the
+//! database's directory. A failed check is an *obstacle*, and is recorded as a [`Finding`].
+//!
+//! This file also checks the snapshot and estimates the disk space. The module `target` checks the
+//! database.
 
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -17,14 +20,26 @@ use crate::restore::report::{Action, RestoreWarning};
 use crate::restore::source::Source;
 use crate::restore::workdir::staging;
 
+/// The approximate size of the shortest row of a blob object in a snapshot.
+const MIN_OBJECT_ROW_BYTES: u64 = 110;
+
+/// The space for one blob object in the *sort files*. A restore sorts the objects by blob ID in
+/// these temporary files, in order to compute `aggregate_blob_info`.
+const SORTED_OBJECT_BYTES: u64 = 125;
+
+/// The size of a row of `aggregate_blob_info`, with its key and its share of index and filter.
+const AGGREGATE_ROW_BYTES: u64 = 170;
+
+const MIB: u64 = 1 << 20;
+
 /// The results of examining a snapshot and a target.
 #[derive(Debug)]
 pub struct Preflight {
-    /// The target, without links.
+    /// The path of the target, with symlinks resolved.
     pub target: PathBuf,
     /// What will be done with the target.
     pub action: Action,
-    /// The disk space that the restore needs in bytes. The estimate is rather too high.
+    /// An upper estimate of the disk space that the restore needs, in bytes.
     pub needed: u64,
     /// The free disk space in bytes, if the file system reports it.
     pub available: Option<u64>,
@@ -32,14 +47,14 @@ pub struct Preflight {
     pub(super) wal_time: Duration,
     pub(super) metadata_bytes: u64,
     pub(super) backup: Option<PathBuf>,
-    /// All obstacles.
+    /// The obstacles that stop the restore.
     pub findings: Vec<Finding>,
-    /// What the user should know about the database in the target.
+    /// Warnings about the database in the target.
     pub warnings: Vec<RestoreWarning>,
-    /// The position at which a node resumes.
+    /// The event cursor at which the restored node resumes, if it is known.
     pub(in crate::restore) resume: Option<StoredEventCursor>,
-    /// Obstacles that do not matter if the database has these tables already. That is known once
-    /// the snapshot was read.
+    /// Obstacles that stop the restore only if it has work to do. It has none if the database
+    /// already has the snapshot's tables, which is known once the snapshot has been read.
     pub(in crate::restore) work_findings: Vec<Finding>,
 }
 
@@ -80,12 +95,13 @@ impl Preflight {
         self.metadata_bytes
     }
 
-    /// Where the old database will be, if it is kept.
+    /// The path that the backup of the old database will have, if a backup is kept.
     #[must_use]
     pub fn kept(&self) -> Option<&Path> {
         self.backup.as_deref()
     }
 
+    /// Fails if there are any `findings`, and moves them into the error.
     pub(in crate::restore) fn require_clear(&mut self) -> Result<(), RestoreError> {
         if self.findings.is_empty() {
             return Ok(());
@@ -94,14 +110,14 @@ impl Preflight {
         Err(RestoreError::Refused { findings })
     }
 
-    /// Turns the `work_findings` into obstacles, once it is certain that tables must be written.
+    /// Moves the `work_findings` to the `findings`, once it is certain that tables must be written.
     pub(in crate::restore) fn add_work_findings(&mut self) {
         self.findings.append(&mut self.work_findings);
     }
 
     /// Returns the value of `result`. An error is added to the findings instead, so that the user
     /// learns of all obstacles at once.
-    pub(super) fn note<T, E: Into<Finding>>(&mut self, result: Result<T, E>) -> Option<T> {
+    pub(super) fn ok_or_record<T, E: Into<Finding>>(&mut self, result: Result<T, E>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(error) => {
@@ -111,10 +127,10 @@ impl Preflight {
         }
     }
 
-    /// Adds a finding if `what` of the snapshot is not the `expected` one.
-    fn compare<T: PartialEq + ToString>(
+    /// Adds a finding if the snapshot's `property`, such as its epoch, differs from `expected`.
+    fn check_expected<T: PartialEq + ToString>(
         &mut self,
-        what: &'static str,
+        property: &'static str,
         expected: Option<T>,
         got: &T,
     ) {
@@ -122,7 +138,7 @@ impl Preflight {
             && expected != *got
         {
             self.findings.push(Finding::Unexpected {
-                what,
+                what: property,
                 expected: expected.to_string(),
                 got: got.to_string(),
             });
@@ -132,11 +148,11 @@ impl Preflight {
     /// Checks that the header is the expected one, and that a node can resume from it.
     pub(in crate::restore) fn check_header(&mut self, source: &Source, options: &RestoreOptions) {
         // These findings come before the findings about the target.
-        let earlier = mem::take(&mut self.findings);
-        self.compare("epoch", options.expect_epoch, &source.header().epoch());
+        let earlier_findings = mem::take(&mut self.findings);
+        self.check_expected("epoch", options.expect_epoch, &source.header().epoch());
 
         let resume = options.cursor.resume(source.header());
-        self.resume = self.note(resume).flatten();
+        self.resume = self.ok_or_record(resume).flatten();
         if let Some(next) = self.resume.map(|cursor| cursor.next_event_index())
             && let Some(first) = options.first_available_event
             && first > next
@@ -144,13 +160,14 @@ impl Preflight {
             self.findings.push(Finding::EventsGone { first, next });
         }
 
+        // The snapshot must not be in the restore's working directory, which will be removed.
         for file in &source.files {
             if staging::contains(&self.target, file) {
                 self.findings.push(Obstacle::Temporary.at(file));
             }
         }
 
-        self.findings.extend(earlier);
+        self.findings.extend(earlier_findings);
     }
 
     /// Checks that the snapshot, which was read to its end, is the expected one.
@@ -160,12 +177,12 @@ impl Preflight {
         options: &RestoreOptions,
     ) {
         // Wrong digests come first in the list of findings.
-        let earlier = mem::take(&mut self.findings);
+        let earlier_findings = mem::take(&mut self.findings);
         if let Some(got) = summary.content {
-            self.compare("content digest", options.expect_content, &got);
+            self.check_expected("content digest", options.expect_content, &got);
         }
-        self.compare("digest", options.expect_digest, &summary.digest);
-        self.findings.extend(earlier);
+        self.check_expected("digest", options.expect_digest, &summary.digest);
+        self.findings.extend(earlier_findings);
     }
 
     /// Checks that `needed` bytes are free. The result replaces any earlier one.
@@ -182,8 +199,8 @@ impl Preflight {
         self.correct_space(0, size);
     }
 
-    /// Checks the free space again if `actual` bytes of rows are restored, and only `estimated`
-    /// bytes were known before.
+    /// Raises the needed space, and checks the free space again, if the rows turn out to have
+    /// `actual` bytes instead of only `estimated` bytes.
     pub(in crate::restore) fn correct_space(&mut self, estimated: u64, actual: u64) {
         let more = needed_space(actual).saturating_sub(needed_space(estimated));
         if more > 0 {
@@ -192,8 +209,7 @@ impl Preflight {
         }
     }
 
-    /// Finds the obstacles that do not matter if the target already has the tables of this snapshot
-    /// of `length` bytes.
+    /// Adds to `work_findings` the obstacles to writing the tables of a snapshot of `length` bytes.
     pub(in crate::restore) fn check_work(&mut self, options: &RestoreOptions, length: u64) {
         let replaces_tables = self.action == Action::Replace && options.replace_tables;
         let loses_cursor = replaces_tables && self.resume.is_none();
@@ -201,13 +217,14 @@ impl Preflight {
             .findings
             .iter()
             .any(|finding| matches!(finding, Finding::Cursor(_)));
-        if loses_cursor && !options.without_cursor && !has_cursor_finding {
+        let may_lose_cursor = options.without_cursor;
+        if loses_cursor && !may_lose_cursor && !has_cursor_finding {
             self.work_findings.push(CursorError::Unknown.into());
         }
 
-        // The largest file holds the sorted objects. For a small snapshot, it is one of the
-        // database's own.
-        let largest_file = sorted(length).saturating_add(1 << 20);
+        // The process's limit on file size must allow the largest file, which is usually a sort
+        // file. The extra MiB covers RocksDB's own files, which are larger for a small snapshot.
+        let largest_file = sort_files_size(length).saturating_add(MIB);
         if let Err(error) = limits::require_for_writing(largest_file) {
             self.work_findings.push(OpenError::from(error).into());
         }
@@ -223,33 +240,35 @@ pub(in crate::restore) fn too_little_space(target: &Path, needed: u64) -> Option
     }
 }
 
-/// An upper estimate of the number of objects in a snapshot of `length` bytes: all have the
-/// shortest row, of about 110 bytes.
-const fn objects(length: u64) -> u64 {
-    length / 110
+/// An upper estimate of the number of blob objects in a snapshot of `length` bytes.
+const fn max_objects(length: u64) -> u64 {
+    length / MIN_OBJECT_ROW_BYTES
 }
 
-/// The size of the sorted objects in bytes.
-const fn sorted(length: u64) -> u64 {
-    objects(length).saturating_mul(125)
+/// An upper estimate of the size of the sort files for a snapshot of `length` bytes.
+const fn sort_files_size(length: u64) -> u64 {
+    max_objects(length).saturating_mul(SORTED_OBJECT_BYTES)
 }
 
-/// An upper estimate of the disk space in bytes that the restore of a snapshot of `length` bytes
-/// needs: for the tables as SST files, which are hardly larger than the snapshot, for the sorted
-/// objects, and for the tables that follow from them. A mark of 80 bytes needs less than its share:
-/// 77 bytes when it is sorted, and a row of about 100 bytes.
+/// An upper estimate of the disk space, in bytes, for restoring a snapshot of `length` bytes.
+///
+/// The estimate covers the snapshot's tables as SST files, which are hardly larger than the
+/// snapshot, the temporary files for sorting its blob objects, and the derived tables.
 #[must_use]
 pub fn needed_space(length: u64) -> u64 {
-    let tables = length.saturating_add(sorted(length));
-    tables.saturating_add(yet_needed(length))
+    // The whole snapshot counts as blob objects, which need more space per byte than marks. A mark
+    // of 80 bytes needs only 77 bytes in a sort file, and a row of about 100 bytes.
+    length
+        .saturating_add(sort_files_size(length))
+        .saturating_add(yet_needed(length))
 }
 
-/// The part of that space for what is written after the snapshot's own rows, with 16 MiB for the
-/// database's own files.
+/// The part of [`needed_space`] that is still needed after the snapshot's rows have been written.
 pub(in crate::restore) fn yet_needed(length: u64) -> u64 {
-    // 170 bytes are a row of `aggregate_blob_info` with its key, and its share of index and filter.
-    let aggregate = objects(length).saturating_mul(170);
-    (length / 16)
-        .saturating_add(aggregate)
-        .saturating_add(16 << 20)
+    let aggregate = max_objects(length).saturating_mul(AGGREGATE_ROW_BYTES);
+    let margin = length / 16;
+    let other_rocksdb_files = 16 * MIB;
+    aggregate
+        .saturating_add(margin)
+        .saturating_add(other_rocksdb_files)
 }

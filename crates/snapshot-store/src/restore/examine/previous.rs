@@ -1,4 +1,9 @@
-//! Reads the database whose tables a restore replaces: its state, its marks, and its blobs.
+//! Reads the database whose tables a restore replaces.
+//!
+//! The restore needs facts from it that the snapshot lacks: the node's state (its status, event
+//! cursor and progress of garbage collection), its marks, and which blobs have their metadata
+//! stored. Normally, the flag `is_metadata_stored` in `aggregate_blob_info` gives that last fact.
+//! If the flags are unreliable, the large column family `metadata` is scanned.
 //!
 //! The old database may be corrupt, which can be the reason for the restore. A table or a row that
 //! cannot be read is left out with a warning. Opening the tables and scanning the blobs are
@@ -29,10 +34,14 @@ use crate::restore::state::{self, METADATA, StateRow, is_shard_status, node_wide
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 
-/// The column family whose only row records where slivers are stored: 0 is RocksDB, 1 is Strata.
+/// The column family whose only row records where slivers are stored.
 const SLIVER_BACKEND: &str = "sliver_store_backend";
 
-/// The status of a shard that is not filled. A node that gains it copies its slivers.
+/// The value of that row if the slivers are in RocksDB.
+const SLIVERS_IN_ROCKSDB: [u8; 1] = [0];
+
+/// The status of a shard whose slivers the node does not have yet. If the node is assigned such a
+/// shard, it copies the slivers from the previous owner.
 const SHARD_NOT_FILLED: u8 = 0;
 
 /// The marks of invalid blobs that a database keeps in a restore from format version 1.
@@ -47,7 +56,8 @@ pub enum KeptMarks {
     Current,
 }
 
-/// A stopped node's database, open for reading with the writes that a restore leaves in its WAL.
+/// The database as it is before the restore, open for reading. Writes that the restore will cut
+/// from the WAL are not visible.
 #[derive(Debug)]
 pub(in crate::restore) struct Previous {
     db: ReadOnlyDb,
@@ -55,18 +65,19 @@ pub(in crate::restore) struct Previous {
     family_names: Vec<String>,
     /// The marks that can be read, ordered by blob ID.
     marks: Vec<InvalidBlob>,
-    /// Whether `aggregate_blob_info` may lack rows: some or all of them cannot be read, a
-    /// restore by an early version was interrupted, or the event cursor is from a later moment.
-    is_incomplete: bool,
+    /// Whether `aggregate_blob_info` may lack rows. That is the case if some rows cannot be read,
+    /// if a restore by an early version was interrupted, or if the event cursor may have passed
+    /// events whose writes the WAL has lost.
+    is_aggregate_incomplete: bool,
     is_aggregate_empty: bool,
-    /// Whether later writes than the lost ones may remain in the WAL.
+    /// Whether the WAL may have a gap: lost writes that are followed by intact writes.
     has_gap: bool,
     /// The size of the files of `metadata` in bytes.
     metadata_bytes: u64,
     /// Whether lost writes may have left flags `is_metadata_stored` that contradict `metadata`.
     may_have_wrong_flags: bool,
-    /// The column families with the node's status and garbage collection that exist, but cannot be
-    /// opened or have a row that cannot be read.
+    /// The unreadable column families, out of the two that hold the node's status and its progress
+    /// of garbage collection. A column family that does not exist is not listed.
     unreadable_state: Vec<&'static str>,
     /// The last restore of the database.
     restored: Option<RestoreRecord>,
@@ -84,8 +95,8 @@ impl Previous {
             .collect()
     }
 
-    /// Opens the database in `path`, and adds a warning to the `preflight` for each table that is
-    /// left out, or has rows that are. `progress` can cancel this.
+    /// Opens the database in `path`, and adds a warning to `preflight` for each table that is
+    /// partly or entirely unreadable. `progress` can cancel this.
     pub(super) fn open(
         path: &Path,
         wal: &TargetWal,
@@ -98,20 +109,21 @@ impl Previous {
         let (db, unreadable) = open_intact_tables(path, &logs, mode, manifest)?;
 
         let warnings = &mut preflight.warnings;
-        // Accepted logs show that an earlier repair gave up writes, and that the node has not run
-        // since. The operator follows the advice of the last repair, so the warning is repeated.
+        // `has_accepted_logs` means that an earlier repair gave up writes, and that the node has
+        // not run since. That repair's warning is repeated, because the operator follows only the
+        // advice of the last repair.
         if wal.gives_up_writes() || manifest.has_accepted_logs() {
             warnings.push(RestoreWarning::MetadataAtRisk);
         }
 
-        let mut is_incomplete =
+        let mut is_aggregate_incomplete =
             wal.may_have_skipped_events() || manifest.family(UNFINISHED_FAMILY).is_some();
         let mut unreadable_state = Vec::new();
-        for (family, error) in unreadable {
+        for UnreadableTable { family, error } in unreadable {
             if [NODE_STATUS_FAMILY, GARBAGE_COLLECTOR_FAMILY].contains(&family) {
                 unreadable_state.push(family);
             }
-            is_incomplete |= family == AGGREGATE;
+            is_aggregate_incomplete |= family == AGGREGATE;
             let cause = with_causes(&error);
             warnings.push(RestoreWarning::Unread { family, cause });
         }
@@ -122,7 +134,7 @@ impl Previous {
             db,
             family_names: names.collect(),
             marks: Vec::new(),
-            is_incomplete,
+            is_aggregate_incomplete,
             is_aggregate_empty: false,
             has_gap: wal.has_gap,
             metadata_bytes,
@@ -131,12 +143,14 @@ impl Previous {
             restored: last_restore(path).unwrap_or_default(),
             lacks_marks: lacks_marks(path),
         };
+
         previous.check_state(warnings);
-        let read = previous.read_marks(warnings, progress);
-        read.map_err(|source| OpenError::Unreadable {
-            path: path.to_path_buf(),
-            source,
-        })?;
+        previous
+            .read_marks(warnings, progress)
+            .map_err(|source| OpenError::Unreadable {
+                path: path.to_path_buf(),
+                source,
+            })?;
 
         if previous.needs_metadata() {
             preflight.metadata_bytes = metadata_bytes;
@@ -144,7 +158,8 @@ impl Previous {
         Ok(previous)
     }
 
-    /// Finds the rows of the node's state that cannot be read.
+    /// Checks the rows of the node's state. Adds each column family with an unreadable row to
+    /// `unreadable_state` and to `warnings`.
     fn check_state(&mut self, warnings: &mut Vec<RestoreWarning>) {
         let is_status = |value: &[u8]| NodeStatus::decode(value).is_ok();
         let status = self.check_row(NODE_STATUS_FAMILY, NODE_STATUS_KEY, is_status);
@@ -165,7 +180,7 @@ impl Previous {
         }
     }
 
-    /// Says why the row `key` of `family` cannot be read. A missing row is no error.
+    /// Fails with the cause if the row `key` of `family` is unreadable. A missing row is no error.
     fn check_row(
         &self,
         family: &str,
@@ -182,7 +197,8 @@ impl Previous {
         Ok(())
     }
 
-    /// Reads all of `aggregate_blob_info`, so that its unreadable rows are known before any change.
+    /// Collects the marks from `aggregate_blob_info`. The scan also finds the table's unreadable
+    /// rows before the restore changes anything.
     fn read_marks(
         &mut self,
         warnings: &mut Vec<RestoreWarning>,
@@ -203,11 +219,12 @@ impl Previous {
             progress.check()
         })?;
         self.marks = marks.into_values().collect();
-        self.is_incomplete |= !scanned.is_complete();
+        self.is_aggregate_incomplete |= !scanned.is_complete();
         self.is_aggregate_empty = scanned.rows == 0;
         Ok(())
     }
 
+    /// The value of `key` in `family`. `None` if the row is missing or unreadable.
     pub(in crate::restore) fn get(&self, family: &str, key: &[u8]) -> Option<Vec<u8>> {
         self.db.get_cf(self.db.cf_handle(family)?, key).ok()?
     }
@@ -218,10 +235,11 @@ impl Previous {
             return Ok(false);
         };
         let backend = self.db.get_cf(family, b"")?;
-        Ok(backend.is_some_and(|backend| backend != [0]))
+        Ok(backend.is_some_and(|backend| backend != SLIVERS_IN_ROCKSDB))
     }
 
-    /// The keys and values of `family`, up to the first row that cannot be read.
+    /// The keys and values of `family`, up to the first row that cannot be read. The iterator is
+    /// empty if the column family is not open.
     pub(in crate::restore) fn rows(
         &self,
         family: &str,
@@ -246,9 +264,9 @@ impl Previous {
         &self.marks
     }
 
-    /// The marks that stay if the node resumes at `resume`.
+    /// Says how up to date the marks are, for a node that resumes at the event cursor `resume`.
     pub(in crate::restore) fn kept_marks(&self, resume: Option<StoredEventCursor>) -> KeptMarks {
-        if self.is_incomplete || self.marks.is_empty() {
+        if self.is_aggregate_incomplete || self.marks.is_empty() {
             KeptMarks::None
         } else if self.has_all_marks(resume) {
             KeptMarks::Current
@@ -257,9 +275,10 @@ impl Previous {
         }
     }
 
-    /// Whether the node has seen every blob that was declared invalid before `resume`, if any was.
+    /// Whether the database is known to have a mark for every blob that was declared invalid before
+    /// the event cursor `resume`.
     pub(in crate::restore) fn has_all_marks(&self, resume: Option<StoredEventCursor>) -> bool {
-        if self.is_incomplete || self.lacks_marks {
+        if self.is_aggregate_incomplete || self.lacks_marks {
             return false;
         }
         let (Some(next), Some(resume)) = (self.next_event_index(), resume) else {
@@ -267,7 +286,7 @@ impl Previous {
         };
 
         if self.may_be_catching_up() {
-            // A restore moves the cursor to the snapshot's, whichever marks the database has. So
+            // An earlier restore may have moved the cursor to `resume` without adding the marks. So
             // only a later cursor shows that the node has handled the events itself.
             next > resume.next_event_index()
         } else {
@@ -292,7 +311,7 @@ impl Previous {
         self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY) == Some(NodeStatus::RecoveryCatchUp.encode())
     }
 
-    /// As [`Self::is_catching_up`], but also if the status cannot be read.
+    /// Whether the node is catching up, or its status cannot be read.
     fn may_be_catching_up(&self) -> bool {
         self.unreadable_state.contains(&NODE_STATUS_FAMILY) || self.is_catching_up()
     }
@@ -302,12 +321,13 @@ impl Previous {
         started_epoch(&self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?)
     }
 
-    /// The new rows that record how far garbage collection and the node's shards are.
+    /// The rows that the restore writes for the progress of garbage collection, and to reset the
+    /// status of each shard.
     pub(in crate::restore) fn progress_rows(&self) -> Vec<StateRow> {
         let mut rows = Vec::new();
-        // A running collection is marked as completed. Otherwise it would continue when the node
-        // starts, on tables of an earlier epoch, and delete objects that later events extend. The
-        // database could not be opened after that.
+        // An unfinished garbage collection is marked as completed. Otherwise the node would
+        // continue it at startup, on restored tables of an earlier epoch, and delete objects that
+        // later events extend. The database could not be opened after those events.
         if let Some(epoch) = self.collection_epoch() {
             let value = epoch.0.to_le_bytes().to_vec();
             for key in [COLLECTION_STARTED_KEY, COLLECTION_COMPLETED_KEY] {
@@ -336,7 +356,8 @@ impl Previous {
         if !self.unreadable_state.is_empty() {
             return false;
         }
-        // Without `resume`, the rows below have no cursor, so they would not reveal an extra one.
+        // If `resume` is `None`, the database must have no cursor. The comparison below would miss
+        // that, because it looks only at the rows that a restore writes.
         if self.cursor().is_some() != resume.is_some() {
             return false;
         }
@@ -345,23 +366,25 @@ impl Previous {
             .all(|row| self.get(&row.family, row.key) == Some(row.value))
     }
 
+    /// Whether the database contains each of `marks`.
     pub(in crate::restore) fn has_marks(&self, marks: &[InvalidBlob]) -> bool {
         marks.iter().all(|mark| {
             let found = self
                 .marks
-                .binary_search_by_key(&mark.blob_id, |own| own.blob_id);
+                .binary_search_by_key(&mark.blob_id, |stored| stored.blob_id);
             found.is_ok_and(|index| self.marks[index] == *mark)
         })
     }
 
-    /// Whether `aggregate_blob_info` may not show which blobs have metadata. The large `metadata`
-    /// is read only then.
+    /// Whether the large `metadata` must be scanned, because `aggregate_blob_info` does not
+    /// reliably show which blobs have metadata.
     const fn needs_metadata(&self) -> bool {
-        self.is_incomplete || self.is_aggregate_empty || self.may_have_wrong_flags
+        self.is_aggregate_incomplete || self.is_aggregate_empty || self.may_have_wrong_flags
     }
 
-    /// Calls `on_blob` with what is known of each blob, for some blobs more than once. Adds a
-    /// warning for each column family that cannot be read completely.
+    /// Calls `on_blob` for each blob, with its mark and whether its metadata is stored. A blob may
+    /// be passed more than once. Adds a warning for each column family that cannot be read
+    /// completely.
     pub(in crate::restore) fn blobs(
         &self,
         warnings: &mut Vec<RestoreWarning>,
@@ -370,8 +393,8 @@ impl Previous {
     ) -> io::Result<()> {
         let aggregate =
             self.scan_blobs(AGGREGATE, warnings, progress, &mut |blob_id, mut known| {
-                // A node discards uploads of metadata whose flag is set. So after lost writes, only
-                // a row in `metadata` sets the flag.
+                // A node discards uploaded metadata if the blob's `is_metadata_stored` is set, even
+                // wrongly. So after lost writes, only a row in `metadata` may set the flag.
                 if self.may_have_wrong_flags {
                     known.has_metadata = false;
                 }
@@ -384,8 +407,8 @@ impl Previous {
         Ok(())
     }
 
-    /// Calls `on_blob` for each row of `family` that can be read, and warns once of the others.
-    /// Only `on_blob` causes an `Err`.
+    /// Calls `on_blob` for each blob in `family`. If any rows are unreadable, adds a warning,
+    /// unless `family` already has one. Fails only if `on_blob` fails.
     fn scan_blobs(
         &self,
         family: &'static str,
@@ -420,13 +443,13 @@ impl Previous {
         let Some(handle) = self.db.cf_handle(family) else {
             return Ok(scanned);
         };
-        // Only the metadata takes long enough to need a stage of its own.
+        // Only the metadata takes long enough to be shown as a separate stage of the progress.
         let shows_progress = family == METADATA;
         if shows_progress {
             progress.enter(READING_METADATA, self.metadata_bytes);
         }
 
-        // Each block is read once.
+        // Each block is read only once, so caching is useless.
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         let mut rows = self.db.raw_iterator_cf_opt(handle, options);
@@ -437,11 +460,12 @@ impl Previous {
             if shows_progress {
                 progress.advance(value.len() as u64);
             }
-            // Nodes have no other keys than blob IDs.
+            // Every key that a node writes here is a blob ID.
             if let Ok(key) = key.try_into() {
-                let known = known(family, value);
+                let known = decode_known(family, value);
                 scanned.unreadable_rows += u64::from(known.is_none());
-                // The blob keeps a row in any case, so that the node deletes its data when due.
+                // Even a blob with an unreadable row gets a row in the new table, so that the node
+                // eventually deletes its data.
                 on_blob(&BlobId::new(key), known.unwrap_or_default())?;
             }
             rows.next();
@@ -466,10 +490,13 @@ impl Scanned {
         self.unreadable_rows == 0 && self.error.is_none()
     }
 
-    /// Says why the scan is incomplete. With a gap in the WAL, an operand may have lost its row.
+    /// Says why the scan is incomplete. If the WAL `has_gap`, a merge operand after the gap may
+    /// need a row that was lost in it.
     fn describe_failure(&self, has_gap: bool) -> String {
         let mut causes = Vec::new();
-        causes.extend(self.error.as_ref().map(ToString::to_string));
+        if let Some(error) = &self.error {
+            causes.push(error.to_string());
+        }
 
         if self.unreadable_rows > 0 {
             let reason = if has_gap {
@@ -488,7 +515,10 @@ impl Scanned {
 }
 
 /// A table that is left out, with the reason.
-type Unreadable = (&'static str, OpenError);
+struct UnreadableTable {
+    family: &'static str,
+    error: OpenError,
+}
 
 /// Opens the tables that a restore replaces, except the corrupt ones, which are returned.
 fn open_intact_tables(
@@ -496,7 +526,7 @@ fn open_intact_tables(
     logs: &Logs<'_>,
     mode: DBRecoveryMode,
     manifest: &Manifest,
-) -> Result<(ReadOnlyDb, Vec<Unreadable>), OpenError> {
+) -> Result<(ReadOnlyDb, Vec<UnreadableTable>), OpenError> {
     let mut unreadable = Vec::new();
     let mut with_all_files = Vec::new();
     for name in node_wide_families() {
@@ -505,7 +535,10 @@ fn open_intact_tables(
         };
         match retry_once(|| database::require_family_files(path, family)) {
             Ok(_) => with_all_files.push(name),
-            Err(error) => unreadable.push((name, error)),
+            Err(error) => unreadable.push(UnreadableTable {
+                family: name,
+                error,
+            }),
         }
     }
 
@@ -516,14 +549,20 @@ fn open_intact_tables(
         Err(error) => return Err(error),
     }
 
-    // If this fails, the corruption is in a column family that stays.
+    // Try without any of the tables. If that fails too, the corruption is in a column family that
+    // the restore does not replace, such as `metadata`.
     open(&[])?;
     // Otherwise only opening each table alone shows which ones are corrupt.
     let mut intact = Vec::new();
     for name in with_all_files {
         match open(&[name]) {
             Ok(_) => intact.push(name),
-            Err(error) if is_corruption(&error) => unreadable.push((name, error)),
+            Err(error) if is_corruption(&error) => {
+                unreadable.push(UnreadableTable {
+                    family: name,
+                    error,
+                });
+            }
             Err(error) => return Err(error),
         }
     }
@@ -549,13 +588,14 @@ fn retry_once<T>(read: impl Fn() -> Result<T, OpenError>) -> Result<T, OpenError
     read().or_else(|_| read())
 }
 
+/// Whether `error` shows that files are damaged, and not just that they could not be read.
 fn is_corruption(error: &OpenError) -> bool {
     error.is_verdict() || matches!(error, OpenError::AheadOfLogs { .. })
 }
 
-/// The facts in a `row` of `family` that do not follow from the blob's objects. `None` if the row
-/// cannot be read.
-fn known(family: &str, row: &[u8]) -> Option<Known> {
+/// Decodes from a `row` of `family` whether the blob is invalid, and whether its metadata is
+/// stored. Returns `None` if the row cannot be decoded.
+fn decode_known(family: &str, row: &[u8]) -> Option<Known> {
     if family == METADATA {
         return Some(Known {
             invalid: None,
@@ -567,13 +607,15 @@ fn known(family: &str, row: &[u8]) -> Option<Known> {
         BlobInfo::V1(row) => row.into(),
         BlobInfo::V2(row) => row,
     };
-    let (invalid, has_metadata) = match row {
-        BlobInfoV2::Invalid { epoch, event } => (Some((epoch, event)), false),
-        BlobInfoV2::Valid(row) => (None, row.is_metadata_stored),
-    };
-    Some(Known {
-        invalid,
-        has_metadata,
+    Some(match row {
+        BlobInfoV2::Invalid { epoch, event } => Known {
+            invalid: Some((epoch, event)),
+            has_metadata: false,
+        },
+        BlobInfoV2::Valid(row) => Known {
+            invalid: None,
+            has_metadata: row.is_metadata_stored,
+        },
     })
 }
 

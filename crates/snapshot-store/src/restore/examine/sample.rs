@@ -1,4 +1,7 @@
-//! A sample of a database's blobs, which shows whether a snapshot belongs to the same network.
+//! Checks that a snapshot belongs to the same network as the database whose tables it replaces.
+//!
+//! A restore samples the database's blobs, and looks for them while it reads the snapshot. A
+//! snapshot of another network has almost none of them, and would make the node delete its slivers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +16,16 @@ use crate::restore::state::METADATA;
 
 /// The number of rows that are read from each table. Keys are hashes, so the first rows are as good
 /// as any.
-const ROWS: usize = 4000;
+const ROWS_PER_TABLE: usize = 4000;
 
-/// As [`ROWS`], for the metadata of blobs, whose values are large.
+/// The number of rows that are read from `metadata`, whose values are large.
 const METADATA_ROWS: usize = 200;
 
 /// The least number of blobs that allows a conclusion.
-const FEWEST: usize = 20;
+const MIN_SAMPLE_SIZE: usize = 20;
+
+/// The share of the expected blobs that a snapshot must have.
+const MIN_FOUND_PERCENT: u64 = 5;
 
 /// Some blobs of a database whose tables are replaced, ordered by ID.
 #[derive(Debug, Default)]
@@ -28,50 +34,61 @@ pub(in crate::restore) struct BlobSample(Vec<SampledBlob>);
 #[derive(Debug)]
 struct SampledBlob {
     id: BlobId,
-    /// Whether the blob should still exist in the snapshot's epoch.
-    is_due: bool,
+    /// Whether the snapshot should have the blob, because it ends after the snapshot's epoch.
+    is_expected: bool,
+    /// Whether the blob has been found in the snapshot.
     is_found: AtomicBool,
+}
+
+impl SampledBlob {
+    const fn new(id: BlobId, is_expected: bool) -> Self {
+        Self {
+            id,
+            is_expected,
+            is_found: AtomicBool::new(false),
+        }
+    }
 }
 
 impl BlobSample {
     /// Samples the blobs of `database` for a snapshot of `epoch`. Unreadable rows are skipped.
     pub(in crate::restore) fn of(database: &Previous, epoch: Epoch) -> Self {
         let mut sampled: Vec<_> = first_rows(database, Table::PerObjectBlobInfo.into())
-            .filter_map(|(_, row)| owned_blob(&row, epoch))
+            .filter_map(|(_, row)| unpooled_blob(&row, epoch))
             .collect();
         let pooled = first_rows(database, Table::PerObjectPooledBlobInfo.into());
         sampled.extend(pooled.filter_map(|(_, row)| pooled_blob(database, &row, epoch)));
 
-        if sampled.len() < FEWEST {
-            // The tables of objects may be the corrupt ones. These rows are the second choice,
-            // because they lack the end epochs of some objects.
+        if sampled.len() < MIN_SAMPLE_SIZE {
+            // The per-object tables may be corrupt. `aggregate_blob_info` is only the second
+            // choice, because it lacks the end epochs of some objects.
             let aggregate = first_rows(database, ColumnFamily::AggregateBlobInfo);
             sampled.extend(aggregate.filter_map(|(key, row)| aggregate_blob(&key, &row, epoch)));
         }
-        if sampled.len() < FEWEST {
+        if sampled.len() < MIN_SAMPLE_SIZE {
             // All blob info tables may be corrupt. The metadata does not say when a blob ends.
+            let is_expected = false;
             let stored = database.rows(METADATA).take(METADATA_ROWS);
             let ids = stored.filter_map(|(key, _)| (*key).try_into().ok());
-            sampled.extend(ids.map(|id| (BlobId::new(id), false)));
+            sampled.extend(ids.map(|id| SampledBlob::new(BlobId::new(id), is_expected)));
         }
 
-        // A blob is due if any of its objects is.
-        let mut blobs = BTreeMap::new();
-        for (id, is_due) in sampled {
-            *blobs.entry(id).or_default() |= is_due;
+        // A blob can be sampled from several rows. It is expected if any of them says so.
+        let mut expected_by_id = BTreeMap::new();
+        for blob in sampled {
+            *expected_by_id.entry(blob.id).or_default() |= blob.is_expected;
         }
-        let blob = |(id, is_due)| SampledBlob {
-            id,
-            is_due,
-            is_found: AtomicBool::new(false),
-        };
-        Self(blobs.into_iter().map(blob).collect())
+        let blobs = expected_by_id
+            .into_iter()
+            .map(|(id, is_expected)| SampledBlob::new(id, is_expected));
+        Self(blobs.collect())
     }
 
     /// Notes that the snapshot has an object of the blob.
     #[inline]
     pub(in crate::restore) fn mark_found(&self, blob_id: &BlobId) {
-        // Comparing integers is faster than comparing 32 bytes, and almost always decides.
+        // The first bytes of the IDs almost always differ, and comparing them as integers is faster
+        // than comparing all 32 bytes.
         let order = |blob: &SampledBlob| {
             let by_prefix = prefix(&blob.id).cmp(&prefix(blob_id));
             by_prefix.then_with(|| blob.id.cmp(blob_id))
@@ -81,20 +98,26 @@ impl BlobSample {
         }
     }
 
-    /// Called after the snapshot was read. Warns if it has fewer than 5% of the blobs.
+    /// Returns a warning if the snapshot has too few of the sampled blobs. Call this after the
+    /// whole snapshot has been read.
     pub(in crate::restore) fn warning(&self) -> Option<RestoreWarning> {
-        let due = || self.0.iter().filter(|blob| blob.is_due);
+        let expected = || self.0.iter().filter(|blob| blob.is_expected);
         let is_found = |blob: &SampledBlob| blob.is_found.load(Ordering::Relaxed);
 
-        if due().count() >= FEWEST {
-            let known = due().count() as u64;
-            let found = due().filter(|blob| is_found(blob)).count() as u64;
-            return (found * 20 < known).then_some(RestoreWarning::OtherBlobs { known, found });
+        let expected_count = expected().count();
+        if expected_count >= MIN_SAMPLE_SIZE {
+            let known = expected_count as u64;
+            let found = expected().filter(|blob| is_found(blob)).count() as u64;
+            if found * 100 < known * MIN_FOUND_PERCENT {
+                return Some(RestoreWarning::OtherBlobs { known, found });
+            }
+            return None;
         }
 
-        // Too few blobs should still exist, so their absence is only a weak sign.
-        let has_none = self.0.len() >= FEWEST && !self.0.iter().any(is_found);
-        has_none.then_some(RestoreWarning::ExpiredBlobs)
+        // Most sampled blobs may have expired, so their absence is only a weak sign of another
+        // network. Warn only if all of them are absent.
+        let are_all_absent = self.0.len() >= MIN_SAMPLE_SIZE && !self.0.iter().any(is_found);
+        are_all_absent.then_some(RestoreWarning::ExpiredBlobs)
     }
 }
 
@@ -102,42 +125,43 @@ fn first_rows(
     database: &Previous,
     family: ColumnFamily,
 ) -> impl Iterator<Item = (Box<[u8]>, Box<[u8]>)> {
-    database.rows(family.name()).take(ROWS)
+    database.rows(family.name()).take(ROWS_PER_TABLE)
 }
 
-/// The blob of a row of `per_object_blob_info`, and whether it should still exist in `epoch`.
-fn owned_blob(row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
+/// Samples the blob in a row of `per_object_blob_info`, for a snapshot of `epoch`.
+fn unpooled_blob(row: &[u8], epoch: Epoch) -> Option<SampledBlob> {
     let row = common_fields(Table::PerObjectBlobInfo, row)?;
     if row.deleted == Some(true) {
         return None;
     }
-    Some((row.blob_id?, row.end_epoch? > epoch))
+    Some(SampledBlob::new(row.blob_id?, row.end_epoch? > epoch))
 }
 
-/// As [`owned_blob`], for a row of `per_object_pooled_blob_info`.
-fn pooled_blob(database: &Previous, row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
+/// Samples the blob in a row of `per_object_pooled_blob_info`, for a snapshot of `epoch`.
+fn pooled_blob(database: &Previous, row: &[u8], epoch: Epoch) -> Option<SampledBlob> {
     let row = common_fields(Table::PerObjectPooledBlobInfo, row)?;
     let pools = Table::StoragePoolInfo;
     let pool = database.get(pools.name(), row.storage_pool_id?.as_bytes())?;
     let pool = common_fields(pools, &pool)?;
-    Some((row.blob_id?, pool.end_epoch? > epoch))
+    Some(SampledBlob::new(row.blob_id?, pool.end_epoch? > epoch))
 }
 
-/// A corrupt row is left out of the sample, since a restore replaces it anyway.
+/// Decodes a row of `table`. Returns `None` for a corrupt row, which the restore replaces anyway.
 fn common_fields(table: Table, row: &[u8]) -> Option<CommonFields> {
     CommonFields::read(SectionId::Table(table), row).ok()
 }
 
-/// As [`owned_blob`], for a row of `aggregate_blob_info`.
-fn aggregate_blob(key: &[u8], row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)> {
+/// Samples the blob in a row of `aggregate_blob_info`, for a snapshot of `epoch`.
+fn aggregate_blob(key: &[u8], row: &[u8], epoch: Epoch) -> Option<SampledBlob> {
     let id = BlobId::new(key.try_into().ok()?);
     let row = BlobInfo::decode(row).ok()?;
+    // No object has ended in epoch 0, so every object counts as registered then.
     let has_objects = row.is_registered_at(Epoch(0));
     if !has_objects {
         return None;
     }
 
-    let is_due = match row {
+    let is_expected = match row {
         // This version has no end epoch for deletable or pooled objects, which `is_registered_at`
         // would therefore count in every epoch.
         BlobInfo::V2(BlobInfoV2::Valid(row)) => row
@@ -145,5 +169,5 @@ fn aggregate_blob(key: &[u8], row: &[u8], epoch: Epoch) -> Option<(BlobId, bool)
             .is_some_and(|total| total.end_epoch > epoch),
         row => row.is_registered_at(epoch),
     };
-    Some((id, is_due))
+    Some(SampledBlob::new(id, is_expected))
 }

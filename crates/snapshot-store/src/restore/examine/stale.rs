@@ -2,9 +2,13 @@
 //! restore").
 //!
 //! A restored node replays every boundary from the snapshot's epoch on, and writes no snapshot
-//! while it catches up. A file from the old tables would stay, and could be published. After a
-//! restart at the end of the catch-up, the node would even vote for it without checking it. So
-//! [`renames`](crate::restore::workdir::renames) moves these files aside.
+//! while it catches up. So a snapshot that it wrote from its old tables would stay, and could be
+//! published. After a restart at the end of the catch-up, the node would even vote for that
+//! snapshot without checking it.
+//!
+//! This module therefore lists the stale *artifacts* of those boundaries: snapshots, their lists of
+//! invalid blobs and attestations (signatures), and checkpoints. Later,
+//! [`renames`](crate::restore::workdir::renames) moves them aside.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +28,7 @@ use crate::restore::error::{Obstacle, RestoreError, cannot};
 use crate::restore::report::{COMPARING_FILE, RestoreWarning};
 
 /// Adds a [`RestoreWarning::StaleArtifact`] to `preflight` for each file that a restore of
-/// `snapshot` renames.
+/// `snapshot` renames. `list` is the list of invalid blobs that the restore installs.
 pub(in crate::restore) fn find(
     target: &Target,
     snapshot: &Versioned<SnapshotSummary>,
@@ -35,8 +39,9 @@ pub(in crate::restore) fn find(
     let dir = target.path.join(DIRECTORY);
     let unreadable = cannot("read", &dir);
     let epoch = snapshot.header.epoch();
-    let own = dir.join(ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string());
-    let own_is_correct = is_same_snapshot(&own, snapshot, target, preflight.resume, progress);
+    let node_snapshot = dir.join(ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string());
+    let is_node_snapshot_correct =
+        is_same_snapshot(&node_snapshot, snapshot, target, preflight.resume, progress);
 
     let Some(entries) = if_exists(fs::read_dir(&dir)).map_err(&unreadable)? else {
         return Ok(());
@@ -44,14 +49,16 @@ pub(in crate::restore) fn find(
     let mut stale = Vec::new();
     for entry in entries {
         let path = entry.map_err(&unreadable)?.path();
-        let Some((kind, boundary)) = artifact(&path) else {
+        let Some((kind, boundary)) = parse_artifact_name(&path) else {
             continue;
         };
 
         let is_replayed = boundary >= epoch;
-        // Nothing shows which tables a checkpoint has. The small files belong to their snapshot.
-        let is_correct = boundary == epoch && own_is_correct && kind != ArtifactKind::Checkpoint;
-        if is_replayed && !is_correct && !is_given_list(&path, &own, list) {
+        // A correct snapshot keeps its list and attestation. A checkpoint's rows are not compared,
+        // so it never counts as correct.
+        let is_correct =
+            boundary == epoch && is_node_snapshot_correct && kind != ArtifactKind::Checkpoint;
+        if is_replayed && !is_correct && !is_restored_list(&path, &node_snapshot, list) {
             stale.push(path);
         }
     }
@@ -69,41 +76,44 @@ pub(in crate::restore) fn find(
     Ok(())
 }
 
-/// Whether the node's `own` file has the header and the rows of the restored `snapshot`, in either
-/// framing, and leads to the same position `resume`.
+/// Whether the file `node_snapshot` is uncompressed, has the header and the rows of the restored
+/// `snapshot` in either framing, and would make a node resume at the same event cursor, `resume`.
 fn is_same_snapshot(
-    own: &Path,
+    node_snapshot: &Path,
     snapshot: &Versioned<SnapshotSummary>,
     target: &Target,
     resume: Option<StoredEventCursor>,
     progress: &Progress,
 ) -> bool {
-    let Ok(metadata) = fs::metadata(own) else {
+    let Ok(metadata) = fs::metadata(node_snapshot) else {
         return false;
     };
     progress.enter(COMPARING_FILE, metadata.len());
     if !metadata.is_file() {
         return false;
     }
-    let Ok(found) = decode_file_versioned(own, Hashing::FileAndContent, progress, |_| {}) else {
+    let Ok(decoded) =
+        decode_file_versioned(node_snapshot, Hashing::FileAndContent, progress, |_| {})
+    else {
         return false;
     };
 
-    let is_uncompressed = found.size == metadata.len();
+    let is_uncompressed = decoded.size == metadata.len();
     is_uncompressed
-        && do_headers_agree(&found, snapshot)
-        && found.content == snapshot.content
-        && target.options.cursor.resume(&found.header) == Ok(resume)
+        && do_headers_agree(&decoded, snapshot)
+        && decoded.content == snapshot.content
+        && target.options.cursor.resume(&decoded.header) == Ok(resume)
 }
 
-/// Whether the target, which has the rows of `snapshot`, was restored from a file with another
-/// header. The node would publish that file, so its tables must be restored again.
+/// Whether the target, which already has the rows of `snapshot`, got them from an earlier restore
+/// of a file with a different header. The node has a saved copy of that file and would publish it,
+/// so the restore must run again.
 pub(in crate::restore) fn was_restored_with_other_header(
     target: &Target,
     snapshot: &Versioned<SnapshotSummary>,
     progress: &Progress,
 ) -> bool {
-    // `publish` reports a record that cannot be read.
+    // An unreadable record is ignored here, because the command `publish` reports it.
     let Ok(Some(record)) = last_restore(&target.path) else {
         return false;
     };
@@ -116,44 +126,58 @@ pub(in crate::restore) fn was_restored_with_other_header(
         return false;
     }
 
-    // Unless the headers are known to contradict each other, only a repair writes the tables again.
+    // Compare with the saved copy. If it is unreadable or has another format version, the headers
+    // are not known to conflict, so restore again only if the caller asked for a repair.
     let is_repair = target.options.replace_tables;
     let path = target.path.join(DIRECTORY).join(RestoreRecord::SNAPSHOT);
     progress.enter(COMPARING_FILE, snapshot.size);
-    let Ok(kept) = decode_file_versioned(&path, Hashing::File, progress, |_| {}) else {
+    let Ok(earlier) = decode_file_versioned(&path, Hashing::File, progress, |_| {}) else {
         return is_repair && has_same_content;
     };
-    if kept.version != snapshot.version {
-        // A newer version holds everything that an older one does.
-        return is_repair && kept.version < snapshot.version;
+    if earlier.version != snapshot.version {
+        // Only an upgrade is worth a restore: a newer version holds everything that an older one
+        // does.
+        return is_repair && earlier.version < snapshot.version;
     }
 
-    // An earlier boundary can have the same rows, and contradicts nothing.
-    kept.header.event_cursor() == snapshot.header.event_cursor()
-        && !do_headers_agree(&kept, snapshot)
+    // Two boundaries can have the same rows. Their headers then differ without any conflict.
+    let is_same_boundary = earlier.header.event_cursor() == snapshot.header.event_cursor();
+    is_same_boundary && !do_headers_agree(&earlier, snapshot)
 }
 
 /// Whether the versions are equal, and so is each header field that both snapshots have.
 fn do_headers_agree(a: &Versioned<SnapshotSummary>, b: &Versioned<SnapshotSummary>) -> bool {
-    let [fields_a, fields_b] = [a, b].map(|summary| summary.map(|summary| summary.header).fields());
-    let mut pairs = fields_a.iter().zip(&fields_b);
-    a.version == b.version && pairs.all(|((_, a), (_, b))| a.is_none() || b.is_none() || a == b)
+    if a.version != b.version {
+        return false;
+    }
+
+    let fields_a = a.map(|summary| summary.header).fields();
+    let fields_b = b.map(|summary| summary.header).fields();
+    fields_a
+        .iter()
+        .zip(&fields_b)
+        .all(|((_, value_a), (_, value_b))| {
+            value_a.is_none() || value_b.is_none() || value_a == value_b
+        })
 }
 
-/// Whether `path` is the list of invalid blobs for the node's `own` snapshot, and equals `list`.
-fn is_given_list(path: &Path, own: &Path, list: Option<&InvalidBlobs>) -> bool {
-    if *path != invalid_blobs_path(own) || !path.is_file() {
+/// Whether `path` is the list of invalid blobs that belongs to `node_snapshot`, and equals `list`.
+fn is_restored_list(path: &Path, node_snapshot: &Path, list: Option<&InvalidBlobs>) -> bool {
+    if *path != invalid_blobs_path(node_snapshot) || !path.is_file() {
         return false;
     }
     list.is_some_and(|list| fs::read(path).is_ok_and(|bytes| bytes == list.encode()))
 }
 
 /// The kind and epoch of a finished artifact. A list of invalid blobs counts as its snapshot.
-fn artifact(path: &Path) -> Option<(ArtifactKind, Epoch)> {
+fn parse_artifact_name(path: &Path) -> Option<(ArtifactKind, Epoch)> {
     let name = path
         .file_name()?
         .to_str()?
         .replace(".invalid-blobs", ".bin");
-    let name = ArtifactName::parse(&name).filter(|name| !name.unfinished)?;
+    let name = ArtifactName::parse(&name)?;
+    if name.unfinished {
+        return None;
+    }
     Some((name.kind, name.epoch))
 }

@@ -1,9 +1,11 @@
-//! Lets RocksDB open the SST files that a node opens when it starts on the repaired database.
+//! Checks that no corrupt SST file will keep a node from starting after a repair. The check lets
+//! RocksDB open the same files that it opens when the node starts.
 //!
 //! With Walrus's `max_open_files`, RocksDB opens only the first 16 files, in the order of column
 //! families and levels (`VersionBuilder::LoadTableHandlers`). It reads their footers and
-//! properties, and fails if one is corrupt. The new tables come last in that order, so the files
-//! that matter are in the first column families that a repair keeps.
+//! properties, and fails if one is corrupt. The column families that a repair creates come last in
+//! that order, so the 16 files are in the first column families that the repair keeps. All files of
+//! those column families are called *candidates*.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,27 +26,27 @@ use crate::rocks::Db;
 const OPENED_AT_STARTUP: usize = 16;
 
 /// The value of `max_open_files` that a node has by default.
-const AS_NODE: i32 = 512_000;
+const NODE_MAX_OPEN_FILES: i32 = 512_000;
 
 /// The value of `max_open_files` with which RocksDB opens all files at once.
 const ALL_FILES: i32 = -1;
 
-/// The number of files up to which all files of the first column families are opened. On Mainnet,
-/// that is `metadata`, whose 100 GB would be 200 files.
+/// The most candidates that are opened at once. On Mainnet, the candidates are the files of
+/// `metadata`, whose 100 GB would be 200 files.
 const MAX_CANDIDATES: usize = 500;
 
 /// Fails if RocksDB would not open the database in `path` after a repair, because a file that stays
 /// is corrupt. The WAL is not read.
 ///
-/// RocksDB takes the files of one level in no fixed order, so the next start may open others. A
-/// corrupt file among those is returned as a warning.
+/// RocksDB takes the files of one level in no fixed order, so the node may open other candidates
+/// than this check does. A corrupt file among those other candidates is returned as a warning.
 pub(super) fn check(
     path: &Path,
     manifest: &Manifest,
     options: &RestoreOptions,
 ) -> Result<Option<RestoreWarning>, OpenError> {
     let stays = |family: &Family| !state::is_replaced(&family.name);
-    let Some(trial) = Trial::new(path, manifest, options, stays)? else {
+    let Some(trial) = TrialOpener::new(path, manifest, options, stays)? else {
         return Ok(None);
     };
     let candidates: usize = trial
@@ -53,12 +55,13 @@ pub(super) fn check(
         .map(|family| family.tables.len())
         .sum();
 
+    // First open all candidates, if possible. If all are intact, their order does not matter.
     let mut warning = None;
     if candidates > OPENED_AT_STARTUP && can_open_all(path, candidates) {
         match trial.open(path, ALL_FILES) {
             Ok(()) => return Ok(None),
             Err(error) if is_corruption(&error) => {
-                let cause = with_causes(&trial.name_file(error));
+                let cause = with_causes(&trial.identify_corrupt_file(error));
                 warning = Some(RestoreWarning::CorruptFile { cause });
             }
             // The attempt below reports this error if it matters.
@@ -66,12 +69,12 @@ pub(super) fn check(
         }
     }
 
-    // An I/O error may be transient.
-    let opened = trial.open(path, AS_NODE);
-    match opened.or_else(|_| trial.open(path, AS_NODE)) {
+    // Then open the database as a node does. Retry once, because an I/O error may be transient.
+    let opened = trial.open(path, NODE_MAX_OPEN_FILES);
+    match opened.or_else(|_| trial.open(path, NODE_MAX_OPEN_FILES)) {
         // The node's RocksDB may have a compression method that this build lacks.
         Ok(()) | Err(OpenError::Compression { .. }) => Ok(warning),
-        Err(error) if is_corruption(&error) => Err(trial.name_file(error)),
+        Err(error) if is_corruption(&error) => Err(trial.identify_corrupt_file(error)),
         Err(error) => Err(error),
     }
 }
@@ -80,15 +83,17 @@ pub(super) fn check(
 /// repair, a node opens other files at startup, because the old tables come first.
 pub(super) fn fails_before_repair(path: &Path, manifest: &Manifest) -> bool {
     let options = RestoreOptions::default();
-    let Ok(Some(trial)) = Trial::new(path, manifest, &options, |_| true) else {
+    let every_family = |_: &Family| true;
+    let Ok(Some(trial)) = TrialOpener::new(path, manifest, &options, every_family) else {
         return false;
     };
     trial
-        .open(path, AS_NODE)
+        .open(path, NODE_MAX_OPEN_FILES)
         .is_err_and(|error| is_corruption(&error))
 }
 
-/// The included column families that have files, up to the one with which RocksDB has enough.
+/// The first column families that `is_included` selects, until they have [`OPENED_AT_STARTUP`] SST
+/// files in total. Column families without files are skipped, except for the default one.
 fn first_families(manifest: &Manifest, is_included: fn(&Family) -> bool) -> Vec<&Family> {
     let mut families = Vec::new();
     let mut files = 0;
@@ -106,6 +111,7 @@ fn first_families(manifest: &Manifest, is_included: fn(&Family) -> bool) -> Vec<
     families
 }
 
+/// Whether [`MAX_CANDIDATES`] and the process's limit allow opening this many SST files at once.
 fn can_open_all(path: &Path, files: usize) -> bool {
     let needed = database::OTHER_FILES + files as u64;
     files <= MAX_CANDIDATES && database::require_open_files(path, needed).is_ok()
@@ -116,7 +122,7 @@ fn is_corruption(error: &OpenError) -> bool {
 }
 
 /// Opens some column families of the database in `path`, without its WAL.
-struct Trial<'a> {
+struct TrialOpener<'a> {
     path: &'a Path,
     manifest: &'a Manifest,
     families: Vec<&'a Family>,
@@ -124,10 +130,12 @@ struct Trial<'a> {
     options: &'a RestoreOptions,
 }
 
-/// An SST file, by its column family and number.
-type Table<'a> = (&'a Family, u64);
+struct SstFile<'a> {
+    family: &'a Family,
+    number: u64,
+}
 
-impl<'a> Trial<'a> {
+impl<'a> TrialOpener<'a> {
     /// Prepares to open the database as if it had only the included column families. `None` if
     /// there is nothing to try.
     fn new(
@@ -138,25 +146,28 @@ impl<'a> Trial<'a> {
     ) -> Result<Option<Self>, OpenError> {
         let families = first_families(manifest, is_included);
         let has_no_files = families.iter().all(|family| family.tables.is_empty());
-        // RocksDB ends the process if a file is in another directory. That is an obstacle anyway.
+        // RocksDB would end this process if an SST file is in another directory (`path_id > 0`).
+        // Another check refuses such a database.
         let mut tables = families.iter().flat_map(|family| family.tables.values());
         if has_no_files || tables.any(|table| table.path_id > 0) {
             return Ok(None);
         }
 
+        let fallback_dir = Some(path);
         Ok(Some(Self {
             path,
             manifest,
             families,
-            no_logs: Logs::only_extract(path, Some(path), &Extract::default())?,
+            no_logs: Logs::only_extract(path, fallback_dir, &Extract::default())?,
             options,
         }))
     }
 
-    /// Opens the directory `dir`, which is the database or a subset of it.
+    /// Opens the directory `dir`, which is the database itself, or a temporary database with a
+    /// subset of its SST files.
     fn open(&self, dir: &Path, max_open_files: i32) -> Result<(), OpenError> {
         let descriptors = self.families.iter().map(|family| {
-            // RocksDB needs the caller's options only to compare keys in another order.
+            // The caller's options matter only if they provide a custom comparator.
             let options = if state::has_built_in_comparator(family) {
                 placeholder_options(family)
             } else {
@@ -164,23 +175,27 @@ impl<'a> Trial<'a> {
             };
             ColumnFamilyDescriptor::new(&family.name, options)
         });
-        ReadOnlyDb::open(dir, &self.no_logs, Some(self.path), |dir, mut options| {
+
+        let fallback_dir = Some(self.path);
+        ReadOnlyDb::open(dir, &self.no_logs, fallback_dir, |dir, mut options| {
             options.set_max_open_files(max_open_files);
-            // RocksDB would read more files for its statistics, but it ignores their errors.
+            // Skip the files that RocksDB reads only for statistics, since it ignores their errors.
             options.set_skip_stats_update_on_db_open(true);
-            Db::open_cf_descriptors_read_only(&options, dir, descriptors, false)
+            let error_if_wal_exists = false;
+            Db::open_cf_descriptors_read_only(&options, dir, descriptors, error_if_wal_exists)
                 .map_err(|source| explain(self.path, Damage::NONE, source))
         })?;
         Ok(())
     }
 
-    /// Adds the file to RocksDB's `error`. Many of its messages blame the manifest instead.
-    fn name_file(&self, error: OpenError) -> OpenError {
-        let mut tables: Vec<Table<'a>> = Vec::new();
+    /// Returns an error that names the corrupt SST file, or else the original `error`. Many of
+    /// RocksDB's own messages blame the manifest instead of the file.
+    fn identify_corrupt_file(&self, error: OpenError) -> OpenError {
+        let mut files: Vec<SstFile<'a>> = Vec::new();
         for &family in &self.families {
             let mut numbers: Vec<u64> = family.tables.keys().copied().collect();
             numbers.sort_by_key(|number| family.tables[number].level);
-            tables.extend(numbers.into_iter().map(|number| (family, number)));
+            files.extend(numbers.into_iter().map(|number| SstFile { family, number }));
         }
 
         let group_size = if can_open_all(self.path, MAX_CANDIDATES) {
@@ -188,17 +203,17 @@ impl<'a> Trial<'a> {
         } else {
             OPENED_AT_STARTUP
         };
-        let mut groups = tables.chunks(group_size);
+        let mut groups = files.chunks(group_size);
         let found = groups.find_map(|group| self.find_unopenable(group));
         found.unwrap_or(error)
     }
 
-    /// Finds a file among `tables` that RocksDB cannot open, by bisection.
-    fn find_unopenable(&self, tables: &[Table<'a>]) -> Option<OpenError> {
+    /// Finds a file among `files` that RocksDB cannot open, by bisection.
+    fn find_unopenable(&self, files: &[SstFile<'a>]) -> Option<OpenError> {
         let names: Vec<&str> = self.families.iter().map(|family| &*family.name).collect();
-        let numbers: BTreeSet<u64> = tables.iter().map(|(_, number)| *number).collect();
-        let is_kept = |number| numbers.contains(&number);
-        let dir = subset(self.path, self.manifest, &names, is_kept).ok()?;
+        let numbers: BTreeSet<u64> = files.iter().map(|file| file.number).collect();
+        let is_selected = |number| numbers.contains(&number);
+        let dir = subset(self.path, self.manifest, &names, is_selected).ok()?;
         let source = match self.open(dir.path(), ALL_FILES) {
             Err(OpenError::RocksDb { source, .. }) if source.kind() == ErrorKind::Corruption => {
                 source
@@ -206,8 +221,9 @@ impl<'a> Trial<'a> {
             _ => return None,
         };
 
-        let [(family, number)] = tables else {
-            let mut halves = tables.chunks(tables.len().div_ceil(2));
+        // At least one of the files is corrupt. Unless only one remains, search each half.
+        let [SstFile { family, number }] = files else {
+            let mut halves = files.chunks(files.len().div_ceil(2));
             return halves.find_map(|half| self.find_unopenable(half));
         };
         Some(OpenError::UnopenableTable {
@@ -218,12 +234,13 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// RocksDB's `error` about the `subset` of the database in `path`, without its guess that the
-/// manifest is corrupt.
-fn describe(error: &rocksdb::Error, subset: &Path, path: &Path) -> String {
+/// Rewrites RocksDB's `error` about the temporary database in `subset_dir` so that it names the
+/// real database in `path`. Drops the last sentence, in which RocksDB guesses that the manifest is
+/// corrupt.
+fn describe(error: &rocksdb::Error, subset_dir: &Path, path: &Path) -> String {
     let message = error.as_ref();
     let (cause, _guess) = message.split_once("The file ").unwrap_or((message, ""));
     cause
         .trim_end()
-        .replace(&*subset.to_string_lossy(), &path.to_string_lossy())
+        .replace(&*subset_dir.to_string_lossy(), &path.to_string_lossy())
 }

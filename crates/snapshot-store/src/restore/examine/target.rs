@@ -1,13 +1,13 @@
-//! The directory to which a snapshot is restored: its lock, and the database that is in it. Nothing
-//! here changes that database.
+//! Locks and examines the *target*, the directory to which a snapshot is restored. Nothing here
+//! changes a database in that directory.
 //!
 //! [`Target::examine`] checks the directory first. If that holds a database, it takes the lock,
 //! reads the WAL once, checks the files, and opens the tables. An `Err` means that the examination
 //! itself failed. Obstacles to the restore are collected in the [`Preflight`], in two lists:
 //!
-//! - `findings` stop every restore. `Preflight::note` adds the error of a `Result` there.
-//! - `work_findings` stop only a restore that has to write tables. A restore that is repeated finds
-//!   its tables in place and succeeds, so an existing database is no obstacle to it.
+//! - `findings` stop every restore.
+//! - `work_findings` stop only a restore that has to write tables. For example, an existing
+//!   database does not stop a repeated restore, which finds its tables already in place.
 
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -35,6 +35,7 @@ use crate::restore::state;
 use crate::restore::target_lock::TargetLock;
 use crate::restore::workdir::{old_database, staging};
 
+/// A target that has been examined.
 #[derive(Debug)]
 pub(in crate::restore) struct Target {
     pub(in crate::restore) path: PathBuf,
@@ -42,10 +43,11 @@ pub(in crate::restore) struct Target {
     /// The lock of the directory, which is taken before a database is examined. `None` if there is
     /// an obstacle, or if the directory does not exist yet.
     pub(in crate::restore) lock: Option<Arc<TargetLock>>,
-    /// The database, if its tables can be replaced.
+    /// The existing database, if its tables can be replaced.
     pub(in crate::restore) previous: Option<Previous>,
+    /// Some blobs of that database, which show whether the snapshot is from the same network.
     pub(in crate::restore) sample: BlobSample,
-    /// The number of shards whose status is replaced.
+    /// The number of shards. The restore replaces one column family for each, which has its status.
     shards: usize,
     pub(in crate::restore) wal: TargetWal,
 }
@@ -74,10 +76,11 @@ impl Target {
         if has_database && preflight.findings.is_empty() {
             let previous = Previous::open(&target.path, &target.wal, preflight, progress);
             progress.check().map_err(cannot("read", &target.path))?;
-            target.previous = preflight.note(previous);
+            target.previous = preflight.ok_or_record(previous);
         }
         if !target.looks_already_restored() {
-            // The extract is needed again only to compare the tables with the snapshot.
+            // The writes that were extracted from the WAL are needed again only to check whether
+            // the database already has the snapshot's tables.
             target.wal.drop_extract();
         }
 
@@ -85,13 +88,16 @@ impl Target {
             let finding = Obstacle::Exists.at(&target.path);
             preflight.work_findings.push(finding);
         }
+        // Slivers outside RocksDB, in the Strata backend, would expire at the wrong time after a
+        // repair.
         if options.replace_tables && target.has_external_slivers()? {
             preflight.findings.push(Obstacle::Strata.at(&target.path));
         }
         Ok(target)
     }
 
-    /// The lock of a target without obstacles. The directory of a new database is created for it.
+    /// Returns the lock of a target without obstacles. If the directory does not exist yet, creates
+    /// and locks it.
     pub(in crate::restore) fn lock(&mut self) -> Result<Arc<TargetLock>, RestoreError> {
         if let Some(lock) = &self.lock {
             return Ok(Arc::clone(lock));
@@ -101,7 +107,7 @@ impl Target {
         Ok(lock)
     }
 
-    /// Locks the existing directory. `None` if an obstacle, which is noted, prevents that.
+    /// Locks the existing directory. If an obstacle prevents that, records it and returns `None`.
     fn try_lock(
         &mut self,
         preflight: &mut Preflight,
@@ -120,17 +126,18 @@ impl Target {
         Ok(self.lock.clone())
     }
 
-    /// Checks the limit on open files, that no wipe is using the directory, and the free space.
+    /// Checks the limit on open files and the free space, and that Walrus's `db-tool` is not wiping
+    /// the database.
     fn check_resources(&self, preflight: &mut Preflight) -> Result<(), RestoreError> {
-        // Each thread has a file of sorted objects and an SST file open, and each new column family
-        // has its directory open.
+        // Each thread has a temporary file for sorting and an SST file open. RocksDB also opens the
+        // directory once for each new column family.
         let files = 2 * self.options.threads().max(MAX_THREADS) + self.shards;
         let needed = database::OTHER_FILES + files as u64;
-        preflight.note(database::require_open_files(&self.path, needed));
+        preflight.ok_or_record(database::require_open_files(&self.path, needed));
 
-        // A directory that cannot be read is an obstacle already.
         match find_wipe(&self.path) {
             Ok(wipe) => preflight.findings.extend(wipe),
+            // An unreadable directory has already been recorded as an obstacle.
             Err(_) if !preflight.findings.is_empty() => {}
             Err(error) => return Err(cannot("read", &self.path)(error)),
         }
@@ -163,8 +170,8 @@ impl Target {
             .filter(|previous| previous.has_state(resume))
     }
 
-    /// Whether the database is already what a restore of `snapshot` with the `listed` invalid blobs
-    /// would build.
+    /// Whether the database already holds everything that a restore would write: the tables of
+    /// `snapshot`, the `listed` invalid blobs, and the event cursor `resume`.
     pub(in crate::restore) fn holds(
         &self,
         snapshot: &Versioned<SnapshotSummary>,
@@ -175,7 +182,8 @@ impl Target {
         let Some(previous) = self.restored_at(resume) else {
             return false;
         };
-        if !previous.has_marks(listed) || self.wal.is_corrupt || self.wal.is_ahead_of_wal() {
+        let wal_needs_repair = self.wal.is_corrupt || self.wal.has_flushed_after_loss();
+        if !previous.has_marks(listed) || wal_needs_repair {
             return false;
         }
         self.open_restored(snapshot.version)
@@ -191,7 +199,8 @@ impl Target {
         database::require_finished(&self.path)?;
         database::require_files(&self.path, &families)?;
         let logs = self.wal.logs(&self.path)?;
-        Database::open_with_logs(&self.path, Some(&self.path), &logs, &families)
+        let fallback_dir = Some(self.path.as_path());
+        Database::open_with_logs(&self.path, fallback_dir, &logs, &families)
     }
 
     /// Whether the caller allows changes to the directory when the restore does `action`.
@@ -215,9 +224,10 @@ impl Target {
             return Ok(());
         }
 
-        // An error is returned only below, because the next obstacles may explain it.
-        let has_current = exists(&target.join("CURRENT"));
-        if matches!(has_current, Ok(true)) {
+        // The file `CURRENT` shows that there is a database. An error in looking for it is
+        // deferred, because the next two checks may explain the cause better.
+        let has_database = exists(&target.join("CURRENT"));
+        if matches!(has_database, Ok(true)) {
             preflight.action = Action::Replace;
         }
         if let Some(finding) = find_write_obstacle(&target)? {
@@ -229,8 +239,8 @@ impl Target {
             return Ok(());
         }
 
-        let has_current = has_current.map_err(&unreadable)?;
-        if !has_current {
+        let has_database = has_database.map_err(&unreadable)?;
+        if !has_database {
             self.check_creation(preflight).map_err(&unreadable)?;
             // No lock file may appear in a directory that is used for something else.
             if !preflight.findings.is_empty() || !exists(&target).map_err(&unreadable)? {
@@ -241,16 +251,17 @@ impl Target {
             return Ok(());
         };
 
-        if has_current {
+        if has_database {
             let checked = self.check_database(preflight, progress);
-            // A cancelled pass over the WAL is not an obstacle.
+            // If the pass over the WAL was cancelled, return an error instead of an obstacle.
             progress.check().map_err(&unreadable)?;
-            if preflight.note(checked).is_some() {
-                self.check_keeping(&lock, preflight)?;
+            if preflight.ok_or_record(checked).is_some() {
+                self.check_backup(&lock, preflight)?;
             }
         }
 
         if preflight.findings.is_empty() && self.may_change(preflight.action) {
+            // The switch needs a rename, which some FUSE file systems refuse.
             staging::try_renaming(&lock)?;
         }
         Ok(())
@@ -258,12 +269,12 @@ impl Target {
 
     /// Checks a target that has no database.
     fn check_creation(&self, preflight: &mut Preflight) -> io::Result<()> {
-        if let Some(meant) = database::find_unusual_contents(&self.path)? {
+        if let Some(wrong_path_error) = database::find_unusual_contents(&self.path)? {
             if self.options.replace_tables {
-                preflight.findings.push(meant.into());
+                preflight.findings.push(wrong_path_error.into());
                 return Ok(());
             }
-            let cause = meant.to_string();
+            let cause = wrong_path_error.to_string();
             preflight
                 .warnings
                 .push(RestoreWarning::WrongDirectory { cause });
@@ -276,8 +287,8 @@ impl Target {
     fn find_creation_obstacle(&self) -> io::Result<Option<Finding>> {
         let finding = staging::find_obstacle(&self.path)?;
 
-        // A caller who wants to replace tables has probably given the wrong path. Only the remains
-        // of a database are a better explanation.
+        // A caller who wants to replace tables has probably given the wrong path, so report that.
+        // But if the directory has the remains of a database, report those instead.
         let has_no_database_files = matches!(
             finding,
             None | Some(Finding::Path {
@@ -298,8 +309,14 @@ impl Target {
         progress: &Progress,
     ) -> Result<(), Finding> {
         let wal_recovery = self.options.wal_recovery;
-        let wanted = Previous::families();
-        self.wal = TargetWal::examine(&self.path, wal_recovery, &wanted, preflight, progress)?;
+        let families_to_extract = Previous::families();
+        self.wal = TargetWal::examine(
+            &self.path,
+            wal_recovery,
+            &families_to_extract,
+            preflight,
+            progress,
+        )?;
 
         if self.options.replace_tables {
             self.check_replacement(preflight)?;
@@ -327,31 +344,35 @@ impl Target {
             preflight.warnings.push(warning);
         }
 
-        let statuses = manifest.families.values();
-        self.shards = statuses
+        self.shards = manifest
+            .families
+            .values()
             .filter(|family| state::is_shard_status(&family.name))
             .count();
 
-        // Both checks take time in proportion to the number of files, so they run side by side.
+        // `startup::check` and `check_files` both take time in proportion to the number of files,
+        // so they run in parallel if a thread can be spawned.
         let check_startup = || startup::check(path, manifest, &self.options);
-        let startup = thread::scope(|scope| {
-            let running = thread::Builder::new().spawn_scoped(scope, check_startup);
+        let startup_result = thread::scope(|scope| {
+            let spawned = thread::Builder::new().spawn_scoped(scope, check_startup);
             self.check_files(manifest, preflight);
-            match running {
-                Ok(running) => running.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            match spawned {
+                Ok(handle) => handle.join().unwrap_or_else(|panic| resume_unwind(panic)),
                 Err(_) => check_startup(),
             }
         });
 
-        // RocksDB would report the other obstacles again, and less clearly.
-        if preflight.findings.is_empty() {
-            preflight.warnings.extend(startup?);
+        // If there are other obstacles, the startup check would only repeat them less clearly.
+        if preflight.findings.is_empty()
+            && let Some(warning) = startup_result?
+        {
+            preflight.warnings.push(warning);
         }
         Ok(())
     }
 
-    /// Checks that the column families that stay have all their files, in a format and an order
-    /// that RocksDB can read.
+    /// Checks that the column families that stay have all their files, and that RocksDB supports
+    /// their SST format and their comparators.
     fn check_files(&self, manifest: &Manifest, preflight: &mut Preflight) {
         let path = &self.path;
         let mut newest_format = 0;
@@ -375,41 +396,46 @@ impl Target {
                 });
             }
         }
-        preflight.note(database::require_known_format(path, newest_format));
+        preflight.ok_or_record(database::require_known_format(path, newest_format));
     }
 
-    /// Checks that the old database can be kept, if the caller asks for that.
-    fn check_keeping(
+    /// Checks that the old database can be kept as a backup, if the caller asks for that.
+    fn check_backup(
         &mut self,
         lock: &TargetLock,
         preflight: &mut Preflight,
     ) -> Result<(), RestoreError> {
-        if self.options.replace_tables && self.options.keep_old {
-            if self.is_backed_up_by_interrupted_repair() {
-                preflight.backup = Some(old_database::kept(&self.path));
-                self.options.keep_old = false;
-                return Ok(());
-            }
+        let wants_backup = self.options.replace_tables && self.options.keep_old;
+        if !wants_backup {
+            return Ok(());
+        }
+        if self.is_backed_up_by_interrupted_repair() {
+            preflight.backup = Some(old_database::kept(&self.path));
+            // The backup exists, so do not make another.
+            self.options.keep_old = false;
+            return Ok(());
+        }
 
-            let keeping = old_database::try_keeping(lock, &mut preflight.work_findings)?;
-            preflight.backup = Some(keeping.place);
-            preflight.needed += keeping.bytes_to_copy;
+        let keeping = old_database::try_keeping(lock, &mut preflight.work_findings)?;
+        preflight.backup = Some(keeping.place);
+        preflight.needed += keeping.bytes_to_copy;
 
-            // A real run first renames this database to that place.
-            if let Some(earlier) = staging::unrenamed_database(&self.path) {
-                preflight.work_findings.push(Obstacle::Kept.at(&earlier));
-            }
+        // A dry run can find a backup that a killed restore left in its working directory. A
+        // real run would first move that backup to the path that the new backup needs.
+        if let Some(earlier) = staging::unrenamed_database(&self.path) {
+            preflight.work_findings.push(Obstacle::Kept.at(&earlier));
         }
         Ok(())
     }
 
-    /// Whether a repair has switched the tables and kept the old database, but has not cut the WAL.
-    /// A node that had run since would have writes that the backup lacks.
+    /// Whether an earlier repair made its backup and switched the tables, but was interrupted
+    /// before it truncated the WAL. The result is false if a node has run since, because the backup
+    /// lacks that node's writes.
     fn is_backed_up_by_interrupted_repair(&self) -> bool {
         let Some(cuts) = self.wal.cuts() else {
             return false;
         };
-        if !self.wal.is_ahead_of_wal() {
+        if !self.wal.has_flushed_after_loss() {
             return false;
         }
 
@@ -432,12 +458,13 @@ pub(in crate::restore) fn lock_early(
     options: &RestoreOptions,
 ) -> Result<Option<Arc<TargetLock>>, RestoreError> {
     if matches!(exists(&target.join("CURRENT")), Ok(true)) {
-        // The examination tries again, and reports the cause.
+        // The error is dropped, because `Target::examine` tries again later and reports it.
         return Ok(TargetLock::take(target).ok().map(Arc::new));
     }
 
     let mut preflight = Preflight::new(target.to_path_buf());
-    let mut target = Target::examine(None, options, &mut preflight, &Progress::new())?;
+    let existing_lock = None;
+    let mut target = Target::examine(existing_lock, options, &mut preflight, &Progress::new())?;
     if !preflight.findings.is_empty() {
         return Ok(None);
     }
@@ -455,8 +482,7 @@ fn enclosing_database(target: &Path) -> io::Result<Option<&Path>> {
     Ok(None)
 }
 
-/// The obstacle if the restore cannot create its first file or directory. That is in `target`, or
-/// in its parent if `target` does not exist.
+/// Finds an obstacle to creating files in `target`, or in its parent if `target` does not exist.
 fn find_write_obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
     let unreadable = cannot("read", target);
     let dir = if exists(target).map_err(&unreadable)? {
@@ -488,7 +514,8 @@ fn find_write_obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
         };
         return Ok(Some(obstacle.at(dir)));
     }
-    if staging::is_held(target)? {
+    let is_other_restore_running = staging::is_held(target)?;
+    if is_other_restore_running {
         return Ok(Some(Obstacle::Busy.at(dir)));
     }
     Ok(None)
@@ -508,7 +535,8 @@ fn holds_tables(
         scratch: database.path().to_path_buf(),
     };
 
-    // Other violations do not count, because the snapshot itself can have them.
+    // The check reports inconsistent rows. Only those in `aggregate_blob_info` count, because the
+    // other inconsistencies may come from the snapshot itself.
     let mut has_wrong_aggregate = false;
     let checked = check_versioned(database, &options, summary.version, progress, |violation| {
         has_wrong_aggregate |= violation.family == ColumnFamily::AggregateBlobInfo;
@@ -516,17 +544,21 @@ fn holds_tables(
     !has_wrong_aggregate && checked.is_ok_and(|checked| checked.content == summary.content)
 }
 
-/// The obstacle if the node's own tool is wiping the database in `path`, or was interrupted while
-/// it did.
+/// Returns an obstacle if Walrus's `db-tool` is wiping the database in `path`, or was interrupted
+/// during a wipe.
 #[must_use]
 pub fn unfinished_wipe(path: &Path) -> Option<Finding> {
-    // Opening the database reports a directory that cannot be read.
+    // An unreadable directory is ignored here, because opening the database reports it.
     find_wipe(path).unwrap_or_default()
 }
 
+/// Like [`unfinished_wipe`], but fails if the directory cannot be read.
 pub(super) fn find_wipe(path: &Path) -> io::Result<Option<Finding>> {
     let marker = path.join("wipe-in-progress");
-    Ok(exists(&marker)?.then(|| Obstacle::Wiping.at(&marker)))
+    if exists(&marker)? {
+        return Ok(Some(Obstacle::Wiping.at(&marker)));
+    }
+    Ok(None)
 }
 
 /// Resolves the symlinks in the path of the target, so that its parent is the directory that really
@@ -538,8 +570,8 @@ pub(in crate::restore) fn resolve(target: &Path) -> Result<PathBuf, RestoreError
     };
     if error.kind() != io::ErrorKind::NotFound {
         // The deepest directory whose metadata can be read is the one that may not be entered.
-        let closed = target.ancestors().find(|dir| fs::metadata(dir).is_ok());
-        return Err(cannot("enter", closed.unwrap_or(target))(error));
+        let inaccessible = target.ancestors().find(|dir| fs::metadata(dir).is_ok());
+        return Err(cannot("enter", inaccessible.unwrap_or(target))(error));
     }
 
     // The target does not exist yet, so only its parent can be resolved.

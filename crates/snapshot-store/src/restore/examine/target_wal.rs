@@ -1,4 +1,9 @@
-//! The WAL of the database whose tables are replaced: which writes it has lost, and which remain.
+//! Checks the WAL of the database that a restore repairs, to learn which writes are lost and which
+//! remain.
+//!
+//! The WAL consists of several files, the *logs*. The *loss* is the part of the WAL that the
+//! restore drops, starting at a corrupt or incomplete record. The restore *cuts* (truncates) the
+//! logs to remove it. If writes from after the lost ones remain in the logs, the WAL has a *gap*.
 
 use std::path::Path;
 use std::time::Instant;
@@ -26,17 +31,20 @@ pub(in crate::restore) struct TargetWal {
     bytes: u64,
     /// Whether the WAL is corrupt or incomplete, and the options tolerate that.
     pub(in crate::restore) is_corrupt: bool,
-    /// Whether one column family may have kept a write whose part in another one is lost.
+    /// Whether a write to several column families may have been flushed in one, and lost in
+    /// another.
     may_have_partial_writes: bool,
-    /// Whether later writes than the lost ones may remain in the logs.
+    /// Whether the WAL may have a gap.
     pub(super) has_gap: bool,
     /// The part of the WAL that the restore cuts off.
     loss: Option<Loss>,
     /// The sizes of the logs after that cut.
     remaining: LogSizes,
-    /// The column families that have flushed since the log with the `loss`.
-    ahead_of_wal: Vec<String>,
-    /// The unflushed writes of the column families that are read. It saves a pass over the WAL.
+    /// The column families that have flushed since the log with the `loss`. Their SST files may
+    /// contain writes from after the cut.
+    flushed_after_loss: Vec<String>,
+    /// A copy of the unflushed writes to the column families that the restore reads. RocksDB
+    /// replays this extract instead of reading the whole WAL again.
     extract: Option<Extract>,
 }
 
@@ -53,7 +61,7 @@ impl TargetWal {
             wal_recovery,
             ..OpenOptions::default()
         };
-        // The other modes refuse a corrupt log, so they need not read the logs after it.
+        // Only `PointInTime` tolerates a corrupt log, so only it needs to read the logs after one.
         let later_logs = match wal_recovery {
             WalRecovery::PointInTime => LaterLogs::Keep,
             WalRecovery::Absolute | WalRecovery::TolerateTornTail => LaterLogs::Discard,
@@ -71,7 +79,11 @@ impl TargetWal {
         for mut warning in warnings {
             if let OpenWarning::DamagedWal { cause } = &mut warning {
                 wal.is_corrupt = true;
-                cause.extend(wal.loss.as_ref().and_then(describe_later_logs));
+                if let Some(loss) = &wal.loss
+                    && let Some(suffix) = describe_later_logs(loss)
+                {
+                    cause.push_str(&suffix);
+                }
             }
             preflight.warnings.push(RestoreWarning::Database(warning));
         }
@@ -89,7 +101,7 @@ impl TargetWal {
             has_gap: examined.has_gap,
             loss: examined.loss,
             remaining: examined.remaining,
-            ahead_of_wal: examined.ahead_of_wal.families,
+            flushed_after_loss: examined.ahead_of_wal.families,
             extract: examined.extract,
         }
     }
@@ -107,18 +119,19 @@ impl TargetWal {
 
         // RocksDB must not see the original logs. It would stop at the corrupt record, and then
         // refuse each column family that has flushed since.
+        let fallback_dir = Some(path);
         match extract {
-            Some(extract) => Logs::only_extract(path, Some(path), extract),
+            Some(extract) => Logs::only_extract(path, fallback_dir, extract),
             None => Logs::after_cuts(path, &loss.cuts),
         }
     }
 
     /// The mode in which RocksDB accepts [`Self::logs`].
     pub(super) fn recovery_mode(&self) -> DBRecoveryMode {
-        // Until an incomplete last record is cut off, a node's mode refuses the column families
-        // that have flushed since.
+        // In the mode that a node uses, `AS_NODE`, RocksDB refuses a column family that has flushed
+        // since an incomplete last record. That record has not been cut off yet.
         let is_torn_tail = self.loss.as_ref().is_some_and(|loss| loss.is_torn_tail);
-        if is_torn_tail && self.is_ahead_of_wal() {
+        if is_torn_tail && self.has_flushed_after_loss() {
             return DBRecoveryMode::TolerateCorruptedTailRecords;
         }
         AS_NODE
@@ -129,7 +142,8 @@ impl TargetWal {
         self.extract = None;
     }
 
-    /// How the logs must be cut; `None` if the WAL is intact. A missing log needs no cut.
+    /// The cuts that the logs need, or `None` if the WAL is intact. The list is empty if the damage
+    /// needs no cut, as with a missing log.
     pub(in crate::restore) fn cuts(&self) -> Option<&[Cut]> {
         match &self.loss {
             Some(loss) => Some(&loss.cuts),
@@ -149,28 +163,30 @@ impl TargetWal {
         self.is_corrupt || self.may_have_partial_writes
     }
 
-    /// Whether the flags `is_metadata_stored` must be rebuilt from `metadata`.
+    /// Whether each blob's flag `is_metadata_stored` must be rebuilt from the column family
+    /// `metadata`.
     ///
-    /// An operator who accepts lost writes may know of damage that the logs no longer show, because
-    /// a node has started on them. Nothing else could correct the flags of such a node.
+    /// That is done whenever the operator accepts lost writes, even if the WAL looks intact. A node
+    /// may have started on a damaged WAL, after which the logs no longer show the damage. Nothing
+    /// else could correct the flags of such a node.
     pub(super) fn may_have_wrong_flags(&self) -> bool {
         self.gives_up_writes() || self.recovery == WalRecovery::PointInTime
     }
 
     /// Whether a column family has flushed since the first log that must be cut.
-    pub(super) const fn is_ahead_of_wal(&self) -> bool {
-        !self.ahead_of_wal.is_empty()
+    pub(super) const fn has_flushed_after_loss(&self) -> bool {
+        !self.flushed_after_loss.is_empty()
     }
 
     /// Whether the database keeps writes from after the cut, in its SST files or in later logs.
     pub(in crate::restore) fn keeps_writes_after_cut(&self) -> bool {
-        self.is_ahead_of_wal() || self.keeps_later_logs()
+        self.has_flushed_after_loss() || self.keeps_later_logs()
     }
 
     /// Whether the event cursor may have passed events whose other writes are lost.
     pub(super) fn may_have_skipped_events(&self) -> bool {
         let is_cursor_ahead = self
-            .ahead_of_wal
+            .flushed_after_loss
             .iter()
             .any(|name| CURSOR_FAMILIES.contains(&name.as_str()));
         is_cursor_ahead || self.has_gap
@@ -182,14 +198,16 @@ impl TargetWal {
     }
 }
 
-/// The end of the warning about a corrupt log, if there are later logs with any bytes.
+/// Says what a repair does with the logs after a corrupt log, as a suffix for the warning about
+/// that log. Returns `None` if there are no later logs, or all are empty.
 fn describe_later_logs(loss: &Loss) -> Option<String> {
+    // The first cut belongs to the corrupt log. `from` and `to` are a log's old and new lengths.
     let later = loss.cuts.get(1..)?;
     if !loss.keeps_later_writes {
-        let last = later.iter().rfind(|cut| cut.from > 0)?;
+        let last_nonempty = later.iter().rfind(|cut| cut.from > 0)?;
         return Some(format!(
             "; a repair also discards the later logs up to {}",
-            last.path.display()
+            last_nonempty.path.display()
         ));
     }
 
