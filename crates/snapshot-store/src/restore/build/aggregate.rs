@@ -1,7 +1,8 @@
 //! Rebuilds `aggregate_blob_info` from the objects of a snapshot, in bounded memory.
 //!
-//! [`objects`](crate::objects) groups the objects by blob ID. [`node_tables`] has the rules for the
-//! row of each group.
+//! That table has one row for each blob. [`objects`](crate::objects) sorts the blob objects by blob
+//! ID, and divides the IDs into ranges called *parts*. Threads write the parts as SST files in
+//! parallel. [`Tally`] adds up the objects of one blob, and computes its row.
 
 use std::ops::Range;
 use std::path::Path;
@@ -22,20 +23,21 @@ use snapshot_file::Progress;
 
 const FAMILY: &str = ColumnFamily::AggregateBlobInfo.name();
 
-/// The objects that a thread reports as progress at a time. Threads that reported each would wait
-/// for each other at the counter.
+/// How many objects a thread handles before it reports its progress. Reporting every object would
+/// cause contention on the shared counter.
 const PROGRESS_STEP: u64 = 1 << 10;
 
 /// Numbers of blobs in a restored database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BlobCounts {
-    /// Blobs with a certified object. A node fetches what its shards lack of them.
+    /// Blobs with a certified object. The node fetches any slivers of these blobs that its shards
+    /// lack.
     pub certified: u64,
     /// Blobs known to be invalid, which are never fetched.
     pub invalid: u64,
-    /// Blobs without an object of which the replaced database may have data, so that the node
-    /// deletes it.
+    /// Blobs that have no object, but may still have data in the existing database. They get a row
+    /// so that the node deletes that data.
     pub without_objects: u64,
 }
 
@@ -47,7 +49,7 @@ impl BlobCounts {
     };
 }
 
-/// The rebuilt table, or the part of it that one thread made.
+/// The rebuilt table, or one thread's share of it.
 #[derive(Debug, Default)]
 pub(in crate::restore) struct Rebuilt {
     pub(in crate::restore) files: Vec<SstFile>,
@@ -58,9 +60,8 @@ pub(in crate::restore) struct Rebuilt {
 }
 
 impl Rebuilt {
-    /// Writes the rows of all blobs in `sorted` as SST files into `dir`. `progress` advances in
-    /// objects.
-    pub(super) fn make(
+    /// Writes the rows of all blobs in `sorted` as SST files into `dir`. `progress` counts objects.
+    pub(super) fn write(
         sorted: &Sorted,
         dir: &SstDir<'_>,
         threads: usize,
@@ -68,15 +69,15 @@ impl Rebuilt {
     ) -> Result<Self, RestoreError> {
         let parts = sorted.parts();
         let threads = threads.min(parts.len());
-        let budget = SORT_BUDGET / threads;
+        let memory_budget = SORT_BUDGET / threads;
         let next_part = AtomicUsize::new(0);
 
         // Each thread takes parts until none is left.
         let work = || -> Result<Self, RestoreError> {
             let mut rebuilt = Self::default();
             while let Some(part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
-                if let Err(error) = rebuilt.write_part(sorted, part, budget, dir, progress) {
-                    // The other threads take no further part.
+                if let Err(error) = rebuilt.write_part(sorted, part, memory_budget, dir, progress) {
+                    // Skip the remaining parts, so that the other threads stop too.
                     next_part.store(parts.len(), Ordering::Relaxed);
                     return Err(error);
                 }
@@ -86,64 +87,73 @@ impl Rebuilt {
 
         thread::scope(|scope| {
             let mut rebuilt = Self::default();
-            for worker in limits::spawn_up_to(scope, threads, work).map_err(OpenError::from)? {
-                rebuilt.join(worker.join().unwrap_or(Err(RestoreError::Thread))?);
+            let workers = limits::spawn_up_to(scope, threads, work).map_err(OpenError::from)?;
+            for worker in workers {
+                let output = worker.join().map_err(|_panic| RestoreError::Thread)?;
+                rebuilt.merge(output?);
             }
             Ok(rebuilt)
         })
     }
 
-    /// Writes the rows of one `part` of `sorted`, which is merged in `budget` bytes of memory.
+    /// Writes the rows of one `part` of `sorted`. Reading the part uses `memory_budget` bytes.
     fn write_part(
         &mut self,
         sorted: &Sorted,
         part: &Range<usize>,
-        budget: usize,
+        memory_budget: usize,
         dir: &SstDir<'_>,
         progress: &Progress,
     ) -> Result<(), RestoreError> {
-        let failed = sort_error(dir.path);
+        let sort_failed = sort_error(dir.path);
         let mut writer = SstWriter::new(dir);
         let mut row = Vec::new();
-        let mut unreported = 0;
+        let mut unreported_objects = 0;
 
-        groups(sorted, part, budget, &failed, |blob_id, tally, known| {
-            progress.check().map_err(&failed)?;
+        let write_row = |blob_id: &BlobId, tally: &Tally, known: &Known| {
+            progress.check().map_err(&sort_failed)?;
             row.clear();
-            self.row(*blob_id, tally, known)?.encode_into(&mut row);
+            self.build_row(*blob_id, tally, known)?
+                .encode_into(&mut row);
             self.checksum.add_row(blob_id.as_bytes(), &row);
 
-            unreported += tally.objects();
-            if unreported >= PROGRESS_STEP {
-                progress.advance(mem::take(&mut unreported));
+            unreported_objects += tally.objects();
+            if unreported_objects >= PROGRESS_STEP {
+                progress.advance(mem::take(&mut unreported_objects));
             }
             writer.put(FAMILY, blob_id.as_bytes(), &row)
-        })?;
+        };
+        groups(sorted, part, memory_budget, &sort_failed, write_row)?;
 
-        progress.advance(unreported);
+        progress.advance(unreported_objects);
         self.files.extend(writer.finish()?);
         Ok(())
     }
 
-    /// Builds the row of a blob, and counts it in the summary.
-    fn row(
+    /// Builds the row of a blob, and counts it in the summary. `known` has the facts that the
+    /// blob's objects do not show: whether it is invalid, and whether the node stores its metadata.
+    fn build_row(
         &mut self,
         blob_id: BlobId,
         tally: &Tally,
         known: &Known,
     ) -> Result<BlobInfo, RestoreError> {
-        let row = tally.row_of_known(known.invalid);
-        let mut row = row.map_err(|source| RestoreError::TooManyObjects { blob_id, source })?;
+        let mut row = tally
+            .row_of_known(known.invalid)
+            .map_err(|source| RestoreError::TooManyObjects { blob_id, source })?;
         let has_objects = tally.objects() > 0;
         let is_valid = !row.is_invalid();
         row.set_metadata_stored(known.has_metadata);
 
         if has_objects {
             let summary = &mut self.summary;
-            let doubts = tally.doubts();
             summary.rows += 1;
             summary.pooled_rows += u64::from(matches!(row, BlobInfo::V2(_)));
             summary.objects += tally.objects();
+
+            // An event ID in the row is "in doubt" if a node that handled all events may have
+            // stored a different ID.
+            let doubts = tally.doubts();
             summary.permanent_total_event_in_doubt += u64::from(doubts.permanent_total_event);
             summary.permanent_certified_event_in_doubt +=
                 u64::from(doubts.permanent_certified_event);
@@ -155,7 +165,7 @@ impl Rebuilt {
         Ok(row)
     }
 
-    fn join(&mut self, other: Self) {
+    fn merge(&mut self, other: Self) {
         self.files.extend(other.files);
         self.checksum.join(other.checksum);
 
@@ -173,6 +183,7 @@ impl Rebuilt {
     }
 }
 
+/// Returns a function that wraps an I/O error from sorting objects in `dir`.
 pub(super) fn sort_error(dir: &Path) -> impl Fn(std::io::Error) -> RestoreError {
     cannot("sort objects in temporary files in", dir)
 }

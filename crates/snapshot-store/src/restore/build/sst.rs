@@ -1,7 +1,7 @@
-//! Writes sorted rows as SST files, which a database then takes over.
+//! Writes sorted rows as SST files, RocksDB's table files, for a database to ingest.
 //!
-//! An empty table has no file: RocksDB refuses to write one without a row. RocksDB syncs a finished
-//! file, and drops it from the page cache.
+//! An empty table gets no file, because RocksDB refuses to write a file without rows. RocksDB
+//! itself syncs each finished file, and drops it from the page cache.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,11 +14,12 @@ use crate::options;
 use crate::restore::error::{RestoreError, cannot};
 use crate::restore::report::FamilySummary;
 
-/// Bytes of keys and values after which a new SST file begins, as in a node.
+/// A file is closed once it has this many bytes of keys and values. A node's SST files have the
+/// same target size.
 const FILE_BYTES: u64 = 64 << 20;
 
-/// The number of files that this process has begun. It gives each file a name of its own.
-static BEGUN: AtomicU64 = AtomicU64::new(0);
+/// Gives each file that this process creates a unique name.
+static NEXT_FILE_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 /// A directory of SST files, and how they are written.
 pub(super) struct SstDir<'a> {
@@ -29,14 +30,14 @@ pub(super) struct SstDir<'a> {
 impl<'a> SstDir<'a> {
     pub(in crate::restore) fn new(path: &'a Path) -> Self {
         let mut options = options::table_options();
-        // Compressing is a third of the work of a restore, and the node compresses what it
-        // compacts.
+        // Compression would be a third of the work of a restore. The node compresses the rows
+        // later, when it compacts the files.
         options.set_compression_type(DBCompressionType::None);
         Self { path, options }
     }
 
-    fn begin(&self, family: &str) -> Result<(SstFileWriter<'_>, SstFile), RestoreError> {
-        let number = BEGUN.fetch_add(1, Ordering::Relaxed);
+    fn create_file(&self, family: &str) -> Result<(SstFileWriter<'_>, SstFile), RestoreError> {
+        let number = NEXT_FILE_NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = self.path.join(format!("{number:06}.sst"));
         let writer = SstFileWriter::create(&self.options);
         writer.open(&path).map_err(cannot("create", &path))?;
@@ -52,6 +53,7 @@ impl<'a> SstDir<'a> {
 
 #[derive(Debug)]
 pub(in crate::restore) struct SstFile {
+    /// The name of the column family that the rows belong to.
     pub(in crate::restore) family: String,
     pub(in crate::restore) path: PathBuf,
     /// The length of the finished file; before that, the bytes of its keys and values.
@@ -62,16 +64,16 @@ pub(in crate::restore) struct SstFile {
 /// Writes one file after the other: at least one for each column family that has rows.
 pub(super) struct SstWriter<'a> {
     dir: &'a SstDir<'a>,
-    open: Option<(SstFileWriter<'a>, SstFile)>,
-    files: Vec<SstFile>,
+    current: Option<(SstFileWriter<'a>, SstFile)>,
+    finished: Vec<SstFile>,
 }
 
 impl<'a> SstWriter<'a> {
     pub(in crate::restore) fn new(dir: &'a SstDir<'a>) -> Self {
         Self {
             dir,
-            open: None,
-            files: Vec::new(),
+            current: None,
+            finished: Vec::new(),
         }
     }
 
@@ -83,44 +85,47 @@ impl<'a> SstWriter<'a> {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), RestoreError> {
-        if let Some((_, file)) = &self.open
+        if let Some((_, file)) = &self.current
             && (file.family != family || file.bytes >= FILE_BYTES)
         {
-            self.close()?;
+            self.close_file()?;
         }
-        let (writer, file) = match &mut self.open {
-            Some(open) => open,
-            None => self.open.insert(self.dir.begin(family)?),
+        let (writer, file) = match &mut self.current {
+            Some(current) => current,
+            None => self.current.insert(self.dir.create_file(family)?),
         };
 
-        let written = writer.put(key, value);
-        written.map_err(cannot("write", &file.path))?;
+        writer
+            .put(key, value)
+            .map_err(cannot("write", &file.path))?;
         file.bytes += (key.len() + value.len()) as u64;
         file.rows += 1;
         Ok(())
     }
 
     pub(in crate::restore) fn finish(mut self) -> Result<Vec<SstFile>, RestoreError> {
-        self.close()?;
-        Ok(self.files)
+        self.close_file()?;
+        Ok(self.finished)
     }
 
-    pub(super) fn close(&mut self) -> Result<(), RestoreError> {
-        if let Some((mut writer, mut file)) = self.open.take() {
+    /// Finishes the current file, if any. The next row starts a new file.
+    pub(super) fn close_file(&mut self) -> Result<(), RestoreError> {
+        if let Some((mut writer, mut file)) = self.current.take() {
             writer.finish().map_err(cannot("finish", &file.path))?;
             file.bytes = writer.file_size();
-            self.files.push(file);
+            self.finished.push(file);
         }
         Ok(())
     }
 }
 
-/// Adds up the rows and sizes of `files` for each column family that `version` restores.
+/// Adds up the rows and sizes of `files` for each column family that is restored from a snapshot of
+/// format `version`.
 pub(in crate::restore) fn family_summaries(
     files: &[SstFile],
     version: FormatVersion,
 ) -> Vec<FamilySummary> {
-    let of = |family: AnyFamily| {
+    let summarize = |family: AnyFamily| {
         let name = family.name();
         let files = files.iter().filter(|file| file.family == name);
         FamilySummary {
@@ -132,6 +137,6 @@ pub(in crate::restore) fn family_summaries(
     };
     AnyFamily::restored_from(version)
         .into_iter()
-        .map(of)
+        .map(summarize)
         .collect()
 }

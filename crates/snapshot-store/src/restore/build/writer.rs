@@ -1,5 +1,6 @@
-//! Writes the tables of a snapshot as SST files while it verifies the snapshot, and then the tables
-//! that follow from them. The target is not changed.
+//! Writes the tables of a snapshot as SST files while verifying the snapshot, and then writes the
+//! tables that are derived from them. If the target directory already has a database, called the
+//! *previous* database, that database is only read.
 //!
 //! In [`write_tables`], the calling thread reads the snapshot, and its [`Feed`] splits the rows
 //! into [parts](Part). Each [`SstWorker`] thread takes the next part, writes it as an SST file, and
@@ -31,18 +32,18 @@ use crate::restore::report::{AGGREGATING, BUILDING, RestoreWarning};
 use crate::restore::source::{Counts, Source};
 use crate::restore::state;
 
-/// Bytes of rows in a part. Each part becomes an SST file, which must be worth its sync: each sync
-/// waits for the file system's journal. Each thread has one in memory, and larger parts are no
-/// faster.
+/// The size of a part, in bytes of rows. Each part becomes an SST file that must be synced, so
+/// small parts would wait too often for the file system's journal. Larger parts are no faster, and
+/// each worker holds a whole part in memory.
 const PART_BYTES: usize = 4 << 20;
 
-/// Additional capacity of a part, in bytes, for the row with which it reaches its size.
+/// Additional capacity of a part, in bytes, because its last row can extend past [`PART_BYTES`].
 const PART_SLACK: usize = 4 << 10;
 
 /// Which tables are built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::restore) enum Scope {
-    /// All tables that a node resumes from. They are read back before they are installed.
+    /// All tables that a node needs to start. They are read back before they are installed.
     AllTables,
     /// Only the rows of the snapshot, to measure how long loading them takes. Nothing is sorted or
     /// read back.
@@ -52,7 +53,8 @@ pub(in crate::restore) enum Scope {
 /// Where the marks of invalid blobs come from.
 #[derive(Clone, Copy)]
 pub(in crate::restore) enum MarkSource<'a> {
-    /// The snapshot has all marks. One more would make every later snapshot of the node differ.
+    /// The snapshot has all marks. Adding any other mark would make the node's later snapshots
+    /// differ from other nodes' snapshots.
     Snapshot,
     /// The marks are those in this list, and any others in the previous database.
     ListAndPrevious(&'a [InvalidBlob]),
@@ -76,6 +78,7 @@ impl<'a> MarkSource<'a> {
         Self::ListAndPrevious(listed)
     }
 
+    /// The marks that are taken from the list of invalid blobs.
     pub(in crate::restore) const fn listed(self) -> &'a [InvalidBlob] {
         match self {
             Self::Snapshot => &[],
@@ -83,14 +86,14 @@ impl<'a> MarkSource<'a> {
         }
     }
 
-    /// Whether the list replaces other marks in the `previous` database.
+    /// Whether the list replaces the marks of the `previous` database, and differs from them.
     pub(in crate::restore) fn removes_marks_of(self, previous: &Previous) -> bool {
         matches!(self, Self::OnlyList(listed) if previous.marks() != listed)
     }
 
-    /// Whether a mark in the previous database stays. The list is the same on all nodes, so it
-    /// takes precedence.
-    fn keeps_old(self, blob_id: &BlobId) -> bool {
+    /// Whether the previous database's mark for `blob_id` is retained. A mark in the list takes
+    /// precedence, because the list is the same on all nodes.
+    fn retains_previous_mark(self, blob_id: &BlobId) -> bool {
         match self {
             Self::Snapshot | Self::OnlyList(_) => false,
             Self::ListAndPrevious(listed) => listed
@@ -100,10 +103,11 @@ impl<'a> MarkSource<'a> {
     }
 }
 
-/// The output of one thread, or of all threads.
+/// The output of one worker, or the combined output of all workers.
 #[derive(Debug, Default)]
 pub(in crate::restore) struct Written {
     pub(in crate::restore) files: Vec<SstFile>,
+    /// The blob objects and marks, sorted by blob ID.
     sorted: Sorted,
     pub(in crate::restore) counts: Counts,
 }
@@ -122,11 +126,11 @@ pub(in crate::restore) fn write_tables(
     };
 
     // With a capacity of 0, sending a part waits until a thread takes it.
-    let (parts, next_parts) = mpsc::sync_channel(0);
-    let (reuse, emptied) = mpsc::channel();
-    let job = SstWorker {
-        parts: Arc::new(Mutex::new(Some(next_parts))),
-        reuse,
+    let (part_sender, part_receiver) = mpsc::sync_channel(0);
+    let (buffer_sender, buffer_receiver) = mpsc::channel();
+    let worker = SstWorker {
+        parts: Arc::new(Mutex::new(Some(part_receiver))),
+        free_buffers: buffer_sender,
         target,
         scope,
         dir: &SstDir::new(path),
@@ -134,31 +138,32 @@ pub(in crate::restore) fn write_tables(
         progress,
     };
     let mut feed = Feed {
-        parts,
-        emptied,
+        parts: part_sender,
+        free_buffers: buffer_receiver,
         // An empty part is never sent, so its section does not matter.
         part: Part::new(SectionId::Marks, 0, Vec::new()),
     };
 
     progress.enter(BUILDING, source.length().unwrap_or_default());
     thread::scope(|threads| {
-        let workers = limits::spawn_up_to(threads, target.options.threads(), move || job.run());
-        let workers = workers.map_err(OpenError::from)?;
+        let handles = limits::spawn_up_to(threads, target.options.threads(), move || worker.run())
+            .map_err(OpenError::from)?;
 
-        let read = source.read(hashing, progress, |row| {
+        let read_result = source.read(hashing, progress, |row| {
             feed.push(row.section, &row.key, row.value())
         });
         feed.finish();
 
-        // The error of a thread comes first: the reader has ended because of it.
+        // A worker's failure also stops the reader, so return the worker's error, which is the
+        // cause.
         let mut written = Written::default();
-        for worker in workers {
-            let more = worker.join().unwrap_or(Err(RestoreError::Thread))?;
-            written.files.extend(more.files);
-            written.sorted.join(more.sorted);
-            written.counts.join(more.counts);
+        for handle in handles {
+            let output = handle.join().map_err(|_panic| RestoreError::Thread)??;
+            written.files.extend(output.files);
+            written.sorted.join(output.sorted);
+            written.counts.join(output.counts);
         }
-        Ok((read?, written))
+        Ok((read_result?, written))
     })
 }
 
@@ -167,8 +172,8 @@ pub(in crate::restore) fn write_tables(
 struct SstWorker<'a> {
     /// Where the parts come from; `None` once a thread has failed.
     parts: Arc<Mutex<Option<Receiver<Part>>>>,
-    /// Returns the memory of written parts to the reader.
-    reuse: Sender<Vec<u8>>,
+    /// Returns the buffers of written parts to the [`Feed`] for reuse.
+    free_buffers: Sender<Vec<u8>>,
     target: &'a Target,
     scope: Scope,
     dir: &'a SstDir<'a>,
@@ -178,25 +183,25 @@ struct SstWorker<'a> {
 }
 
 impl SstWorker<'_> {
-    fn parts(&self) -> MutexGuard<'_, Option<Receiver<Part>>> {
+    fn lock_parts(&self) -> MutexGuard<'_, Option<Receiver<Part>>> {
         self.parts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn next_part(&self) -> Option<Part> {
-        self.parts().as_ref()?.recv().ok()
+        self.lock_parts().as_ref()?.recv().ok()
     }
 
     /// Writes parts until there are no more. After an error, all other threads stop too.
     fn run(&self) -> Result<Written, RestoreError> {
-        let written = self.write();
+        let written = self.write_parts();
         if written.is_err() {
             // Dropping the receiver ends the reader and the other threads.
-            *self.parts() = None;
+            *self.lock_parts() = None;
         }
         written
     }
 
-    fn write(&self) -> Result<Written, RestoreError> {
+    fn write_parts(&self) -> Result<Written, RestoreError> {
         let path = self.dir.path;
         let target = self.target;
         let mut writer = SstWriter::new(self.dir);
@@ -204,8 +209,10 @@ impl SstWorker<'_> {
         let mut counts = Counts::default();
 
         while let Some(mut part) = self.next_part() {
-            // The length of a stream was not known in advance, so the space is checked as it grows.
-            if let Some(finding) = too_little_space(&target.path, yet_needed(part.before)) {
+            // A snapshot that is read from a stream has no known length, so check for each part
+            // that the disk still has space for the derived tables.
+            let needed_bytes = yet_needed(part.offset);
+            if let Some(finding) = too_little_space(&target.path, needed_bytes) {
                 return Err(finding.into());
             }
 
@@ -216,23 +223,29 @@ impl SstWorker<'_> {
                     continue;
                 }
                 writer.put(name, key.as_bytes(), value)?;
-                if self.scope == Scope::AllTables
-                    && let Some((id, object)) =
-                        counts.row(self.epoch, &RawRow::new(part.section, key, value))
-                {
-                    target.sample.mark_found(&id);
-                    let sorted = sorter.push(&id, &Item::Object(object));
-                    sorted.map_err(sort_error(path))?;
+                if self.scope == Scope::SnapshotTablesOnly {
+                    continue;
+                }
+
+                // Counting a row also returns its blob object, if it describes an object.
+                let row = RawRow::new(part.section, key, value);
+                if let Some((blob_id, object)) = counts.row(self.epoch, &row) {
+                    // A sample of the previous database's blobs shows whether the snapshot belongs
+                    // to the same network.
+                    target.sample.mark_found(&blob_id);
+                    sorter
+                        .push(&blob_id, &Item::Object(object))
+                        .map_err(sort_error(path))?;
                 }
             }
 
-            let cancelled = self.progress.check();
-            cancelled.map_err(cannot("write into", path))?;
-            // The next part need not follow this one: other threads take the parts in between.
-            writer.close()?;
+            self.progress.check().map_err(cannot("write into", path))?;
+            // Each part gets its own file, because other workers may write the keys between this
+            // part and this worker's next part.
+            writer.close_file()?;
             part.rows.clear();
-            // Sending fails once the reader has ended, which needs no more memory.
-            let _ = self.reuse.send(part.rows);
+            // Sending fails only if the reader has finished, and so needs no more buffers.
+            let _ = self.free_buffers.send(part.rows);
         }
 
         Ok(Written {
@@ -242,8 +255,9 @@ impl SstWorker<'_> {
         })
     }
 
-    /// Sorts a mark with the objects of its blob. If objects are not sorted, writes it as a row of
-    /// its own.
+    /// Adds a mark to `sorter`, which groups it with the objects of its blob. With
+    /// [`Scope::SnapshotTablesOnly`], writes the mark directly as a row of `aggregate_blob_info`.
+    /// The `key` of a mark holds a blob ID.
     fn write_mark(
         &self,
         key: &ObjectId,
@@ -282,23 +296,24 @@ fn sort_mark(mark: &InvalidBlob, sorter: &mut Sorter<'_>) -> io::Result<()> {
 /// Rows of one table that become a file.
 struct Part {
     section: SectionId,
-    /// Bytes of all rows before these.
-    before: u64,
+    /// The total size of all earlier parts, in bytes.
+    offset: u64,
     /// For each row: the length of the value in four bytes, the key, and the value.
     rows: Vec<u8>,
 }
 
 impl Part {
-    fn new(section: SectionId, before: u64, mut rows: Vec<u8>) -> Self {
+    fn new(section: SectionId, offset: u64, mut rows: Vec<u8>) -> Self {
         rows.reserve(PART_BYTES + PART_SLACK);
         Self {
             section,
-            before,
+            offset,
             rows,
         }
     }
 
-    /// Appends a row. The decoder has validated it; an `EntryBlock` would do that again.
+    /// Appends a row, which the decoder has already validated. A part does not use the format's
+    /// `EntryBlock`, because that type would validate the row again.
     #[inline]
     fn push(&mut self, key: &ObjectId, value: &[u8]) {
         let length = value.len() as u32;
@@ -319,20 +334,21 @@ impl Part {
     }
 }
 
-/// Cuts the rows that the reader passes on into parts.
+/// Collects the snapshot's rows into parts, and sends the parts to the workers.
 struct Feed {
     parts: SyncSender<Part>,
-    /// The memory of written parts.
-    emptied: Receiver<Vec<u8>>,
+    /// The buffers of parts that the workers have written.
+    free_buffers: Receiver<Vec<u8>>,
+    /// The part that is being filled.
     part: Part,
 }
 
 impl Feed {
-    /// Adds a row. Breaks if no thread takes parts any more.
+    /// Adds a row. Returns `Break` if the workers have stopped.
     #[inline]
     fn push(&mut self, section: SectionId, key: &ObjectId, value: &[u8]) -> ControlFlow<()> {
         let needs_new_part = self.part.section != section || self.part.rows.len() >= PART_BYTES;
-        if needs_new_part && !self.hand_over(section) {
+        if needs_new_part && !self.send_part(section) {
             return ControlFlow::Break(());
         }
         self.part.push(key, value);
@@ -341,23 +357,27 @@ impl Feed {
 
     /// Sends the last rows, and closes the channel, so that the threads end.
     fn finish(mut self) {
-        self.hand_over(self.part.section);
+        self.send_part(self.part.section);
     }
 
     /// Sends the rows so far, if any, and starts a part of `section`. Returns `false` if no thread
     /// is left to take them.
-    fn hand_over(&mut self, section: SectionId) -> bool {
-        let before = self.part.before + self.part.rows.len() as u64;
-        // Memory is used again, because the system would have to clear new pages.
-        let rows = self.emptied.try_recv().unwrap_or_default();
-        let part = mem::replace(&mut self.part, Part::new(section, before, rows));
-        part.rows.is_empty() || self.parts.send(part).is_ok()
+    fn send_part(&mut self, section: SectionId) -> bool {
+        let offset = self.part.offset + self.part.rows.len() as u64;
+        // Reusing a buffer saves the operating system from zeroing new pages.
+        let buffer = self.free_buffers.try_recv().unwrap_or_default();
+        let part = mem::replace(&mut self.part, Part::new(section, offset, buffer));
+        if part.rows.is_empty() {
+            return true;
+        }
+        self.parts.send(part).is_ok()
     }
 }
 
-/// Writes `aggregate_blob_info` and the state with which a node resumes into the directory `path`.
-/// The result has the files of all tables. Closes the previous database, which must not be open
-/// while it is changed.
+/// Writes `aggregate_blob_info` and the node's state, such as its event cursor, into the directory
+/// `path`. The result has the files of all tables, including the files in `written`.
+///
+/// This also closes the previous database, which must not be open when the tables are installed.
 pub(in crate::restore) fn write_derived_tables(
     mut written: Written,
     marks: MarkSource<'_>,
@@ -374,17 +394,17 @@ pub(in crate::restore) fn write_derived_tables(
     let known = sort_known_blobs(marks, previous.as_ref(), warnings, path, progress);
     written.sorted.join(known.map_err(sort_error(path))?);
 
-    // Reading the metadata is a stage of its own.
+    // Return to this stage, because reading the previous database may have entered another stage.
     progress.enter(AGGREGATING, objects);
     let dir = SstDir::new(path);
-    let mut rebuilt = Rebuilt::make(&written.sorted, &dir, target.options.threads(), progress)?;
+    let mut rebuilt = Rebuilt::write(&written.sorted, &dir, target.options.threads(), progress)?;
 
     let mut writer = SstWriter::new(&dir);
-    let mut rows = state::rows(preflight.resume);
+    let mut state_rows = state::rows(preflight.resume);
     if let Some(previous) = &previous {
-        rows.extend(previous.progress_rows());
+        state_rows.extend(previous.progress_rows());
     }
-    for row in rows {
+    for row in state_rows {
         writer.put(&row.family, row.key, &row.value)?;
     }
 
@@ -393,7 +413,8 @@ pub(in crate::restore) fn write_derived_tables(
     Ok(rebuilt)
 }
 
-/// Sorts what the list of invalid blobs and the previous database record about blobs.
+/// Sorts the [`Known`] facts about blobs by blob ID: which blobs are invalid, and whose metadata
+/// the node stores. The facts come from the list of invalid blobs and the previous database.
 fn sort_known_blobs(
     marks: MarkSource<'_>,
     previous: Option<&Previous>,
@@ -408,7 +429,7 @@ fn sort_known_blobs(
     if let Some(previous) = previous {
         previous.blobs(warnings, progress, |blob_id, mut known| {
             progress.check()?;
-            if !marks.keeps_old(blob_id) {
+            if !marks.retains_previous_mark(blob_id) {
                 known.invalid = None;
             }
             sorter.push(blob_id, &Item::Known(known))

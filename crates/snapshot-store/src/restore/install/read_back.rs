@@ -1,4 +1,5 @@
-//! Reads the new tables back from the working copy, before the database is switched to them.
+//! Verifies the new tables by reading them back before the switch. At that point, they are in the
+//! *working copy*, a temporary database in the working directory of the restore.
 
 use std::io;
 use std::sync::atomic::AtomicBool;
@@ -19,22 +20,22 @@ use crate::restore::report::CHECKING;
 use crate::restore::source::Counts;
 use crate::writer::{CreateOptions, create_versioned, digest_like};
 
-/// Verifies that `database` contains the rows that the restore wrote, and reads each row once.
+/// Verifies in one pass that `database` contains the rows that the restore wrote.
 ///
 /// A snapshot of `database` must have the file digest of `snapshot`, which in format version 2 also
-/// covers the marks. The rows of `aggregate_blob_info` must have the checksum `aggregate`.
+/// covers the marks. The rows of `aggregate_blob_info` must have `expected_checksum`.
 pub(in crate::restore) fn require_written(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
-    aggregate: Checksum,
+    expected_checksum: Checksum,
     threads: usize,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
     // One scan of `aggregate_blob_info` yields both its checksum and the marks.
-    let mut read = Checksum::default();
+    let mut checksum = Checksum::default();
     let scan_marks = |stop: &AtomicBool| {
         let marks = Marks::scan(database, progress, stop, |key, value| {
-            read.add_row(key, value);
+            checksum.add_row(key, value);
         })?;
         if snapshot.version.has_marks() {
             Ok(marks)
@@ -43,9 +44,10 @@ pub(in crate::restore) fn require_written(
         }
     };
     let digest = match digest_like(database, snapshot, threads, scan_marks, progress) {
-        // The number of rows differs. The error names the digest, which takes another pass.
+        // Encoding fails if the tables do not have the snapshot's row counts. The error
+        // `InstalledDiffers` needs the actual digest, so compute it in a second pass.
         Err(CreateError::Output(OutputError::Encode(_))) => {
-            digest_with_own_counts(database, snapshot, progress)
+            digest_with_actual_counts(database, snapshot, progress)
         }
         digest => digest,
     };
@@ -56,7 +58,7 @@ pub(in crate::restore) fn require_written(
         return Err(RestoreError::InstalledDiffers { expected, got });
     }
 
-    if read != aggregate {
+    if checksum != expected_checksum {
         let failed = cannot("verify aggregate_blob_info in", database.path());
         let cause =
             "the rows differ from the rows that were written; the disk or memory may be faulty";
@@ -65,8 +67,9 @@ pub(in crate::restore) fn require_written(
     Ok(())
 }
 
-/// The file digest of the rows in `database` under the header of `snapshot`, however many they are.
-fn digest_with_own_counts(
+/// Computes the file digest of a snapshot of `database`, with the header of `snapshot` but the row
+/// counts of `database`.
+fn digest_with_actual_counts(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
     progress: &Progress,
@@ -83,13 +86,17 @@ fn digest_with_own_counts(
     Ok(created.digest)
 }
 
-/// The result of a full check of `database`, which has passed [`require_written`], without sorting
-/// its objects again.
+/// Returns the same report as a full consistency check of `database`, but usually avoids sorting
+/// all objects again. `database` must have passed [`require_written`].
 ///
-/// The rows of `per_object_blob_info` were checked while they were written, and the digest shows
-/// that the table has exactly these rows. The rows of `aggregate_blob_info` were derived from the
-/// objects, so their checksum shows that they agree with them. The full check runs only to list
-/// violations.
+/// Two tables need no further check:
+///
+/// - The rows of `per_object_blob_info` were checked while they were written, and `counts` has the
+///   number of violations. The digest shows that the table has exactly these rows.
+/// - The rows of `aggregate_blob_info` were derived from the objects. The checksum shows that the
+///   table has exactly these rows.
+///
+/// The full check runs only if there are violations, to pass them to `on_violation`.
 pub(in crate::restore) fn check(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
@@ -100,11 +107,12 @@ pub(in crate::restore) fn check(
     on_violation: &mut dyn FnMut(&Violation),
 ) -> Result<CheckReport, RestoreError> {
     progress.enter(CHECKING, 0);
-    let rest = check_pools_and_cursors(database, options, progress)?;
-    if counts.violations + rest.violations > 0 {
-        let mut on_any = |violation: AnyViolation| violation.pass_closed(on_violation);
-        let checked = check_rows(database, options, snapshot.version, progress, &mut on_any)?;
-        return Ok(checked.base);
+    let pools_and_cursors = check_pools_and_cursors(database, options, progress)?;
+    if counts.violations + pools_and_cursors.violations > 0 {
+        // Forward each violation whose column family the type `Violation` can represent.
+        let mut forward = |violation: AnyViolation| violation.pass_closed(on_violation);
+        let full_check = check_rows(database, options, snapshot.version, progress, &mut forward)?;
+        return Ok(full_check.base);
     }
 
     Ok(CheckReport {
@@ -113,6 +121,6 @@ pub(in crate::restore) fn check(
         aggregate_rows: rebuilt.checksum.items,
         invalid_rows: rebuilt.blobs.invalid,
         awaiting_collection: rebuilt.blobs.without_objects,
-        ..rest
+        ..pools_and_cursors
     })
 }

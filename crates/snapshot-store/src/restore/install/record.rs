@@ -1,5 +1,9 @@
-//! Makes the [`RestoreRecord`] survive the node's own backup and restore, by a copy among the
-//! node's snapshots. [`origin`](crate::origin) explains the copy's name, and reads it.
+//! Copies the [`RestoreRecord`], the file that says which snapshot the tables were restored from,
+//! into the node's snapshot directory.
+//!
+//! The node's own backup and restore lose the original file, but keep that subdirectory. The copy's
+//! name contains the IDs of the restored column families, so that the copy does not apply to other
+//! tables, such as the tables of an older backup. [`origin`](crate::origin) reads the copy.
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -15,19 +19,20 @@ use crate::origin::{DIRECTORY, copy_name, marker_path};
 use crate::restore::error::{RestoreError, cannot};
 use crate::restore::target_lock::TargetLock;
 
-/// Puts the new column `families` in the order in which a restore of `content` creates them.
+/// Shuffles the names of the new column `families`. `seed` identifies the restored content.
 ///
-/// RocksDB numbers them in that order. With a fixed order, all new databases would have the same
-/// IDs, and a backup from before a lost disk would pass for the tables that were restored after it.
-pub(super) fn shuffle(families: &mut [&str], content: impl Hash) {
+/// RocksDB assigns IDs to column families in the order of their creation. With a fixed order, all
+/// new databases would have the same IDs. The record of a restore after a lost disk would then also
+/// apply to a backup from before the loss.
+pub(super) fn shuffle(families: &mut [&str], seed: impl Hash) {
     families.sort_by_cached_key(|name| {
         let mut hasher = DefaultHasher::new();
-        (name, &content).hash(&mut hasher);
+        (name, &seed).hash(&mut hasher);
         hasher.finish()
     });
 }
 
-/// Copies the record of the locked database for its present tables, durably.
+/// Durably copies the record of the locked database, under the name for its current tables.
 pub(in crate::restore) fn preserve(lock: &TargetLock) -> Result<(), RestoreError> {
     let db = lock.directory()?;
     let record = match RestoreRecord::read(db) {
@@ -38,8 +43,10 @@ pub(in crate::restore) fn preserve(lock: &TargetLock) -> Result<(), RestoreError
         // A restore that changes nothing leaves a missing or corrupt record as it is.
         _ => return Ok(()),
     };
+
     let dir = db.join(DIRECTORY);
-    // The tables are complete without the copy, so it needs no permission that they do not need.
+    // Tables that have all marks are complete without the copy. In that case, a directory that is
+    // not writable is no reason to fail.
     if !record.lacks_marks && dir.exists() && filesystem::require_writable_dir(&dir).is_err() {
         return Ok(());
     }
@@ -54,12 +61,13 @@ pub(in crate::restore) fn preserve(lock: &TargetLock) -> Result<(), RestoreError
         file.append(&record.encode().map_err(cannot("write", &copy))?)?;
         file.commit()?;
     }
-    // The user of the database must be able to read the copy.
-    let owner = fs::metadata(db.join("CURRENT")).map_err(cannot("read", db))?;
+    // The node must be able to read the copy, so give it to the owner of the database.
+    let current_metadata = fs::metadata(db.join("CURRENT")).map_err(cannot("read", db))?;
     File::open(&copy)
-        .and_then(|file| filesystem::Owner::of(&owner).give_if_permitted(&file))
+        .and_then(|file| filesystem::Owner::of(&current_metadata).give_if_permitted(&file))
         .map_err(cannot("set the owner of", &copy))?;
 
+    // The empty file `MARKS_MISSING-<ID>` exists if the tables may lack marks of invalid blobs.
     let marker = marker_path(db, &manifest);
     if !record.lacks_marks {
         if_exists(fs::remove_file(&marker)).map_err(cannot("remove", &marker))?;

@@ -1,5 +1,8 @@
-//! Installs finished SST files as the tables of a new database, or of one whose other column
-//! families stay.
+//! Installs finished SST files as the tables of a new or existing database, the *target*. The other
+//! column families of an existing database stay unchanged.
+//!
+//! RocksDB lists the column families and their files in a *manifest*, and the file `CURRENT` names
+//! the manifest in use. A restore therefore prepares a new manifest:
 //!
 //! 1. [`WorkingCopy::ingest`] creates a *working copy* of the database, which starts with the
 //!    manifest alone. RocksDB ingests the SST files there, into new column families. The old ones
@@ -48,15 +51,16 @@ pub(in crate::restore) struct WorkingCopy<'a> {
 }
 
 impl<'a> WorkingCopy<'a> {
-    /// Creates the working copy of `target` in `staging`, and ingests `files` as its tables.
-    /// `content` tells them from the tables of other restores.
+    /// Creates the working copy of `target` in the working directory `staging`, and ingests `files`
+    /// as its tables. `content_id` identifies the restored content, and seeds the order in which
+    /// the column families are created (see [`record::shuffle`]).
     pub(in crate::restore) fn ingest(
         target: &'a Target,
         action: Action,
         staging: &Staging,
         version: FormatVersion,
         files: &[SstFile],
-        content: impl Hash,
+        content_id: impl Hash,
         progress: &Progress,
     ) -> Result<Self, RestoreError> {
         let options = &target.options;
@@ -68,10 +72,11 @@ impl<'a> WorkingCopy<'a> {
             Action::Replace => Some(rocksdb_logs::read_manifest(dir).map_err(OpenError::from)?),
             _ => None,
         };
-        let copied = copy_manifest(before.as_ref(), &copy, staging.first);
-        copied.map_err(cannot("write into", &copy))?;
+        copy_manifest(before.as_ref(), &copy, staging.first_file_number)
+            .map_err(cannot("write into", &copy))?;
+
         let mut new_families = families_to_create(before.as_ref(), version);
-        record::shuffle(&mut new_families, content);
+        record::shuffle(&mut new_families, content_id);
         replace_families(
             dir,
             before.as_ref(),
@@ -82,7 +87,9 @@ impl<'a> WorkingCopy<'a> {
             progress,
         )?;
 
-        // RocksDB has rewritten the manifest, without what an earlier repair had recorded there.
+        // Repairing a corrupt WAL leaves a gap in it. A record in the manifest accepts that gap, so
+        // that it is not reported again. RocksDB drops the record when it rewrites the manifest, so
+        // the record of an earlier repair must be written again too.
         if target.wal.is_corrupt || before.as_ref().is_some_and(Manifest::has_accepted_logs) {
             rocksdb_logs::accept_logs(&copy, target.wal.remaining())
                 .map_err(cannot("record the remaining logs in", &copy))?;
@@ -90,7 +97,7 @@ impl<'a> WorkingCopy<'a> {
 
         let after = rocksdb_logs::read_manifest(&copy).map_err(OpenError::from)?;
         if let Some(before) = &before {
-            require_same_others(&copy, before, &after)?;
+            require_other_families_unchanged(&copy, before, &after)?;
             logs::sync(staging.lock())?;
         }
         link_default_family(dir, &copy, &after).map_err(cannot("read", dir))?;
@@ -102,9 +109,10 @@ impl<'a> WorkingCopy<'a> {
         })
     }
 
-    /// Opens the ingested tables for reading as the node will, with its write-ahead logs.
+    /// Opens the ingested tables for reading. Like the node, this replays the target's WAL, unless
+    /// that WAL is damaged.
     pub(in crate::restore) fn open(&self) -> Result<Database, RestoreError> {
-        // RocksDB rejects a damaged log next to newer tables.
+        // RocksDB rejects a damaged log if any table is newer, so use only the copy's empty log.
         if self.target.wal.cuts().is_some() {
             return self.open_with(&Logs::Own);
         }
@@ -120,9 +128,11 @@ impl<'a> WorkingCopy<'a> {
         )?)
     }
 
-    /// Cuts a damaged WAL, moves the new files into the database, renames the node's stale
-    /// snapshots, which the preflight's `warnings` name, and then renames `CURRENT`. Returns
-    /// whether all files got the right owner.
+    /// Switches the target to the new tables, and truncates its WAL if that is damaged. Returns
+    /// whether all new files got the right owner.
+    ///
+    /// `record` describes this restore, and takes effect with the switch. `warnings` lists the
+    /// node's stale snapshots, which are renamed just before the switch.
     pub(in crate::restore) fn switch(
         self,
         staging: &mut Staging,
@@ -130,42 +140,51 @@ impl<'a> WorkingCopy<'a> {
         warnings: &[RestoreWarning],
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
+        // If a log has changed its length, a node is running in spite of the lock.
         self.target.wal.lengths.require_unchanged(staging.lock())?;
         let Some(cuts) = self.target.wal.cuts() else {
             return self.move_and_switch(staging, record, warnings, progress);
         };
+
         let dir = &self.target.path;
         progress.enter(REPLAYING_WAL, 0);
         progress.check().map_err(cannot("read", dir))?;
+        // Truncating a log must not also truncate a hard link to it in a backup.
         logs::detach_from_backups(staging.lock(), cuts, &staging.path, progress)?;
 
-        // If the cut came first, an interruption would let a node start on its old tables, with a
-        // gap in its writes. It would be `Active`, and never fetch the slivers that were cut. In
-        // this order, RocksDB refuses the database until the repair is repeated.
+        // If writes from after the damage survive, switch first and truncate second. After an
+        // interruption in between, RocksDB refuses the database until the repair is repeated. In
+        // the other order, the node could start on its old tables with a gap in its writes. Its
+        // status would be `Active`, so it would never fetch the lost slivers.
         if self.target.wal.keeps_writes_after_cut() {
-            let has_owner = self.move_and_switch(staging, record, warnings, progress)?;
+            let has_right_owner = self.move_and_switch(staging, record, warnings, progress)?;
             logs::cut(staging.lock(), cuts).map_err(|error| RestoreError::WalNotTruncated {
                 path: dir.clone(),
                 source: Box::new(error),
             })?;
-            return Ok(has_owner);
+            return Ok(has_right_owner);
         }
 
+        // A failure before the switch deletes the backup of the old database, so link its
+        // untruncated logs into the target until the switch has succeeded.
         let mut complete_logs = Vec::new();
         if self.target.options.keep_old {
             complete_logs = logs::keep_complete(staging.lock(), cuts, &staging.path.join(OLD))?;
             staging.remove_after_switch(complete_logs.clone());
         }
 
-        // A node starts on this database, and drops the same writes. If the switch came first, an
-        // interruption would keep it from starting.
+        // No later writes survive, so truncate first: the node's own recovery would drop the same
+        // writes. In the other order, an interruption would keep the node from starting.
         let mut cut_and_switch = || {
             logs::cut(staging.lock(), cuts)?;
+            // Check that the new tables can be opened with the truncated logs.
             drop(self.open_with(&Logs::Of(dir))?);
-            // A cancelled restore claims that it has changed nothing, so this one must finish.
+            // A cancelled restore reports that it changed nothing, which is no longer true. So use
+            // a new `Progress`, which nobody can cancel.
             self.move_and_switch(staging, record, warnings, &Progress::new())
         };
         cut_and_switch().map_err(|error| match error {
+            // This error means that the switch has happened.
             RestoreError::NotDurable { .. } => error,
             error => RestoreError::WalTruncated {
                 path: dir.clone(),
@@ -182,76 +201,77 @@ impl<'a> WorkingCopy<'a> {
         warnings: &[RestoreWarning],
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
-        let names = made_files(&self.manifest);
-        let has_owner = staging.add_files(&self.path, &names, progress)?;
+        let names = new_file_names(&self.manifest);
+        let has_right_owner = staging.add_files(&self.path, &names, progress)?;
         staging.switch(&manifest_name(&self.manifest), record, warnings)?;
-        Ok(has_owner)
+        Ok(has_right_owner)
     }
 }
 
-/// Creates the working copy `copy` with the files that RocksDB needs to continue the manifest
-/// `before`. `first` is a file number that is higher than every number in the database.
-fn copy_manifest(before: Option<&Manifest>, copy: &Path, first: u64) -> io::Result<()> {
+/// Creates the directory `copy` with the files that RocksDB needs to open the existing manifest
+/// `before`, if any. `first_file_number` is higher than every file number in the database.
+fn copy_manifest(before: Option<&Manifest>, copy: &Path, first_file_number: u64) -> io::Result<()> {
     filesystem::create_dirs(copy)?;
     // The copy's new files will move into the database, so their numbers must be free there.
-    // RocksDB continues after the highest number in the directory, and then deletes this decoy.
-    File::create_new(copy.join(format!("{first:06}.sst")))?;
+    // RocksDB continues after the highest number in the directory, so create an empty file with
+    // that number. RocksDB then deletes the file.
+    File::create_new(copy.join(format!("{first_file_number:06}.sst")))?;
 
     if let Some(before) = before {
         let dir = filesystem::parent(&before.path);
         let to = copy.join(manifest_name(before));
-        rocksdb_logs::copy_manifest_renaming(&before.path, &to, &old_names(before))?;
+        rocksdb_logs::copy_manifest_renaming(&before.path, &to, &temporary_names(before))?;
         copy_file(&dir.join("CURRENT"), &copy.join("CURRENT"))?;
         if_exists(copy_file(&dir.join("IDENTITY"), &copy.join("IDENTITY")))?;
     }
     Ok(())
 }
 
-/// The names that the replaced column families have in the working copy until they are dropped, by
-/// ID.
+/// Maps the ID of each replaced column family to the name that it has in the working copy until it
+/// is dropped.
 ///
-/// Each `drop_cf` and `create_cf` rewrites the options of all column families, which takes time
-/// quadratic in the number of shards. With the old names free, opening the copy creates all new
-/// column families at once.
-fn old_names(before: &Manifest) -> BTreeMap<u32, String> {
-    let replaced = before
+/// Renaming frees the original names, so that opening the copy creates all new column families at
+/// once. Calling `drop_cf` and `create_cf` instead would take time quadratic in the number of
+/// shards, because each call rewrites the options of all column families.
+fn temporary_names(before: &Manifest) -> BTreeMap<u32, String> {
+    before
         .families
         .iter()
-        .filter(|(_, it)| state::is_replaced(&it.name));
-    replaced
+        .filter(|(_, family)| state::is_replaced(&family.name))
         .map(|(id, _)| (*id, format!("replaced-by-restore-{id}")))
         .collect()
 }
 
 /// Opens the working copy `copy` of the database in `target`, and replaces the tables by `files`.
 ///
-/// The copy must not be opened for writing again. RocksDB would then find the log of the first time
-/// and raise the log numbers of all column families, so that a node skipped its own logs.
+/// The copy must not be opened for writing a second time. RocksDB would recover the log that this
+/// call creates, and raise the log numbers of all column families. The node would then skip its own
+/// logs as obsolete.
 fn replace_families(
     target: &Path,
     before: Option<&Manifest>,
     copy: &Path,
     files: &[SstFile],
     new_families: &[&str],
-    restore: &RestoreOptions,
+    restore_options: &RestoreOptions,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
-    let options = copy_options(copy, before.is_none())?;
-    let old_names = before.map(old_names).unwrap_or_default();
+    let options = working_copy_options(copy, before.is_none())?;
+    let temporary_names = before.map(temporary_names).unwrap_or_default();
 
     // All existing column families must be opened, the replaced ones under their temporary names.
     // Their own names are then free for the new ones.
     let mut descriptors = Vec::new();
     if let Some(before) = before {
         for (id, family) in &before.families {
-            let name = old_names.get(id).unwrap_or(&family.name);
-            let options = existing_family_options(family, restore);
+            let name = temporary_names.get(id).unwrap_or(&family.name);
+            let options = existing_family_options(family, restore_options);
             descriptors.push(ColumnFamilyDescriptor::new(name, options));
         }
     }
 
-    // These options only ingest files. A block cache would keep the first and the last block of
-    // each.
+    // The new column families only ingest files, so they use options without a block cache. A cache
+    // would retain the first and the last block of each file.
     for name in new_families {
         descriptors.push(ColumnFamilyDescriptor::new(*name, scan_options()));
     }
@@ -273,12 +293,12 @@ fn replace_families(
     }
     drop(db);
 
-    rocksdb_logs::drop_column_families(copy, old_names.into_keys())
+    rocksdb_logs::drop_column_families(copy, temporary_names.into_keys())
         .map_err(cannot("drop the previous tables of", copy))
 }
 
-/// The column families that a restore creates: the node-wide ones, and the status of each shard
-/// that the database had `before`.
+/// The column families that a restore creates: those that exist once per node, and the status
+/// column family of each shard in the manifest `before`.
 fn families_to_create(before: Option<&Manifest>, version: FormatVersion) -> Vec<&str> {
     let mut names: Vec<&str> = state::created_families(version);
     // If a shard's status were overwritten in place, the node would replay an older one from its
@@ -290,8 +310,9 @@ fn families_to_create(before: Option<&Manifest>, version: FormatVersion) -> Vec<
     names
 }
 
-/// The options to open the working copy `copy` for writing. `is_new` if it has no manifest yet.
-fn copy_options(copy: &Path, is_new: bool) -> Result<Options, RestoreError> {
+/// The options for opening the working copy for writing. `is_new` says that the copy has no
+/// manifest yet.
+fn working_copy_options(copy: &Path, is_new: bool) -> Result<Options, RestoreError> {
     // The copy lacks the table files of the other column families, so RocksDB must not look for
     // them.
     let options_dir = copy.with_file_name("options");
@@ -310,40 +331,42 @@ fn copy_options(copy: &Path, is_new: bool) -> Result<Options, RestoreError> {
 
 /// Compares the manifests of the database and of its working copy. Only the replaced column
 /// families may differ.
-fn require_same_others(
+fn require_other_families_unchanged(
     copy: &Path,
     before: &Manifest,
     after: &Manifest,
 ) -> Result<(), RestoreError> {
-    let mut families = Vec::new();
-    for (id, was) in &before.families {
-        let is = after.families.get(id);
-        let is_as_expected = if state::is_replaced(&was.name) {
+    let mut differing = Vec::new();
+    for (id, old) in &before.families {
+        let new = after.families.get(id);
+        let is_as_expected = if state::is_replaced(&old.name) {
             // The new column family of this name has another ID.
-            is.is_none()
+            new.is_none()
         } else {
-            is.is_some_and(|is| is_same_family(was, is))
+            new.is_some_and(|new| is_same_family(old, new))
         };
         if !is_as_expected {
-            families.push(was.name.clone());
+            differing.push(old.name.clone());
         }
     }
 
-    if families.is_empty() && before.min_log_number == after.min_log_number {
+    if differing.is_empty() && before.min_log_number == after.min_log_number {
         return Ok(());
     }
-    let path = copy.to_path_buf();
-    Err(RestoreError::Differs { path, families })
+    Err(RestoreError::Differs {
+        path: copy.to_path_buf(),
+        families: differing,
+    })
 }
 
-fn is_same_family(was: &Family, is: &Family) -> bool {
-    was.name == is.name
+fn is_same_family(old: &Family, new: &Family) -> bool {
+    old.name == new.name
         // A node that failed while it created its database has not recorded the comparator yet.
-        && (was.comparator.is_empty() || was.comparator == is.comparator)
-        && was.log_number == is.log_number
-        && was.tables == is.tables
-        // A new manifest lacks the blob files that hold no value any more.
-        && was.blob_files().eq(is.blob_files())
+        && (old.comparator.is_empty() || old.comparator == new.comparator)
+        && old.log_number == new.log_number
+        && old.tables == new.tables
+        // Compare only the blob files that still hold a value. A new manifest omits the others.
+        && old.blob_files().eq(new.blob_files())
 }
 
 /// Links the files of the default column family into the working copy, because RocksDB always opens
@@ -353,26 +376,32 @@ fn link_default_family(target: &Path, copy: &Path, manifest: &Manifest) -> io::R
         let blobs = family
             .blob_files()
             .map(|number| format!("{number:06}.blob"));
-        for name in tables(family).chain(blobs) {
+        for name in sst_file_names(family).chain(blobs) {
             symlink(target.join(&name), copy.join(&name))?;
         }
     }
     Ok(())
 }
 
-/// The names of the files that RocksDB made in the working copy: the new tables, the empty log
-/// whose number the manifest has, and last the manifest, which names the others.
-fn made_files(manifest: &Manifest) -> Vec<String> {
-    let families = manifest.families.values();
-    let replaced = families.filter(|family| state::is_replaced(&family.name));
-    let log = format!("{:06}.log", manifest.max_log_number());
-    let made = replaced.flat_map(tables);
-    made.chain([log, manifest_name(manifest)]).collect()
+/// The names of the files that RocksDB created in the working copy: the new SST files, an empty
+/// log, and the manifest. The manifest comes last, because it refers to the other files.
+fn new_file_names(manifest: &Manifest) -> Vec<String> {
+    let mut names = Vec::new();
+    for family in manifest.families.values() {
+        if state::is_replaced(&family.name) {
+            names.extend(sst_file_names(family));
+        }
+    }
+    names.push(format!("{:06}.log", manifest.max_log_number()));
+    names.push(manifest_name(manifest));
+    names
 }
 
-fn tables(family: &Family) -> impl Iterator<Item = String> {
-    let numbers = family.tables.keys();
-    numbers.map(|number| format!("{number:06}.sst"))
+fn sst_file_names(family: &Family) -> impl Iterator<Item = String> {
+    family
+        .tables
+        .keys()
+        .map(|number| format!("{number:06}.sst"))
 }
 
 fn manifest_name(manifest: &Manifest) -> String {

@@ -1,4 +1,5 @@
-//! The journal of the files that a restore moves into a database before the switch.
+//! The journal of the files that a restore moves into a database before the switch. If the restore
+//! is interrupted, the cleanup uses the journal to remove those files.
 //!
 //! After an interrupted restore, a node may have created files with the same names. So the journal
 //! also has the size of each file and a hash of its end, and the cleanup removes a file only if
@@ -36,7 +37,7 @@ pub(super) fn start(working: &Path) -> io::Result<()> {
 pub(super) fn record(working: &Path, from: &Path, names: &[String]) -> io::Result<()> {
     let mut text = String::new();
     for name in names {
-        text += &line(from, name)?;
+        text += &journal_line(from, name)?;
         text.push('\n');
     }
 
@@ -45,26 +46,27 @@ pub(super) fn record(working: &Path, from: &Path, names: &[String]) -> io::Resul
     journal.sync_all()
 }
 
-/// The names of the files in `target` that an interrupted restore has added. `first` is the number
-/// in its marker.
-pub(super) fn find(target: &Path, first: u64) -> io::Result<BTreeSet<OsString>> {
+/// Returns the names of the files that an interrupted restore has added to the database in
+/// `target`. RocksDB numbers its files, and that restore used the numbers from `first_file_number`
+/// on.
+pub(super) fn find(target: &Path, first_file_number: u64) -> io::Result<BTreeSet<OsString>> {
     let path = target.join(WORKING).join(JOURNAL);
     let Some(journal) = if_exists(fs::read(path))? else {
-        return legacy::added_files(target, first);
+        return legacy::added_files(target, first_file_number);
     };
     let journal = String::from_utf8_lossy(&journal);
-    let mut lines = BTreeMap::new();
+    let mut lines_by_name = BTreeMap::new();
     for line in journal.lines() {
         if let Some((name, _)) = line.split_once(' ') {
-            lines.insert(name, line);
+            lines_by_name.insert(name, line);
         }
     }
 
     let mut added = BTreeSet::new();
     for (number, file) in numbered_files(target)? {
         let name = file.to_string_lossy();
-        if number >= first
-            && let Some(recorded) = lines.get(&*name)
+        if number >= first_file_number
+            && let Some(recorded) = lines_by_name.get(&*name)
             && if_exists(is_unchanged(target, &name, recorded))? == Some(true)
         {
             added.insert(file);
@@ -73,17 +75,19 @@ pub(super) fn find(target: &Path, first: u64) -> io::Result<BTreeSet<OsString>> 
     Ok(added)
 }
 
-/// Whether `name` in `target` is still the file that the `recorded` line describes.
+/// Whether `name` in `target` is still the file that the `recorded` line describes. The line may
+/// have the [`legacy`] format.
 fn is_unchanged(target: &Path, name: &str, recorded: &str) -> io::Result<bool> {
     let metadata = fs::symlink_metadata(target.join(name))?;
     if !metadata.is_file() {
         return Ok(false);
     }
-    Ok(recorded == legacy::journal_line(name, &metadata) || recorded == line(target, name)?)
+    Ok(recorded == legacy::journal_line_with_mtime(name, &metadata)
+        || recorded == journal_line(target, name)?)
 }
 
 /// The line of the journal for the file `name` in `dir`.
-fn line(dir: &Path, name: &str) -> io::Result<String> {
+fn journal_line(dir: &Path, name: &str) -> io::Result<String> {
     let file = File::open(dir.join(name))?;
     let size = file.metadata()?.len();
 

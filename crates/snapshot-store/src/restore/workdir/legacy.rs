@@ -1,15 +1,21 @@
-//! Finishes interrupted restores of older releases of this tool. The current release leaves none of
-//! these files.
+//! Cleans up after interrupted restores that left one of four legacy layouts on disk. This program
+//! recognizes these layouts, but never creates them. `<target>` is the database's directory.
 //!
-//! - The first release replaced tables in place. Until they were complete, the database had the
-//!   file [`UNFINISHED_FILE`] and the directory [`WORKING`].
-//! - Later releases changed a clone, `<database>.restore.tmp/db`. The clone then replaced the
-//!   database by one rename or by two. A run that was killed between two renames left no database
-//!   in the target, and the original in `<database>.restore.tmp/old`. The *marker* is the file
-//!   [`UNFINISHED_FILE`] in that working directory. It is empty until the clone is complete, and
-//!   then has one line, which ends in ` keep` if the old database is to be kept.
-//! - Releases up to 0.5 kept no journal of the files that they added to the database. Commits
-//!   between 0.5 and 0.6 kept one with modification times.
+//! 1. **In-place markers**, which [`remove_markers`] removes:
+//!    - `<target>/RESTORE-UNFINISHED` says that the tables may be incomplete.
+//!    - `<target>/restore.tmp/` is a working directory with its own `RESTORE-UNFINISHED`.
+//! 2. **A sibling directory**, `<target>.restore.tmp/`, which [`finish`] resolves. It serves to
+//!    swap the database with a *clone* that has the new tables, and can contain:
+//!    - `RESTORE-UNFINISHED`, the *marker*, which a running restore keeps locked. It is empty while
+//!      the clone is incomplete. Otherwise it has one line, which ends in ` keep` if the original
+//!      database is to become a backup.
+//!    - `db/`, the clone. After a swap by one atomic exchange, this is the original instead.
+//!    - `old/`, the original, in a swap by two renames. Between those renames, `<target>` does not
+//!      exist.
+//! 3. **No journal:** `<target>/.blob-snapshot-restore/` lacks the journal `added`, which lists the
+//!    files that the restore has moved into the database. [`added_files`] infers that list.
+//! 4. **A journal with modification times** instead of hashes, in the same directory.
+//!    [`journal_line_with_mtime`] defines its lines.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -25,16 +31,16 @@ use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
 use crate::restore::target_lock::TargetLock;
 use snapshot_file::{filesystem, publish};
 
-/// The name of the working directory inside the database, and the end of the name of the one beside
-/// it.
-const WORKING: &str = "restore.tmp";
+/// The name of the in-place working directory, and the suffix of the sibling directory.
+const WORKING_DIR: &str = "restore.tmp";
 
-/// The files that a restore without a journal has added to `target`. Their numbers start at
-/// `first`. If a node has run since, its files have such numbers too, so none is returned.
-pub(super) fn added_files(target: &Path, first: u64) -> io::Result<BTreeSet<OsString>> {
+/// Returns the files that a restore without a journal has added to `target`: those numbered
+/// `first_file_number` or higher. Returns no files if a node has run since, because the node's
+/// files have such numbers too.
+pub(super) fn added_files(target: &Path, first_file_number: u64) -> io::Result<BTreeSet<OsString>> {
     let mut added = BTreeSet::new();
     for (number, name) in numbered_files(target)? {
-        if number < first {
+        if number < first_file_number {
             continue;
         }
         let file = target.join(&name);
@@ -53,18 +59,17 @@ pub(super) fn added_files(target: &Path, first: u64) -> io::Result<BTreeSet<OsSt
 }
 
 /// The line for a file in a journal that has modification times.
-pub(super) fn journal_line(name: &str, file: &Metadata) -> String {
+pub(super) fn journal_line_with_mtime(name: &str, file: &Metadata) -> String {
     let modified = format!("{}.{:09}", file.mtime(), file.mtime_nsec());
     format!("{name} {} {modified}", file.len())
 }
 
-/// Removes the markers of a restore in place from the locked database, whose tables are
-/// complete now, and syncs the directory. The working directory was removed last, so it can be
-/// there without the other marker.
+/// Removes the in-place markers from the locked database, and syncs its directory. The tables must
+/// be complete. The working directory can exist without the top-level marker file.
 pub(in crate::restore) fn remove_markers(lock: &TargetLock) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let file = target.join(UNFINISHED_FILE);
-    let dir = target.join(WORKING);
+    let dir = target.join(WORKING_DIR);
     if exists(&dir.join(UNFINISHED_FILE)).map_err(cannot("read", &dir))? {
         filesystem::remove_tree(&dir).map_err(cannot("remove", &dir))?;
     }
@@ -72,62 +77,63 @@ pub(in crate::restore) fn remove_markers(lock: &TargetLock) -> Result<(), Restor
     filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
-/// What a killed run left in the working directory beside a database.
+/// The state of the sibling directory.
 enum Leftover {
-    /// There is no such directory.
+    /// The directory does not exist, or has no marker.
     Nothing,
-    /// Nothing that is needed.
-    Waste,
-    /// The old database, which is to be kept.
-    Old(PathBuf),
-    /// The only database. The target does not exist, and this belongs there.
-    Unnamed(PathBuf),
-    /// A database that has nothing to do with the one in the target.
+    /// The directory contains nothing that is still needed.
+    Removable,
+    /// The swap is complete. The original database, at this path, is to become the backup.
+    Backup(PathBuf),
+    /// The target does not exist. The database at this path must be renamed to the target.
+    BetweenRenames(PathBuf),
+    /// The database at this path has no known relation to the target, and must be left alone.
     Unknown(PathBuf),
 }
 
-/// The working directory beside the database in `target`.
-fn working_dir(target: &Path) -> PathBuf {
+/// Returns `<target>.restore.tmp`.
+fn sibling_dir(target: &Path) -> PathBuf {
     let mut name = OsString::from(target.file_name().unwrap_or_default());
     name.push(".");
-    name.push(WORKING);
+    name.push(WORKING_DIR);
     filesystem::parent(target).join(name)
 }
 
+/// Examines the sibling directory. `keep_old` requests a backup even if the marker does not.
 fn find_leftover(target: &Path, keep_old: bool) -> io::Result<Leftover> {
-    let dir = working_dir(target);
+    let dir = sibling_dir(target);
     let Some(marker) = if_exists(fs::read_to_string(dir.join(UNFINISHED_FILE)))? else {
         return Ok(Leftover::Nothing);
     };
     let Some(marker) = marker.strip_suffix('\n') else {
         // The clone was not complete, so the database was not touched yet.
-        return Ok(Leftover::Waste);
+        return Ok(Leftover::Removable);
     };
 
-    let old = dir.join("old");
-    let new = dir.join("db");
-    let found = match (is_database(&old)?, is_database(&new)?) {
-        (true, _) => old,
-        (false, true) => new.clone(),
-        (false, false) => return Ok(Leftover::Waste),
+    let old_dir = dir.join("old");
+    let clone_dir = dir.join("db");
+    let found = match (is_database(&old_dir)?, is_database(&clone_dir)?) {
+        (true, _) => old_dir,
+        (false, true) => clone_dir.clone(),
+        (false, false) => return Ok(Leftover::Removable),
     };
 
     if is_database(target)? {
-        let is_kept = keep_old || marker.ends_with(" keep");
-        return Ok(compare_with_target(found, target, is_kept));
+        let wants_backup = keep_old || marker.ends_with(" keep");
+        return Ok(compare_with_target(found, target, wants_backup));
     }
     if exists(target)? {
         return Ok(Leftover::Unknown(found));
     }
 
     // The run was killed between its two renames. The clone is preferred: it has the new tables.
-    let is_clone = is_database(&new)? && identity(&new) == identity(&found);
-    Ok(Leftover::Unnamed(if is_clone { new } else { found }))
+    let has_clone = is_database(&clone_dir)? && identity(&clone_dir) == identity(&found);
+    let database = if has_clone { clone_dir } else { found };
+    Ok(Leftover::BetweenRenames(database))
 }
 
-/// Classifies the database `found` in the working directory, if `target` has a database too.
-/// `is_kept` says whether the old database is to be kept.
-fn compare_with_target(found: PathBuf, target: &Path, is_kept: bool) -> Leftover {
+/// Classifies the database `found` in the sibling directory, when `target` has a database too.
+fn compare_with_target(found: PathBuf, target: &Path, wants_backup: bool) -> Leftover {
     let is_related = identity(target).is_some_and(|id| identity(&found) == Some(id));
     let found_number = manifest_number(&found);
     let target_number = manifest_number(target);
@@ -140,10 +146,10 @@ fn compare_with_target(found: PathBuf, target: &Path, is_kept: bool) -> Leftover
 
     // A clone has a manifest with a higher number than its original.
     let is_original = found_number < target_number;
-    if is_original && is_kept {
-        Leftover::Old(found)
+    if is_original && wants_backup {
+        Leftover::Backup(found)
     } else {
-        Leftover::Waste
+        Leftover::Removable
     }
 }
 
@@ -151,7 +157,7 @@ fn is_database(dir: &Path) -> io::Result<bool> {
     exists(&dir.join("CURRENT"))
 }
 
-/// The ID that RocksDB gave the database in `dir`. Its copies have the same.
+/// The ID that RocksDB gave the database in `dir`. A clone has the same ID as its original.
 fn identity(dir: &Path) -> Option<Vec<u8>> {
     let identity = fs::read(dir.join("IDENTITY")).ok();
     identity.filter(|id| !id.is_empty())
@@ -161,34 +167,36 @@ fn manifest_number(dir: &Path) -> Option<u64> {
     Some(rocksdb_logs::read_manifest(dir).ok()?.number)
 }
 
-/// Finds a leftover that stands in the way of a restore: [`finish`] was not called, or cannot
-/// finish it.
+/// Returns the reason, if any, why the sibling directory prevents a restore. Either [`finish`] has
+/// not been called, or the directory contains an unknown database.
 pub(in crate::restore) fn obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
-    let leftover = find_leftover(target, false).map_err(cannot("read", target))?;
+    let keep_old = false;
+    let leftover = find_leftover(target, keep_old).map_err(cannot("read", target))?;
     let path = target.to_path_buf();
     Ok(match leftover {
-        Leftover::Unnamed(_) => Some(Obstacle::Interrupted.at(&working_dir(target))),
+        Leftover::BetweenRenames(_) => Some(Obstacle::Interrupted.at(&sibling_dir(target))),
         Leftover::Unknown(old) => Some(Finding::Displaced { path, old }),
-        Leftover::Nothing | Leftover::Waste | Leftover::Old(_) => None,
+        Leftover::Nothing | Leftover::Removable | Leftover::Backup(_) => None,
     })
 }
 
-/// Whether a run was killed between two renames, so that `target` does not exist and its database
-/// has another name.
+/// Whether a swap stopped between its two renames, so that `target` does not exist and its database
+/// is in the sibling directory.
 pub(in crate::restore) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
-    let leftover = find_leftover(target, false).map_err(cannot("read", target))?;
-    Ok(matches!(leftover, Leftover::Unnamed(_)))
+    let keep_old = false;
+    let leftover = find_leftover(target, keep_old).map_err(cannot("read", target))?;
+    Ok(matches!(leftover, Leftover::BetweenRenames(_)))
 }
 
-/// Finishes what a killed run left beside `target`. An unknown database stays there. It is an error
-/// if that run is still active.
+/// Completes or abandons an interrupted swap, and removes the sibling directory unless it contains
+/// an unknown database. Fails if a running restore has locked the marker.
 pub(in crate::restore) fn finish(target: &Path, keep_old: bool) -> Result<(), RestoreError> {
-    let dir = working_dir(target);
-    let read = cannot("read", &dir);
+    let dir = sibling_dir(target);
+    let unreadable = cannot("read", &dir);
 
     // NFS locks only files that are open for writing.
     let marker = if_exists(File::options().write(true).open(dir.join(UNFINISHED_FILE)));
-    let Some(marker) = marker.map_err(&read)? else {
+    let Some(marker) = marker.map_err(&unreadable)? else {
         // A run that was killed before it made the marker left an empty directory. A directory
         // that is not empty stays, because `remove_dir` fails for it.
         let _ = fs::remove_dir(&dir);
@@ -199,15 +207,17 @@ pub(in crate::restore) fn finish(target: &Path, keep_old: bool) -> Result<(), Re
         TryLockError::Error(source) => cannot("lock", &dir)(source),
     })?;
 
-    if let Leftover::Unnamed(database) = find_leftover(target, keep_old).map_err(&read)? {
+    if let Leftover::BetweenRenames(database) =
+        find_leftover(target, keep_old).map_err(&unreadable)?
+    {
         publish::publish_dir(&database, target)?;
     }
 
-    // The rename above changes what is left.
-    match find_leftover(target, keep_old).map_err(&read)? {
-        Leftover::Old(old) => old_database::rename(&old, &TargetLock::take(target)?)?,
-        Leftover::Waste => {}
-        Leftover::Nothing | Leftover::Unnamed(_) | Leftover::Unknown(_) => return Ok(()),
+    // Examine the directory again, because a database may just have moved out of it.
+    match find_leftover(target, keep_old).map_err(&unreadable)? {
+        Leftover::Backup(old) => old_database::rename(&old, &TargetLock::take(target)?)?,
+        Leftover::Removable => {}
+        Leftover::Nothing | Leftover::BetweenRenames(_) | Leftover::Unknown(_) => return Ok(()),
     }
     filesystem::remove_tree(&dir).map_err(cannot("remove", &dir))
 }

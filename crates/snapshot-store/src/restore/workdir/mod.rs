@@ -2,7 +2,7 @@
 //!
 //! [`staging`] creates and removes the directory. [`added`] and [`renames`] track the changes that
 //! must be undone if the tables are not switched. [`old_database`] makes the backup of the replaced
-//! database. [`legacy`] finishes the interrupted restores of older releases.
+//! database. [`legacy`] cleans up on-disk layouts that this program recognizes but never creates.
 
 mod added;
 pub(super) mod legacy;

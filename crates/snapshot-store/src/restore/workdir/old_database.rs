@@ -1,7 +1,11 @@
-//! Keeps the database whose tables are replaced, so that the operator can go back to it.
+//! Makes a backup of the database whose tables are replaced, so that the operator can go back to
+//! it. `target` is the directory of that database.
 //!
-//! Its files are linked or copied into the working directory. After the switch, they are renamed to
-//! `<name>.old`: next to the database if a directory can be renamed out of it, or else inside.
+//! 1. [`try_keeping`] checks in advance that a backup is possible.
+//! 2. [`keep`] links or copies the database's files into the working directory of the restore,
+//!    which is inside `target`.
+//! 3. After the switch, [`rename`] moves the backup to `<name>.old`, where `<name>` is the last
+//!    component of `target`. The backup goes beside `target` if possible, and otherwise inside it.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -17,17 +21,18 @@ use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
 use crate::restore::report::KEEPING;
 use crate::restore::target_lock::TargetLock;
 
-/// The name of the directory with which a rename and a hard link are tried.
+/// The name of a temporary directory that is used to test whether renames and hard links work.
 const TRIAL: &str = ".blob-snapshot-trial";
 
 /// Where [`RestoreOptions::keep_old`](crate::restore::RestoreOptions::keep_old) has put the old
 /// database of `target`: beside `target`, or inside it if nothing can be renamed out of `target`.
 ///
-/// This writes nothing, so before a restore it can only guess.
-/// [`Preflight::kept`](crate::restore::Preflight::kept) has the result of a trial.
+/// This function does not test the rename, so before a restore it can only guess.
+/// [`Preflight::kept`](crate::restore::Preflight::kept) returns a path that has been tested.
 #[must_use]
 pub fn kept(target: &Path) -> PathBuf {
-    let (beside, inside) = (beside(target), inside(target));
+    let beside = path_beside(target);
+    let inside = path_inside(target);
     let is_only_inside = inside.exists() && !beside.exists();
     if is_only_inside || !may_write_beside(target).unwrap_or(false) {
         return inside;
@@ -35,7 +40,9 @@ pub fn kept(target: &Path) -> PathBuf {
     beside
 }
 
-/// Whether `backup` has another manifest than `target`, but every byte that `cuts` would remove.
+/// Whether `backup` comes from a repair that switched `target`, but was interrupted before it
+/// truncated the write-ahead logs as `cuts` describes. Such a backup has a different manifest than
+/// `target`, and contains every byte of those logs.
 pub(in crate::restore) fn is_from_before_switch(
     backup: &Path,
     target: &Path,
@@ -57,20 +64,20 @@ pub(in crate::restore) fn is_from_before_switch(
     Ok(true)
 }
 
-/// Whether the bytes of the file `whole` start with all bytes of the file `start`.
-fn starts_with_file(whole: &Path, start: &Path) -> io::Result<bool> {
-    const PIECE: usize = 64 << 10;
+/// Whether the file `whole` starts with the contents of the file `prefix`.
+fn starts_with_file(whole: &Path, prefix: &Path) -> io::Result<bool> {
+    const CHUNK_BYTES: usize = 64 << 10;
 
     let mut whole = File::open(whole)?;
-    let mut start = File::open(start)?;
-    if whole.metadata()?.len() < start.metadata()?.len() {
+    let mut prefix = File::open(prefix)?;
+    if whole.metadata()?.len() < prefix.metadata()?.len() {
         return Ok(false);
     }
 
-    let mut expected = vec![0; PIECE];
-    let mut found = vec![0; PIECE];
+    let mut expected = vec![0; CHUNK_BYTES];
+    let mut found = vec![0; CHUNK_BYTES];
     loop {
-        let length = start.read(&mut expected)?;
+        let length = prefix.read(&mut expected)?;
         if length == 0 {
             return Ok(true);
         }
@@ -81,12 +88,12 @@ fn starts_with_file(whole: &Path, start: &Path) -> io::Result<bool> {
     }
 }
 
-fn beside(target: &Path) -> PathBuf {
+fn path_beside(target: &Path) -> PathBuf {
     with_suffix(target, ".old")
 }
 
-fn inside(target: &Path) -> PathBuf {
-    target.join(beside(target).file_name().unwrap_or_default())
+fn path_inside(target: &Path) -> PathBuf {
+    target.join(path_beside(target).file_name().unwrap_or_default())
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -110,42 +117,46 @@ fn may_write_beside(target: &Path) -> io::Result<bool> {
     }
 }
 
-/// Finds the path for the old database of `target` by renaming an empty directory. Nothing else
-/// shows every boundary: a btrfs subvolume or a project quota is not a mount point.
-fn find_place(target: &Path) -> io::Result<PathBuf> {
+/// Chooses the path of the backup by trying to rename an empty directory out of `target`. Checking
+/// for a mount point is not enough: a rename also cannot leave a btrfs subvolume or a directory
+/// with a project quota.
+fn choose_backup_path(target: &Path) -> io::Result<PathBuf> {
     if !may_write_beside(target)? {
-        return Ok(inside(target));
+        return Ok(path_inside(target));
     }
 
-    // The rename replaces an empty directory that a killed run has left.
-    let (trial, renamed) = (new_trial(target)?, with_suffix(target, TRIAL));
+    let trial = create_trial_dir(target)?;
+    let renamed = with_suffix(target, TRIAL);
+    // If a killed run has left an empty directory at `renamed`, the rename replaces it.
     if let Err(error) = fs::rename(&trial, &renamed) {
         fs::remove_dir(&trial)?;
         return match error.kind() {
-            io::ErrorKind::CrossesDevices => Ok(inside(target)),
+            io::ErrorKind::CrossesDevices => Ok(path_inside(target)),
             _ => Err(error),
         };
     }
     fs::remove_dir(&renamed)?;
-    Ok(beside(target))
+    Ok(path_beside(target))
 }
 
 /// Creates an empty directory in `target`, whose lock the caller holds.
-fn new_trial(target: &Path) -> io::Result<PathBuf> {
+fn create_trial_dir(target: &Path) -> io::Result<PathBuf> {
     let trial = target.join(TRIAL);
     if_exists(fs::remove_dir_all(&trial))?;
     filesystem::create_dirs(&trial)?;
     Ok(trial)
 }
 
-/// How the old database will be kept.
+/// The plan for a backup.
 pub(in crate::restore) struct Keeping {
-    /// The path that it will have.
+    /// The final path of the backup.
     pub(in crate::restore) place: PathBuf,
+    /// The total size of the files that must be copied instead of linked.
     pub(in crate::restore) bytes_to_copy: u64,
 }
 
-/// Tries what keeping the locked database needs, and adds the obstacles to `findings`.
+/// Tests the rename and the hard links that a backup of the locked database needs. Adds anything
+/// that would prevent the backup to `findings`.
 pub(in crate::restore) fn try_keeping(
     lock: &TargetLock,
     findings: &mut Vec<Finding>,
@@ -155,19 +166,22 @@ pub(in crate::restore) fn try_keeping(
 }
 
 fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result<Keeping> {
-    let place = find_place(target)?;
+    let place = choose_backup_path(target)?;
     if exists(&place)? {
         findings.push(Obstacle::Kept.at(&place));
     }
 
     let files = FilesToKeep::list(target)?;
+    // A file with the immutable attribute (`chattr +i`) cannot be hard-linked.
     let (immutable, linkable): (Vec<_>, Vec<_>) =
         files.tables.iter().partition(|file| is_immutable(file));
     findings.extend(immutable.iter().map(|file| Obstacle::Immutable.at(file)));
 
-    let trial = new_trial(target)?;
-    if let Some(file) = linkable.first() {
-        findings.extend(link(target, file, &same_name_in(&trial, file)).err());
+    let trial = create_trial_dir(target)?;
+    if let Some(file) = linkable.first()
+        && let Err(finding) = link(target, file, &same_name_in(&trial, file))
+    {
+        findings.push(finding);
     }
     let to_copy = files.link_others(&trial);
     fs::remove_dir_all(&trial)?;
@@ -188,10 +202,10 @@ fn link(target: &Path, file: &Path, to: &Path) -> Result<(), Finding> {
     })
 }
 
-/// Renames `old`, the old database of the target, to the path at which it is kept.
+/// Moves the backup `old` to its final path, durably.
 pub(super) fn rename(old: &Path, lock: &TargetLock) -> Result<(), RestoreError> {
     let target = lock.directory()?;
-    let place = find_place(target).map_err(cannot("rename a directory out of", target))?;
+    let place = choose_backup_path(target).map_err(cannot("rename a directory out of", target))?;
     if exists(&place).map_err(cannot("read", &place))? {
         return Err(cannot("rename", old)(Obstacle::Kept.at(&place)));
     }
@@ -199,10 +213,10 @@ pub(super) fn rename(old: &Path, lock: &TargetLock) -> Result<(), RestoreError> 
     sync_parent(&place)
 }
 
-/// Makes the name of a database beside `target` durable, for a run that was interrupted in
-/// [`rename`].
-pub(super) fn sync_name(target: &Path) -> Result<(), RestoreError> {
-    let place = beside(target);
+/// Syncs the parent of `target` if it contains a backup. An earlier run may have been interrupted
+/// in [`rename`], between the rename and the sync.
+pub(super) fn sync_earlier_rename(target: &Path) -> Result<(), RestoreError> {
+    let place = path_beside(target);
     if !exists(&place).map_err(cannot("read", &place))? {
         return Ok(());
     }
@@ -236,9 +250,9 @@ pub(in crate::restore) fn keep(
 
 fn link_or_copy(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<(), RestoreError> {
     let target = lock.directory()?;
-    let read = cannot("read", target);
-    let target_metadata = fs::metadata(target).map_err(&read)?;
-    let copy = |file: &Path, to: &Path| -> io::Result<()> {
+    let unreadable = cannot("read", target);
+    let target_metadata = fs::metadata(target).map_err(&unreadable)?;
+    let copy_durably = |file: &Path, to: &Path| -> io::Result<()> {
         progress.check()?;
         let bytes = copy_file(file, to)?;
         let copy = File::open(to)?;
@@ -248,22 +262,23 @@ fn link_or_copy(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<()
         Ok(())
     };
 
-    let files = FilesToKeep::list(target).map_err(&read)?;
+    let files = FilesToKeep::list(target).map_err(&unreadable)?;
     filesystem::create_dirs(old).map_err(cannot("create", old))?;
     for file in &files.tables {
         link(target, file, &same_name_in(old, file))?;
     }
 
     let to_copy = files.link_others(old);
-    progress.enter(KEEPING, total_size(&to_copy).map_err(&read)?);
+    progress.enter(KEEPING, total_size(&to_copy).map_err(&unreadable)?);
     for file in to_copy {
-        copy(file, &same_name_in(old, file)).map_err(cannot("copy", file))?;
+        copy_durably(file, &same_name_in(old, file)).map_err(cannot("copy", file))?;
     }
 
     let owner = Owner::of(&target_metadata);
-    let given = File::open(old).and_then(|dir| owner.give_if_permitted(&dir));
-    let synced = given.and_then(|_| filesystem::sync_dir(old));
-    synced.map_err(cannot("sync", old))
+    File::open(old)
+        .and_then(|dir| owner.give_if_permitted(&dir))
+        .and_then(|_| filesystem::sync_dir(old))
+        .map_err(cannot("sync", old))
 }
 
 /// The files of a database except its lock and temporary files. Directories in it do not belong to
@@ -272,9 +287,10 @@ fn link_or_copy(lock: &TargetLock, old: &Path, progress: &Progress) -> Result<()
 struct FilesToKeep {
     /// The SST and blob files. They never change, and are too large to be copied.
     tables: Vec<PathBuf>,
-    /// The files that the two databases must not share.
+    /// The files that must be copied, because they may be modified in place.
     unshared: Vec<PathBuf>,
-    /// For example RocksDB's `LOG`, or a file with which the operator reserves disk space.
+    /// The remaining files, which are linked if possible. Examples are RocksDB's `LOG`, and a file
+    /// with which the operator reserves disk space.
     others: Vec<PathBuf>,
 }
 
@@ -285,14 +301,15 @@ impl FilesToKeep {
             let path = entry?.path();
             let extension = path.extension().and_then(OsStr::to_str);
             let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-            // The prefix includes the download of `bootstrap`.
+            // The snapshot that `bootstrap` downloads also has this prefix.
             let is_temporary = name.starts_with(b".blob-snapshot-")
                 || matches!(extension, Some("trash" | "dbtmp"));
             if is_temporary || path.ends_with("LOCK") {
                 continue;
             }
             // A symlink such as `events` may lead to a disk that is not mounted.
-            if !if_exists(fs::metadata(&path))?.is_some_and(|metadata| metadata.is_file()) {
+            let metadata = if_exists(fs::metadata(&path))?;
+            if !metadata.is_some_and(|metadata| metadata.is_file()) {
                 continue;
             }
 
@@ -323,7 +340,7 @@ impl FilesToKeep {
 /// Whether a hard link would not preserve the present contents of `file`.
 fn must_be_copied(file: &Path) -> io::Result<bool> {
     /// Operators overwrite small files such as `CURRENT` by hand, and their copies cost nothing.
-    const SMALL: u64 = 4096;
+    const SMALL_FILE_BYTES: u64 = 4096;
 
     // RocksDB appends to its write-ahead logs and its manifest, and truncates the last log.
     let name = file.file_name().unwrap_or_default();
@@ -331,5 +348,5 @@ fn must_be_copied(file: &Path) -> io::Result<bool> {
     let is_manifest = name.as_encoded_bytes().starts_with(b"MANIFEST-");
 
     let metadata = fs::symlink_metadata(file)?;
-    Ok(is_wal || is_manifest || metadata.is_symlink() || metadata.len() <= SMALL)
+    Ok(is_wal || is_manifest || metadata.is_symlink() || metadata.len() <= SMALL_FILE_BYTES)
 }

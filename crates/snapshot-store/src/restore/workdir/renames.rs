@@ -1,7 +1,9 @@
 //! Renames the node's stale snapshots, and undoes that if the restore does not switch the tables.
 //!
-//! [`stale`](crate::restore::examine::stale) decides which files are stale. Its result is one
-//! [`RestoreWarning::StaleArtifact`] for each file, so these functions take the restore's warnings.
+//! A snapshot is *stale* if the old tables produced it for an epoch boundary that the restored node
+//! will replay, so that the node must not publish it. [`stale`](crate::restore::examine::stale)
+//! finds these files. Its result is one [`RestoreWarning::StaleArtifact`] for each file, so the
+//! functions here take the restore's warnings.
 
 use std::path::Path;
 use std::{fs, io};
@@ -18,17 +20,20 @@ use crate::restore::report::RestoreWarning;
 use crate::restore::target_lock::TargetLock;
 
 /// The stale files in `warnings`, each with its new path.
-fn renames(warnings: &[RestoreWarning]) -> impl Iterator<Item = (&Path, &Path)> {
+fn stale_files(warnings: &[RestoreWarning]) -> impl Iterator<Item = (&Path, &Path)> {
     warnings.iter().filter_map(|warning| match warning {
-        RestoreWarning::StaleArtifact { path, renamed } => Some((&**path, &**renamed)),
+        RestoreWarning::StaleArtifact { path, renamed } => {
+            Some((path.as_path(), renamed.as_path()))
+        }
         _ => None,
     })
 }
 
-/// The content of the file [`RestoreRecord::RENAMES`]; empty if no file is stale.
+/// Returns the text of the journal file [`RestoreRecord::RENAMES`], from which [`undo_renames`]
+/// learns the names. The text is empty if no file is stale.
 pub(super) fn journal(warnings: &[RestoreWarning]) -> String {
     let mut journal = String::new();
-    for (path, renamed) in renames(warnings) {
+    for (path, renamed) in stale_files(warnings) {
         let old_name = path.file_name().unwrap_or_default().display();
         let new_name = renamed.file_name().unwrap_or_default().display();
         journal += &format!("{old_name}\t{new_name}\n");
@@ -42,10 +47,10 @@ pub(in crate::restore) fn rename(
     warnings: &[RestoreWarning],
 ) -> Result<(), RestoreError> {
     let dir = lock.directory()?.join(DIRECTORY);
-    for (path, renamed) in renames(warnings) {
+    for (path, renamed) in stale_files(warnings) {
         if_exists(fs::rename(path, renamed)).map_err(cannot("rename", path))?;
     }
-    // Also if nothing was renamed: a killed run may have renamed files without syncing them.
+    // Sync even if nothing was renamed: a killed run may have renamed files without syncing them.
     if is_directory(&dir)? {
         filesystem::sync_dir(&dir).map_err(cannot("sync", &dir))?;
     }
@@ -85,12 +90,16 @@ pub(in crate::restore) fn keeps_snapshot(
     warnings: &[RestoreWarning],
 ) -> bool {
     let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string();
-    let own = target.join(DIRECTORY).join(name);
-    own.exists() && renames(warnings).all(|(path, _)| path != own)
+    let snapshot = target.join(DIRECTORY).join(name);
+    snapshot.exists() && stale_files(warnings).all(|(path, _)| path != snapshot)
 }
 
-/// Writes the `record` of a restore that finds its tables in place, if the node has stale files, no
-/// record, or a record of missing marks. Results that were derived from those files are void.
+/// Writes `record`, which describes the restore, when the database already has the right tables and
+/// needs no switch.
+///
+/// A valid existing record stays, unless it says that marks are missing, or the node has stale
+/// files. In the latter case, the new record tells other commands to ignore results that they
+/// derived from those files.
 pub(in crate::restore) fn record(
     lock: &TargetLock,
     warnings: &[RestoreWarning],
@@ -98,13 +107,13 @@ pub(in crate::restore) fn record(
 ) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let path = target.join(RestoreRecord::FILE);
-    let has_stale = renames(warnings).next().is_some();
-    let old = match RestoreRecord::read(target) {
+    let has_stale = stale_files(warnings).next().is_some();
+    let existing = match RestoreRecord::read(target) {
         // A corrupt record is replaced.
         Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-        read => read.map_err(cannot("read", &path))?,
+        result => result.map_err(cannot("read", &path))?,
     };
-    let needs_record = has_stale || old.is_none_or(|old| old.lacks_marks);
+    let needs_record = has_stale || existing.is_none_or(|existing| existing.lacks_marks);
 
     if needs_record && let Some(record) = record {
         let mut file = AtomicFile::create(&path, Replace::Allow)?;

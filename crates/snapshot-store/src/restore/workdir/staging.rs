@@ -1,20 +1,23 @@
-//! The working directory of a restore. It is inside the database's own directory, which may be a
-//! mount point. It holds everything that the restore makes until the database switches to that, and
-//! the old database if it is to be kept.
+//! Creates and removes the working directory of a restore, and performs the switch.
 //!
-//! RocksDB finds the files of a database through `CURRENT` alone, and ignores this directory. The
-//! files that a restore moves into the database are in a [journal](added), so the next run removes
-//! the files of a killed run.
+//! The working directory is inside the *target*, the database's own directory, because the target
+//! may be a mount point. It holds the new files until the switch, and the backup of the old
+//! database if a backup was requested.
+//!
+//! RocksDB ignores the working directory. It reads the file `CURRENT`, which names the *manifest*,
+//! which lists the column families and their numbered files.
 //!
 //! 1. [`Staging::make`] creates the directory with its [`MARKER`].
-//! 2. [`old_database::keep`] puts the old database into it, if that is to be kept.
-//! 3. [`Staging::switch`] renames `CURRENT`. From then on, the database has the new tables.
-//! 4. [`clear`] removes the directory: after the switch, after a failure, or in the next run if
-//!    this one is killed. So it learns from the files alone whether the switch has happened.
+//! 2. [`old_database::keep`] puts the backup into it, if requested.
+//! 3. [`Staging::add_files`] moves the new files into the database. It lists them in a
+//!    [journal](added) first, so that they can be removed if the switch does not happen.
+//! 4. [`Staging::switch`] replaces `CURRENT`. From then on, the database has the new tables.
+//! 5. [`clear`] removes the directory: after the switch, after a failure, or in the next run if
+//!    this run is killed. So it must learn from the files alone whether the switch has happened.
 //!
-//! A directory that cannot be removed is only a warning. The next run retries, and renames it if
-//! the removal fails again. Root gives its directories to the owner of the database, who can
-//! therefore remove them.
+//! Failing to remove the directory causes only a warning. The next run retries, and renames the
+//! directory if the removal fails again. A restore that runs as root gives its directories to the
+//! owner of the database, so that the owner can remove them.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -37,16 +40,17 @@ use crate::restore::target_lock::TargetLock;
 use snapshot_file::filesystem::Owner;
 use snapshot_file::{Progress, RestoreRecord, filesystem, publish};
 
-/// The file in the working directory that a run keeps locked. Its first line is the smallest number
-/// of a file that the run adds to the database. If tables are replaced, the second line has the ID
-/// and name of one of the old column families, or [`NO_TABLES`]. RocksDB never uses the ID again,
-/// so the next run can tell whether the database had switched when this one was killed.
+/// The file in the working directory that a running restore keeps locked. It has up to two lines:
+///
+/// 1. The lowest number that a file which the run adds to the database can have.
+/// 2. If a database exists, the ID and name of one column family that will be replaced, or
+///    [`NO_TABLES`]. RocksDB never reuses an ID, so the switch has happened if that ID is gone.
 const MARKER: &str = "restore";
 
 /// The second line of a [`MARKER`] in a database that has no column family to replace.
 const NO_TABLES: &str = "none";
 
-/// The name of the old database in the working directory, once it is complete.
+/// The name of the complete backup in the working directory.
 pub(in crate::restore) const OLD: &str = "old";
 
 /// The working directory of a restore. Dropping this removes all that the run made, unless the
@@ -54,9 +58,10 @@ pub(in crate::restore) const OLD: &str = "old";
 #[derive(Debug)]
 pub(in crate::restore) struct Staging {
     pub(in crate::restore) path: PathBuf,
-    /// The smallest number of a file that this run adds to the database.
-    pub(in crate::restore) first: u64,
+    /// The files that this run adds to the database have this number or higher.
+    pub(in crate::restore) first_file_number: u64,
     target: PathBuf,
+    /// The open [`MARKER`], which stays locked until it is closed.
     marker: Option<File>,
     /// The owner, group and mode that new files get.
     owner: Owner,
@@ -66,7 +71,7 @@ pub(in crate::restore) struct Staging {
     obsolete: Vec<PathBuf>,
 }
 
-/// Whether `file` is in the working directory of a restore to `target`, which will be removed.
+/// Whether `file` is inside the working directory of `target`, so that the cleanup would delete it.
 pub(in crate::restore) fn contains(target: &Path, file: &Path) -> bool {
     file.canonicalize()
         .is_ok_and(|file| file.starts_with(target.join(WORKING)))
@@ -75,18 +80,18 @@ pub(in crate::restore) fn contains(target: &Path, file: &Path) -> bool {
 /// Whether a restore to `target` is running.
 pub(in crate::restore) fn is_held(target: &Path) -> Result<bool, RestoreError> {
     let marker = target.join(WORKING).join(MARKER);
-    let read = cannot("read", &marker);
+    let unreadable = cannot("read", &marker);
     let file = match if_exists(File::open(&marker)) {
         Ok(Some(file)) => file,
         Ok(None) => return Ok(false),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
-        Err(error) => return Err(read(error)),
+        Err(error) => return Err(unreadable(error)),
     };
 
     match file.try_lock_shared() {
         Ok(()) => Ok(false),
         Err(TryLockError::WouldBlock) => Ok(true),
-        Err(TryLockError::Error(error)) => Err(read(error)),
+        Err(TryLockError::Error(error)) => Err(unreadable(error)),
     }
 }
 
@@ -95,18 +100,21 @@ pub(in crate::restore) fn is_left(target: &Path) -> io::Result<bool> {
     exists(&target.join(WORKING))
 }
 
-/// The old database that an earlier restore of `target` has kept, but not yet renamed.
+/// Returns the backup that an earlier restore left in the working directory after its switch.
 pub(in crate::restore) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
     let path = target.join(WORKING);
     let marker = fs::read_to_string(path.join(MARKER)).ok()?;
     let manifest = rocksdb_logs::read_manifest(target).ok()?;
 
     let old = path.join(OLD);
-    (has_switched(&marker, &manifest) && old.exists()).then_some(old)
+    if has_switched(&marker, &manifest) && old.exists() {
+        return Some(old);
+    }
+    None
 }
 
-/// The obstacle if this user may not remove the working directory that another user's killed
-/// restore left in `target`.
+/// Returns an obstacle if another user's killed restore left a working directory in `target` that
+/// this user may not remove.
 pub(in crate::restore) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
     let path = target.join(WORKING);
     let error = filesystem::require_writable_dir(&path).err()?;
@@ -117,9 +125,13 @@ pub(in crate::restore) fn find_foreign_leftover(target: &Path) -> Option<Finding
     Some(Obstacle::NoPermission.at(&path))
 }
 
-/// Finds an obstacle to a new database in `target`, which has no `CURRENT`. That is a file of
-/// another database, unless a killed restore left it, or any other file: the directory is then used
-/// for something else. Hidden files do not count, nor do other files in the root of a file system.
+/// Returns the reason, if any, not to create a database in `target`, which has no `CURRENT`:
+///
+/// - A numbered RocksDB file shows that a database there has lost its `CURRENT`.
+/// - Any other file that is not hidden shows that the directory is used for something else, unless
+///   the directory is a mount point.
+///
+/// Files from a killed restore or from a node's failed start are ignored.
 pub(in crate::restore) fn find_obstacle(target: &Path) -> io::Result<Option<Finding>> {
     let added = added_files(target, &read_marker(target)?)?;
     let Some(entries) = if_exists(fs::read_dir(target))? else {
@@ -149,13 +161,14 @@ pub(in crate::restore) fn find_obstacle(target: &Path) -> io::Result<Option<Find
     Ok(None)
 }
 
-/// Renames and removes an empty file in the target, which some FUSE file systems refuse.
+/// Tests that files in the target can be renamed and removed. Some FUSE file systems refuse that.
 pub(in crate::restore) fn try_renaming(lock: &TargetLock) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let first = target.join(".blob-snapshot-trial-1");
     let second = target.join(".blob-snapshot-trial-2");
 
-    // A killed run may have left the file. Other checks report a missing directory or a full disk.
+    // Ignore a failure here: a killed run may have left the file, and other checks report a missing
+    // directory or a full disk.
     let _ = File::create_new(&first);
     let renamed = if_exists(fs::rename(&first, &second));
     let trial = if renamed.is_ok() { second } else { first };
@@ -192,14 +205,14 @@ impl Staging {
         if let Cleared::Partly(_) = clear(&lock)? {
             set_aside(&path).map_err(cannot("remove or rename", &path))?;
         }
-        let first = 1 + largest_number(target).map_err(cannot("read", target))?;
+        let first_file_number = 1 + largest_number(target).map_err(cannot("read", target))?;
         let manifest = read_manifest_if_any(target)?.unwrap_or_default();
 
-        // The value exists before the directory does, so that a failure below cleans up.
+        // Construct `Staging` before the directory, so that its `Drop` cleans up after a failure.
         let mut staging = Self {
             marker: None,
             path,
-            first,
+            first_file_number,
             target: target.to_path_buf(),
             owner: lock.owner,
             lock,
@@ -207,21 +220,22 @@ impl Staging {
             obsolete: Vec::new(),
         };
         let marker = staging
-            .mark(&manifest)
+            .create_dir_and_marker(&manifest)
             .map_err(cannot("write into", &staging.path))?;
         staging.marker = Some(marker);
         Ok(staging)
     }
 
-    /// Makes the working directory with its marker, durably. `manifest` is the target's.
-    fn mark(&self, manifest: &Manifest) -> io::Result<File> {
+    /// Creates the working directory durably, and returns its locked marker. `manifest` is the
+    /// target's manifest, which is empty if there is no database.
+    fn create_dir_and_marker(&self, manifest: &Manifest) -> io::Result<File> {
         filesystem::create_dirs(&self.path)?;
         added::start(&self.path)?;
         let mut marker = File::create_new(self.path.join(MARKER))?;
         filesystem::inherit_owner(&marker, &self.path);
         marker.try_lock()?;
 
-        writeln!(marker, "{}", self.first)?;
+        writeln!(marker, "{}", self.first_file_number)?;
         let mut families = manifest.families.iter();
         if let Some((id, family)) = families.find(|(_, family)| is_replaced(&family.name)) {
             writeln!(marker, "{id} {}", family.name)?;
@@ -239,7 +253,8 @@ impl Staging {
         &self.lock
     }
 
-    /// Has [`Self::finish`] remove these `files` of the target. They stay if the run fails.
+    /// Schedules these `files` of the target for removal by [`Self::finish`]. They stay if the run
+    /// fails.
     pub(in crate::restore) fn remove_after_switch(&mut self, files: Vec<PathBuf>) {
         self.obsolete.extend(files);
     }
@@ -258,9 +273,12 @@ impl Staging {
             .map_err(cannot("move files into", target))
     }
 
-    /// Switches the database to `manifest`, which is durable in its directory together with all
-    /// files that it names. The same rename makes `record` valid. The stale files in `warnings` are
-    /// renamed first.
+    /// Switches the database to the manifest named `manifest`, by renaming a new `CURRENT` into the
+    /// target. That manifest and all files that it lists must already be durable there.
+    ///
+    /// The same rename puts `record`, the description of this restore, into effect: readers ignore
+    /// the record while the new `CURRENT` is still next to it. The node's stale snapshots, which
+    /// `warnings` lists, are renamed before the switch.
     pub(in crate::restore) fn switch(
         &mut self,
         manifest: &str,
@@ -270,32 +288,35 @@ impl Staging {
         let obsolete = obsolete_tables(&self.target).unwrap_or_default();
         self.remove_after_switch(obsolete.iter().map(|name| self.target.join(name)).collect());
 
-        let next = self.path.join("CURRENT");
-        let write = |path: &Path, content: &[u8]| -> io::Result<()> {
+        let new_current = self.path.join("CURRENT");
+        let write_durably = |path: &Path, content: &[u8]| -> io::Result<()> {
             let mut file = File::create_new(path)?;
             file.write_all(content)?;
             self.owner.give_if_permitted(&file)?;
             file.sync_all()?;
             filesystem::sync_dir(&self.path)
         };
-        write(&next, format!("{manifest}\n").as_bytes()).map_err(cannot("write", &next))?;
+        write_durably(&new_current, format!("{manifest}\n").as_bytes())
+            .map_err(cannot("write", &new_current))?;
         if let Some(record) = record {
             let path = self.path.join(RestoreRecord::FILE);
-            let written = record.encode().and_then(|bytes| write(&path, &bytes));
-            written.map_err(cannot("write", &path))?;
+            record
+                .encode()
+                .and_then(|bytes| write_durably(&path, &bytes))
+                .map_err(cannot("write", &path))?;
         }
 
-        // Stale files go first, so that a node never finds them next to the new tables. The journal
-        // lets `clear` undo this if the switch does not happen.
+        // Rename stale snapshots first, so that a node never finds them next to the new tables.
+        // Their journal lets `clear` undo this if the switch does not happen.
         let journal = renames::journal(warnings);
         if !journal.is_empty() {
             let path = self.path.join(RestoreRecord::RENAMES);
-            write(&path, journal.as_bytes()).map_err(cannot("write", &path))?;
+            write_durably(&path, journal.as_bytes()).map_err(cannot("write", &path))?;
         }
         renames::rename(&self.lock, warnings)?;
 
         let current = self.lock.directory()?.join("CURRENT");
-        fs::rename(&next, &current).map_err(cannot("replace", &current))?;
+        fs::rename(&new_current, &current).map_err(cannot("replace", &current))?;
         self.is_switched = true;
         filesystem::sync_dir(&self.target).map_err(|source| RestoreError::NotDurable {
             path: self.target.clone(),
@@ -303,12 +324,13 @@ impl Staging {
         })
     }
 
-    /// Called after the switch. Renames the old database if it is kept, and removes the working
-    /// directory.
+    /// Cleans up after the switch: moves the backup, if any, to its final path, and removes the
+    /// working directory.
     pub(in crate::restore) fn finish(mut self) -> Result<(), RestoreError> {
+        // This fails if the lock has been lost.
         self.lock.directory()?;
         for file in &self.obsolete {
-            // A file that cannot be removed leads to a warning, but to no wrong row.
+            // An obsolete file that remains can cause a warning later, but does not affect any row.
             let _ = fs::remove_file(file);
         }
         match self.close_and_clear()? {
@@ -341,29 +363,34 @@ pub(in crate::restore) enum Cleared {
     Partly(RestoreError),
 }
 
-/// Removes what a killed or failed run made in the target. If that run had switched the database
-/// and was to keep the old one, the old one is renamed first, as is the record of the restore.
+/// Cleans up after a finished, failed or killed run, and removes its working directory.
+///
+/// If the run has switched the database, its backup and its [`RestoreRecord`] move to their final
+/// paths first. Otherwise the files that it added are removed, and its renames are undone.
 pub(in crate::restore) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
     let target = lock.directory()?;
-    let read = cannot("read", target);
-    if !is_left(target).map_err(&read)? {
+    let unreadable = cannot("read", target);
+    if !is_left(target).map_err(&unreadable)? {
         return Ok(Cleared::Completely);
     }
+
     let manifest = read_manifest_if_any(target)?;
     // A database that has lost its `CURRENT` does not show whether that run had switched it.
     if manifest.is_none()
-        && let Some(finding @ Finding::Path { what, .. }) = find_obstacle(target).map_err(&read)?
+        && let Some(finding @ Finding::Path { what, .. }) =
+            find_obstacle(target).map_err(&unreadable)?
         && what == Obstacle::NoCurrent
     {
         return Ok(Cleared::Partly(finding.into()));
     }
 
     renames::undo_renames(lock)?;
-    let marker = read_marker(target).map_err(&read)?;
+    let marker = read_marker(target).map_err(&unreadable)?;
     move_or_remove_record(lock, manifest.is_some())?;
     remove_added_files(lock, &marker, manifest.as_ref())?;
 
-    // If the database was moved aside, its manifest is empty, and so the old one is kept too.
+    // If the database was moved away, there is no manifest. The empty default counts as switched,
+    // so the backup is preserved.
     let is_switched = has_switched(&marker, &manifest.unwrap_or_default());
     Ok(match remove_working_directory(lock, is_switched) {
         Ok(()) => Cleared::Completely,
@@ -394,15 +421,15 @@ fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), 
     if is_switched && exists(&old).map_err(cannot("read", &old))? {
         old_database::rename(&old, lock)?;
     } else if is_switched {
-        old_database::sync_name(target)?;
+        old_database::sync_earlier_rename(target)?;
     }
 
     remove_closed_tree(&path).map_err(cannot("remove", &path))?;
     filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
-/// Removes a directory whose files were just closed. FUSE learns of that a moment later, and keeps
-/// the files under hidden names until then.
+/// Removes a directory whose files were just closed, with retries. FUSE releases a closed file
+/// after a short delay, and until then keeps it in the directory under a hidden name.
 #[expect(
     clippy::disallowed_methods,
     reason = "no event tells when FUSE has released a file"
@@ -432,15 +459,21 @@ fn set_aside(path: &Path) -> io::Result<()> {
     if_exists(fs::rename(path, numbered(number))).map(drop)
 }
 
-/// A warning for each working directory in `target`, including those that were set aside, and for
-/// each log that a failed run has kept.
+/// Returns a warning for each working directory in `target`, including those that were set aside,
+/// and for each write-ahead log that a failed run saved before truncating it.
 pub(in crate::restore) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
+    let Ok(entries) = fs::read_dir(target) else {
+        return Vec::new();
+    };
+
     let mut warnings = Vec::new();
-    for entry in fs::read_dir(target).into_iter().flatten().flatten() {
+    for entry in entries.filter_map(Result::ok) {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with(WORKING) || name.contains(".log.before-restore") {
             let path = entry.path();
-            let old_database = Some(path.join(OLD)).filter(|old| old.join("CURRENT").exists());
+            let old = path.join(OLD);
+            let has_backup = old.join("CURRENT").exists();
+            let old_database = if has_backup { Some(old) } else { None };
             warnings.push(RestoreWarning::Leftover { path, old_database });
         }
     }
@@ -452,13 +485,19 @@ pub(in crate::restore) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
 fn move_or_remove_record(lock: &TargetLock, has_current: bool) -> Result<(), RestoreError> {
     let target = lock.directory()?;
     let path = target.join(WORKING);
-    let read = cannot("read", target);
+    let unreadable = cannot("read", target);
     let record = path.join(RestoreRecord::FILE);
-    if has_current && RestoreRecord::unmoved(target).map_err(&read)?.is_some() {
+
+    let is_valid = has_current
+        && RestoreRecord::unmoved(target)
+            .map_err(&unreadable)?
+            .is_some();
+    if is_valid {
         fs::rename(&record, target.join(RestoreRecord::FILE)).map_err(cannot("rename", &record))?;
         filesystem::sync_dir(target).map_err(cannot("sync", target))?;
-    } else if exists(&record).map_err(&read)? {
-        // The record would become valid if the unused `CURRENT` were removed before it.
+    } else if exists(&record).map_err(&unreadable)? {
+        // Remove the record before the rest of the working directory. Without the unused `CURRENT`
+        // next to it, the record would look valid.
         fs::remove_file(&record).map_err(cannot("remove", &record))?;
         filesystem::sync_dir(&path).map_err(cannot("sync", &path))?;
     }
@@ -467,13 +506,14 @@ fn move_or_remove_record(lock: &TargetLock, has_current: bool) -> Result<(), Res
 
 /// Whether the run that wrote `marker` has replaced the tables: the old column family that it names
 /// is gone from the database's `manifest`, or a database that had no tables has some now.
+/// An empty manifest, which stands for a missing database, counts as switched in both cases.
 fn has_switched(marker: &str, manifest: &Manifest) -> bool {
     if marker.lines().nth(1) == Some(NO_TABLES) {
         let mut families = manifest.families.values();
         return manifest.families.is_empty() || families.any(|family| is_replaced(&family.name));
     }
 
-    let Some((id, name)) = replaced_family(marker) else {
+    let Some((id, name)) = parse_replaced_family(marker) else {
         return false;
     };
     let family = manifest.families.get(&id);
@@ -482,7 +522,7 @@ fn has_switched(marker: &str, manifest: &Manifest) -> bool {
 
 /// The files that the run with this `marker` has added to `target`.
 fn added_files(target: &Path, marker: &str) -> io::Result<BTreeSet<OsString>> {
-    match first_number(marker) {
+    match parse_first_file_number(marker) {
         Some(first) => added::find(target, first),
         // A run adds no file before its marker is complete.
         None => Ok(BTreeSet::new()),
@@ -497,35 +537,41 @@ fn remove_added_files(
     manifest: Option<&Manifest>,
 ) -> Result<(), RestoreError> {
     let target = lock.directory()?;
-    let read = cannot("read", target);
-    // A manifest with a higher number is the new one of that run, or of a node that has removed all
-    // other files.
-    let may_be_needed = manifest
-        .is_some_and(|manifest| first_number(marker).is_none_or(|first| manifest.number >= first));
-    if may_be_needed {
-        return Ok(());
-    }
+    let unreadable = cannot("read", target);
 
     let mut needed = BTreeSet::new();
     if let Some(manifest) = manifest {
+        let Some(first_file_number) = parse_first_file_number(marker) else {
+            return Ok(());
+        };
+        // A manifest with such a number comes from the run's switch, so the added files are in use.
+        // Or it comes from a node that has started since, and has removed the unused files itself.
+        if manifest.number >= first_file_number {
+            return Ok(());
+        }
+
         needed = live_tables(manifest);
         // A node replays every log that it finds, so it may have read the empty log of that run
         // before it failed to start. Without that log, the database would seem to have lost writes.
         needed.extend(rocksdb_logs::reported_logs(target));
     }
-    for name in added_files(target, marker).map_err(&read)? {
+
+    for name in added_files(target, marker).map_err(&unreadable)? {
         if number(&name).is_some_and(|number| !needed.contains(&number)) {
             let file = target.join(name);
             fs::remove_file(&file).map_err(cannot("remove", &file))?;
         }
     }
-    // The journal must outlast the files that it names.
+    // Make the removals durable before the caller removes the journal that lists these files.
     filesystem::sync_dir(target).map_err(cannot("sync", target))
 }
 
-/// The table files in `target` that its manifest knows as deleted, or as those of a dropped column
-/// family. RocksDB removes such files when it opens the database for writing. The manifest after
-/// the switch does not mention them, and a reader would conclude that it was cut.
+/// Returns the SST files in `target` that its manifest records as deleted, or that belong to a
+/// dropped column family. Returns `None` if that cannot be determined.
+///
+/// RocksDB would remove these files when it next opens the database for writing. A restore removes
+/// them sooner, because the new manifest does not mention them, and an unknown SST file makes a
+/// manifest look truncated.
 fn obsolete_tables(target: &Path) -> Option<Vec<OsString>> {
     let live = live_tables(&rocksdb_logs::read_manifest(target).ok()?);
     let compared = rocksdb_logs::compare_table_files(target).ok()?;
@@ -545,21 +591,23 @@ fn obsolete_tables(target: &Path) -> Option<Vec<OsString>> {
     Some(obsolete)
 }
 
+/// The numbers of the SST files that are in use according to `manifest`.
 fn live_tables(manifest: &Manifest) -> BTreeSet<u64> {
-    let families = manifest.families.values();
-    families
+    manifest
+        .families
+        .values()
         .flat_map(|family| family.tables.keys())
         .copied()
         .collect()
 }
 
 /// The number in the first line of a [`MARKER`].
-fn first_number(marker: &str) -> Option<u64> {
+fn parse_first_file_number(marker: &str) -> Option<u64> {
     marker.strip_suffix('\n')?.lines().next()?.parse().ok()
 }
 
 /// The ID and name of the old column family in the second line of a [`MARKER`].
-fn replaced_family(marker: &str) -> Option<(u32, &str)> {
+fn parse_replaced_family(marker: &str) -> Option<(u32, &str)> {
     let line = marker.strip_suffix('\n')?.lines().nth(1)?;
     let (id, name) = line.split_once(' ')?;
     Some((id.parse().ok()?, name))
