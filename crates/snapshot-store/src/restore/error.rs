@@ -1,6 +1,8 @@
-//! Why a restore failed.
+//! The errors of a restore.
 //!
-//! A [`Finding`] is an obstacle that is found before any work. `preflight` collects all of them.
+//! A [`Finding`] is a failed precondition, also called an obstacle. A restore collects its findings
+//! before it changes any table, and returns them together in [`RestoreError::Refused`].
+//! [`Obstacle`] lists the simple findings, which consist of a path and a fixed message.
 
 use std::error::Error;
 use std::io;
@@ -27,7 +29,10 @@ pub enum RestoreError {
     Snapshot(#[from] VerifyError),
     #[error(transparent)]
     Chunks(#[from] Box<ChunkFileError>),
-    #[error("cannot restore, and no table was changed:{}", listed(findings))]
+    #[error(
+        "cannot restore, and no table was changed:{}",
+        format_findings(findings)
+    )]
     Refused { findings: Vec<Finding> },
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -71,11 +76,12 @@ pub enum RestoreError {
     #[error(
         "{path} has its old tables, but its WAL may be truncated at the first unreadable record, \
          where a node stops reading too{}; run the same command again",
-        name_complete_logs(complete_logs)
+        format_complete_logs(complete_logs)
     )]
     WalTruncated {
         path: PathBuf,
-        /// The copies of the logs from before the truncation, if the old database was to be kept.
+        /// Copies of the logs from before the truncation. They exist only with
+        /// [`RestoreOptions::keep_old`](super::RestoreOptions::keep_old).
         complete_logs: Vec<PathBuf>,
         source: Box<Self>,
     },
@@ -102,7 +108,8 @@ impl From<Finding> for RestoreError {
 }
 
 impl RestoreError {
-    /// Whether the snapshot was read, and is damaged or not the expected one.
+    /// Whether this error shows that the snapshot is corrupt or not the expected one. Other errors,
+    /// such as I/O errors, say nothing about the snapshot.
     #[must_use]
     pub fn is_verdict(&self) -> bool {
         match self {
@@ -114,7 +121,7 @@ impl RestoreError {
     }
 }
 
-/// An obstacle to a restore.
+/// An obstacle to a restore: a precondition that is not met.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each message names its fields")]
@@ -191,10 +198,11 @@ pub enum Finding {
     },
 }
 
-/// Each obstacle has one text, which follows a path in a message.
+/// Defines [`Obstacle`]. The text of each variant is both its documentation and its message.
 macro_rules! obstacles {
     ($($(#[$attribute:meta])* $name:ident: $text:literal,)+) => {
-        /// What is wrong with a file or directory, in the words that follow its path.
+        /// What is wrong with a file or directory. [`Finding::Path`] prints the path, followed by
+        /// this message.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
         #[non_exhaustive]
         pub enum Obstacle {
@@ -255,7 +263,7 @@ obstacles! {
 }
 
 impl Obstacle {
-    /// The finding that this is wrong with `path`.
+    /// Returns the finding that reports this obstacle for `path`.
     pub(crate) fn at(self, path: &Path) -> Finding {
         let path = path.to_path_buf();
         Finding::Path { path, what: self }
@@ -274,19 +282,19 @@ impl From<OpenError> for Finding {
 }
 
 impl Finding {
-    /// Whether the snapshot is not the expected one. Other findings are obstacles to this restore.
+    /// Whether this finding shows that the snapshot is not the expected one.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         matches!(self, Self::Unexpected { .. })
     }
 }
 
-fn listed(findings: &[Finding]) -> String {
+fn format_findings(findings: &[Finding]) -> String {
     let line = |finding: &Finding| format!("\n  - {}", with_causes(finding));
     findings.iter().map(line).collect()
 }
 
-fn name_complete_logs(logs: &[PathBuf]) -> String {
+fn format_complete_logs(logs: &[PathBuf]) -> String {
     if logs.is_empty() {
         return String::new();
     }
@@ -294,7 +302,8 @@ fn name_complete_logs(logs: &[PathBuf]) -> String {
     format!(" (complete copy: {})", paths.join(", "))
 }
 
-/// Converts an error of the system or of RocksDB, which prevented `action` on `path`.
+/// Returns a function for `map_err` that wraps an error in [`RestoreError::Io`], with the message
+/// "cannot `action` `path`".
 pub(super) fn cannot<E: Into<Box<dyn Error + Send + Sync>>>(
     action: &'static str,
     path: &Path,

@@ -1,8 +1,9 @@
-//! Cuts damaged write-ahead logs of a database whose tables are replaced.
+//! Checks, syncs and truncates the write-ahead logs of a database whose tables are replaced.
 //!
-//! RocksDB recovers logs up to the damage only if no table is newer than that. The tables that a
-//! restore adds are newer, so each damaged log is cut at its damage. RocksDB replays the logs after
-//! the resulting gap.
+//! RocksDB opens a database with a corrupt log only if no table is newer than the corruption. The
+//! tables that a restore adds are newer, so the restore *cuts* each corrupt log: it truncates the
+//! log where the corruption starts. RocksDB then replays the later logs, despite the missing
+//! writes.
 //!
 //! A cut cannot be undone. So it comes after every check that can reject the restore, and from then
 //! on the restore ignores a cancellation, and each of its errors reports the cut.
@@ -21,8 +22,8 @@ use super::error::{Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
 use crate::files::{copy_file, if_exists, logs_in, name_before_restore};
 
-/// Syncs the logs of the locked database. If a power failure tore one after the switch, the new
-/// tables would be newer than the damage.
+/// Syncs the logs of the locked database. Otherwise a power failure after the switch could corrupt
+/// a log, and RocksDB would reject that log because the new tables are newer.
 pub(super) fn sync(lock: &TargetLock) -> Result<(), RestoreError> {
     let dir = lock.directory()?;
     for log in logs_in(dir).map_err(cannot("read", dir))? {
@@ -32,7 +33,7 @@ pub(super) fn sync(lock: &TargetLock) -> Result<(), RestoreError> {
     Ok(())
 }
 
-/// The length of each log that is not empty. Restores add and remove empty logs themselves.
+/// The length of each log. Empty logs are left out, because a restore itself adds and removes them.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct LogLengths(BTreeMap<PathBuf, u64>);
 
@@ -51,8 +52,8 @@ impl LogLengths {
 
     /// Fails if the logs of the locked database no longer have these lengths.
     ///
-    /// This reveals a node that the lock does not reach: a node on another machine on some network
-    /// file systems, or a node in another container whose lock file was deleted.
+    /// This detects a node that is writing in spite of the lock: a node on another machine on some
+    /// network file systems, or a node in another container whose lock file was deleted.
     pub(super) fn require_unchanged(&self, lock: &TargetLock) -> Result<(), RestoreError> {
         let dir = lock.directory()?;
         if Self::read(dir).map_err(cannot("read", dir))? != *self {
@@ -62,24 +63,29 @@ impl LogLengths {
     }
 }
 
+/// Returns the cuts that make their log shorter.
+fn effective_cuts(cuts: &[Cut]) -> impl DoubleEndedIterator<Item = &Cut> {
+    cuts.iter().filter(|cut| cut.to < cut.from)
+}
+
 /// Replaces each hard-linked log that the `cuts` shorten by an equal copy, durably. Otherwise the
 /// cut would also destroy that log in a backup, such as one from `cp -al`. The copies are prepared
-/// in the `working` directory.
+/// in `working_dir`.
 pub(super) fn detach_from_backups(
     lock: &TargetLock,
     cuts: &[Cut],
-    working: &Path,
+    working_dir: &Path,
     progress: &Progress,
 ) -> Result<(), RestoreError> {
     let dir = lock.directory()?;
-    for cut in cuts.iter().filter(|cut| cut.to < cut.from) {
+    for cut in effective_cuts(cuts) {
         let log = &cut.path;
         let metadata = fs::metadata(log).map_err(cannot("read", log))?;
         if metadata.nlink() <= 1 {
             continue;
         }
 
-        replace_by_copy(log, &working.join("log"), Owner::of(&metadata))
+        replace_by_copy(log, &working_dir.join("log"), Owner::of(&metadata))
             .map_err(cannot("copy the hard-linked log", log))?;
         filesystem::sync_dir(dir).map_err(cannot("sync", dir))?;
         progress.check().map_err(cannot("read", dir))?;
@@ -95,20 +101,21 @@ fn replace_by_copy(log: &Path, temporary: &Path, owner: Owner) -> io::Result<()>
     fs::rename(temporary, log)
 }
 
-/// Links the complete copies in the `old` database next to the logs that the `cuts` shorten,
-/// durably. Returns the links.
+/// Durably saves each log that the `cuts` will shorten, as `<log>.before-restore`. Returns the new
+/// paths.
 ///
-/// The cleanup deletes `old` if the restore fails or is killed before its switch. No cleanup
-/// deletes these links.
+/// Each new file is a hard link to the log's copy in `backup_dir`, the backup of the old database.
+/// If the restore fails or is killed before its switch, that backup is deleted, but the links
+/// remain.
 pub(super) fn keep_complete(
     lock: &TargetLock,
     cuts: &[Cut],
-    old: &Path,
+    backup_dir: &Path,
 ) -> Result<Vec<PathBuf>, RestoreError> {
     let dir = lock.directory()?;
     let mut links = Vec::new();
-    for cut in cuts.iter().filter(|cut| cut.to < cut.from) {
-        let copy = old.join(cut.path.file_name().unwrap_or_default());
+    for cut in effective_cuts(cuts) {
+        let copy = backup_dir.join(cut.path.file_name().unwrap_or_default());
         let link = name_before_restore(&cut.path).map_err(cannot("read", dir))?;
         fs::hard_link(copy, &link).map_err(cannot("create", &link))?;
         links.push(link);
@@ -119,9 +126,12 @@ pub(super) fn keep_complete(
 
 /// Cuts the logs of the locked database, durably.
 pub(super) fn cut(lock: &TargetLock, cuts: &[Cut]) -> Result<(), RestoreError> {
+    // Fail if the lock was lost.
     lock.directory()?;
-    // The first damage is cut last, so that a node stops there after an interruption too.
-    for cut in cuts.iter().rev().filter(|cut| cut.to < cut.from) {
+
+    // Cut the oldest log last. If the restore is interrupted, a node then still stops reading at
+    // the first corrupt record.
+    for cut in effective_cuts(cuts).rev() {
         truncate_and_sync(&cut.path, cut.to).map_err(cannot("cut", &cut.path))?;
     }
     Ok(())

@@ -1,23 +1,24 @@
 //! Restores the tables of a node from a snapshot, which is verified while it is read
 //! (`docs/recovery.md`).
 //!
-//! [`restore`] runs these stages. A caller can also run them one by one. Each ends soon after its
-//! [`Progress`] is cancelled.
+//! [`restore`] runs these stages on the database's directory, which is called the *target*. A
+//! caller can also run them one by one. Each stage ends soon after its [`Progress`] is cancelled.
 //!
 //! 1. [`recover`] finishes an interrupted restore.
 //! 2. [`Plan::new`] locks and examines the target. A caller that has no snapshot yet begins with a
 //!    [`Destination`], or with a [`Reservation`], which only locks.
 //! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target
 //!    already has these tables, the remaining stages write none.
-//! 4. [`Tables::build_aggregate`] writes the derived tables.
+//! 4. [`Tables::build_aggregate`] writes the derived tables, such as `aggregate_blob_info`.
 //! 5. [`Built::install`] reads the tables back and switches the database to them. Only this stage
 //!    changes the target.
 //!
-//! The *target* is the database's directory. An *obstacle*, or [`Finding`], is a failed
-//! precondition; they are collected, so that the user sees all at once. A *mark* records that a
-//! blob is invalid. A snapshot of format version 1 has no marks, so they come from a list or from
-//! the replaced database. This program runs the stages with the list that the hook writes beside a
-//! version 1 snapshot:
+//! An *obstacle*, or [`Finding`], is a failed precondition. A restore collects its obstacles, so
+//! that the user sees all of them at once.
+//!
+//! A *mark* records that a blob is invalid. A snapshot of format version 1 has no marks, so they
+//! come from a list of invalid blobs or from the replaced database. The following example runs the
+//! stages with the list that the hook writes beside such a snapshot:
 //!
 //! ```
 //! use std::error::Error;
@@ -53,8 +54,9 @@
 //! }
 //! ```
 //!
-//! A node that links this crate calls [`condition`] before it opens its database, and passes the
-//! options of column families with a custom comparator as [`RestoreOptions::other_families`].
+//! A node that links this crate calls [`condition`] before it opens its database. If any of its
+//! column families has a custom comparator, the node must pass the options of that column family in
+//! [`RestoreOptions::other_families`].
 
 mod build;
 mod error;
@@ -75,7 +77,7 @@ mod workdir;
 
 use std::path::{Path, PathBuf};
 
-/// Released under these names, before they moved to `node_tables`.
+/// Re-exported for backward compatibility.
 #[doc(hidden)]
 pub use node_tables::{BlobObject, Doubts, PermanentObject, Tally, TooManyObjects};
 use snapshot_file::Progress;
@@ -114,7 +116,7 @@ pub use crate::origin::{lacks_marks, last_restore};
 /// A snapshot that has almost none of the database's blobs is refused, because the node would
 /// delete their slivers. [`Plan::allowing_other_blobs`] installs it anyway.
 ///
-/// `progress` names each stage, and starts over with it.
+/// `progress` reports the current stage, and restarts from zero in each stage.
 ///
 /// # Errors
 ///
@@ -130,21 +132,24 @@ pub fn restore(
 ) -> Result<RestoreReport, RestoreError> {
     recover(files, target, options)?;
     let source = Source::open(files)?;
+    let chain_epoch = None;
     Destination::examine_with(target, options, progress)?
-        .plan(source, None)
+        .plan(source, chain_epoch)
         .build(progress)?
         .build_aggregate(progress)?
         .install(progress)
 }
 
-/// Finishes what a killed run left at `target`. A database that lost its name gets it back, and the
-/// old database is kept if that run or `options` ask for it. A caller of the single stages calls
-/// this first. It does nothing if it would remove one of `files`, or while a node has the database
-/// open.
+/// Cleans up after an interrupted restore to `target`. Call this first if you run the stages one by
+/// one.
+///
+/// If that restore had moved the database away from `target`, the database is moved back. The old
+/// database is kept as a backup if that restore or `options` ask for it. This function does nothing
+/// if it would remove one of the snapshot's `files`, or while a node has the database open.
 ///
 /// # Errors
 ///
-/// If another run is working on `target`, or something cannot be renamed, synced or removed.
+/// If another restore is working on `target`, or something cannot be renamed, synced or removed.
 pub fn recover(
     files: &[PathBuf],
     target: &Path,
@@ -156,12 +161,13 @@ pub fn recover(
     }
     legacy::finish(&target, options.keep_old)?;
 
-    // The preflight reports a database that cannot be locked.
+    // Remove a leftover working directory that no running restore uses. A failure to lock the
+    // target is ignored here, because the next stage reports it.
     if staging::is_left(&target).map_err(cannot("read", &target))?
         && !staging::is_held(&target)?
         && let Ok(lock) = TargetLock::take(&target)
     {
-        // The restore warns about a working directory that remains.
+        // This may remove only part of the directory. The last stage then adds a warning.
         staging::clear(&lock)?;
     }
     Ok(())

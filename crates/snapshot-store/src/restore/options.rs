@@ -27,7 +27,7 @@ pub struct RestoreOptions {
     pub keep_old: bool,
     /// What to do with damaged write-ahead logs of the target.
     pub wal_recovery: WalRecovery,
-    /// The node's own options of its other column families.
+    /// The node's RocksDB options for the column families that are not replaced.
     pub other_families: OtherFamilies,
     /// The event cursor, for a snapshot that has none.
     pub cursor: ToldCursor,
@@ -44,8 +44,8 @@ pub struct RestoreOptions {
 pub const MAX_THREADS: usize = 4;
 
 impl RestoreOptions {
-    /// There is one more thread than processors, because a thread that finishes a file waits for
-    /// the disk.
+    /// Returns the number of threads to use. The default is one more than the number of processors,
+    /// because a thread that finishes a file waits for the disk.
     pub(super) fn threads(&self) -> usize {
         let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let default = (processors + 1).min(MAX_THREADS);
@@ -54,21 +54,22 @@ impl RestoreOptions {
 }
 
 /// The node's own RocksDB options for column families that a restore leaves alone. Only a column
-/// family with a comparator of the node's own needs them.
+/// family with a custom comparator needs them.
 #[derive(Clone, Default)]
-pub struct OtherFamilies(Option<Arc<OptionsOf>>);
+pub struct OtherFamilies(Option<Arc<OptionsByName>>);
 
-type OptionsOf = dyn Fn(&str) -> Option<Options> + Send + Sync;
+type OptionsByName = dyn Fn(&str) -> Option<Options> + Send + Sync;
 
 impl OtherFamilies {
-    /// `of` returns the options of the column family with a name, or `None` if default options will
-    /// do.
+    /// Wraps the function `of`, which takes the name of a column family and returns its options, or
+    /// `None` if the default options suffice.
     pub fn new(of: impl Fn(&str) -> Option<Options> + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(of)))
     }
 
     pub(super) fn of(&self, name: &str) -> Option<Options> {
-        self.0.as_ref().and_then(|of| of(name))
+        let options_by_name = self.0.as_ref()?;
+        options_by_name(name)
     }
 }
 
@@ -78,7 +79,8 @@ impl fmt::Debug for OtherFamilies {
     }
 }
 
-/// The event cursor as far as the caller knows it.
+/// The parts of the event cursor that the caller supplies. They complete the cursor in the
+/// snapshot's header, and must not contradict it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ToldCursor {
     /// The event that began the epoch.
@@ -106,20 +108,21 @@ pub enum CursorError {
 }
 
 impl ToldCursor {
-    /// The position at which a node resumes after a snapshot with this header: the event that began
-    /// the epoch, which the node replays. `None` if it is unknown.
+    /// Combines this cursor with the cursor in `header`, and returns the position at which the node
+    /// resumes, or `None` if that position is unknown.
     pub(super) fn resume(&self, header: &Header) -> Result<Option<StoredEventCursor>, CursorError> {
-        let own = header.event_cursor();
+        let header_cursor = header.event_cursor();
         // In a snapshot, index 0 without an event means that the cursor is unknown.
-        let is_known = own.event_id.is_some() || own.element_index > 0;
-        let event_id = agree(own.event_id, self.event_id)?;
-        let next = agree(is_known.then_some(own.element_index), self.next_event_index)?;
+        let is_known = header_cursor.event_id.is_some() || header_cursor.element_index > 0;
+        let header_index = is_known.then_some(header_cursor.element_index);
 
-        match (event_id, next) {
+        let event_id = combine(header_cursor.event_id, self.event_id)?;
+        let next_index = combine(header_index, self.next_event_index)?;
+        match (event_id, next_index) {
             // The node replays the event that began the epoch, so it resumes one event earlier.
-            (Some(event_id), Some(next)) => Ok(Some(StoredEventCursor::V1 {
+            (Some(event_id), Some(next_index)) => Ok(Some(StoredEventCursor::V1 {
                 event_id,
-                next_event_index: next.saturating_sub(1),
+                next_event_index: next_index.saturating_sub(1),
             })),
             (Some(_), None) => Err(CursorError::NoIndex),
             // An index without an event is a mistake only if the caller gave it.
@@ -129,10 +132,10 @@ impl ToldCursor {
     }
 }
 
-/// The value that the snapshot or the caller knows. It is an error if both know different ones.
-fn agree<T: PartialEq>(own: Option<T>, told: Option<T>) -> Result<Option<T>, CursorError> {
-    match (own, told) {
-        (Some(own), Some(told)) if own != told => Err(CursorError::Contradicts),
-        (own, told) => Ok(own.or(told)),
+/// Returns whichever value is present. Fails if both are present and differ.
+fn combine<T: PartialEq>(in_header: Option<T>, given: Option<T>) -> Result<Option<T>, CursorError> {
+    match (in_header, given) {
+        (Some(in_header), Some(given)) if in_header != given => Err(CursorError::Contradicts),
+        (in_header, given) => Ok(in_header.or(given)),
     }
 }

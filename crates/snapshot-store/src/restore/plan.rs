@@ -1,9 +1,10 @@
-//! The first stages of a restore: [`Destination`] examines the target, and [`Plan`] adds the
-//! snapshot and reads it.
+//! The first stages of a restore: [`Destination`] examines the *target*, which is the database's
+//! directory, and [`Plan`] adds the snapshot and reads it.
 //!
-//! A repeated restore may find its tables in the target already, and then writes none. Some
-//! obstacles only prevent writing. They wait in `Preflight::work_findings` until it is certain that
-//! the target does not have the tables.
+//! Both stages collect failed preconditions, called *obstacles* or *findings*, in a [`Preflight`].
+//! Some obstacles only prevent writing tables, so they do not matter to a repeated restore that
+//! finds its tables in place. These wait in `Preflight::work_findings` until it is certain that
+//! tables must be written. `add_work_findings` then moves them to the other findings.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use super::build::aggregate::Rebuilt;
 use super::build::writer::{self, Scope};
 use super::error::{Finding, RestoreError};
 use super::examine::preflight::Preflight;
-use super::examine::previous::{KeptMarks, Previous};
+use super::examine::previous::KeptMarks;
 use super::examine::sample::BlobSample;
 use super::examine::target::{self, Target};
 use super::options::RestoreOptions;
@@ -33,6 +34,7 @@ use super::workdir::{legacy, old_database};
 #[derive(Debug)]
 pub struct Reservation {
     target: PathBuf,
+    /// `None` if an obstacle prevented locking.
     lock: Option<Arc<TargetLock>>,
 }
 
@@ -49,11 +51,11 @@ impl Reservation {
         Ok(Self { target, lock })
     }
 
-    /// As [`Destination::examine_with`], under this lock.
+    /// Examines the target like [`Destination::examine_with`], but uses this reservation's lock.
     ///
     /// # Errors
     ///
-    /// As [`Destination::examine`].
+    /// If the target cannot be examined.
     pub fn examine(
         &self,
         options: &RestoreOptions,
@@ -72,16 +74,17 @@ impl Destination {
     ///
     /// # Errors
     ///
-    /// If something cannot be examined. Obstacles are no errors yet.
+    /// If the target cannot be examined. Obstacles are only collected: see [`Self::require_clear`].
     pub fn examine(target: &Path, options: &RestoreOptions) -> Result<Self, RestoreError> {
         Self::examine_with(target, options, &Progress::new())
     }
 
-    /// As [`Self::examine`]. `progress` advances in bytes of the target's WAL.
+    /// Like [`Self::examine`], but reports progress. `progress` advances in bytes of the target's
+    /// WAL.
     ///
     /// # Errors
     ///
-    /// As [`Self::examine`].
+    /// If the target cannot be examined.
     pub fn examine_with(
         target: &Path,
         options: &RestoreOptions,
@@ -105,7 +108,7 @@ impl Destination {
         let target = Target::examine(lock, options, &mut preflight, progress)?;
         Ok(Self(Run {
             target,
-            list: None,
+            invalid_blobs: None,
             replaces_marks: false,
             allows_other_blobs: false,
             chain_epoch: None,
@@ -114,7 +117,7 @@ impl Destination {
         }))
     }
 
-    /// Fails if an obstacle prevents the restore of any snapshot.
+    /// Fails if there is an obstacle that does not depend on the snapshot.
     ///
     /// # Errors
     ///
@@ -127,15 +130,16 @@ impl Destination {
         run.preflight.require_clear()
     }
 
-    /// As [`Self::require_clear`], and returns the lock for the caller's own files in the target.
+    /// Calls [`Self::require_clear`] and returns the target's lock, so that the caller can write
+    /// its own files into the target.
     #[doc(hidden)]
     pub fn lock(&mut self) -> Result<Arc<TargetLock>, RestoreError> {
         self.require_clear()?;
         self.0.target.lock()
     }
 
-    /// Examines the header of `source`. `chain_epoch` is the network's current epoch, for the
-    /// [`RestoreRecord`](snapshot_file::RestoreRecord).
+    /// Checks the header of `source`, and plans its restore. `chain_epoch` is the network's current
+    /// epoch, for the [`RestoreRecord`](snapshot_file::RestoreRecord).
     #[must_use]
     pub fn plan(self, source: Source, chain_epoch: Option<Epoch>) -> Plan {
         let mut run = Run {
@@ -150,7 +154,8 @@ impl Destination {
         preflight.check_header(&source, &target.options);
         preflight.add_space_for(length);
         preflight.check_work(&target.options, length);
-        // Without the state that a restore writes, the database cannot have these tables already.
+        // A restore also sets the node's status and event cursor. If the target has other values,
+        // this restore is not a repetition, so it must write tables.
         if target.restored_at(preflight.resume).is_none() {
             preflight.add_work_findings();
         }
@@ -164,7 +169,7 @@ impl Destination {
     }
 }
 
-/// The restore of a snapshot to a target. Only the header of the snapshot was read yet.
+/// The restore of a snapshot to a target. Only the header of the snapshot has been read so far.
 #[derive(Debug)]
 pub struct Plan {
     source: Source,
@@ -176,13 +181,14 @@ impl Plan {
     ///
     /// # Errors
     ///
-    /// If something cannot be examined. Obstacles are no errors yet: see [`Preflight::findings`].
+    /// If the target cannot be examined. Obstacles are only collected: see [`Preflight::findings`].
     pub fn new(
         source: Source,
         target: &Path,
         options: &RestoreOptions,
     ) -> Result<Self, RestoreError> {
-        Ok(Destination::examine(target, options)?.plan(source, None))
+        let chain_epoch = None;
+        Ok(Destination::examine(target, options)?.plan(source, chain_epoch))
     }
 
     /// The marks of invalid blobs that the target keeps if the snapshot has version 1.
@@ -197,8 +203,10 @@ impl Plan {
     /// The marks that the target has now, as far as they can be read, ordered by blob ID.
     #[must_use]
     pub fn previous_marks(&self) -> Vec<InvalidBlob> {
-        let previous = self.run.target.previous.as_ref();
-        previous.map(Previous::marks).unwrap_or_default().to_vec()
+        match &self.run.target.previous {
+            Some(previous) => previous.marks().to_vec(),
+            None => Vec::new(),
+        }
     }
 
     /// Restores these blobs as invalid, for a snapshot of version 1. Without a list, a node keeps
@@ -218,18 +226,20 @@ impl Plan {
             self.run.preflight.add_space_for(size);
         }
 
-        let list = blobs.epoch();
-        let snapshot = self.source.header().epoch();
-        if list != snapshot {
-            let finding = Finding::InvalidBlobsEpoch { list, snapshot };
+        let snapshot_epoch = self.source.header().epoch();
+        if blobs.epoch() != snapshot_epoch {
+            let finding = Finding::InvalidBlobsEpoch {
+                list: blobs.epoch(),
+                snapshot: snapshot_epoch,
+            };
             self.run.preflight.findings.push(finding);
         }
-        self.run.list = Some(blobs);
+        self.run.invalid_blobs = Some(blobs);
         self
     }
 
-    /// As [`Self::with_invalid_blobs`], but the target loses every other mark. This is the only way
-    /// to remove a false mark with a snapshot of version 1.
+    /// Like [`Self::with_invalid_blobs`], but the target loses every other mark. This is the only
+    /// way to remove a false mark with a snapshot of version 1.
     #[must_use]
     pub fn with_only_invalid_blobs(mut self, blobs: InvalidBlobs) -> Self {
         self.run.replaces_marks = true;
@@ -273,20 +283,22 @@ impl Plan {
         let mut counts = Counts::default();
         progress.enter(READING, length);
         let snapshot = source.read(Hashing::FileAndContent, progress, |row| {
-            if let Some((blob_id, _)) = counts.row(epoch, row) {
+            // A sample of the target's blobs shows whether the snapshot is from the same network.
+            if let Some((blob_id, _object)) = counts.row(epoch, row) {
                 run.target.sample.mark_found(&blob_id);
             }
             ControlFlow::Continue(())
         })?;
 
-        // A compressed file or a stream has more bytes than its length shows.
+        // The disk space was estimated from `length`, which is too low for a compressed file or a
+        // stream.
         run.preflight.correct_space(length, snapshot.size);
         run.decide(snapshot, counts, progress)
     }
 
-    /// Reads and verifies the snapshot, while it builds its three tables as SST files in a working
-    /// directory inside the target, and sorts the objects. `progress` advances in bytes of the
-    /// snapshot's files.
+    /// Reads and verifies the snapshot, and writes its three tables as SST files into a working
+    /// directory inside the target. It also sorts the blob objects by blob ID, for
+    /// [`Tables::build_aggregate`]. `progress` advances in bytes of the snapshot's files.
     ///
     /// # Errors
     ///
@@ -296,12 +308,13 @@ impl Plan {
         self.build_scope(Scope::AllTables, progress)
     }
 
+    /// Like [`Self::build`], but prepares only the tables in `scope`.
     fn build_scope(mut self, scope: Scope, progress: &Progress) -> Result<Tables, RestoreError> {
         self.require_clear()?;
         let lock = self.run.target.lock()?;
         if !self.run.preflight.work_findings.is_empty() {
-            // No table can be written, which is an error unless the target has these tables
-            // already.
+            // An obstacle prevents writing tables, which is an error unless the target has these
+            // tables already.
             let mut verified = self.verify(progress)?;
             verified.require_clear()?;
             return Ok(Tables {
@@ -333,7 +346,7 @@ impl Plan {
         })
     }
 
-    /// Builds and installs only the rows of the snapshot.
+    /// Builds and installs only the snapshot's own tables, to measure how long loading them takes.
     pub(crate) fn load(self, progress: &Progress) -> Result<RestoreReport, RestoreError> {
         let scope = Scope::SnapshotTablesOnly;
         let Tables {
@@ -343,7 +356,7 @@ impl Plan {
         } = self.build_scope(scope, progress)?;
 
         // No derived tables are added.
-        let work = work.then(|_dir, written| {
+        let work = work.run_stage(|_dir, written| {
             Ok(Rebuilt {
                 files: written.files,
                 ..Rebuilt::default()

@@ -1,8 +1,9 @@
-//! The lock that keeps a node from starting during a restore, and the owner of new files.
+//! Locks the *target*, the database directory of a restore, so that no node starts there. Also
+//! chooses the owner of the files that the restore creates.
 //!
-//! This is RocksDB's own lock. Its file is created if it is missing, as in a new directory or in a
-//! database from a backup. Every function that adds, moves or removes a file in a database's
-//! directory takes a [`TargetLock`], and gets the path from it.
+//! The lock is RocksDB's own lock on the file `LOCK`. That file is created if it is missing, as in
+//! a new directory or in a database from a backup. Every function that adds, moves or removes a
+//! file in a database's directory takes a [`TargetLock`], and gets the path from it.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,7 +22,7 @@ const LOCK: &str = "LOCK";
 /// The name of the lock file while it is being removed.
 const REMOVED_LOCK: &str = ".blob-snapshot-lock";
 
-/// The proof that no node uses a database's directory.
+/// A guard that keeps nodes from opening a database's directory.
 ///
 /// When this is dropped, a lock file and a directory that were created for it are removed, unless a
 /// new database needs them.
@@ -30,9 +31,9 @@ pub struct TargetLock {
     target: PathBuf,
     /// `None` only before the lock is taken, and while this is dropped.
     held: Option<HeldLock>,
-    /// Whether the directory had a database without a lock file.
-    had_unlockable_database: bool,
-    made_target: bool,
+    /// If this is set, the lock file is removed on drop, although the directory has a database.
+    had_database_without_lock_file: bool,
+    created_target: bool,
     /// The owner that new files get. A directory that was created for the lock may lack that owner.
     pub(super) owner: Owner,
 }
@@ -45,39 +46,43 @@ impl TargetLock {
     /// [`RestoreError::Refused`] if another process has the lock or is writing to the database, or
     /// another error if the lock file cannot be created.
     pub fn take(target: &Path) -> Result<Self, RestoreError> {
-        // If the lock file of a running node was deleted or replaced, the lock below is free.
+        // If the lock file of a running node was deleted or replaced, taking the lock would
+        // succeed. So first look for a process that is writing to the database.
         if let Some(pid) = os::database_writer(target) {
-            return Err(held_by(target, Some(pid)).into());
+            return Err(in_use_finding(target, Some(pid)).into());
         }
 
-        let read = cannot("read", target);
-        let has_database = exists(&target.join("CURRENT")).map_err(&read)?;
-        let has_lock_file = exists(&target.join(LOCK)).map_err(&read)?;
+        let read_error = cannot("read", target);
+        let has_database = exists(&target.join("CURRENT")).map_err(&read_error)?;
+        let has_lock_file = exists(&target.join(LOCK)).map_err(&read_error)?;
         let mut lock = Self {
             target: target.to_path_buf(),
             held: None,
-            had_unlockable_database: has_database && !has_lock_file,
-            made_target: !exists(target).map_err(&read)?,
-            owner: owner(target).map_err(&read)?,
+            had_database_without_lock_file: has_database && !has_lock_file,
+            created_target: !exists(target).map_err(&read_error)?,
+            owner: owner_of_new_files(target).map_err(&read_error)?,
         };
 
         if !has_lock_file {
-            let failed = cannot("create the lock file in", target);
-            if lock.made_target {
-                make_directory(target).map_err(&failed)?;
+            let create_error = cannot("create the lock file in", target);
+            if lock.created_target {
+                make_directory(target).map_err(&create_error)?;
             }
-            lock::create(target).map_err(&failed)?;
+            lock::create(target).map_err(&create_error)?;
         }
+
         let held = hold(target)?;
-        // Another restore may have removed the file in between, and `hold` accepts a missing one.
-        if !exists(&target.join(LOCK)).map_err(&read)? || !held.is_held(target) {
+        // Another restore may have removed the lock file in the meantime. `hold` then succeeds
+        // without locking anything.
+        if !exists(&target.join(LOCK)).map_err(&read_error)? || !held.is_held(target) {
             return Err(Obstacle::Busy.at(target).into());
         }
         lock.held = Some(held);
         Ok(lock)
     }
 
-    /// As [`Self::take`], for a `target` that had no database when it was examined without a lock.
+    /// Like [`Self::take`], but fails if `target` has a database. A database may have appeared
+    /// since `target` was examined without a lock.
     pub(super) fn of_new_database(target: &Path) -> Result<Self, RestoreError> {
         let lock = Self::take(target)?;
         if exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
@@ -86,7 +91,7 @@ impl TargetLock {
         Ok(lock)
     }
 
-    /// The locked directory, for changing it.
+    /// Checks that the lock is still held, and returns the locked directory.
     ///
     /// # Errors
     ///
@@ -106,9 +111,9 @@ impl TargetLock {
     /// Removes the lock file, unless a node may have opened it. Such a node would lock a file that
     /// no longer exists, and the next restore would not see it.
     ///
-    /// A node writes `LOG` before it opens `LOCK`. So if there is no `LOG` after the file has lost
-    /// its name, no node has it open.
-    fn remove_file(&self) -> io::Result<()> {
+    /// A node writes `LOG` before it opens `LOCK`. So this function renames the lock file, and then
+    /// looks for `LOG` again. If there is still no `LOG`, no node has the lock file open.
+    fn remove_lock_file(&self) -> io::Result<()> {
         if has_info_log(&self.target)? {
             return Ok(());
         }
@@ -117,7 +122,8 @@ impl TargetLock {
         let removed = self.target.join(REMOVED_LOCK);
         fs::rename(&path, &removed)?;
         if has_info_log(&self.target).unwrap_or(true) {
-            // This fails if the node has created its own lock file since.
+            // A node may be starting, so put the lock file back. This fails if the node has created
+            // its own lock file since.
             let _ = fs::hard_link(&removed, &path);
         }
         fs::remove_file(removed)
@@ -127,14 +133,15 @@ impl TargetLock {
 impl Drop for TargetLock {
     fn drop(&mut self) {
         let has_no_database = matches!(exists(&self.target.join("CURRENT")), Ok(false));
-        if self.is_held() && (has_no_database || self.had_unlockable_database) {
+        if self.is_held() && (has_no_database || self.had_database_without_lock_file) {
             // An empty lock file that stays does no harm.
-            let _ = self.remove_file();
+            let _ = self.remove_lock_file();
         }
 
-        // NFS and FUSE keep a removed file in its directory until the file is closed.
+        // Close the lock file first: NFS and FUSE keep a removed file in its directory until the
+        // file is closed.
         self.held = None;
-        if self.made_target {
+        if self.created_target {
             // This fails for a directory that is not empty.
             let _ = fs::remove_dir(&self.target);
         }
@@ -154,12 +161,13 @@ fn has_info_log(dir: &Path) -> io::Result<bool> {
 /// Takes the lock of `target`, without creating or removing its file.
 fn hold(target: &Path) -> Result<HeldLock, Finding> {
     let held = lock::hold(target).map_err(OpenError::from)?;
-    held.map_err(|pid| held_by(target, pid))
+    held.map_err(|pid| in_use_finding(target, pid))
 }
 
-/// The obstacle if the process `pid` holds the lock of `target`.
-fn held_by(target: &Path, pid: Option<u32>) -> Finding {
-    // A restore that still waits for its snapshot has no working directory that would identify it.
+/// Returns the finding which reports that the process `pid` holds the lock of `target`.
+fn in_use_finding(target: &Path, pid: Option<u32>) -> Finding {
+    // Recognize another restore by its program name. While that restore waits for its snapshot, it
+    // has no working directory that would identify it.
     let program = pid.and_then(os::program_name);
     if program.is_some_and(|name| name.starts_with("blob-snapshot")) {
         return Obstacle::Busy.at(target);
@@ -178,24 +186,26 @@ fn make_directory(target: &Path) -> io::Result<()> {
     }
 
     let parent = filesystem::parent(target);
-    let like = Owner::of_parent(&fs::metadata(parent)?, true);
-    like.give_if_permitted(&File::open(target)?)?;
+    let is_for_dir = true;
+    let owner = Owner::of_parent(&fs::metadata(parent)?, is_for_dir);
+    owner.give_if_permitted(&File::open(target)?)?;
     filesystem::sync_dir(parent)
 }
 
 /// New files in `target` get the owner of the database there or, for a new database, the owner
 /// of its directory.
-fn owner(target: &Path) -> io::Result<Owner> {
+fn owner_of_new_files(target: &Path) -> io::Result<Owner> {
     if let Ok(current) = fs::metadata(target.join("CURRENT")) {
         return Ok(Owner::of(&current));
     }
-    let dir = fs::metadata(first_dir(target))?;
-    Ok(Owner::of_parent(&dir, false))
+    let dir = fs::metadata(target_or_parent(target))?;
+    let is_for_dir = false;
+    Ok(Owner::of_parent(&dir, is_for_dir))
 }
 
 /// The directory in which a restore makes its first file or directory: `target` if that exists,
 /// otherwise its parent.
-fn first_dir(target: &Path) -> &Path {
+fn target_or_parent(target: &Path) -> &Path {
     if target.is_dir() {
         target
     } else {
@@ -203,16 +213,16 @@ fn first_dir(target: &Path) -> &Path {
     }
 }
 
-/// Whether this user may give new files the owner that they should have. A file without a name is
-/// made to find out.
+/// Whether this user may give new files the owner that they should have. This is tested on an
+/// unnamed temporary file.
 pub(super) fn may_give_owner(target: &Path, lock: Option<&TargetLock>) -> bool {
-    let given = || {
+    let try_giving_owner = || {
         let owner = match lock {
             Some(lock) => lock.owner,
-            None => owner(target)?,
+            None => owner_of_new_files(target)?,
         };
-        owner.give_if_permitted(&publish::unnamed_file(first_dir(target))?)
+        owner.give_if_permitted(&publish::unnamed_file(target_or_parent(target))?)
     };
-    // A file that cannot be made is reported by the preflight.
-    given().unwrap_or(true)
+    // If no file can be created, the examination of the target reports that problem.
+    try_giving_owner().unwrap_or(true)
 }

@@ -1,4 +1,8 @@
 //! Decides what a restore does once its snapshot is verified, and builds its report.
+//!
+//! The *target* is the database's directory, and the *previous* database is the one that is already
+//! there. The [`Preflight`] has the planned action, the warnings, and the failed preconditions,
+//! which are called *obstacles* or *findings*.
 
 use snapshot_file::{Progress, RestoreRecord, SnapshotSummary};
 use snapshot_format::{Epoch, InvalidBlobs, SectionId, Versioned};
@@ -15,12 +19,12 @@ use super::source::Counts;
 use super::target_lock::{self, TargetLock};
 use super::workdir::renames;
 
-/// The state that all stages share.
+/// The state that all stages of one restore share.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) target: Target,
     /// The caller's list of invalid blobs, for a snapshot of format version 1.
-    pub(super) list: Option<InvalidBlobs>,
+    pub(super) invalid_blobs: Option<InvalidBlobs>,
     /// Whether that list replaces the target's marks.
     pub(super) replaces_marks: bool,
     /// Whether the snapshot may lack the target's blobs.
@@ -33,7 +37,8 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Decides what to do with `snapshot`, which was read to its end.
+    /// Decides whether tables must be written, and completes the findings and warnings. `snapshot`
+    /// has been read to its end.
     pub(super) fn decide(
         mut self,
         snapshot: Versioned<SnapshotSummary>,
@@ -41,12 +46,15 @@ impl Run {
         progress: &Progress,
     ) -> Result<Verified, RestoreError> {
         let target = &self.target;
-        let list = self.list.as_ref();
+        let invalid_blobs = self.invalid_blobs.as_ref();
         let preflight = &mut self.preflight;
         preflight.check_digests(&snapshot, &target.options);
 
-        let marks = MarkSource::of(&snapshot, list, self.replaces_marks);
+        let marks = MarkSource::of(&snapshot, invalid_blobs, self.replaces_marks);
         let previous = target.previous.as_ref();
+
+        // A repeated restore finds the same rows, marks and header in the target. It writes no
+        // tables, so it ignores the `work_findings`, which only prevent writing.
         let has_tables_already = preflight.findings.is_empty()
             && target.holds(&snapshot, marks.listed(), preflight.resume, progress)
             && !previous.is_some_and(|previous| marks.removes_marks_of(previous))
@@ -58,6 +66,8 @@ impl Run {
             preflight.add_work_findings();
         }
 
+        // Refuse a snapshot that has almost none of the target's blobs. It is probably from another
+        // network.
         if target.options.replace_tables
             && !self.allows_other_blobs
             && let Some(RestoreWarning::OtherBlobs { known, found }) = target.sample.warning()
@@ -69,8 +79,9 @@ impl Run {
         }
 
         // The node goes back to an earlier epoch, or loses rows, only if its tables are replaced.
-        let is_clear = preflight.findings.is_empty();
-        if !is_clear || preflight.action != Action::Replace {
+        let can_proceed = preflight.findings.is_empty();
+        let replaces_tables = can_proceed && preflight.action == Action::Replace;
+        if !replaces_tables {
             preflight
                 .warnings
                 .retain(|warning| !matches!(warning, RestoreWarning::GoesBack { .. }));
@@ -78,11 +89,15 @@ impl Run {
             let emptied = emptied_sections(previous, &snapshot, marks);
             preflight.warnings.extend(emptied);
         }
-        if is_clear && target.may_change(preflight.action) {
-            stale::find(target, &snapshot, list, preflight, progress)?;
+
+        // Find the snapshots that the node wrote from its old tables, which the restore will
+        // rename.
+        if can_proceed && target.may_change(preflight.action) {
+            stale::find(target, &snapshot, invalid_blobs, preflight, progress)?;
         }
 
-        // The comparisons above take a cancellation for a difference, so it is reported here.
+        // A cancelled comparison above reports a difference instead of an error, so check for
+        // cancellation here.
         progress.check().map_err(cannot("read", &target.path))?;
         Ok(Verified {
             snapshot,
@@ -92,8 +107,9 @@ impl Run {
     }
 }
 
-/// A warning for each section of which the `previous` database loses all rows, whether or not the
-/// version of `snapshot` has that section.
+/// Returns a warning for each section (a table, or the marks) that has rows in the `previous`
+/// database and will be empty after the restore. This includes sections that the snapshot's format
+/// version lacks.
 fn emptied_sections(
     previous: &Previous,
     snapshot: &Versioned<SnapshotSummary>,
@@ -101,11 +117,12 @@ fn emptied_sections(
 ) -> Vec<RestoreWarning> {
     let counts = snapshot.map(|snapshot| snapshot.counts);
     let loses_rows = |section: SectionId| {
-        // Every other section has the name of its column family.
         if section == SectionId::Marks {
-            let keeps_none = matches!(marks, MarkSource::Snapshot | MarkSource::OnlyList([]));
-            return keeps_none && !previous.marks().is_empty();
+            let has_only_snapshot_marks =
+                matches!(marks, MarkSource::Snapshot | MarkSource::OnlyList([]));
+            return has_only_snapshot_marks && !previous.marks().is_empty();
         }
+        // Every other section has the name of its column family.
         !previous.is_empty(section.name())
     };
 
@@ -116,7 +133,8 @@ fn emptied_sections(
         .collect()
 }
 
-/// The restore of a snapshot that was read to its end and is valid, with all obstacles.
+/// A restore whose snapshot has been read to its end and is valid. All obstacles to the restore are
+/// now known.
 #[derive(Debug)]
 pub struct Verified {
     pub(super) snapshot: Versioned<SnapshotSummary>,
@@ -142,37 +160,43 @@ impl Verified {
     pub fn report(&self) -> RestoreReport {
         let preflight = &self.run.preflight;
         let lock = self.run.target.lock.as_deref();
-        let has_owner = preflight.action == Action::Nothing
+        let has_right_owner = preflight.action == Action::Nothing
             || target_lock::may_give_owner(&preflight.target, lock);
-        // The report has what was done, and not what is planned.
-        self.report_of(Action::Nothing, has_owner)
+        // A report states the action that was performed, and nothing has been installed yet.
+        self.build_report(Action::Nothing, has_right_owner)
     }
 
     /// Whether neither the snapshot, the list nor the target supplies all marks of invalid blobs.
     fn lacks_marks(&self) -> bool {
         let run = &self.run;
-        let has_complete_list = run.list.as_ref().is_some_and(InvalidBlobs::is_complete);
+        let has_complete_list = run
+            .invalid_blobs
+            .as_ref()
+            .is_some_and(InvalidBlobs::is_complete);
         if self.snapshot.version.has_marks() || has_complete_list {
             return false;
         }
 
-        // The target's marks are read again for the new table, which can fail.
+        // Building the new `aggregate_blob_info` reads the target's marks a second time. If that
+        // read failed, there is a warning, and marks may be lost.
         let aggregate = node_tables::ColumnFamily::AggregateBlobInfo.name();
-        let are_unread = run.preflight.warnings.iter().any(|warning| match warning {
+        let has_unread_marks = run.preflight.warnings.iter().any(|warning| match warning {
             RestoreWarning::Unread { family, .. } => *family == aggregate,
             _ => false,
         });
-        let keeps_all_marks = run.target_has_all_marks && !run.replaces_marks && !are_unread;
+        let keeps_all_marks = run.target_has_all_marks && !run.replaces_marks && !has_unread_marks;
         !keeps_all_marks
     }
 
-    /// The record of this restore, if it happens now.
+    /// Returns the record that documents this restore in the target, with the current time. Returns
+    /// `None` if the snapshot's content digest was not computed.
     pub(super) fn record(&self) -> Option<RestoreRecord> {
         let preflight = &self.run.preflight;
         let epoch = self.snapshot.header.epoch();
         let keeps_snapshot = renames::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
 
-        let mut record = RestoreRecord::now(epoch, self.snapshot.content?, self.run.chain_epoch);
+        let content_digest = self.snapshot.content?;
+        let mut record = RestoreRecord::now(epoch, content_digest, self.run.chain_epoch);
         record.digest = Some(self.snapshot.digest);
         record.format_version = Some(self.snapshot.version.number());
         record.lacks_marks = self.lacks_marks();
@@ -182,23 +206,24 @@ impl Verified {
 
     /// Copies the record to a place that survives the node's own backup and restore.
     pub(super) fn preserve_record(&self, lock: &TargetLock) -> Result<(), RestoreError> {
-        // Without an event cursor, a node cannot use the tables: it erases them or crashes.
+        // Tables without an event cursor need no copy, because a node cannot use them: it erases
+        // them or crashes.
         if self.run.preflight.resume.is_none() {
             return Ok(());
         }
         record::preserve(lock)
     }
 
-    /// The report of a restore that did `action`. `has_owner` says whether all files could be given
-    /// their owner.
-    pub(super) fn report_of(&self, action: Action, has_owner: bool) -> RestoreReport {
+    /// The report of a restore that did `action`. `has_right_owner` says whether all files could be
+    /// given their owner.
+    pub(super) fn build_report(&self, action: Action, has_right_owner: bool) -> RestoreReport {
         let preflight = &self.run.preflight;
         let counts = &self.counts;
         let resume = preflight.resume;
 
         let mut warnings = preflight.warnings.clone();
         warnings.extend(self.run.target.sample.warning());
-        if !has_owner {
+        if !has_right_owner {
             let path = preflight.target.clone();
             warnings.push(RestoreWarning::Owner { path });
         }
@@ -211,7 +236,7 @@ impl Verified {
             let objects = counts.contradictory;
             warnings.push(RestoreWarning::ContradictoryObjects { objects });
         }
-        let has_marks = self.snapshot.version.has_marks() || self.run.list.is_some();
+        let has_marks = self.snapshot.version.has_marks() || self.run.invalid_blobs.is_some();
         if !has_marks && preflight.action != Action::Nothing {
             warnings.push(RestoreWarning::NoInvalidBlobs);
         }

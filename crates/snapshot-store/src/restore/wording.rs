@@ -7,7 +7,8 @@ use node_tables::ColumnFamily;
 
 use super::report::RestoreWarning;
 
-/// The number of unknown column families that a warning names. Each shard may have one.
+/// The maximum number of unknown column families that a warning names. The full list can be long,
+/// because each shard may have such a column family.
 const MAX_FAMILIES: usize = 20;
 
 impl fmt::Display for RestoreWarning {
@@ -34,7 +35,7 @@ impl RestoreWarning {
             Self::TakenLate { objects } => format!(
                 "the snapshot has {} from after the epoch began, so it was taken too late, and a \
                  node that resumes from it processes some events twice and may crash",
-                counted(*objects, "object")
+                count_with_noun(*objects, "object")
             ),
             Self::Database(warning) => warning.to_string(),
             Self::Unread { family, cause } => format!(
@@ -45,7 +46,7 @@ impl RestoreWarning {
                 "the snapshot is from epoch {snapshot}, but the node was in epoch {database}: the \
                  node goes back by {}, and must replay the events up to the current epoch before \
                  it is Active; use the snapshot of epoch {database} to avoid this",
-                counted(database.0.saturating_sub(snapshot.0).into(), "epoch")
+                count_with_noun(database.0.saturating_sub(snapshot.0).into(), "epoch")
             ),
             Self::OtherBlobs { known, found } => format!(
                 "the snapshot has only {found} of {known} sampled blobs that the database should \
@@ -82,7 +83,7 @@ impl RestoreWarning {
             Self::ContradictoryObjects { objects } => format!(
                 "in {}, an object was certified before it was registered, so the snapshot is \
                  probably corrupt: get it from another node",
-                counted(*objects, "row")
+                count_with_noun(*objects, "row")
             ),
             #[expect(deprecated, reason = "a caller can still construct this variant")]
             Self::MetadataAtRisk | Self::LostMetadata { .. } => String::from(
@@ -102,7 +103,7 @@ impl RestoreWarning {
     #[doc(hidden)]
     #[must_use]
     pub const fn action(&self) -> Option<&'static str> {
-        Some(match self {
+        let action = match self {
             Self::Owner { .. } => "give them the node's user and group",
             Self::TakenLate { .. } => "restore a snapshot that was taken at the epoch boundary",
             Self::OtherBlobs { .. } | Self::ExpiredBlobs => {
@@ -116,11 +117,12 @@ impl RestoreWarning {
                 "check that the path is the node's storage_path, and that no files belong in it"
             }
             _ => return None,
-        })
+        };
+        Some(action)
     }
 }
 
-/// What it means for the node that the column `family` of its database cannot be read.
+/// Describes the consequence of an unreadable column family in the previous database.
 fn effect_of_unread(family: &str) -> &'static str {
     if family == ColumnFamily::AggregateBlobInfo.name() {
         "marks of invalid blobs in the unread rows are lost unless the snapshot or a list has \
@@ -158,6 +160,6 @@ fn unknown_families(names: &[String]) -> String {
     )
 }
 
-fn counted(number: u64, noun: &str) -> String {
+fn count_with_noun(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
