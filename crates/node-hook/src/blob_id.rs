@@ -1,8 +1,8 @@
-//! Computes the Walrus blob ID of a snapshot, and has the node sign an attestation
-//! (`docs/lifecycle.md`, "The content digest and the blob ID").
+//! Computes the Walrus blob ID of a snapshot, and has the node sign a statement about the snapshot,
+//! called an *attestation* (`docs/lifecycle.md`, "The content digest and the blob ID").
 //!
-//! Both run on separate threads that are abandoned on cancellation, so a signer that hangs delays
-//! nothing.
+//! Each of the two steps runs on its own thread. A cancelled job does not wait for that thread, so
+//! a signer that hangs delays nothing.
 
 use std::error::Error;
 use std::fs::File;
@@ -20,15 +20,15 @@ use crate::error::{BlobIdError, BuildError, HookError, Result};
 use crate::probe::Step;
 use crate::scheduler::Token;
 
-/// How long a signer may take. A key in a device or on a network answers within seconds or never.
+/// How long a signer may take. Even a hardware or remote signer answers within seconds, if at all.
 const SIGNER_LIMIT: Duration = Duration::from_secs(60);
 
-type Sign = dyn Fn(Statement) -> Result<Attestation, Box<dyn Error + Send + Sync>> + Send + Sync;
+type SignFn = dyn Fn(Statement) -> Result<Attestation, Box<dyn Error + Send + Sync>> + Send + Sync;
 
 /// The node's signer and network.
 pub(crate) struct Attester {
     network: Network,
-    sign: Arc<Sign>,
+    sign_fn: Arc<SignFn>,
 }
 
 impl Attester {
@@ -37,18 +37,25 @@ impl Attester {
         S: Signer<Error: Into<Box<dyn Error + Send + Sync>>> + Send + Sync + 'static,
     {
         let sign = move |statement| Attestation::sign(statement, &signer).map_err(Into::into);
-        let sign = Arc::new(sign);
-        Self { network, sign }
+        Self {
+            network,
+            sign_fn: Arc::new(sign),
+        }
     }
 
+    /// Signs `statement` on a new thread. Gives up after `limit`, or once `token` is cancelled.
     fn sign(&self, statement: Statement, limit: Duration, token: &Token) -> Result<Attestation> {
-        let sign = Arc::clone(&self.sign);
-        let sign = move || Ok(sign(statement).map_err(BlobIdError::Sign)?);
-        let signed = token.run_detached(limit, sign)?;
-        signed.ok_or_else(|| token.or(BlobIdError::SignerHangs { limit }))
+        let sign_fn = Arc::clone(&self.sign_fn);
+        let work = move || Ok(sign_fn(statement).map_err(BlobIdError::Sign)?);
+        match token.run_detached(limit, work)? {
+            Some(attestation) => Ok(attestation),
+            None if token.is_cancelled() => Err(HookError::Stopped),
+            None => Err(BlobIdError::SignerHangs { limit }.into()),
+        }
     }
 }
 
+/// Computes blob IDs and, if the node has a signer, signs attestations.
 pub(crate) struct BlobIds {
     shards: ShardCount,
     attester: Option<Attester>,
@@ -74,34 +81,37 @@ impl BlobIds {
         Ok(Some(Self { shards, attester }))
     }
 
+    /// Erasure-codes the file of `snapshot`. The blob ID is derived from the returned metadata.
     pub(crate) fn encode(
         &self,
         artifacts: &Arc<Artifacts>,
         snapshot: Summary,
         token: &Token,
     ) -> Result<BlobMetadata> {
-        let (artifacts, shards, progress) = (Arc::clone(artifacts), self.shards, token.progress());
-        token.at_lowest_priority(move || encode(&artifacts, &snapshot, shards, &progress))
+        let artifacts = Arc::clone(artifacts);
+        let shards = self.shards;
+        let progress = token.progress();
+        token.at_lowest_priority(move || encode_file(&artifacts, &snapshot, shards, &progress))
     }
 
-    /// Returns `None` if the node has no signer.
+    /// Signs an attestation of `snapshot`. Returns `None` if the node has no signer.
     pub(crate) fn sign(
         &self,
         snapshot: &Summary,
         metadata: &BlobMetadata,
         token: &Token,
     ) -> Result<Option<Attestation>> {
-        let sign = |attester: &Attester| {
-            let statement = statement_versioned(attester.network, snapshot, metadata);
-            attester.sign(statement, SIGNER_LIMIT, token)
+        let Some(attester) = &self.attester else {
+            return Ok(None);
         };
-        self.attester.as_ref().map(sign).transpose()
+        let statement = statement_versioned(attester.network, snapshot, metadata);
+        attester.sign(statement, SIGNER_LIMIT, token).map(Some)
     }
 }
 
 /// Encodes a snapshot as a Walrus blob, which needs temporary disk space for half the file. The
 /// file must still match `snapshot`, because the node may sign the result.
-fn encode(
+fn encode_file(
     artifacts: &Artifacts,
     snapshot: &Summary,
     shards: ShardCount,
@@ -114,14 +124,19 @@ fn encode(
         .map_err(HookError::io("open", &path))?
         .ok_or(HookError::Stopped)?;
     space::require(&path, (snapshot.size / 2).saturating_add(ROOM_FOR_THE_NODE))?;
-    if read(&path, &file, Hashing::File, progress)?.is_same(snapshot) {
-        encode_blob(&file, shards, &artifacts.path, NonZeroUsize::MIN, progress)
-            .map_err(|source| BlobIdError::Encode { path, source }.into())
-    } else if artifacts.foreign_snapshot().as_ref() == Some(&path) {
-        Err(HookError::OtherWriter(path))
-    } else {
-        Err(BlobIdError::Changed(path).into())
+
+    let on_disk = read(&path, &file, Hashing::File, progress)?;
+    if !on_disk.is_same(snapshot) {
+        let is_from_other_writer = artifacts.foreign_snapshot().as_ref() == Some(&path);
+        if is_from_other_writer {
+            return Err(HookError::OtherWriter(path));
+        }
+        return Err(BlobIdError::Changed(path).into());
     }
+
+    let one_thread = NonZeroUsize::MIN;
+    encode_blob(&file, shards, &artifacts.path, one_thread, progress)
+        .map_err(|source| BlobIdError::Encode { path, source }.into())
 }
 
 #[cfg(test)]
@@ -140,7 +155,7 @@ mod tests {
         let held = Mutex::new(held);
         let attester = Attester {
             network: Network::MAINNET,
-            sign: Arc::new(move |_| {
+            sign_fn: Arc::new(move |_| {
                 let _ = held.lock().expect("no panic").recv();
                 Err("released".into())
             }),

@@ -1,4 +1,5 @@
-//! A deprecated name that released programs use. It is hidden from the documentation.
+//! A deprecated method, which remains so that existing callers compile. It is hidden from the
+//! documentation.
 
 use snapshot_format::FormatVersion;
 

@@ -1,7 +1,10 @@
 //! Removes checkpoints before they fill the disk.
 //!
-//! The watch has its own thread, because RocksDB's compactions continue even if the node's runtime
-//! or the hook's jobs are stuck.
+//! A checkpoint consists of hard links to the database's files. When RocksDB's compactions delete
+//! those files, the links keep them on disk, so the checkpoint needs more and more space.
+//!
+//! The watch has its own thread, because compactions continue even if the node's runtime or the
+//! hook's jobs are stuck.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,7 +22,7 @@ use crate::scheduler::{self, Scheduler};
 /// The time between two checks. On a disk with enough space, a check is one system call.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The time after a failed check, so that a lasting cause does not flood the node's log.
+/// The longer time after a failed check, so that a persistent error does not flood the node's log.
 const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 pub(crate) struct DiskWatch {
@@ -28,7 +31,7 @@ pub(crate) struct DiskWatch {
     report: Arc<Report>,
     scheduler: Arc<Scheduler>,
     is_started: Mutex<bool>,
-    /// The newest checkpoint that was removed.
+    /// The newest finished checkpoint that the watch has removed, for [`explain`](Self::explain).
     newest_removed: Mutex<Option<ArtifactName>>,
 }
 
@@ -60,7 +63,8 @@ impl DiskWatch {
         Ok(())
     }
 
-    /// Replaces the `error` of work on the artifact `name` if the watch has caused it.
+    /// Returns the real cause of an `error` in reading `name`: [`HookError::RemovedForSpace`] if
+    /// the watch has removed that checkpoint, and otherwise `error` itself.
     pub(crate) fn explain(&self, name: ArtifactName, error: HookError) -> HookError {
         let was_removed = *lock(&self.newest_removed) == Some(name);
         if was_removed && !self.artifacts.path_of(name).exists() {
@@ -82,7 +86,7 @@ impl DiskWatch {
         }
     }
 
-    /// Tries to remove every harmful checkpoint, and returns the first error.
+    /// Tries to remove every checkpoint that threatens to fill the disk. Returns the first error.
     fn check(&self) -> Result<()> {
         let free = self.artifacts.free_space()?;
         let mut result = Ok(());
@@ -94,19 +98,29 @@ impl DiskWatch {
     }
 
     fn remove(&self, checkpoint: &RetainedCheckpoint, free: u64) -> Result<()> {
-        // `shutdown` waits for a removal that has begun, and no other begins afterwards.
-        let _counted = self.scheduler.count_job();
+        // The hook's `shutdown` waits for this guard. Taking it before the check below ensures that
+        // no removal runs after `shutdown` has returned.
+        let _job_guard = self.scheduler.count_job();
         if self.scheduler.is_stopped() {
             return Ok(());
         }
 
-        // A locked checkpoint is being taken or removed. The next check finds it, if it stays.
-        let guard = checkpoint.name.map(|name| self.locks.for_release(name));
-        if matches!(guard, Some(None)) || !checkpoint.path.exists() {
+        let _checkpoint_guard = match checkpoint.name {
+            Some(name) => match self.locks.for_release(name) {
+                Some(guard) => Some(guard),
+                // Another job is creating or removing the checkpoint. The next check tries again.
+                None => return Ok(()),
+            },
+            // A corrupt checkpoint that was moved aside has no regular name, and so has no lock.
+            None => None,
+        };
+        if !checkpoint.path.exists() {
             return Ok(());
         }
 
-        if let Some(name) = checkpoint.name.filter(|name| !name.unfinished) {
+        if let Some(name) = checkpoint.name
+            && !name.unfinished
+        {
             let mut newest_removed = lock(&self.newest_removed);
             *newest_removed = newest_removed.max(Some(name));
         }

@@ -1,4 +1,7 @@
 //! The errors of the hook. [`HookError`] is logged and counted, and never reaches the node.
+//!
+//! An *artifact* is a checkpoint or a file that the hook creates. A *variant* is one layout of a
+//! row or of a RocksDB merge operand. A newer node may write variants that the hook does not know.
 
 use std::error::Error;
 use std::io;
@@ -44,13 +47,13 @@ pub enum BuildError {
         n_shards: u16,
         source: Box<dyn Error + Send + Sync>,
     },
-    #[error("the node cannot vote{}", condition_for_vote(.0))]
+    #[error("the node cannot vote{}", advice_for_vote(.0))]
     CannotVote(#[source] SnapshotFileError),
 }
 
-/// Mode `checkpoint` is wrong only for a node that needs the hook's file, so its own message gives
-/// no advice.
-const fn condition_for_vote(cause: &SnapshotFileError) -> &'static str {
+/// The advice to append to "the node cannot vote". The message of `CheckpointMode` has no advice
+/// itself, because that mode is correct for a node that does not need the hook's file.
+const fn advice_for_vote(cause: &SnapshotFileError) -> &'static str {
     match cause {
         SnapshotFileError::CheckpointMode => {
             " unless you set blob_info_snapshot_hook.mode to snapshot or live"
@@ -70,8 +73,9 @@ pub enum SnapshotFileError {
     /// The hook has logged the cause, and has counted it unless a shutdown cancelled the work.
     #[error("the snapshot failed in stage {}: {cause}", stage.name())]
     Failed { stage: Stage, cause: String },
-    /// After [`snapshot_file`](crate::SnapshotHook::snapshot_file), the hook continues to write the
-    /// file. After [`handle_boundary`](crate::SnapshotHook::handle_boundary), it has given up.
+    /// If [`snapshot_file`](crate::SnapshotHook::snapshot_file) returns this error, the hook is
+    /// still writing the file. If [`handle_boundary`](crate::SnapshotHook::handle_boundary) returns
+    /// it, the hook has given up.
     #[error("the snapshot is not complete after {limit:?}; check the disk, or raise the limit")]
     Timeout { limit: Duration },
     #[error(
@@ -201,7 +205,7 @@ pub(crate) enum HookError {
          that waits for the file in its handler writes it again after a restart"
     )]
     GivenUp { epoch: Epoch },
-    /// An orderly shutdown has had this effect. It is not counted as a failure.
+    /// An orderly shutdown caused the inner error, so it is logged but not counted as a failure.
     #[error(transparent)]
     AtShutdown(Box<Self>),
     #[error(
@@ -242,7 +246,7 @@ pub(crate) enum HookError {
     NoThread(#[source] io::Error),
     #[error(transparent)]
     Skipped(#[from] SkipReason),
-    /// The handler stopped waiting for the capture or for the file, and has reported that.
+    /// The node's event handler stopped waiting for this work, and has reported why.
     #[error("abandoned")]
     Abandoned,
     /// The hook was dropped, or its runtime shut down. This is not a failure, because the next
@@ -252,6 +256,7 @@ pub(crate) enum HookError {
 }
 
 impl HookError {
+    /// Returns a function for `map_err` that wraps an I/O error as "cannot `action` `path`".
     pub(crate) fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + use<> {
         let path = path.to_path_buf();
         move |source| Self::Io {
@@ -264,6 +269,7 @@ impl HookError {
     /// Whether an artifact was read and found invalid. An artifact that cannot be read, or has a
     /// later format version, may be intact.
     pub(crate) fn is_corruption(&self) -> bool {
+        // `is_verdict` means that the input could be read, and is invalid.
         match self {
             Self::Verify(error) => error.is_verdict() && !self.is_newer_version(),
             Self::Open(error) => error.is_verdict(),
@@ -279,6 +285,7 @@ impl HookError {
 
     /// Whether an existing snapshot has a value of a variant that this release does not know.
     pub(crate) fn is_unknown_variant_in_file(&self) -> bool {
+        // `is_newer` covers both an unknown variant and a later format version.
         self.decode_error().is_some_and(DecodeError::is_newer) && !self.is_newer_version()
     }
 
@@ -301,8 +308,8 @@ impl HookError {
         }
     }
 
-    /// Whether a sync failed. The artifact must then be discarded and made again, as a second sync
-    /// could succeed without the lost pages.
+    /// Whether a sync failed. The artifact must then be discarded and written again: the kernel may
+    /// have dropped the unwritten pages, so a second sync could succeed although they are lost.
     pub(crate) fn is_failed_sync(&self) -> bool {
         matches!(self, Self::Publish(PublishError::Sync { .. })) || self.is_unsynced_name()
     }
@@ -314,12 +321,12 @@ impl HookError {
 }
 
 fn is_caused_by_unknown_variant(error: &(dyn Error + 'static)) -> bool {
-    // This error has its cause in its message, and not as its source.
+    // `source()` does not return the cause of a failed merge, so follow that field directly.
     if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
         return is_caused_by_unknown_variant(&failure.cause);
     }
-    matches!(
-        error.downcast_ref(),
-        Some(ValueError::UnknownVariant { .. })
-    ) || error.source().is_some_and(is_caused_by_unknown_variant)
+    if let Some(ValueError::UnknownVariant { .. }) = error.downcast_ref() {
+        return true;
+    }
+    error.source().is_some_and(is_caused_by_unknown_variant)
 }

@@ -1,4 +1,7 @@
-//! Flushes the memtables ahead of a checkpoint, which would otherwise do so while events wait.
+//! Flushes RocksDB's memtables shortly before an epoch boundary, for `SnapshotHook::prepare`.
+//!
+//! A checkpoint has to flush the memtables, and the node's events wait meanwhile. An early flush
+//! leaves less to write during that wait.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,31 +15,45 @@ use crate::handler::Handler;
 use crate::pipeline::{Pipeline, skip_if_replayed};
 use crate::report;
 
-/// Starts the flush in the background. If there is no runtime or store, the boundary reports that.
+/// Starts the flush in the background, unless the hook will skip `boundary` or is flushing already.
 pub(crate) fn start(handler: &Handler, boundary: EpochBoundary) {
     let pipeline = Arc::clone(&handler.pipeline);
-    if pipeline.decide(&boundary).is_ok()
-        && Handle::try_current().is_ok()
-        && let Ok(store) = handler.store.lease()
-        && !pipeline.is_flushing.swap(true, Ordering::AcqRel)
-    {
-        handler.pipeline.scheduler.spawn(move || {
-            pipeline.count_panic(Stage::Checkpoint, || {
-                let flushed = flush(&pipeline, &*store, boundary.event_index);
-                report::flushed(boundary.epoch, flushed);
-            });
-            pipeline.is_flushing.store(false, Ordering::Release);
-        });
+    let will_be_skipped = pipeline.decide(&boundary).is_err();
+    if will_be_skipped {
+        return;
     }
+
+    // A missing runtime or store is reported later, when the hook handles the boundary.
+    if Handle::try_current().is_err() {
+        return;
+    }
+    let Ok(store) = handler.store.lease() else {
+        return;
+    };
+
+    let was_flushing = pipeline.is_flushing.swap(true, Ordering::AcqRel);
+    if was_flushing {
+        return;
+    }
+    handler.pipeline.scheduler.spawn(move || {
+        pipeline.count_panic(Stage::Checkpoint, || {
+            let flushed = flush(&pipeline, &*store, boundary.event_index);
+            report::flushed(boundary.epoch, flushed);
+        });
+        pipeline.is_flushing.store(false, Ordering::Release);
+    });
 }
 
 fn flush(pipeline: &Pipeline, store: &dyn NodeStore, event_index: u64) -> Result<()> {
+    let latest_handled = store.latest_handled_event_index()?;
+    let is_already_handled = skip_if_replayed(event_index, latest_handled).is_err();
+    if is_already_handled {
+        return Ok(());
+    }
+
     // Once a checkpoint has begun, it flushes whatever is left.
     let checkpoint_has_begun = || pipeline.locks.boundary().is_some();
-    let is_wanted = || !pipeline.scheduler.is_stopped() && !checkpoint_has_begun();
-
-    if skip_if_replayed(event_index, store.latest_handled_event_index()?).is_ok() {
-        store.begin_flush(&is_wanted)?;
-    }
+    let should_continue = || !pipeline.scheduler.is_stopped() && !checkpoint_has_begun();
+    store.begin_flush(&should_continue)?;
     Ok(())
 }

@@ -1,5 +1,8 @@
-//! Tracks a snapshot of mode `live` that a crash interrupted, for as long as its boundary may be
-//! replayed.
+//! Decides when to report the loss of a snapshot that a crash interrupted in mode `live`.
+//!
+//! That mode writes from the running database, so it cannot resume a partial file. But the
+//! restarted node may handle the same boundary again (a *replay*), which writes a new file. The
+//! snapshot is lost only if the hook skips that replay, or if the node reaches a later boundary.
 
 use std::sync::Mutex;
 
@@ -13,29 +16,39 @@ pub(crate) struct Interrupted(Mutex<Epochs>);
 
 #[derive(Debug, Default)]
 struct Epochs {
+    /// The epoch of the partial file that startup found.
     interrupted: Option<Epoch>,
     /// The latest boundary of this run that was not skipped.
     reached: Option<Epoch>,
 }
 
 impl Interrupted {
-    /// Startup runs in the background, so the boundary may have been replayed already.
+    /// Records that startup found a partial snapshot of `epoch`.
     pub(crate) fn set(&self, epoch: Epoch) {
         let mut epochs = lock(&self.0);
-        if epochs.reached < Some(epoch) {
+        // Startup runs in the background, so the node may have reached the boundary already.
+        let is_reached = epochs.reached.is_some_and(|reached| reached >= epoch);
+        if !is_reached {
             epochs.interrupted = Some(epoch);
         }
     }
 
-    /// Returns the interrupted epoch once its snapshot is certainly lost.
+    /// Records the boundary of `epoch`. Returns the interrupted epoch if its snapshot is now lost.
     pub(crate) fn on_boundary(&self, epoch: Epoch, outcome: Outcome) -> Option<Epoch> {
         let mut epochs = lock(&self.0);
         let is_skipped = matches!(outcome, Outcome::Skipped(_));
         if !is_skipped {
             epochs.reached = epochs.reached.max(Some(epoch));
         }
-        let lost = epochs.interrupted.take_if(|lost| *lost <= epoch)?;
-        (is_skipped || lost < epoch).then_some(lost)
+
+        let interrupted = epochs.interrupted?;
+        if epoch < interrupted {
+            // The replay may still come.
+            return None;
+        }
+        epochs.interrupted = None;
+        let is_replayed = epoch == interrupted && !is_skipped;
+        if is_replayed { None } else { Some(interrupted) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Converts panics to errors, so that none reaches the node.
 //!
 //! A node built with `panic = "abort"` exits on a panic. Nothing may therefore depend on catching
-//! one: the next start can continue from the files on disk at any moment.
+//! a panic: whenever the process ends, the next start can continue from the files on disk.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,11 +21,13 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     })
 }
 
-/// The same for a future. Tokio panics if the runtime has no timer.
+/// Like [`caught`], but for a future. For example, tokio's `timeout` panics if the runtime has no
+/// timer.
 pub(crate) async fn caught_async<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let mut future = pin!(future);
     poll_fn(|context| {
-        caught(|| Ok(future.as_mut().poll(context))).unwrap_or_else(|error| Poll::Ready(Err(error)))
+        let polled = caught(|| Ok(future.as_mut().poll(context)));
+        polled.unwrap_or_else(|panic| Poll::Ready(Err(panic)))
     })
     .await
 }

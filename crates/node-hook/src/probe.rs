@@ -1,5 +1,8 @@
-//! The steps of the hook's work on disk. Tests watch them, and let the hook fail or crash at each.
-//! A node has no use for this.
+//! Fault injection for tests. The hook reports each [`Step`] of its work on disk to a [`Probe`],
+//! which can make the step fail or crash. A node does not need a probe.
+//!
+//! An *artifact* is a checkpoint or a file that the hook creates. It is built under a temporary
+//! name, and then renamed to its final path.
 
 use std::io;
 use std::path::Path;
@@ -7,9 +10,9 @@ use std::path::Path;
 /// Declares [`Step`], and lists all of its variants in [`Step::ALL`].
 macro_rules! steps {
     ($($step:ident,)+) => {
-        /// A step of the work on disk. It is reported before it is taken, so the next report also
-        /// means that it has ended. After the last step of a piece of work,
-        /// [`Removed`](Self::Removed) or a step with the suffix `Done` is reported.
+        /// A step of the work on disk. The hook reports each step before it runs, so a report also
+        /// means that the previous step has ended. [`Removed`](Self::Removed) and the steps with
+        /// the suffix `Done` do nothing: they only report the end of a sequence of steps.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         #[expect(
@@ -27,16 +30,17 @@ macro_rules! steps {
     };
 }
 
+// Each comment names the path that the probe receives with the steps below it.
 steps! {
-    // The directory of all artifacts.
+    // The hook's directory, which contains all artifacts.
     ReadDirectory,
     MakeDirectory,
-    // The storage directory, whose sync makes the name of that directory durable.
+    // The node's storage directory. Syncing it makes the creation of the hook's directory durable.
     SyncStorage,
 
-    // The directory with the checkpoint's unfinished name, in which the store makes it.
+    // The temporary directory in which the database creates the checkpoint.
     MakeCheckpoint,
-    // The record of the boundary, inside the checkpoint.
+    // The file inside the checkpoint that records the boundary's epoch and event.
     WriteRecord,
     SyncRecord,
     // The checkpoint's final path.
@@ -45,8 +49,8 @@ steps! {
     SyncCheckpointName,
     CheckpointDone,
 
-    // The final path of a snapshot, or of a list of invalid blobs or an attestation, which are not
-    // read back. `ReadSnapshot` is also the step for a snapshot that existed before.
+    // The final path of a snapshot, a list of invalid blobs, or a signed attestation. Only a
+    // snapshot has the step `ReadSnapshot`, which reads a new file back or verifies an old file.
     WriteSnapshot,
     AppendSnapshot,
     SyncSnapshot,
@@ -59,20 +63,19 @@ steps! {
     ReadRows,
 
     // The path of the artifact before the step. `SetAside` moves a damaged artifact out of the way,
-    // and `RenameOld` gives a finished checkpoint its unfinished name before it is removed.
+    // and `RenameOld` gives a finished checkpoint its temporary name before it is removed.
     SetAside,
     RenameOld,
     SyncOldName,
-    // A file, or a directory with all that is in it. Its name may come back after a power failure.
+    // The file or directory tree to delete. A power failure may undo the deletion.
     Remove,
     Removed,
 }
 
 /// Receives the report of each step, on the thread that takes it.
 ///
-/// The hook changes nothing on the disk without a step or a call of [`attempt`](Self::attempt). If
-/// a probe fails one of them and all after it, the disk is therefore as after a crash at that
-/// point.
+/// The hook calls [`step`](Self::step) or [`attempt`](Self::attempt) before every change on disk.
+/// So a probe can simulate a crash by failing one call and all later calls.
 pub trait Probe: Send + Sync + 'static {
     /// Called before `step` on `path`.
     ///
@@ -84,7 +87,8 @@ pub trait Probe: Send + Sync + 'static {
     /// Called before a content digest or blob ID pauses for more urgent work.
     fn paused(&self) {}
 
-    /// Called before the file that marks an attempt is created or removed.
+    /// Called before the hook creates or removes an attempt marker: an empty file that exists while
+    /// a job runs, so that the next start can count crashes.
     ///
     /// # Errors
     ///
@@ -97,7 +101,7 @@ pub trait Probe: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// If the file system does not answer.
+    /// Fails if the file system cannot report its free space.
     fn free_space(&self, path: &Path) -> io::Result<u64> {
         snapshot_file::space::available(path)
     }

@@ -1,5 +1,9 @@
-//! Tests of a boundary while a job hangs in the rename that takes a file away. No probe can pause a
-//! job there, so these tests call `NodeFiles::unless_needed` themselves.
+//! Tests an epoch boundary while a background job hangs in a rename.
+//!
+//! Jobs move unwanted snapshot files away inside `NodeFiles::unless_needed`. A boundary must wait
+//! for such a rename in its epoch, which could otherwise take away the file that the node uses.
+//! The fault injection of `Probe` cannot pause a job there, so these tests call `unless_needed`
+//! themselves.
 //!
 //! The runtime has one thread. If a boundary blocked that thread, its test would never end.
 
@@ -37,12 +41,14 @@ fn failing_hook(mode: Mode) -> (TempDir, SnapshotHook) {
     let storage = tempfile::tempdir().expect("a directory");
     let database = Db::open_default(storage.path()).expect("opened");
     let store = Arc::new(RocksDbStore::new(Arc::new(database)));
-    let settings = SnapshotHookConfig::new(mode).for_node(true, 10);
+    let is_enabled = true;
+    let n_shards = 10;
+    let settings = SnapshotHookConfig::new(mode).for_node(is_enabled, n_shards);
     let hook = SnapshotHook::builder(settings, storage.path(), &Registry::new(), store).build();
     (storage, hook.expect("a new registry"))
 }
 
-/// Starts a rename of a file of `epoch`, which hangs until the result is dropped.
+/// Starts a rename of a file of `epoch`, which hangs until the returned sender is dropped.
 fn hang_in_rename(hook: &SnapshotHook, epoch: Epoch) -> mpsc::Sender<()> {
     let node_files = Arc::clone(&hook.handler.pipeline.node_files);
     let (begin, begun) = mpsc::channel();
@@ -57,7 +63,8 @@ fn hang_in_rename(hook: &SnapshotHook, epoch: Epoch) -> mpsc::Sender<()> {
     end
 }
 
-/// The paused clock advances only when the runtime and its blocking threads have nothing to do.
+/// Asserts that `boundary` does not finish. The hour takes no real time: tokio's paused clock jumps
+/// ahead once the runtime and its blocking threads have nothing to do.
 async fn assert_waits(boundary: Pin<&mut impl Future>) {
     let waited = timeout(Duration::from_secs(3600), boundary).await;
     assert!(waited.is_err(), "the node continued during the rename");
@@ -69,13 +76,13 @@ async fn hanging_rename_delays_the_boundary_of_its_epoch_without_blocking_the_ru
         let (_storage, hook) = failing_hook(mode);
         let rename = hang_in_rename(&hook, BOUNDARY.epoch);
 
-        let mut in_task = pin!(hook.on_epoch_boundary_versioned(BOUNDARY, VERSION));
-        assert_waits(in_task.as_mut()).await;
+        let mut first_boundary = pin!(hook.on_epoch_boundary_versioned(BOUNDARY, VERSION));
+        assert_waits(first_boundary.as_mut()).await;
         // This future is dropped while it waits, as at a shutdown.
         assert_waits(pin!(hook.handle_boundary(BOUNDARY, VERSION))).await;
 
         drop(rename);
-        in_task.await;
+        first_boundary.await;
     }
 }
 
@@ -98,8 +105,9 @@ fn hanging_rename_that_begins_during_a_boundary_delays_the_nodes_writer() {
         .build()
         .expect("a runtime");
 
-    // In mode `checkpoint`, `handle_boundary` forbids such a rename from its start.
-    for (mode, waits_for_file) in [
+    // In mode `checkpoint`, `handle_boundary` forbids renames as soon as it is called, so none can
+    // begin later. That mode is therefore tested with the other entry point.
+    for (mode, uses_handle_boundary) in [
         (Mode::Live, true),
         (Mode::Snapshot, true),
         (Mode::Checkpoint, false),
@@ -107,23 +115,25 @@ fn hanging_rename_that_begins_during_a_boundary_delays_the_nodes_writer() {
         let (_storage, hook) = failing_hook(mode);
         runtime.block_on(async {
             // Occupy the only blocking thread, so that the worker fails after the rename has begun.
-            let (occupation, ended) = mpsc::channel::<()>();
+            let (blocker, ended) = mpsc::channel::<()>();
             spawn_blocking(move || ended.recv());
             let mut boundary = pin!(async {
-                if waits_for_file {
+                if uses_handle_boundary {
                     let result = hook.handle_boundary(BOUNDARY, VERSION).await;
                     result.expect_err("the database has no tables");
                 } else {
                     hook.on_epoch_boundary_versioned(BOUNDARY, VERSION).await;
                 }
             });
+
+            // Poll the boundary once, so that it waits for its worker. Then start the rename.
             let rename = tokio::select! {
                 biased;
                 () = &mut boundary => panic!("the boundary did not wait for its worker"),
                 rename = async { hang_in_rename(&hook, BOUNDARY.epoch) } => rename,
             };
 
-            drop(occupation);
+            drop(blocker);
             assert_waits(boundary.as_mut()).await;
             drop(rename);
             boundary.await;

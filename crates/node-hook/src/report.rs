@@ -25,12 +25,12 @@ const EPOCH_BUCKETS: u32 = 100;
 /// The modulus of the label of Walrus's own digest metric.
 const UPSTREAM_EPOCH_BUCKETS: u32 = 10;
 
-/// The events that have a metric. The other events are functions below.
+/// Reports everything that changes a metric. The free functions below only log.
 pub(crate) struct Report {
     metrics: Metrics,
     config: BlobInfoSnapshotConfig,
-    /// The epochs that were reported as left alone after crashes.
-    crashed: Mutex<BTreeSet<Epoch>>,
+    /// The epochs for which [`HookError::Crashed`] has been reported.
+    crashed_epochs: Mutex<BTreeSet<Epoch>>,
 }
 
 impl Report {
@@ -38,7 +38,7 @@ impl Report {
         Self {
             metrics,
             config,
-            crashed: Mutex::new(BTreeSet::new()),
+            crashed_epochs: Mutex::new(BTreeSet::new()),
         }
     }
 
@@ -53,13 +53,21 @@ impl Report {
     fn count_and_log(&self, stage: Stage, error: &HookError) {
         match *error {
             HookError::Stopped => {
-                return info!("stopped; the next start resumes the snapshot");
-            }
-            HookError::AtShutdown(_) => return warn!("{error}"),
-            HookError::RemovedForSpace(_) => return,
-            // Startup and a replayed boundary both meet the same cause.
-            HookError::Crashed { epoch, .. } if !lock(&self.crashed).insert(epoch) => {
+                info!("stopped; the next start resumes the snapshot");
                 return;
+            }
+            HookError::AtShutdown(_) => {
+                warn!("{error}");
+                return;
+            }
+            // The removal of the checkpoint was already reported, as `DiskLow`.
+            HookError::RemovedForSpace(_) => return,
+            // After a restart, both startup and the boundary can hit this error. Report it once.
+            HookError::Crashed { epoch, .. } => {
+                let is_first_report = lock(&self.crashed_epochs).insert(epoch);
+                if !is_first_report {
+                    return;
+                }
             }
             _ => {}
         }
@@ -74,15 +82,16 @@ impl Report {
         error!(error, stage = stage.name(), "blob info snapshot failed");
     }
 
-    pub(crate) fn paused(&self, duration: Duration) {
+    /// Records how long the node's events waited for a checkpoint or a view of the database.
+    pub(crate) fn waited_for_capture(&self, duration: Duration) {
         self.metrics.boundary_pause.set(duration.as_secs_f64());
         if self.config.mode != Mode::Live {
             self.metrics.checkpoint_duration.set(duration.as_secs_f64());
         }
     }
 
-    /// The handler has waited for the file too.
-    pub(crate) fn waited(&self, duration: Duration) {
+    /// Records the total pause of a node whose events also waited for the snapshot file.
+    pub(crate) fn waited_for_file(&self, duration: Duration) {
         self.metrics.boundary_pause.set(duration.as_secs_f64());
     }
 
@@ -99,8 +108,10 @@ impl Report {
         last_success.set(time.as_secs_f64());
     }
 
-    /// The hook knows nothing about the file of the node's own writer. Old values would describe
-    /// another file, and raise alerts about a missing snapshot in addition to the hook's failure.
+    /// Clears the metrics of the latest snapshot when the node's own writer takes over.
+    ///
+    /// The hook knows nothing about that writer's file. The old values would describe another file,
+    /// and raise alerts about a missing snapshot in addition to the hook's failure.
     pub(crate) fn forget_snapshot(&self) {
         let metrics = &self.metrics;
         for gauge in [
@@ -126,6 +137,7 @@ impl Report {
             metrics.serialize_duration.set(took.as_secs_f64());
         }
         metrics.size.set(snapshot.size as f64);
+
         let counts = snapshot.map(|summary| summary.counts);
         for &section in SectionId::ALL {
             let labels = [section.name()];
@@ -133,16 +145,17 @@ impl Report {
                 let rows = counts.rows_in(section);
                 metrics.entries.with_label_values(&labels).set(rows as f64);
             } else {
-                // This fails unless the previous snapshot had the section.
+                // Remove the previous snapshot's count. An error only means that it had none.
                 let _ = metrics.entries.remove_label_values(&labels);
             }
         }
+
         let epoch = snapshot.header.epoch();
         // A float64 holds the top 53 bits exactly.
         let digest = snapshot.digest.0 >> (64 - f64::MANTISSA_DIGITS);
         set_latest(&metrics.digest, epoch, digest as f64);
-        // After a change of `framing` the file may still be sealed, and its digest would differ
-        // from Walrus's.
+        // Only a counted file has the same digest as Walrus's. Check the file and not the setting
+        // `framing`, which may have changed since the file was written.
         if snapshot.header.framing() == Framing::Counted {
             let bucket = (epoch.0 % UPSTREAM_EPOCH_BUCKETS).to_string();
             let gauge = metrics
@@ -155,8 +168,9 @@ impl Report {
 
     pub(crate) fn content_digest(&self, epoch: Epoch, content: &ContentDigest, started: Instant) {
         info!(%epoch, %content, took = ?started.elapsed(), "content digest");
-        // A float64 holds the first 13 hex digits exactly.
-        let digits = u64::from_be_bytes(content.0.first_chunk().copied().unwrap_or_default()) >> 12;
+        let first_bytes = content.0.first_chunk().copied().unwrap_or_default();
+        // A float64 holds the first 13 hex digits exactly. Each digit has 4 bits.
+        let digits = u64::from_be_bytes(first_bytes) >> (64 - 13 * 4);
         set_latest(&self.metrics.content_digest, epoch, digits as f64);
     }
 
@@ -168,19 +182,23 @@ impl Report {
         file: &Path,
         started: Instant,
     ) {
-        let (epoch, took) = (snapshot.header.epoch(), started.elapsed());
+        let epoch = snapshot.header.epoch();
+        let took = started.elapsed();
         info!(%epoch, %blob_id, file = %file.display(), ?took, "blob ID");
-        // After a change of `framing`, the previous file's blob ID would differ from that of other
-        // nodes.
+
+        // Skip a file from before a change of the setting `framing`. Its blob ID would differ from
+        // the IDs that other nodes export.
         if snapshot.header.framing() == self.config.framing {
             let (words, _) = blob_id.as_bytes().as_chunks();
-            set_latest(&self.metrics.blob_id, epoch, i64::from_be_bytes(words[0]));
+            let first_8_bytes = i64::from_be_bytes(words[0]);
+            set_latest(&self.metrics.blob_id, epoch, first_8_bytes);
             self.metrics.encode_duration.set(took.as_secs_f64());
         }
     }
 }
 
-/// Replaces the values of other epochs, so that dashboards compare the same epoch across nodes.
+/// Sets the value of `epoch`, and removes the values of other epochs, so that dashboards compare
+/// the same epoch across nodes.
 fn set_latest<N: Atomic>(gauge: &GenericGaugeVec<N>, epoch: Epoch, value: N::T) {
     gauge.reset();
     let bucket = (epoch.0 % EPOCH_BUCKETS).to_string();
@@ -260,12 +278,14 @@ pub(crate) fn no_list(snapshot: &Path) {
     );
 }
 
-/// The crashes may have been kills, and have cost no artifact, so they are not a failure.
+/// Warns that the checkpoint or snapshot `name` is not read again, because the process ended twice
+/// during that work. This is not a failure: the node may just have been killed, and `name` exists.
 pub(crate) fn left_unread(name: ArtifactName, crashed: &HookError) {
     warn!(%name, cause = %crashed, "not read again, so its digests are missing");
 }
 
-/// The crashes may have been kills, so they must not raise an alert in each of the next epochs.
+/// Warns that no list is written, because the process ended while it wrote earlier lists. The node
+/// may just have been killed, so this must not raise an alert in each of the next epochs.
 pub(crate) fn list_omitted(epoch: Epoch, crashed: &HookError) {
     warn!(%epoch, cause = %crashed, "the snapshot gets no list of invalid blobs");
 }
@@ -274,7 +294,8 @@ pub(crate) fn list_cancelled(epoch: Epoch) {
     info!(%epoch, "stopped before the list of invalid blobs was written");
 }
 
-pub(crate) fn unmarked(error: &HookError) {
+/// Warns that the marker file, by which the next start would count a crash, could not be created.
+pub(crate) fn no_attempt_marker(error: &HookError) {
     warn!(
         error = with_causes(error),
         "verifying a snapshot without a marker"
@@ -307,7 +328,8 @@ pub(crate) fn removed(name: &str) {
     info!(name, "removed");
 }
 
-/// Warns if cleaning up failed. The work itself is not affected, and the next retirement retries.
+/// Warns if cleaning up failed. The work itself is not affected, and the hook retries when it next
+/// removes old files.
 pub(crate) fn cleanup(path: &Path, result: Result<()>) {
     if let Err(error) = result {
         warn!(path = %path.display(), error = with_causes(&error), "cannot be removed");

@@ -1,18 +1,20 @@
-//! Plans which artifacts to delete and which to finish, as pure functions of their names and of
-//! what was verified.
+//! Decides which *artifacts* to keep and which to delete. Artifacts are the checkpoints, snapshots
+//! and attestations (signed statements about a snapshot) in the hook's directory. An artifact is
+//! *unfinished* while it has a temporary name. Nothing here touches the disk.
 //!
-//! An artifact leads to the removal of older ones only if it was verified. Its name alone is not
-//! enough.
+//! A newer artifact replaces older artifacts only if it was verified. Its name alone is not enough.
 
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 
 use crate::config::Mode;
 
-/// How many events a boundary may be ahead of the latest event that changed the tables. The events
-/// in between change no table. An epoch has only a few of them, so a boundary that is further ahead
-/// is not one of this database.
-const EVENTS_AHEAD: u64 = 1_000_000;
+/// How far an artifact's boundary may be ahead of the database's latest handled event.
+///
+/// The database records only the events that change its tables, so a boundary can be ahead by the
+/// events that change nothing. An epoch has few such events. An artifact that is further ahead than
+/// this limit does not belong to this database.
+const MAX_EVENTS_AHEAD: u64 = 1_000_000;
 
 /// A finished artifact that was verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub enum Doubt {
         event_index: u64,
         latest_handled: u64,
     },
-    /// An artifact of an earlier epoch is of the same event, or of a later one.
+    /// The artifact `other` has an earlier epoch, but not an earlier event. Both cannot be right.
     #[error("{other} has an earlier epoch, but the same or a later event")]
     Contradicted { other: ArtifactName },
     /// The node is at the boundary of an earlier epoch.
@@ -46,19 +48,27 @@ pub enum Doubt {
 /// The temporary artifacts.
 #[must_use]
 pub fn unfinished(present: &[ArtifactName]) -> Vec<ArtifactName> {
-    Vec::from_iter(present.iter().copied().filter(|name| name.unfinished))
+    present
+        .iter()
+        .copied()
+        .filter(|name| name.unfinished)
+        .collect()
 }
 
 /// The finished artifacts of a kind and of epochs before `epoch`.
 #[must_use]
 pub fn older(present: &[ArtifactName], kind: ArtifactKind, epoch: Epoch) -> Vec<ArtifactName> {
-    Vec::from_iter(finished(present, kind).filter(|name| name.epoch < epoch))
+    finished(present, kind)
+        .filter(|name| name.epoch < epoch)
+        .collect()
 }
 
 /// The finished artifacts of a kind and of epochs after `epoch`.
 #[must_use]
 pub fn newer(present: &[ArtifactName], kind: ArtifactKind, epoch: Epoch) -> Vec<ArtifactName> {
-    Vec::from_iter(finished(present, kind).filter(|name| name.epoch > epoch))
+    finished(present, kind)
+        .filter(|name| name.epoch > epoch)
+        .collect()
 }
 
 fn finished(present: &[ArtifactName], kind: ArtifactKind) -> impl Iterator<Item = ArtifactName> {
@@ -66,7 +76,7 @@ fn finished(present: &[ArtifactName], kind: ArtifactKind) -> impl Iterator<Item 
     present.iter().filter(of_kind).copied()
 }
 
-/// What a start does with the artifacts of the run before.
+/// The artifacts of the previous run that startup keeps and deletes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartPlan {
     /// The artifacts to delete: unfinished ones, those that newer ones replace, and all corrupt
@@ -80,11 +90,8 @@ pub struct StartPlan {
     pub doubtful: Vec<(ArtifactName, Doubt)>,
 }
 
-/// Plans the start, before anything new is made. `valid` are the verified ones of the artifacts
-/// that are `present`.
-///
-/// In modes `snapshot` and `live` a checkpoint older than the newest snapshot is of no use any
-/// more.
+/// Plans the cleanup at startup. `present` lists all artifacts, `valid` lists those that passed
+/// verification, and `latest_handled` is the index of the latest event that changed the tables.
 #[must_use]
 pub fn at_start(
     present: &[ArtifactName],
@@ -92,38 +99,46 @@ pub fn at_start(
     latest_handled: Option<u64>,
     mode: Mode,
 ) -> StartPlan {
-    let doubts =
-        |one: &ValidArtifact| Some((one.name, reason_to_doubt(one, valid, latest_handled)?));
-    let newest = |kind: ArtifactKind| {
-        let of_kind = valid.iter().filter(|valid| valid.name.kind == kind);
-        let believed = of_kind.filter(|one| doubts(one).is_none());
-        believed.map(|valid| valid.name.epoch).max()
+    let newest_trusted = |kind: ArtifactKind| {
+        valid
+            .iter()
+            .filter(|artifact| artifact.name.kind == kind)
+            .filter(|artifact| reason_to_doubt(artifact, valid, latest_handled).is_none())
+            .map(|artifact| artifact.name.epoch)
+            .max()
     };
-    let snapshot = newest(ArtifactKind::Snapshot);
-    let mut checkpoint = newest(ArtifactKind::Checkpoint);
-    let mut oldest = checkpoint;
+    let snapshot = newest_trusted(ArtifactKind::Snapshot);
+    let mut checkpoint = newest_trusted(ArtifactKind::Checkpoint);
+
+    // In modes `snapshot` and `live`, a checkpoint serves only to write a snapshot. So a newer
+    // snapshot replaces it. `None` compares as older than any epoch.
+    let mut keep_checkpoints_from = checkpoint;
     if mode != Mode::Checkpoint && checkpoint < snapshot {
-        (checkpoint, oldest) = (None, snapshot);
+        checkpoint = None;
+        keep_checkpoints_from = snapshot;
     }
+
     let mut remove = unfinished(present);
-    for (kind, oldest) in [
-        (ArtifactKind::Checkpoint, oldest),
-        (ArtifactKind::Snapshot, snapshot),
-        (ArtifactKind::Attestation, snapshot),
-    ] {
-        remove.extend(oldest.map_or_else(Vec::new, |epoch| older(present, kind, epoch)));
+    if let Some(epoch) = keep_checkpoints_from {
+        remove.extend(older(present, ArtifactKind::Checkpoint, epoch));
     }
-    // Each checkpoint keeps all files on disk that the database has deleted since. So only one
-    // corrupt checkpoint is kept, for the operator to look at.
-    let is_valid = |name: &ArtifactName| valid.iter().any(|valid| valid.name == *name);
-    let mut corrupt = finished(present, ArtifactKind::Checkpoint).collect::<Vec<_>>();
-    corrupt.retain(|name| !is_valid(name));
-    corrupt.sort_unstable();
-    corrupt.pop();
+    if let Some(epoch) = snapshot {
+        remove.extend(older(present, ArtifactKind::Snapshot, epoch));
+        remove.extend(older(present, ArtifactKind::Attestation, epoch));
+    }
+    let mut corrupt = corrupt_checkpoints_to_remove(present, valid);
     corrupt.retain(|name| !remove.contains(name));
     remove.extend(corrupt);
-    let left = valid.iter().filter(|valid| !remove.contains(&valid.name));
-    let doubtful = left.filter_map(doubts).collect();
+
+    let mut doubtful = Vec::new();
+    for artifact in valid {
+        if !remove.contains(&artifact.name)
+            && let Some(doubt) = reason_to_doubt(artifact, valid, latest_handled)
+        {
+            doubtful.push((artifact.name, doubt));
+        }
+    }
+
     StartPlan {
         remove,
         checkpoint,
@@ -132,10 +147,26 @@ pub fn at_start(
     }
 }
 
-/// Whether `name` is, or attests, a snapshot that may be the node's current one.
+/// All corrupt checkpoints except the newest, which the operator may want to inspect. Keeping more
+/// would waste space, because their hard links retain the files that the database has deleted.
+fn corrupt_checkpoints_to_remove(
+    present: &[ArtifactName],
+    valid: &[ValidArtifact],
+) -> Vec<ArtifactName> {
+    let is_valid = |name: &ArtifactName| valid.iter().any(|artifact| artifact.name == *name);
+    let mut corrupt: Vec<_> = finished(present, ArtifactKind::Checkpoint)
+        .filter(|name| !is_valid(name))
+        .collect();
+    corrupt.sort_unstable();
+    let _newest = corrupt.pop();
+    corrupt
+}
+
+/// Whether `name` is a snapshot or an attestation of an epoch that the node may still be in.
 ///
-/// A later snapshot rules that out only if the database has reached its boundary. Otherwise the
-/// node may have been rolled back, which only the next boundary shows.
+/// An artifact of a later epoch rules that out only if the database has reached that artifact's
+/// boundary. Otherwise the database may have been rolled back, and the node's epoch is unknown
+/// until its next boundary.
 pub(crate) fn may_be_current(
     name: ArtifactName,
     valid: &[ValidArtifact],
@@ -146,30 +177,31 @@ pub(crate) fn may_be_current(
     }
 
     let next_event = latest_handled.map_or(0, |latest| latest.saturating_add(1));
-    let replaces_it = |other: &ValidArtifact| {
+    let proves_later_epoch = |other: &ValidArtifact| {
         other.name.epoch > name.epoch
             && other.event_index <= next_event
             && reason_to_doubt(other, valid, latest_handled).is_none()
     };
-    !valid.iter().any(replaces_it)
+    !valid.iter().any(proves_later_epoch)
 }
 
 fn reason_to_doubt(
-    one: &ValidArtifact,
+    artifact: &ValidArtifact,
     valid: &[ValidArtifact],
     latest_handled: Option<u64>,
 ) -> Option<Doubt> {
-    let event_index = one.event_index;
+    let event_index = artifact.event_index;
     if let Some(latest_handled) = latest_handled
-        && event_index > latest_handled.saturating_add(EVENTS_AHEAD)
+        && event_index > latest_handled.saturating_add(MAX_EVENTS_AHEAD)
     {
         return Some(Doubt::Ahead {
             event_index,
             latest_handled,
         });
     }
+
     let contradicts = |other: &&ValidArtifact| {
-        other.name.epoch < one.name.epoch && other.event_index >= event_index
+        other.name.epoch < artifact.name.epoch && other.event_index >= event_index
     };
     let other = valid.iter().find(contradicts)?.name;
     Some(Doubt::Contradicted { other })
@@ -180,16 +212,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_doubtful_snapshot_stays_and_replaces_no_other() {
+    fn start_plan_keeps_a_doubtful_snapshot_and_the_previous_snapshot() {
         let name = |epoch| ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch));
         let latest_handled = 690;
-        let ahead = 691 + EVENTS_AHEAD;
+        let ahead = latest_handled + MAX_EVENTS_AHEAD + 1;
         let too_far = Doubt::Ahead {
             event_index: ahead,
             latest_handled,
         };
         let same_event = Doubt::Contradicted { other: name(6) };
-        // After a crash right behind a boundary, no event behind it is handled yet.
+        // The first case is ahead of the database but within the limit, as after a crash just
+        // after a boundary.
         for (event_index, doubt) in [
             (ahead - 1, None),
             (ahead, Some(too_far)),

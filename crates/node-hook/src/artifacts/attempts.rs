@@ -1,10 +1,14 @@
-//! Counts the attempts that ended the process, so that an abort does not repeat at every start.
+//! Counts crashes, so that work that aborts the node is not repeated at every start.
 //!
-//! An attempt creates an empty file, its *marker*, and removes it when it ends, whatever its
-//! result. So each marker that an earlier run has left stands for one crash. Markers are not
-//! synced: the kernel keeps them when a process ends, and a power failure is not the hook's doing.
+//! An *attempt* is one run of one kind of [`Work`] for one epoch. It creates an empty file, its
+//! *marker*, and removes the marker when it ends, whatever its result. So each marker that an
+//! earlier process has left stands for one crash. Markers are not synced: the kernel keeps them
+//! when a process ends, and a power failure need not count against the hook.
 //!
-//! A kill leaves the same marker as an abort. So work that succeeds forgets its earlier crashes.
+//! A node that is killed also leaves a marker, although the work is not at fault. So work that
+//! succeeds removes the markers of its earlier crashes.
+//!
+//! The calls of `probe.attempt()` let tests inject an I/O error. They do nothing in a node.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
@@ -20,8 +24,9 @@ use crate::error::{HookError, Result};
 use crate::panics::lock;
 use crate::report;
 
-/// After the lists of two epochs have crashed, only one in this many epochs tries again. So the
-/// lists return without an operator once the row has expired or was repaired.
+/// The number of epochs until the next try, once scanning for the list of invalid blobs has crashed
+/// in [`MAX_CRASHES`] epochs. The row that caused the crashes may expire or be repaired meanwhile,
+/// and the hook then writes lists again without the operator's help.
 const LIST_RETRY_EPOCHS: u32 = 10;
 
 /// Work that counts as a crash if the process ends before this is dropped.
@@ -33,17 +38,26 @@ pub(crate) struct Attempt<'a> {
 }
 
 impl Artifacts {
-    /// Fails if this work has ended the process too often, or if a crash could not be counted.
+    /// Begins an attempt. Fails if this work has crashed too often, or if its marker cannot be
+    /// created.
     pub(crate) fn begin_attempt(&self, epoch: Epoch, work: Work) -> Result<Attempt<'_>> {
         if !self.path.is_dir() {
             self.make_directory()?;
         }
-        let allowed = self.probe.attempt();
-        allowed.map_err(HookError::io("write in", &self.path))?;
+        let probe_result = self.probe.attempt();
+        probe_result.map_err(HookError::io("write in", &self.path))?;
 
+        // Concurrent jobs share one marker, so that a crash counts only once.
         match lock(&self.attempts.0).entry((epoch, work)) {
-            Entry::Occupied(mut open) => open.get_mut().1 += 1,
-            Entry::Vacant(free) => drop(free.insert((self.create_marker(epoch, work)?, 1))),
+            Entry::Occupied(mut entry) => {
+                let (_marker, job_count) = entry.get_mut();
+                *job_count += 1;
+            }
+            Entry::Vacant(entry) => {
+                let marker = self.create_marker(epoch, work)?;
+                let job_count = 1;
+                entry.insert((marker, job_count));
+            }
         }
         Ok(Attempt {
             artifacts: self,
@@ -54,7 +68,7 @@ impl Artifacts {
 
     /// Runs `verify` on the snapshot of `epoch` as an attempt.
     ///
-    /// Reading needs no writable directory, so it also runs if no marker can be created.
+    /// Reading needs no writable directory, so `verify` also runs if no marker can be created.
     pub(super) fn attempt_verification<T>(
         &self,
         epoch: Epoch,
@@ -64,7 +78,7 @@ impl Artifacts {
             Ok(attempt) => attempt,
             Err(crashed @ HookError::Crashed { .. }) => return Err(crashed),
             Err(error) => {
-                report::unmarked(&error);
+                report::no_attempt_marker(&error);
                 return verify();
             }
         };
@@ -74,7 +88,8 @@ impl Artifacts {
         Ok(verified)
     }
 
-    /// Runs `scan` for the list of `epoch` as an attempt, unless recent lists have crashed.
+    /// Runs `scan`, which collects the invalid blobs of `epoch`, as an attempt. Fails instead if
+    /// such scans have crashed too often, and the next try is not due yet.
     pub(super) fn attempt_list<T>(
         &self,
         epoch: Epoch,
@@ -94,21 +109,21 @@ impl Artifacts {
         let attempt = self.begin_attempt(epoch, Work::List)?;
         let list = scan()?;
         drop(attempt);
-        report::cleanup(
-            &self.path,
-            self.remove_markers(|_, work| work == Work::List),
-        );
+        let removed = self.remove_markers(|_, work| work == Work::List);
+        report::cleanup(&self.path, removed);
         Ok(list)
     }
 
-    /// The epochs up to `epoch` whose list has crashed since the last successful list.
+    /// The epochs up to `epoch` in which the scan for invalid blobs has crashed, since the last
+    /// successful scan.
     pub(crate) fn crashed_lists(&self, epoch: Epoch) -> Result<BTreeSet<Epoch>> {
         let mut crashed = BTreeSet::new();
         for entry in self.entries()? {
-            if let Some((marked, Work::List)) = entry.file_name().to_str().and_then(parse_marker)
-                && marked <= epoch
+            if let Some((marker_epoch, Work::List)) =
+                entry.file_name().to_str().and_then(parse_marker)
+                && marker_epoch <= epoch
             {
-                crashed.insert(marked);
+                crashed.insert(marker_epoch);
             }
         }
         Ok(crashed)
@@ -119,7 +134,9 @@ impl Artifacts {
         if lock(&self.attempts.0).contains_key(&(epoch, work)) {
             return;
         }
-        let removed = self.remove_markers(|marked, kind| marked == epoch && kind == work);
+        let removed = self.remove_markers(|marker_epoch, marker_work| {
+            marker_epoch == epoch && marker_work == work
+        });
         report::cleanup(&self.path, removed);
     }
 
@@ -128,18 +145,16 @@ impl Artifacts {
             if let Some((epoch, work)) = entry.file_name().to_str().and_then(parse_marker)
                 && is_obsolete(epoch, work)
             {
-                self.forget_crash(&entry.path())?;
+                let marker = entry.path();
+                let probe_result = self.probe.attempt();
+                probe_result.map_err(HookError::io("remove", &marker))?;
+                remove_marker(&marker)?;
             }
         }
         Ok(())
     }
 
-    fn forget_crash(&self, marker: &Path) -> Result<()> {
-        let allowed = self.probe.attempt();
-        allowed.map_err(HookError::io("remove", marker))?;
-        remove_marker(marker)
-    }
-
+    /// Creates the marker with the lowest free number. Fails if crashes have used up all numbers.
     fn create_marker(&self, epoch: Epoch, work: Work) -> Result<PathBuf> {
         for number in 1..=MAX_CRASHES {
             let marker = self.path.join(marker_name(epoch, work, number));
@@ -153,29 +168,34 @@ impl Artifacts {
         Err(HookError::Crashed { epoch, marker })
     }
 
+    /// Ends one job's attempt, and removes the marker unless another job shares it.
     fn end_attempt(&self, epoch: Epoch, work: Work) -> Result<()> {
-        let allowed = self.probe.attempt();
+        // An injected error prevents only the removal of the file, so it is returned below.
+        let probe_result = self.probe.attempt();
 
         let mut attempts = lock(&self.attempts.0);
-        let Entry::Occupied(mut open) = attempts.entry((epoch, work)) else {
+        let Entry::Occupied(mut entry) = attempts.entry((epoch, work)) else {
             unreachable!("each attempt has an entry until it ends");
         };
-        open.get_mut().1 -= 1;
-        if open.get().1 > 0 {
+        let (_marker, job_count) = entry.get_mut();
+        *job_count -= 1;
+        if *job_count > 0 {
             return Ok(());
         }
-        let (marker, _) = open.remove();
-        allowed.map_err(HookError::io("remove", &marker))?;
+
+        let (marker, _) = entry.remove();
+        probe_result.map_err(HookError::io("remove", &marker))?;
         remove_marker(&marker)
     }
 
-    /// Removes the markers of epochs before `epoch` that have nothing left to work on.
+    /// Removes the markers of epochs before `epoch` that no longer have a checkpoint or snapshot.
+    /// The markers of [`Work::List`] stay, because those crashes also count in later epochs.
     pub(crate) fn remove_old_markers(&self, epoch: Epoch) -> Result<()> {
-        self.remove_markers(|marked, work| {
-            let has_artifact = [checkpoint_name(marked), snapshot_name(marked)]
+        self.remove_markers(|marker_epoch, work| {
+            let has_artifact = [checkpoint_name(marker_epoch), snapshot_name(marker_epoch)]
                 .iter()
                 .any(|&name| self.path_of(name).exists());
-            marked < epoch && !has_artifact && work != Work::List
+            marker_epoch < epoch && !has_artifact && work != Work::List
         })
     }
 }
