@@ -18,7 +18,7 @@ use snapshot_format::{ContentDigest, Epoch};
 use super::facts::{DatabaseState, Rows, SnapshotId};
 use super::gather::Check;
 use super::node::Node;
-use super::report::why_unchecked;
+use super::print::report::why_unchecked;
 use super::verdict::{Status, overdue, verdict};
 use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output};

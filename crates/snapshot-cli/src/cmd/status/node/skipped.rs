@@ -5,27 +5,27 @@ use std::path::Path;
 use snapshot_file::RestoreRecord;
 use snapshot_file::naming::ArtifactName;
 
-use super::verdict::Status;
 use crate::advice::file_kind::FileKind;
 use crate::advice::storage_dir::names_in;
 use crate::args::SNAPSHOTS;
+use crate::cmd::status::verdict::Status;
 use crate::input::artifacts::RENAMED_BY_RESTORE;
 use crate::output::{Escaped, Output, joined};
 
 /// The number of files that a message names.
 const MAX_NAMES: usize = 10;
 
-pub(super) const HOW_TO_RENAME: &str = "to check a copy, name it snapshot_epoch_<N>.bin, with the \
+pub(crate) const HOW_TO_RENAME: &str = "to check a copy, name it snapshot_epoch_<N>.bin, with the \
     epoch that `blob-snapshot inspect` prints";
 
 #[derive(Default)]
-pub(super) struct SkippedFiles {
+pub(crate) struct SkippedFiles {
     names: Vec<String>,
 }
 
 impl SkippedFiles {
     /// If `dir` `has_artifacts`, its other files matter only if they are snapshots or databases.
-    pub(super) fn in_dir(dir: &Path, has_artifacts: bool) -> Self {
+    pub(crate) fn in_dir(dir: &Path, has_artifacts: bool) -> Self {
         let is_of_node = dir.ends_with(SNAPSHOTS) || dir.join("..").join("CURRENT").exists();
         let mut names = names_in(dir).unwrap_or_default();
         names.retain(|name| {
@@ -45,12 +45,12 @@ impl SkippedFiles {
         Self { names }
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.names.is_empty()
     }
 
     /// Names the files: in a warning if they may be the reason for the `status`.
-    pub(super) fn mention(&self, status: Status, out: &mut Output) {
+    pub(crate) fn mention(&self, status: Status, out: &mut Output) {
         if self.is_empty() {
             return;
         }

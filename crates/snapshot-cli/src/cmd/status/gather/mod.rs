@@ -4,6 +4,22 @@
 //! The cheapest evidence comes first. Most claims have the node's own blob ID. For another blob ID,
 //! that snapshot's header shows whether the rows must differ. Only if it does not, as in another
 //! format version, is the snapshot downloaded and compared row by row.
+//!
+//! | modules | job |
+//! | --- | --- |
+//! | `sources`, `reference` | read the chain, the peers' catalogs and the reference file |
+//! | `cached_claims`, `last_ballots` | supply the last answers of the sources that fail |
+//! | `other` | downloads another node's snapshot, or only its header |
+//! | `marks` | compares the node's marks of invalid blobs with the peers' lists |
+//! | `position` | checks that the node's database has reached its newest snapshot |
+
+pub(super) mod cached_claims;
+pub(super) mod last_ballots;
+mod marks;
+pub(super) mod other;
+pub(super) mod position;
+mod reference;
+mod sources;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,15 +30,14 @@ use snapshot_format::{BlobId, Epoch, FormatVersion};
 use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
+use self::other::{FailedDownload, OtherSnapshot, is_fault_of_mirrors};
+use self::sources::Sources;
 use super::args::StatusArgs;
 use super::facts::{Claimant, Facts, Rows, SnapshotId};
-use super::lookups::{Delivery, ListCache, Lookups};
 use super::node::Node;
-use super::other::{FailedDownload, OtherSnapshot, is_fault_of_mirrors};
-use super::repair::bootstrap_command;
-use super::sources::Sources;
+use super::planning::lookups::{Delivery, ListCache, Lookups};
+use super::planning::repair::bootstrap_command;
 use super::verdict::compare_with_network;
-use super::{cached_claims, last_ballots, marks, position};
 use crate::advice::procedure::remember_node;
 use crate::error::{CliError, FailureKind, Result, is_newer_snapshot};
 use crate::interrupt::cancellable_progress;

@@ -13,9 +13,9 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::FormatVersion;
 use snapshot_trust::ShardCount;
 
-use super::facts::SnapshotId;
-use super::record::{DigestRecord, RestoredEvidence};
 use crate::args::SNAPSHOTS;
+use crate::cmd::status::facts::SnapshotId;
+use crate::cmd::status::record::{DigestRecord, RestoredEvidence};
 use crate::error::Result;
 use crate::input::Boundary;
 use crate::input::artifacts::{Digests, restored_snapshot};

@@ -5,12 +5,12 @@
 
 use snapshot_format::Epoch;
 
-use super::facts::{Claim, Claimant, Facts, Reference, Rows};
-use super::record::DigestRecord;
+use crate::cmd::status::facts::{Claim, Claimant, Facts, Reference, Rows};
+use crate::cmd::status::record::DigestRecord;
 
 /// Adds to `facts` each `earlier` claim about `epoch` that still counts. Then compares all
 /// claims about that epoch with the node's `record`, and returns those to remember.
-pub(super) fn merge_cached_claims(
+pub(crate) fn merge_cached_claims(
     facts: &mut Facts,
     epoch: Epoch,
     record: &DigestRecord,
@@ -34,7 +34,7 @@ pub(super) fn merge_cached_claims(
 }
 
 /// Compares each claim about `epoch` with the node's `record`.
-pub(super) fn compare_claims(facts: &mut Facts, epoch: Epoch, record: &DigestRecord) {
+pub(crate) fn compare_claims(facts: &mut Facts, epoch: Epoch, record: &DigestRecord) {
     for claim in &mut facts.claims {
         if claim.epoch == epoch {
             claim.rows = Some(record.rows_of(claim));

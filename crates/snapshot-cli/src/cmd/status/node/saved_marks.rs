@@ -23,7 +23,7 @@ type StoredMark = (BlobId, Epoch, EventId);
 
 /// What is known of the marks of one epoch.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct SavedMarks {
+pub(crate) struct SavedMarks {
     /// The value of [`database::tables_id`] when the node's marks were read.
     tables_id: Option<u32>,
     own: InvalidBlobsDigest,
@@ -32,7 +32,7 @@ pub(super) struct SavedMarks {
 }
 
 /// Reads the marks of the database `db`, unless the `earlier` marks are from its present tables.
-pub(super) fn own_marks(
+pub(crate) fn own_marks(
     earlier: Option<SavedMarks>,
     db: &Path,
     database: &mut LazyDatabase,
@@ -56,7 +56,7 @@ pub(super) fn own_marks(
 }
 
 impl SavedMarks {
-    pub(super) fn own(&self) -> Vec<InvalidBlob> {
+    pub(crate) fn own(&self) -> Vec<InvalidBlob> {
         self.lists
             .get(&self.own)
             .map(|marks| from_stored(marks))
@@ -64,7 +64,7 @@ impl SavedMarks {
     }
 
     /// Adds the saved lists of `epoch` to those that were downloaded.
-    pub(super) fn add_to(&self, lists: &mut Lists, epoch: Epoch) {
+    pub(crate) fn add_to(&self, lists: &mut Lists, epoch: Epoch) {
         for (digest, marks) in &self.lists {
             // Only the marks of a saved list are counted, so it need not say if it is complete.
             if let Ok(list) = InvalidBlobs::new(epoch, from_stored(marks)) {
@@ -75,7 +75,7 @@ impl SavedMarks {
     }
 
     /// Keeps the `lists` that have `votes`, for the next run.
-    pub(super) fn remember(&mut self, lists: &Lists, votes: &Count<InvalidBlobsDigest>) {
+    pub(crate) fn remember(&mut self, lists: &Lists, votes: &Count<InvalidBlobsDigest>) {
         self.lists.retain(|digest, _| *digest == self.own);
         for digest in votes.values() {
             if let Some(list) = lists.read.get(digest)

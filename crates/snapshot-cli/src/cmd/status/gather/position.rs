@@ -7,15 +7,15 @@ use std::io::{self, ErrorKind};
 
 use snapshot_file::filesystem::{is_same_file, parent};
 
-use super::args::StatusArgs;
-use super::database::is_checksum_mismatch;
-use super::facts::DatabaseState;
-use super::node::{Node, SavedEpoch};
-use super::state_dir::StateDir;
 use crate::advice::mount::resolved;
 use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
+use crate::cmd::status::args::StatusArgs;
+use crate::cmd::status::facts::DatabaseState;
+use crate::cmd::status::node::database::is_checksum_mismatch;
+use crate::cmd::status::node::state_dir::StateDir;
+use crate::cmd::status::node::{Node, SavedEpoch};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::history::{INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete};
 use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
@@ -23,7 +23,7 @@ use crate::interrupt::causing_signal;
 use crate::output::{Output, one_line};
 
 /// Compares the database with the node's newest snapshot, and warns unless it has reached that.
-pub(super) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
+pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
     let Some(boundary) = node.newest_boundary() else {
         return without_snapshot(args, node, out);
     };
@@ -184,7 +184,7 @@ fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> Databas
 /// Whether `error` means that the node's disk has neither snapshots nor a database. A storage path
 /// that is missing, or that has unrelated files, may be a mistake in the configuration, unless an
 /// earlier run has read a database there.
-pub(super) fn is_disk_emptied(args: &StatusArgs, error: &CliError) -> bool {
+pub(crate) fn is_disk_emptied(args: &StatusArgs, error: &CliError) -> bool {
     let lacks_snapshots = matches!(error.kind, FailureKind::Snapshot)
         && error.cause().map(io::Error::kind) == Some(ErrorKind::NotFound);
     if !lacks_snapshots || args.snapshot_dir.is_some() {

@@ -10,9 +10,9 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::publish::Replace;
 use snapshot_format::Epoch;
 
-use super::facts::Facts;
-use super::readiness::Readiness;
-use super::verdict::Status;
+use crate::cmd::status::facts::Facts;
+use crate::cmd::status::planning::readiness::Readiness;
+use crate::cmd::status::verdict::Status;
 use crate::error::Result;
 use crate::output::{ForceArg, Output, OutputPath, require_outside_database, warn_of};
 
@@ -29,7 +29,7 @@ const STATUSES: [Status; 5] = [
 
 /// The values next to the verdict. A value that is unknown has no series.
 #[derive(Default)]
-pub(super) struct Gauges {
+pub(crate) struct Gauges {
     node_epoch: Option<Epoch>,
     chain_epoch: Option<Epoch>,
     last_certified_epoch: Option<Epoch>,
@@ -38,7 +38,7 @@ pub(super) struct Gauges {
 }
 
 impl Gauges {
-    pub(super) fn new(facts: &Facts, status: Status, readiness: &Readiness) -> Self {
+    pub(crate) fn new(facts: &Facts, status: Status, readiness: &Readiness) -> Self {
         let chain = facts.chain.as_ref();
         Self {
             node_epoch: facts.epoch,
@@ -92,7 +92,7 @@ impl Gauges {
     }
 }
 
-pub(super) struct Textfile {
+pub(crate) struct Textfile {
     path: PathBuf,
     /// The label that tells the nodes of one host apart.
     node_label: Option<String>,
@@ -102,7 +102,7 @@ impl Textfile {
     /// Replaces the success of an earlier run with `unchecked`, so that it does not outlast a run
     /// that fails or is killed. A verdict that alerts stays: otherwise each run would resolve the
     /// alert.
-    pub(super) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
+    pub(crate) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
         require_outside_database(path, "--textfile")?;
         let file = Self {
             path: path.to_owned(),
@@ -123,7 +123,7 @@ impl Textfile {
     }
 
     /// node_exporter keeps only the first of two equal series.
-    pub(super) fn warn_of_duplicate(&self, out: &mut Output) {
+    pub(crate) fn warn_of_duplicate(&self, out: &mut Output) {
         let Ok(entries) = fs::read_dir(self.path.with_file_name(".")) else {
             return;
         };
@@ -141,7 +141,7 @@ impl Textfile {
         }
     }
 
-    pub(super) fn write(&self, verdict: Status, gauges: &Gauges, out: &mut Output) -> Result<()> {
+    pub(crate) fn write(&self, verdict: Status, gauges: &Gauges, out: &mut Output) -> Result<()> {
         let text = self.text(verdict, gauges);
         let destination = OutputPath::of(self.path.clone());
         let force = ForceArg {

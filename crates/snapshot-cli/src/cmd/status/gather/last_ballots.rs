@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use snapshot_format::{Epoch, InvalidBlobsDigest};
 
-use super::facts::{Claimant, Facts, SnapshotId};
-use super::node::{Node, SAVED_EPOCHS};
-use super::state_dir::STATE_FILE;
+use crate::cmd::status::facts::{Claimant, Facts, SnapshotId};
+use crate::cmd::status::node::state_dir::STATE_FILE;
+use crate::cmd::status::node::{Node, SAVED_EPOCHS};
 use crate::error::Result;
 use crate::output::Output;
 use crate::peers::{LastBallots, NodeId, Snapshot};
@@ -23,7 +23,7 @@ struct SavedBallots {
     ballots: LastBallots,
 }
 
-pub(super) fn load(node: &Node, facts: &Facts) -> LastBallots {
+pub(crate) fn load(node: &Node, facts: &Facts) -> LastBallots {
     let mut saved = node
         .state_dir
         .load(FILE, &node.key)
@@ -40,7 +40,7 @@ pub(super) fn load(node: &Node, facts: &Facts) -> LastBallots {
     saved.ballots
 }
 
-pub(super) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
+pub(crate) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
     if facts.peers.is_empty() {
         return Ok(());
     }

@@ -6,16 +6,16 @@
 use snapshot_format::Epoch;
 use snapshot_transport::Location;
 
-use super::facts::Facts;
 use super::lookups::{Delivery, Lookups};
 use crate::advice::peer_location::can_be_peer;
+use crate::cmd::status::facts::Facts;
 use crate::output::Escaped;
 use crate::peers::PeerLists;
 use crate::recovery::advice;
 use crate::recovery::plan::{PlanOptions, PlannedSnapshot, plan};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Readiness {
+pub(crate) enum Readiness {
     NoPeers,
     Recoverable,
     /// With the warning that says why not.
@@ -23,7 +23,7 @@ pub(super) enum Readiness {
 }
 
 /// `named` are all values of `--peer`, which may include the node's own store.
-pub(super) fn readiness(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Readiness {
+pub(crate) fn readiness(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Readiness {
     if facts.peers.is_empty() {
         return Readiness::NoPeers;
     }

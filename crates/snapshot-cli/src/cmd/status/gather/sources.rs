@@ -4,10 +4,12 @@ use std::path::Path;
 
 use snapshot_transport::{Chain, ChainState};
 
-use super::absent::unusable_peer;
-use super::args::StatusArgs;
-use super::facts::{ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight};
 use super::reference::{self, Ambiguous, Value};
+use crate::cmd::status::absent::unusable_peer;
+use crate::cmd::status::args::StatusArgs;
+use crate::cmd::status::facts::{
+    ChainFacts, ChainVote, Claim, Claimant, Facts, Reference, SnapshotId, Weight,
+};
 use crate::error::{CliError, Result};
 use crate::input::{Endpoint, Installation};
 use crate::output::{Escaped, Output};
@@ -15,16 +17,16 @@ use crate::peers::ask;
 use crate::recovery::plan::ChainView;
 
 #[derive(Default)]
-pub(super) struct Sources {
-    pub(super) chain: Option<Chain>,
+pub(crate) struct Sources {
+    pub(crate) chain: Option<Chain>,
     pub(super) ambiguous: Ambiguous,
     /// Why sources cannot be used.
-    pub(super) errors: Vec<CliError>,
+    pub(crate) errors: Vec<CliError>,
 }
 
 impl Sources {
     /// Adds the chain, the peers and the reference to `facts`.
-    pub(super) fn read(args: &StatusArgs, facts: &mut Facts, out: &mut Output) -> Result<Self> {
+    pub(crate) fn read(args: &StatusArgs, facts: &mut Facts, out: &mut Output) -> Result<Self> {
         let mut sources = Self::default();
         if let Some(chain) = args.installation.chain.chain()? {
             let answer = args.installation.chain.read(Endpoint::Any, None, out);

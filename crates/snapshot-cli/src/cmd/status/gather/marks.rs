@@ -10,12 +10,12 @@
 
 use snapshot_format::{Epoch, InvalidBlobsDigest};
 
-use super::database::is_checksum_mismatch;
-use super::facts::{Facts, MarkFacts};
-use super::lookups::ListCache;
-use super::node::Node;
-use super::saved_marks::own_marks;
 use crate::advice::storage_dir::has_database;
+use crate::cmd::status::facts::{Facts, MarkFacts};
+use crate::cmd::status::node::Node;
+use crate::cmd::status::node::database::is_checksum_mismatch;
+use crate::cmd::status::node::saved_marks::own_marks;
+use crate::cmd::status::planning::lookups::ListCache;
 use crate::error::{CliError, Result};
 use crate::input::Boundary;
 use crate::interrupt::causing_signal;

@@ -9,12 +9,12 @@ use std::fmt::{self, Display, Formatter};
 use serde::Serialize;
 use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion};
 
-use super::absent::{AbsentPeers, listed, merge_unusable_peers};
 use super::explain::Explanation;
-use super::facts::{ChainFacts, DatabaseState, Facts, Reference, Rows};
-use super::node::Node;
-use super::record::DigestRecord;
-use super::verdict::{Status, Verdict};
+use crate::cmd::status::absent::{AbsentPeers, listed, merge_unusable_peers};
+use crate::cmd::status::facts::{ChainFacts, DatabaseState, Facts, Reference, Rows};
+use crate::cmd::status::node::Node;
+use crate::cmd::status::record::DigestRecord;
+use crate::cmd::status::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::output::{
     BlankLine, Emphasized, Escaped, Output, Tone, added_sections, group_by_answer, grouped_rows,
@@ -26,7 +26,7 @@ use crate::peers::{ADVICE_IF_NEWER, Dispute};
 const MAX_LINES_OF_SHORT_RESULT: usize = 16;
 
 #[derive(Serialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     status: Status,
     #[serde(skip)]
     reason: String,
@@ -41,12 +41,12 @@ pub(super) struct Report {
     comparisons: Vec<Comparison>,
     /// Its text is printed later than the rest.
     #[serde(flatten)]
-    pub(super) explanation: Explanation,
+    pub(crate) explanation: Explanation,
     disputed_marks: Vec<Dispute>,
     problems: Vec<String>,
     /// Empty unless the result and the messages share a terminal.
     #[serde(skip)]
-    pub(super) absent: AbsentPeers,
+    pub(crate) absent: AbsentPeers,
     #[serde(skip)]
     errors_below: Vec<CliError>,
     /// The number of lines on the terminal before the verdict.
@@ -73,7 +73,7 @@ struct Comparison {
 
 impl Report {
     /// Also sets the exit code, and prints the warnings and `errors`.
-    pub(super) fn new(
+    pub(crate) fn new(
         facts: &Facts,
         verdict: &Verdict,
         node: Option<&Node>,
@@ -162,7 +162,7 @@ impl Report {
     }
 
     /// Prints the verdict and its evidence as text.
-    pub(super) fn print(&mut self, out: &mut Output) -> Result<()> {
+    pub(crate) fn print(&mut self, out: &mut Output) -> Result<()> {
         self.lines_above = out.lines_on_terminal();
         out.line(&self)?;
         for error in self.errors_below.drain(..) {
@@ -173,7 +173,7 @@ impl Report {
     }
 
     /// Ends a long result on a terminal with its verdict, which has scrolled away by then.
-    pub(super) fn repeat_verdict(&self, out: &mut Output) -> Result<()> {
+    pub(crate) fn repeat_verdict(&self, out: &mut Output) -> Result<()> {
         let lines = out.lines_on_terminal() - self.lines_above;
         if !stdout_is_terminal() || lines <= MAX_LINES_OF_SHORT_RESULT {
             return Ok(());
@@ -235,7 +235,7 @@ impl Report {
 }
 
 /// The error of a node that is unchecked although its own snapshot was read.
-pub(super) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Option<CliError> {
+pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Option<CliError> {
     if status != Status::Unchecked || reason.is_empty() {
         return None;
     }

@@ -7,11 +7,11 @@ use std::path::Path;
 use snapshot_file::lock::{self, LockState};
 
 #[cfg(feature = "database")]
-pub(super) use self::with_rocksdb::{
+pub(crate) use self::with_rocksdb::{
     earlier_database, is_checksum_mismatch, lacks_marks, read_list, tables_id,
 };
 #[cfg(not(feature = "database"))]
-pub(super) use self::without_rocksdb::{
+pub(crate) use self::without_rocksdb::{
     earlier_database, is_checksum_mismatch, lacks_marks, read_list, tables_id,
 };
 use crate::advice::storage_dir::{has_database, is_rocksdb_file, names_in};
@@ -21,18 +21,18 @@ use crate::input::artifacts::{changed, stamp_of};
 use crate::output::Output;
 
 /// The node's database, which is opened at most once: that reads a WAL of up to 10 GiB.
-pub(super) struct LazyDatabase {
+pub(crate) struct LazyDatabase {
     /// Identifies the node's present run on this database; `None` if there is no database.
-    pub(super) run: Option<String>,
+    pub(crate) run: Option<String>,
     /// Whether the database could not be opened, or has a corrupt table.
-    pub(super) has_failed: bool,
+    pub(crate) has_failed: bool,
     /// Whether the user has asked only about the snapshots, and may not read the database.
-    pub(super) is_withheld: bool,
+    pub(crate) is_withheld: bool,
     opened: Option<NodeDatabase>,
 }
 
 impl LazyDatabase {
-    pub(super) fn new(db: &Path, is_optional: bool) -> Self {
+    pub(crate) fn new(db: &Path, is_optional: bool) -> Self {
         Self {
             run: identify_run(db),
             has_failed: false,
@@ -41,7 +41,7 @@ impl LazyDatabase {
         }
     }
 
-    pub(super) fn open(&mut self, db: &Path, out: &mut Output) -> Result<&NodeDatabase> {
+    pub(crate) fn open(&mut self, db: &Path, out: &mut Output) -> Result<&NodeDatabase> {
         let database = match self.opened.take() {
             Some(database) => database,
             None => NodeDatabase::open(db, out)
@@ -51,7 +51,7 @@ impl LazyDatabase {
         Ok(self.opened.insert(database))
     }
 
-    pub(super) fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.opened = None;
     }
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::{ContentDigest, Epoch, FormatVersion};
 
-use super::record::DigestRecord;
 use crate::advice::storage_dir::names_in;
+use crate::cmd::status::record::DigestRecord;
 use crate::input::artifacts::RENAMED_BY_RESTORE;
 use crate::output::Escaped;
 

@@ -18,14 +18,14 @@ use crate::advice::hint::chown;
 use crate::error::{CliError, Result};
 use crate::output::{ForceArg, Output, OutputPath};
 
-pub(super) const STATE_FILE: &str = "status.json";
+pub(crate) const STATE_FILE: &str = "status.json";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
 const MAX_STATE: u64 = 64 << 20;
 
-pub(super) struct StateDir(PathBuf);
+pub(crate) struct StateDir(PathBuf);
 
 impl StateDir {
-    pub(super) fn find(given: Option<PathBuf>) -> Result<Self> {
+    pub(crate) fn find(given: Option<PathBuf>) -> Result<Self> {
         let dir = given
             .or_else(|| directory_in_variable("STATE_DIRECTORY"))
             .or_else(user_state_dir);
@@ -36,7 +36,7 @@ impl StateDir {
     }
 
     /// The path of a file in the state directory, which is created if necessary.
-    pub(super) fn file(&self, name: &str) -> Result<PathBuf> {
+    pub(crate) fn file(&self, name: &str) -> Result<PathBuf> {
         prepare(&self.0).map_err(|error| self.unwritable(error))?;
         Ok(self.0.join(name))
     }
@@ -57,19 +57,19 @@ impl StateDir {
         error
     }
 
-    pub(super) fn write(&self, name: &str, text: &str, out: &mut Output) -> Result<()> {
+    pub(crate) fn write(&self, name: &str, text: &str, out: &mut Output) -> Result<()> {
         let replace = Replace::Allow;
         OutputPath::of(self.file(name)?).write_whole(text.as_bytes(), ForceArg { replace }, out)
     }
 
     /// The entry of the node `key` in the file `name`. `None` if it is missing or corrupt.
-    pub(super) fn load<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
+    pub(crate) fn load<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
         serde_json::from_value(self.entries(name).remove(key)?).ok()
     }
 
     /// Replaces the entry of the node `key` in the file `name`. Other nodes of this host share the
     /// file, and may use a later release, so their entries stay as they are.
-    pub(super) fn save(
+    pub(crate) fn save(
         &self,
         name: &str,
         key: &str,
@@ -88,7 +88,7 @@ impl StateDir {
     }
 
     /// The records of the node `key` that this release can read.
-    pub(super) fn load_records<T: DeserializeOwned>(&self, key: &str) -> BTreeMap<Epoch, T> {
+    pub(crate) fn load_records<T: DeserializeOwned>(&self, key: &str) -> BTreeMap<Epoch, T> {
         let records: BTreeMap<Epoch, Value> = self.load(STATE_FILE, key).unwrap_or_default();
         records
             .into_iter()
@@ -98,7 +98,7 @@ impl StateDir {
 
     /// Replaces the records of the node `key`. Records of a later format version stay, unless
     /// `records` has their epoch.
-    pub(super) fn save_records(
+    pub(crate) fn save_records(
         &self,
         key: &str,
         records: &BTreeMap<Epoch, impl Serialize>,

@@ -11,12 +11,12 @@ use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::{Location, Proof};
 use snapshot_trust::ShardCount;
 
-use super::args::StatusArgs;
-use super::facts::{Facts, Rows};
 use super::lookups::{Delivery, Lookups};
-use super::record::DigestRecord;
 use crate::advice::command_line::as_node_user;
 use crate::advice::peer_location::can_be_peer;
+use crate::cmd::status::args::StatusArgs;
+use crate::cmd::status::facts::{Facts, Rows};
+use crate::cmd::status::record::DigestRecord;
 use crate::input::location_options;
 use crate::peers::Peers;
 use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, plan};
@@ -24,17 +24,17 @@ use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, plan};
 /// The textfile of `blob-snapshot-status.service`.
 const SERVICE_TEXTFILE: &str = "/var/lib/blob-snapshot/blob-snapshot.prom";
 
-pub(super) struct Repair {
+pub(crate) struct Repair {
     options: PlanOptions,
     peers: Vec<Location>,
     /// The number of peers that prove the rows; `None` if the chain does, or the node's own file.
-    pub(super) confirming_peers: Option<usize>,
-    pub(super) marks: MarksAfterRepair,
+    pub(crate) confirming_peers: Option<usize>,
+    pub(crate) marks: MarksAfterRepair,
 }
 
 /// Whether a repair gives the node all marks of invalid blobs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum MarksAfterRepair {
+pub(crate) enum MarksAfterRepair {
     /// The snapshot or the peers' lists have them.
     All,
     /// The repair prints a second command, which adds one peer's complete list.
@@ -43,7 +43,7 @@ pub(super) enum MarksAfterRepair {
 }
 
 /// Finds the repairs of one node.
-pub(super) struct Repairs<'a, L> {
+pub(crate) struct Repairs<'a, L> {
     facts: &'a Facts,
     lookups: &'a L,
     /// All peers that `bootstrap` accepts.
@@ -52,7 +52,7 @@ pub(super) struct Repairs<'a, L> {
 }
 
 impl<'a, L: Lookups> Repairs<'a, L> {
-    pub(super) fn new(facts: &'a Facts, lookups: &'a L, from: &'a [Location]) -> Self {
+    pub(crate) fn new(facts: &'a Facts, lookups: &'a L, from: &'a [Location]) -> Self {
         let peers = facts.peers.only(can_be_peer);
         Self {
             facts,
@@ -63,7 +63,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
     }
 
     /// The repair that installs the snapshot that has won `epoch`, or a later winner.
-    pub(super) fn of_rows(&self, epoch: Epoch) -> Option<Repair> {
+    pub(crate) fn of_rows(&self, epoch: Epoch) -> Option<Repair> {
         let exactly = |authority| self.options(authority, epoch);
         let or_later = |authority| PlanOptions {
             epoch: None,
@@ -88,7 +88,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
     }
 
     /// The repair that adds the marks of `epoch`, and keeps the rows in the node's record `own`.
-    pub(super) fn of_marks(&self, epoch: Epoch, own: &DigestRecord) -> Option<Repair> {
+    pub(crate) fn of_marks(&self, epoch: Epoch, own: &DigestRecord) -> Option<Repair> {
         // Another file with these rows may have another cursor, or marks of its own.
         for listed in self.peers.snapshots(epoch).values() {
             let blob_id = listed.blob_id;
@@ -114,7 +114,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
     }
 
     /// Whether a source lists a snapshot for [`Self::of_marks`], even if it cannot be installed.
-    pub(super) fn is_own_snapshot_listed(&self, epoch: Epoch, own: &DigestRecord) -> bool {
+    pub(crate) fn is_own_snapshot_listed(&self, epoch: Epoch, own: &DigestRecord) -> bool {
         let votes = self.facts.peers.snapshots(epoch);
         let has_own_file = votes
             .values()
@@ -213,11 +213,11 @@ impl<'a, L: Lookups> Repairs<'a, L> {
 }
 
 impl Repair {
-    pub(super) const fn has_peers(&self) -> bool {
+    pub(crate) const fn has_peers(&self) -> bool {
         !self.peers.is_empty()
     }
 
-    pub(super) fn commands(&self, args: &StatusArgs) -> Vec<String> {
+    pub(crate) fn commands(&self, args: &StatusArgs) -> Vec<String> {
         vec![
             "sudo systemctl stop walrus-node".to_owned(),
             self.bootstrap(args),
@@ -226,7 +226,7 @@ impl Repair {
         ]
     }
 
-    pub(super) fn bootstrap(&self, args: &StatusArgs) -> String {
+    pub(crate) fn bootstrap(&self, args: &StatusArgs) -> String {
         let options = &self.options;
         let mut command = format!(
             "{} bootstrap{} --replace-tables --keep-old",
@@ -254,7 +254,7 @@ impl Repair {
 }
 
 /// The `bootstrap` command with `options`, for the node and all peers of this run.
-pub(super) fn bootstrap_command(args: &StatusArgs, options: &str) -> String {
+pub(crate) fn bootstrap_command(args: &StatusArgs, options: &str) -> String {
     let node = &args.installation;
     format!(
         "{} bootstrap{}{}{} {options}",

@@ -13,7 +13,7 @@ use crate::recovery::plan::PlannedSnapshot;
 
 /// Whether a snapshot can be downloaded.
 #[derive(Clone)]
-pub(super) enum Delivery {
+pub(crate) enum Delivery {
     Likely,
     /// No mirror has sent its header in the short time that `status` waits.
     Slow,
@@ -21,7 +21,7 @@ pub(super) enum Delivery {
     Failed(String),
 }
 
-pub(super) trait Lookups {
+pub(crate) trait Lookups {
     /// The lists of `epoch` that the peers name in this run.
     fn lists(&self, epoch: Epoch) -> Lists;
 
@@ -69,10 +69,10 @@ pub(super) trait Lookups {
 
 /// Downloads the peers' lists of each epoch once in a run.
 #[derive(Default)]
-pub(super) struct ListCache(RefCell<BTreeMap<Epoch, Lists>>);
+pub(crate) struct ListCache(RefCell<BTreeMap<Epoch, Lists>>);
 
 impl ListCache {
-    pub(super) fn get(&self, peers: &Peers, epoch: Epoch) -> Lists {
+    pub(crate) fn get(&self, peers: &Peers, epoch: Epoch) -> Lists {
         let download = || ask::lists(peers, epoch, &ask::transfer_from(Vec::new()));
         self.0
             .borrow_mut()

@@ -13,6 +13,13 @@
 //! restored, is on another network, has gone back to an earlier epoch (`still_applies`),
 //! or has written other rows for an epoch that it had before (`update`).
 
+pub(super) mod database;
+mod replaced;
+mod restored;
+pub(super) mod saved_marks;
+pub(super) mod skipped;
+pub(super) mod state_dir;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -25,15 +32,14 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
+use self::database::LazyDatabase;
+use self::replaced::OriginalRows;
+use self::saved_marks::SavedMarks;
+use self::skipped::SkippedFiles;
+use self::state_dir::StateDir;
 use super::args::StatusArgs;
-use super::database::LazyDatabase;
 use super::facts::{Claim, Facts};
 use super::record::DigestRecord;
-use super::replaced::{self, OriginalRows};
-use super::restored;
-use super::saved_marks::SavedMarks;
-use super::skipped::SkippedFiles;
-use super::state_dir::StateDir;
 use crate::advice::command_line::{as_node_user, quoted_command};
 use crate::advice::file_kind::FileKind;
 use crate::advice::storage_dir::has_database;

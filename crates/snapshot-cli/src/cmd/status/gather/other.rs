@@ -10,11 +10,11 @@ use snapshot_tools::side::Sides;
 use snapshot_transport::{FetchError, FetchOptions, Location, Origin, Proof, fetch, find};
 use snapshot_trust::ShardCount;
 
-use super::facts::SnapshotId;
-use super::node::Node;
-use super::record::{Diff, DigestRecord};
-use super::state_dir::StateDir;
 use crate::cmd::diff::{RowReport, differences};
+use crate::cmd::status::facts::SnapshotId;
+use crate::cmd::status::node::Node;
+use crate::cmd::status::node::state_dir::StateDir;
+use crate::cmd::status::record::{Diff, DigestRecord};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::artifacts::Digests;
 use crate::input::{DiffEvent, Input, Others, artifacts, diff_rows};
@@ -22,31 +22,31 @@ use crate::interrupt::{cancellable_progress, clean_up_on_signals};
 use crate::output::{Output, one_line};
 
 /// The file in the state directory that holds the latest download.
-pub(super) const DOWNLOAD: &str = "other_snapshot.bin";
+pub(crate) const DOWNLOAD: &str = "other_snapshot.bin";
 
 /// The number of differing rows that are shown.
 const MAX_ROWS: usize = 10;
 
-pub(super) struct OtherSnapshot {
-    pub(super) epoch: Epoch,
-    pub(super) blob_id: BlobId,
-    pub(super) shards: ShardCount,
-    pub(super) is_certified: bool,
+pub(crate) struct OtherSnapshot {
+    pub(crate) epoch: Epoch,
+    pub(crate) blob_id: BlobId,
+    pub(crate) shards: ShardCount,
+    pub(crate) is_certified: bool,
     /// What the catalog of each peer that lists the snapshot says about its file.
-    pub(super) origins: Vec<Option<Origin>>,
+    pub(crate) origins: Vec<Option<Origin>>,
     /// Whether those catalogs all give a format version that this release does not know.
-    pub(super) is_listed_as_newer: bool,
-    pub(super) mirrors: Vec<Location>,
+    pub(crate) is_listed_as_newer: bool,
+    pub(crate) mirrors: Vec<Location>,
 }
 
 /// A snapshot that its mirrors do not deliver.
-pub(super) struct FailedDownload {
-    pub(super) blob_id: BlobId,
-    pub(super) cause: String,
+pub(crate) struct FailedDownload {
+    pub(crate) blob_id: BlobId,
+    pub(crate) cause: String,
 }
 
 /// Whether `bootstrap` would meet `error` too. It has its own disk, and no time limit.
-pub(super) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
+pub(crate) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
     !matches!(
         error,
         FetchError::Timeout { .. } | FetchError::Publish(_) | FetchError::Io(_)
@@ -54,7 +54,7 @@ pub(super) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
 }
 
 impl OtherSnapshot {
-    pub(super) const fn id(&self) -> SnapshotId {
+    pub(crate) const fn id(&self) -> SnapshotId {
         SnapshotId::Blob(self.blob_id, self.shards.get())
     }
 
@@ -75,7 +75,7 @@ impl OtherSnapshot {
     /// the header has that version and the counted framing, which nodes write.
     ///
     /// Fails if the header is needed, and does not arrive by `deadline`.
-    pub(super) fn is_comparable(
+    pub(crate) fn is_comparable(
         &self,
         own: &DigestRecord,
         deadline: Instant,
@@ -107,7 +107,7 @@ impl OtherSnapshot {
 
     /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A
     /// failure is only a warning. It is also returned if the mirrors have caused it.
-    pub(super) fn diff(
+    pub(crate) fn diff(
         &self,
         node: &mut Node,
         timeout: Duration,
@@ -147,7 +147,7 @@ impl OtherSnapshot {
 
     /// Compares this snapshot's content digest with a restored snapshot whose file is missing,
     /// once. Without a `timeout`, nothing is downloaded.
-    pub(super) fn compare_content(
+    pub(crate) fn compare_content(
         &self,
         node: &mut Node,
         timeout: Option<Duration>,

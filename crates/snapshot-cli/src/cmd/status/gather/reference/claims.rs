@@ -20,12 +20,12 @@ const MAX_FILES: usize = 2;
 
 /// The entries whose lines have several numbers that could be the epoch.
 #[derive(Default)]
-pub(in crate::cmd::status) struct Ambiguous(Vec<(Entry, SnapshotId)>);
+pub(in crate::cmd::status::gather) struct Ambiguous(Vec<(Entry, SnapshotId)>);
 
 impl Ambiguous {
     /// Adds the claim of `entry` to `facts`, or keeps the entry if its epoch is in doubt. Fails if
     /// the chain has reached none of its epochs.
-    pub(in crate::cmd::status) fn add_or_keep(
+    pub(in crate::cmd::status::gather) fn add_or_keep(
         &mut self,
         mut entry: Entry,
         id: SnapshotId,
@@ -51,7 +51,7 @@ impl Ambiguous {
 
     /// Adds the claims of the kept entries to `facts`. Returns an error for each line whose numbers
     /// could give different verdicts.
-    pub(in crate::cmd::status) fn resolve(
+    pub(in crate::cmd::status::gather) fn resolve(
         self,
         node: &mut Node,
         facts: &mut Facts,

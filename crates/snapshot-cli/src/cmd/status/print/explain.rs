@@ -6,16 +6,17 @@ use std::time::Duration;
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch};
 
-use super::facts::{DatabaseState, SnapshotId};
-use super::gather::Check;
-use super::record::Diff;
-use super::repair::{MarksAfterRepair, Repair, Repairs, bootstrap_command};
-use super::skipped::HOW_TO_RENAME;
-use super::verdict::{Difference, Status, Verdict};
-use super::{database, wording};
 use crate::advice::command_line::{explain_placeholders, quoted_command};
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
+use crate::cmd::status::facts::{DatabaseState, SnapshotId};
+use crate::cmd::status::gather::Check;
+use crate::cmd::status::node::database;
+use crate::cmd::status::node::skipped::HOW_TO_RENAME;
+use crate::cmd::status::planning::repair::{MarksAfterRepair, Repair, Repairs, bootstrap_command};
+use crate::cmd::status::record::Diff;
+use crate::cmd::status::verdict::{Difference, Status, Verdict};
+use crate::cmd::status::wording;
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{
     BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, stdout_is_terminal,
@@ -57,7 +58,7 @@ const FEW_LISTS: &str = "too few peers deliver a complete list, so the repair is
 const ENOUGH_OPERATORS: usize = 3;
 
 #[derive(Default, Serialize)]
-pub(super) struct Explanation {
+pub(crate) struct Explanation {
     diff: Option<Diff>,
     /// The invalid blobs that most nodes have marked, and this node has not.
     missing_marks: Vec<BlobId>,
@@ -73,7 +74,7 @@ pub(super) struct Explanation {
 }
 
 impl Explanation {
-    pub(super) fn new(check: &mut Check<'_>, verdict: &Verdict, out: &mut Output) -> Self {
+    pub(crate) fn new(check: &mut Check<'_>, verdict: &Verdict, out: &mut Output) -> Self {
         match (verdict.compared, verdict.difference) {
             (Some(epoch), Some(Difference::Rows { other, is_winner })) => {
                 Self::of_rows(check, epoch, other, is_winner, out)
@@ -293,7 +294,7 @@ fn caution(confirming_peers: Option<usize>) -> String {
 }
 
 /// Warns that the node was restored without a list of invalid blobs, and says how to add it.
-pub(super) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &mut Output) {
+pub(crate) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &mut Output) {
     let advice = match repair_of_missing_list(check, verdict) {
         Some(repair) => {
             warn_of_earlier_database(check, out);
