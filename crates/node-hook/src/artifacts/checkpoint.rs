@@ -1,4 +1,7 @@
-//! Makes checkpoints, each with a record of its boundary, and checks those that exist.
+//! Creates RocksDB checkpoints, and validates existing ones.
+//!
+//! The hook adds one file to each checkpoint, its *record*. The record identifies the epoch
+//! boundary, and has the format version for a snapshot of that checkpoint.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -19,13 +22,15 @@ use crate::panics::lock;
 use crate::probe::Step;
 use crate::report;
 
-/// The checkpoint's name inside the directory with its unfinished name. RocksDB itself builds a
-/// checkpoint as `<path>.tmp`, so everything that a crash leaves is in that directory.
+/// The name under which a checkpoint is built, inside a temporary directory. RocksDB first writes
+/// to `<path>.tmp`, so this nesting keeps everything that a crash leaves in one directory.
 const INNER: &str = "checkpoint";
 
 impl Artifacts {
-    /// Takes the checkpoint of `boundary`. It is discarded if the handler leaves before its content
-    /// is fixed.
+    /// Takes the checkpoint of `boundary`.
+    ///
+    /// The checkpoint is discarded if the node's event handler stops waiting before RocksDB has
+    /// finished, because it may then contain later events. `claim` records which happened first.
     pub(crate) fn checkpoint(
         &self,
         boundary: &BoundaryRecord,
@@ -47,6 +52,7 @@ impl Artifacts {
             if !claim.take() {
                 return Err(HookError::Abandoned);
             }
+
             self.write_record(&inner, boundary, version)?;
             publish::publish_dir_watched(&inner, path, |step| {
                 let step = match step {
@@ -56,15 +62,18 @@ impl Artifacts {
                 };
                 self.probe.step(step, path)
             })?;
-            // A removed directory's blocks are freed when it is closed. With TRIM that takes as
-            // long as all the syncs above, so a background job closes it.
+
+            // Freeing a directory's blocks can take as long as all the syncs above, on a disk with
+            // TRIM. An open handle defers that until a background job closes the handle.
             *lock(&self.build_directory) = File::open(tmp).ok();
             report::cleanup(tmp, self.remove_all(tmp));
             self.step(Step::CheckpointDone, "publish", path)
         };
+
         // A retry is valid only while the handler waits. After that, the tables may contain later
         // events.
-        self.write_with_retry(&paths, || claim.give_back(), build)
+        let may_retry = || claim.give_back();
+        self.write_with_retry(&paths, may_retry, build)
     }
 
     /// Closes the removed directory in which the last checkpoint was built.
@@ -85,45 +94,51 @@ impl Artifacts {
         let text = boundary.encode_versioned(version).map_err(&fail)?;
         let mut file = File::create_new(&path).map_err(&fail)?;
         file.write_all(&text).map_err(&fail)?;
-        let synced = self.probe.step(Step::SyncRecord, &path);
-        let synced = synced.and_then(|()| file.sync_all());
-        Ok(synced.map_err(|source| PublishError::Sync { path, source })?)
+
+        self.probe
+            .step(Step::SyncRecord, &path)
+            .and_then(|()| file.sync_all())
+            .map_err(|source| PublishError::Sync { path, source })?;
+        Ok(())
     }
 
-    /// The format version that the checkpoint of `boundary` records, if the checkpoint exists. It
-    /// is an error if it is corrupt or from another boundary.
+    /// Validates the checkpoint of `boundary` and returns its recorded format version, or `None` if
+    /// there is no checkpoint. Fails if the checkpoint is corrupt or from another boundary.
     pub(crate) fn existing_checkpoint(
         &self,
         boundary: &BoundaryRecord,
     ) -> Result<Option<FormatVersion>> {
         let path = self.path_of(checkpoint_name(boundary.epoch));
-        let there = if_exists(fs::symlink_metadata(&path));
-        let Some(metadata) = there.map_err(HookError::io("stat", &path))? else {
+        let metadata =
+            if_exists(fs::symlink_metadata(&path)).map_err(HookError::io("stat", &path))?;
+        let Some(metadata) = metadata else {
             return Ok(None);
         };
         if !metadata.is_dir() {
             return Err(HookError::NotADirectory(path));
         }
-        let (got, version) = self.valid_checkpoint(boundary.epoch)?;
-        if got == *boundary {
+
+        let (recorded, version) = self.valid_checkpoint(boundary.epoch)?;
+        if recorded == *boundary {
             return Ok(Some(version));
         }
         Err(HookError::OtherBoundary {
             path,
             expected: boundary.to_string(),
-            got: got.to_string(),
+            got: recorded.to_string(),
         })
     }
 
     /// Checks the files of the checkpoint of `epoch`, and returns its record.
     pub(crate) fn valid_checkpoint(&self, epoch: Epoch) -> Result<(BoundaryRecord, FormatVersion)> {
-        let (name, record) = (checkpoint_name(epoch), self.record(epoch)?);
+        let name = checkpoint_name(epoch);
+        let record = self.read_record(epoch)?;
         let warnings = node::check_checkpoint(&self.path_of(name)).map_err(Box::new)?;
         report::checkpoint_warnings(name, &warnings);
         Ok(record)
     }
 
-    /// Opens the tables of the checkpoint of `epoch` that a snapshot of `version` reads.
+    /// Opens the checkpoint of `epoch`, with the tables that a snapshot of `version` needs.
     pub(super) fn open_checkpoint(&self, epoch: Epoch, version: FormatVersion) -> Result<Database> {
         let path = self.path_of(checkpoint_name(epoch));
         let opened = node::open_checkpoint_versioned(&path, version, &self.rules);
@@ -131,7 +146,7 @@ impl Artifacts {
     }
 
     /// The boundary and format version that the checkpoint of `epoch` records.
-    pub(super) fn record(&self, epoch: Epoch) -> Result<(BoundaryRecord, FormatVersion)> {
+    pub(super) fn read_record(&self, epoch: Epoch) -> Result<(BoundaryRecord, FormatVersion)> {
         let path = self.path_of(checkpoint_name(epoch));
         let file = BoundaryRecord::FILE;
         let cause = match BoundaryRecord::read_versioned(&path) {
@@ -159,12 +174,14 @@ impl Artifacts {
     /// When the checkpoint was taken, or the current time if that is unknown.
     pub(crate) fn time_of_checkpoint(&self, epoch: Epoch) -> SystemTime {
         let checkpoint = self.path_of(checkpoint_name(epoch));
-        let time = fs::metadata(checkpoint.join(BoundaryRecord::FILE)).and_then(|it| it.modified());
+        let time = fs::metadata(checkpoint.join(BoundaryRecord::FILE))
+            .and_then(|metadata| metadata.modified());
         time.unwrap_or_else(|_| SystemTime::now())
     }
 }
 
 /// Whether reading a record failed because newer software wrote it.
 fn is_newer(error: &io::Error) -> bool {
+    // The operating system also returns `Unsupported`, but with an error code.
     error.kind() == io::ErrorKind::Unsupported && error.raw_os_error().is_none()
 }

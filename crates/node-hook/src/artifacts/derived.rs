@@ -1,5 +1,5 @@
-//! Computes the content digest of a finished artifact. Nodes can compare it whatever kind of
-//! artifact each of them keeps.
+//! Computes the content digest of a checkpoint or snapshot. The digest covers only the rows, so a
+//! node that keeps checkpoints can be compared with a node that keeps snapshots.
 
 use std::fs::File;
 use std::io;
@@ -17,16 +17,19 @@ use crate::error::{HookError, Result};
 use crate::probe::Step;
 use crate::scheduler::Token;
 
-/// A checkpoint that `shutdown` waits for, even if its thread was abandoned. RocksDB can abort the
-/// process if a thread closes a database during `exit`.
+/// An open checkpoint that delays the hook's shutdown until it is closed.
+///
+/// A cancelled job does not wait for the thread that reads the checkpoint. But shutdown must wait,
+/// because RocksDB can abort the process if a thread closes a database during `exit`.
 struct OpenCheckpoint {
     database: Database,
-    /// Fields are dropped in order, so the wait ends only after the database is closed.
-    _counted: watch::Receiver<()>,
+    /// Shutdown waits until this is dropped. It comes last, so that the database is closed first.
+    _shutdown_guard: watch::Receiver<()>,
 }
 
 impl Artifacts {
-    /// Computes the content digest of a finished artifact from all its rows.
+    /// Reads all rows of the checkpoint or snapshot `name` on a low-priority thread, and returns
+    /// their content digest. `token` can pause or cancel the work.
     pub(crate) fn content_digest(
         &self,
         name: ArtifactName,
@@ -36,16 +39,18 @@ impl Artifacts {
         let progress = token.progress();
         self.step(Step::ReadRows, "read", &path)?;
         progress.check().map_err(HookError::io("read", &path))?;
+
         let summary = if name.kind == ArtifactKind::Checkpoint {
-            let (_, version) = self.record(name.epoch)?;
-            // The database is opened on this thread and not on the one with the lowest priority.
-            // RocksDB begins threads for it, which inherit the priority, and which the node's own
-            // database uses, too.
+            let (_, version) = self.read_record(name.epoch)?;
+            // Open the database before moving to the low-priority thread. Opening can start RocksDB
+            // threads, which inherit the priority and also work for the node's database.
             let checkpoint = OpenCheckpoint {
                 database: self.open_checkpoint(name.epoch, version)?,
-                _counted: token.count_job(),
+                _shutdown_guard: token.count_job(),
             };
-            // The digest does not cover the header.
+
+            // Serialize a snapshot only for its digest, and discard the bytes. Any header will do,
+            // because the digest does not cover it.
             let header = Header::Sealed(SealedHeader::offline(name.epoch));
             let options = CreateOptions {
                 threads: Some(NonZeroUsize::MIN),
@@ -53,7 +58,7 @@ impl Artifacts {
                 ..CreateOptions::default()
             };
             token.at_lowest_priority(move || {
-                // A closure that used only the field `database` would not capture the other field.
+                // Move the whole struct into the closure, including its shutdown guard.
                 let checkpoint = checkpoint;
                 let database = &checkpoint.database;
                 let out = io::sink();

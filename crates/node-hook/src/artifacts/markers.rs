@@ -1,4 +1,7 @@
-//! The names of the empty files that mark attempts, and which of them this process has created.
+//! Names the marker files with which the hook detects that it keeps crashing the node.
+//!
+//! An *attempt* is one run of some work for an epoch. It creates an empty file, its *marker*, and
+//! removes the file when it ends. So each marker that an earlier process left stands for one crash.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -6,11 +9,11 @@ use std::sync::Mutex;
 
 use snapshot_format::Epoch;
 
-/// The number of crashes after which an epoch is left alone. A single one may have another cause.
+/// The hook gives up the work after this many crashes. A single crash may have an unrelated cause.
 pub(super) const MAX_CRASHES: u32 = 2;
 
-/// The kind of work in an attempt. Each kind has its own count, so that a node still gets its
-/// complete snapshot after the list or a digest has crashed.
+/// The kind of work in an attempt. Each kind has its own crash count. So the hook can still verify
+/// a snapshot and give it to the node after other work, such as computing a digest, has crashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
     /// Verifying a snapshot file that exists already.
@@ -22,11 +25,12 @@ pub(crate) enum Work {
     Produce,
 }
 
-/// The markers of this process, each with the number of jobs that share it. Jobs overlap, but a
-/// crash must count only once.
+/// The attempts in progress. Each value is the marker's path, and the number of jobs that share the
+/// marker. Concurrent jobs share a marker so that one crash counts only once.
 #[derive(Debug, Default)]
 pub(super) struct OpenAttempts(pub(super) Mutex<BTreeMap<(Epoch, Work), (PathBuf, usize)>>);
 
+/// The file name of a marker. `number` ranges from 1 to [`MAX_CRASHES`].
 pub(super) fn marker_name(epoch: Epoch, work: Work, number: u32) -> String {
     let kind = match work {
         Work::Verify => "verify-attempt",
@@ -36,7 +40,7 @@ pub(super) fn marker_name(epoch: Epoch, work: Work, number: u32) -> String {
     format!("snapshot_epoch_{epoch}.{kind}-{number}")
 }
 
-/// The epoch and the work of the marker with exactly this name.
+/// Parses a name that [`marker_name`] produces, and returns `None` for any other name.
 pub(super) fn parse_marker(file_name: &str) -> Option<(Epoch, Work)> {
     let (epoch, _) = file_name.strip_prefix("snapshot_epoch_")?.split_once('.')?;
     let epoch = epoch.parse().ok()?;

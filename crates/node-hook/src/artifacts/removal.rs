@@ -1,5 +1,8 @@
-//! Removes artifacts, and moves corrupt ones aside. Nothing else takes a finished snapshot away,
-//! and each function that does so asks [`NodeFiles`](crate::coordination::node_files::NodeFiles).
+//! Removes artifacts (checkpoints, snapshots and their signed attestations), and renames corrupt
+//! ones so that their names can be reused.
+//!
+//! Only this module removes or renames a finished snapshot. The node may be using that file, so
+//! each such function first asks [`NodeFiles`](crate::coordination::node_files::NodeFiles).
 
 use std::fs;
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
@@ -10,7 +13,7 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 
 use super::{
-    ASIDE, Artifacts, Paths, file_name, if_exists, is_checkpoint_aside, is_unfinished_snapshot,
+    ASIDE, Artifacts, Paths, file_name, if_exists, is_set_aside_checkpoint, is_unfinished_snapshot,
     parse,
 };
 use crate::coordination::node_files::Reason;
@@ -18,8 +21,8 @@ use crate::error::{HookError, Result};
 use crate::probe::Step;
 use crate::report;
 
-/// The suffix of a file that is being removed. A plain `.unfinished` would not do, because a
-/// boundary may be writing to that name.
+/// The suffix of a file that is being removed. It differs from the usual temporary suffix,
+/// `.unfinished`, because another job may be writing a new snapshot under that name.
 const BEING_REMOVED: &str = ".old.unfinished";
 
 /// The maximum number of corrupt artifacts with the same original name. After that, an operator has
@@ -35,8 +38,8 @@ impl Artifacts {
             self.remove_all(&path)?;
         } else if name.kind == ArtifactKind::Checkpoint {
             self.remove_finished(&self.paths(name))?;
-        } else if let Some(newer) = self.newer_snapshot(name.epoch) {
-            report::cleanup(&path, Err(newer));
+        } else if let Some(error) = self.newer_version_error(name.epoch) {
+            report::cleanup(&path, Err(error));
             return Ok(());
         } else {
             return self.remove_superseded(name);
@@ -53,13 +56,15 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Removes the `.tmp` snapshots that a crash left of Walrus's own writer and of older hooks.
+    /// Removes the `.tmp` snapshots that Walrus's own writer or an older hook left after a crash.
     pub(crate) fn remove_foreign_temporary_files(&self) -> Result<()> {
         for entry in self.entries()? {
-            let name = entry.file_name().to_str().and_then(ArtifactName::parse);
-            let Some(name) = name.filter(|&name| is_unfinished_snapshot(name)) else {
+            let Some(name) = entry.file_name().to_str().and_then(ArtifactName::parse) else {
                 continue;
             };
+            if !is_unfinished_snapshot(name) {
+                continue;
+            }
             if entry.file_type().is_ok_and(|kind| kind.is_file()) {
                 self.remove_unless_needed(name.epoch, &entry.path(), Reason::Temporary)?;
             } else {
@@ -74,6 +79,7 @@ impl Artifacts {
     pub(super) fn discard(&self, paths: &Paths, error: &HookError) {
         let Paths { path, tmp } = paths;
         if error.is_unsynced_name() {
+            // The artifact has its final name, but the rename may not survive a power failure.
             let name = path.file_name().and_then(|name| parse(name.to_str()?));
             let removed = match name {
                 Some(name) if name.kind == ArtifactKind::Snapshot => self
@@ -88,8 +94,9 @@ impl Artifacts {
 
     /// Removes a file of `epoch`. Returns `false` if it stays because the node needs it.
     ///
-    /// Freeing the blocks of a large file can take seconds, and the handler may be waiting for the
-    /// lock. So the file is only renamed under the lock, and unlinked afterwards.
+    /// `NodeFiles::unless_needed` holds a lock for which the node's event handler may be waiting.
+    /// Unlinking a large file can take seconds, so the file is only renamed under that lock, and
+    /// unlinked afterwards.
     fn remove_unless_needed(&self, epoch: Epoch, path: &Path, reason: Reason) -> Result<bool> {
         let fail = HookError::io("remove", path);
         let metadata = if_exists(fs::symlink_metadata(path)).map_err(&fail)?;
@@ -100,8 +107,8 @@ impl Artifacts {
         let mut renamed = path.as_os_str().to_owned();
         renamed.push(BEING_REMOVED);
         let renamed = PathBuf::from(renamed);
-        // A crash may have left this name. Renaming onto it would free its blocks under the lock,
-        // or do nothing if both names are links to one file.
+        // A crash may have left a file at the new name, so remove it now. Otherwise the rename
+        // would unlink it under the lock, or do nothing if both names are links to one file.
         self.remove_all(&renamed)?;
 
         let rename = || match fs::rename(path, &renamed) {
@@ -144,19 +151,21 @@ impl Artifacts {
     }
 
     /// Renames a corrupt artifact to a name that the hook does not use, and returns its new path.
-    /// Only the latest corrupt checkpoint is kept, because each keeps all files on disk that the
-    /// database has deleted since.
+    ///
+    /// Setting a checkpoint aside removes the checkpoints that were set aside earlier, because
+    /// their hard links keep files on disk that the database has deleted.
     pub(crate) fn set_aside(&self, name: ArtifactName) -> Result<PathBuf> {
         let path = self.path_of(name);
         if name.kind == ArtifactKind::Checkpoint {
-            report::cleanup(&self.path, self.remove_matching(is_checkpoint_aside));
+            report::cleanup(&self.path, self.remove_matching(is_set_aside_checkpoint));
         }
-        let mut names = (1..=MAX_SET_ASIDE).map(|number| match number {
+
+        let mut candidates = (1..=MAX_SET_ASIDE).map(|number| match number {
             1 => self.path.join(format!("{name}.{ASIDE}")),
             _ => self.path.join(format!("{name}.{ASIDE}-{number}")),
         });
-        let aside = names
-            .find(|aside| fs::symlink_metadata(aside).is_err())
+        let aside = candidates
+            .find(|candidate| fs::symlink_metadata(candidate).is_err())
             .ok_or_else(|| HookError::NoNameAside(path.clone()))?;
 
         self.step(Step::SetAside, "rename", &path)?;
@@ -174,13 +183,13 @@ impl Artifacts {
     }
 
     pub(super) fn remove_matching(&self, matches: impl Fn(&str) -> bool) -> Result<()> {
-        let entries = self.entries()?.into_iter();
-        entries
+        self.entries()?
+            .into_iter()
             .filter(|entry| entry.file_name().to_str().is_some_and(&matches))
             .try_for_each(|entry| self.remove_all(&entry.path()))
     }
 
-    /// Removes what is at `path`: a file, a link, or a directory with all that is in it.
+    /// Removes the file, symlink or directory tree at `path`, if it exists.
     pub(super) fn remove_all(&self, path: &Path) -> Result<()> {
         let fail = HookError::io("remove", path);
         let Some(metadata) = if_exists(fs::symlink_metadata(path)).map_err(&fail)? else {

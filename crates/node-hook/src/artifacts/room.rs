@@ -11,21 +11,22 @@ use std::path::{Path, PathBuf};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_file::space::SpaceError;
 
-use super::{Artifacts, is_checkpoint_aside, parse};
+use super::{Artifacts, is_set_aside_checkpoint, parse};
 use crate::error::{HookError, Result};
 
-/// The bytes that the hook always leaves free. A memtable of the node needs them: RocksDB stops if
-/// it cannot flush it.
+/// The bytes that the hook always leaves free, so that the node can flush a memtable. RocksDB stops
+/// if a flush fails.
 pub(crate) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
 
-/// With fewer free bytes than this, a checkpoint must not hold deleted files. A node that writes at
-/// its disk's full speed needs seconds to use them up, which is enough to remove the checkpoint.
+/// With fewer free bytes than this, checkpoints that hold deleted files are removed. Even at its
+/// disk's full speed, a node needs seconds to fill this space, which leaves time for the removal.
 const LOW_SPACE: u64 = 4 << 30;
 
 /// A checkpoint that holds fewer bytes of deleted files than this is not worth removing.
 const NEGLIGIBLE: u64 = 1 << 20;
 
-/// A checkpoint in the hook's directory: finished, unfinished, or set aside as corrupt.
+/// A checkpoint in the hook's directory. It may be finished, unfinished, or *set aside*, which
+/// means that it was renamed because it is corrupt.
 pub(crate) struct RetainedCheckpoint {
     pub(crate) path: PathBuf,
     /// `None` if the checkpoint was set aside.
@@ -33,8 +34,8 @@ pub(crate) struct RetainedCheckpoint {
 }
 
 impl Artifacts {
-    /// Fails if a new checkpoint would have to be removed at once. The store checks that its flush
-    /// fits.
+    /// Fails if the disk is so full that a new checkpoint would have to be removed at once. A
+    /// checkpoint also flushes the memtables, and the `NodeStore` checks the space for that.
     pub(super) fn require_room_for_checkpoint(&self) -> Result<()> {
         let available = self.free_space()?;
         if available < ROOM_FOR_THE_NODE {
@@ -52,7 +53,7 @@ impl Artifacts {
         free.map_err(HookError::io("determine the free space at", &self.path))
     }
 
-    /// The checkpoints that endanger the node if only `free` bytes are free.
+    /// The checkpoints that must be removed to protect the node, given `free` bytes of free space.
     pub(crate) fn harmful_checkpoints(&self, free: u64) -> Result<Vec<RetainedCheckpoint>> {
         if free >= LOW_SPACE {
             return Ok(Vec::new());
@@ -63,20 +64,20 @@ impl Artifacts {
         }
 
         // The database has deleted a file if all of its links are in checkpoints.
-        let files: Vec<Vec<Metadata>> = retained
+        let files_by_checkpoint: Vec<Vec<Metadata>> = retained
             .iter()
             .map(|checkpoint| linked_files(&checkpoint.path))
             .collect();
         let mut links_in_checkpoints: HashMap<u64, u64> = HashMap::new();
-        for file in files.iter().flatten() {
+        for file in files_by_checkpoint.iter().flatten() {
             *links_in_checkpoints.entry(file.ino()).or_default() += 1;
         }
         let is_deleted = |file: &&Metadata| file.nlink() <= links_in_checkpoints[&file.ino()];
 
         let mut harmful = Vec::new();
-        for (checkpoint, files) in retained.into_iter().zip(&files) {
-            let held: u64 = files.iter().filter(is_deleted).map(Metadata::len).sum();
-            if held >= NEGLIGIBLE {
+        for (checkpoint, files) in retained.into_iter().zip(&files_by_checkpoint) {
+            let deleted_bytes: u64 = files.iter().filter(is_deleted).map(Metadata::len).sum();
+            if deleted_bytes >= NEGLIGIBLE {
                 harmful.push(checkpoint);
             }
         }
@@ -89,8 +90,8 @@ impl Artifacts {
             let file_name = entry.file_name();
             let file_name = file_name.to_str().unwrap_or_default();
             let name = parse(file_name).filter(|name| name.kind == ArtifactKind::Checkpoint);
-            let has_name = name.is_some() || is_checkpoint_aside(file_name);
-            if has_name && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            let has_checkpoint_name = name.is_some() || is_set_aside_checkpoint(file_name);
+            if has_checkpoint_name && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 let path = entry.path();
                 retained.push(RetainedCheckpoint { path, name });
             }
@@ -106,14 +107,18 @@ impl Artifacts {
     }
 }
 
-/// The table and blob files of a checkpoint. Its other files are copies, which do not grow.
+/// The hard-linked files of a checkpoint: RocksDB's `.sst` and `.blob` files. The other files are
+/// copies, so their use of disk space never grows.
 ///
 /// Files that cannot be examined are left out, because another job may be removing them.
 fn linked_files(checkpoint: &Path) -> Vec<Metadata> {
     let mut files = Vec::new();
     let mut unvisited = vec![checkpoint.to_path_buf()];
     while let Some(directory) = unvisited.pop() {
-        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let Ok(entries) = fs::read_dir(directory) else {
+            continue;
+        };
+        for entry in entries.filter_map(Result::ok) {
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };

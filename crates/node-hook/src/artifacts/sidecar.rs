@@ -1,5 +1,7 @@
-//! The small files beside a snapshot: the list of invalid blobs of version 1 (`docs/format.md`,
-//! "The list of invalid blobs") and the node's attestation. They are removed together with the
+//! Writes the two small files that accompany a snapshot, and that are removed together with it.
+//!
+//! The *list* has the invalid blobs, which a snapshot of format version 1 lacks (`docs/format.md`,
+//! "The list of invalid blobs"). The *attestation* is the node's signed statement about the
 //! snapshot.
 
 use std::fs::File;
@@ -17,7 +19,8 @@ use super::{Artifacts, Paths, Summary, checkpoint_name, existing_file, snapshot_
 use crate::error::Result;
 use crate::scheduler::Token;
 
-/// Enough bytes of a file to show that it is newer. An attestation must be read to its end.
+/// How many bytes of a file are read to find out whether a newer release wrote it. This must cover
+/// an entire attestation, which cannot be parsed in part.
 const PREFIX_BYTES: u64 = 64 << 10;
 
 impl Artifacts {
@@ -25,11 +28,13 @@ impl Artifacts {
         invalid_blobs_path(&self.path_of(snapshot_name(epoch)))
     }
 
-    /// Whether the snapshot of `boundary` exists, for version 1 with its list. An unreadable file
-    /// counts as absent.
+    /// Whether the snapshot of `boundary` exists, and has its list if it needs one. An unreadable
+    /// snapshot counts as absent.
     pub(crate) fn is_complete(&self, boundary: &BoundaryRecord, token: &Token) -> bool {
-        let existing = self.existing_snapshot(boundary, token);
-        matches!(existing, Ok(Some(found)) if !self.lacks_list(&found.summary))
+        let Ok(Some(snapshot)) = self.existing_snapshot(boundary, token) else {
+            return false;
+        };
+        !self.lacks_list(&snapshot.summary)
     }
 
     /// Whether `snapshot` needs a list, and has none.
@@ -51,11 +56,11 @@ impl Artifacts {
             Rows::Checkpoint => {
                 let checkpoint = self.path_of(checkpoint_name(epoch));
                 if matches!(checkpoint.try_exists(), Ok(false)) {
-                    // The boundary came again and made no checkpoint, as its snapshot existed
-                    // already.
+                    // The node is handling this boundary again. The snapshot already existed, so no
+                    // checkpoint was taken, and there are no rows to read.
                     return Ok(());
                 }
-                // The list has the marks, which version 2 reads too.
+                // Asking for version 2 also opens `aggregate_blob_info`, which has the marks.
                 database = self.open_checkpoint(epoch, FormatVersion::V2)?;
                 &database
             }
@@ -64,10 +69,11 @@ impl Artifacts {
             let list = all_invalid_blobs(view, epoch, &token.progress());
             list.map_err(|error| token.or(Box::new(error)))
         })?;
+
         let paths = Paths {
             path: self.list_path(epoch),
-            // The unfinished name of the snapshot is free now, and a start after a crash removes
-            // files of that name.
+            // Reuse the snapshot's temporary name. It is free now, and startup removes a file of
+            // that name after a crash.
             tmp: self.path_of(unfinished(snapshot_name(epoch))),
         };
         self.write_sidecar(&paths, &list.encode(), is_newer_list)
@@ -83,8 +89,8 @@ impl Artifacts {
         self.write_sidecar(&paths, document, is_newer)
     }
 
-    /// Writes a file atomically, unless it already has this content, or its beginning shows that it
-    /// `is_newer` than this release.
+    /// Writes a file atomically. An existing file stays if it already has this content, or if a
+    /// newer release wrote it, which `is_newer` decides from the file's first bytes.
     fn write_sidecar(
         &self,
         paths: &Paths,
@@ -97,27 +103,47 @@ impl Artifacts {
         {
             return Ok(());
         }
+
         let write = || {
             let mut file = self.create(paths, Replace::Allow)?;
             file.append(content)?;
             self.sync_file(paths, &mut file)?;
-            self.commit(paths, file, || Ok(()))
+            let before_rename = || Ok(());
+            self.commit(paths, file, before_rename)
         };
-        self.write_with_retry(paths, || true, write)
+        let may_retry = || true;
+        self.write_with_retry(paths, may_retry, write)
     }
 
-    /// Removes the lists whose snapshot does not exist. A directory or symlink with such a name is
-    /// not the hook's. A list that newer software wrote, or may have, is left to that software.
+    /// Removes the lists whose snapshot does not exist.
     pub(crate) fn remove_orphaned_lists(&self) -> Result<()> {
-        self.remove_matching(|name| {
-            let list = self.path.join(name);
-            let snapshot = Path::new(name).with_extension("bin");
-            let parsed = snapshot.to_str().and_then(ArtifactName::parse);
-            parsed.is_some_and(|name| self.list_path(name.epoch) == list)
-                && matches!(existing_file(&self.path.join(snapshot)), Ok(None))
-                && matches!(existing_file(&list), Ok(Some(_)))
-                && read_start(&list, PREFIX_BYTES).is_ok_and(|start| !is_newer_list(&start))
-        })
+        self.remove_matching(|file_name| self.is_orphaned_list(file_name))
+    }
+
+    fn is_orphaned_list(&self, file_name: &str) -> bool {
+        let list = self.path.join(file_name);
+        let snapshot = Path::new(file_name).with_extension("bin");
+        let has_list_name = snapshot
+            .to_str()
+            .and_then(ArtifactName::parse)
+            .is_some_and(|name| self.list_path(name.epoch) == list);
+        if !has_list_name {
+            return false;
+        }
+
+        let is_snapshot_missing = matches!(existing_file(&self.path.join(snapshot)), Ok(None));
+        if !is_snapshot_missing {
+            return false;
+        }
+
+        // The hook never creates a directory or symlink with such a name.
+        let is_regular_file = matches!(existing_file(&list), Ok(Some(_)));
+        if !is_regular_file {
+            return false;
+        }
+
+        // A newer release's list is left to that release. An unreadable list might be one, too.
+        read_start(&list, PREFIX_BYTES).is_ok_and(|start| !is_newer_list(&start))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tracks who holds the node's store, so that `shutdown` can wait until the database is released.
+//! Tracks the jobs that use the node's database (its [`NodeStore`]), so that the hook's shutdown
+//! can wait until they have all released it.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
@@ -13,7 +14,7 @@ use crate::panics::lock;
 pub(crate) struct SharedStore {
     /// `None` after [`release`](Self::release).
     store: Mutex<Option<Arc<dyn NodeStore>>>,
-    /// Each lease holds a receiver. Nothing is ever sent.
+    /// Counts the leases, each of which holds a receiver. Nothing is ever sent.
     leases: watch::Sender<()>,
 }
 

@@ -1,8 +1,10 @@
-//! Limits the number of workers in mode `live`.
+//! Limits the number of workers in mode `live`. Each epoch boundary starts a *worker*: a thread
+//! that takes a RocksDB snapshot (a *view*), and writes the snapshot file from it.
 //!
 //! A cancelled worker ends at its next block of rows, but nothing can end a worker that hangs in a
-//! system call. Each later worker would wait for its lock `writing`, and hold one more thread and
-//! one more view. So a boundary needs a [`Slot`] before it starts a worker.
+//! system call. Such a worker keeps the lock `Pipeline::writing`. Each later worker would wait for
+//! that lock, and hold one more thread and one more view. So a boundary needs a [`Slot`] before it
+//! starts a worker.
 
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use crate::scheduler::Token;
 
 /// A worker counts as stuck if it still runs this long after its cancellation. The node's events
 /// may wait for this time.
-const TIME_TO_END: Duration = Duration::from_millis(750);
+const GRACE_PERIOD: Duration = Duration::from_millis(750);
 
 /// The workers that have not ended, oldest first.
 #[derive(Default)]
@@ -29,19 +31,19 @@ struct LiveWorker {
     deadline: Option<Instant>,
 }
 
-/// Counts a worker until it is dropped.
+/// The permission to run one worker. Dropping the slot records that the worker has ended.
 pub(crate) struct Slot {
     workers: watch::Sender<Vec<LiveWorker>>,
     epoch: Epoch,
 }
 
 impl LiveWorkers {
-    /// Starts [`TIME_TO_END`] for the workers that have just been cancelled.
+    /// Starts [`GRACE_PERIOD`] for the workers that have just been cancelled.
     pub(crate) fn note_cancellations(&self) {
         self.0.send_modify(|workers| {
             for worker in workers {
                 if worker.deadline.is_none() && worker.token.is_cancelled() {
-                    worker.deadline = Some(Instant::now() + TIME_TO_END);
+                    worker.deadline = Some(Instant::now() + GRACE_PERIOD);
                 }
             }
         });
@@ -59,22 +61,22 @@ impl LiveWorkers {
             };
 
             let Some(deadline) = previous.deadline else {
-                // A repeated boundary does not cancel its first worker, which may be healthy. The
-                // handler's own time limit ends this wait.
+                // The worker was not cancelled, which happens if the node repeats the same
+                // boundary. The worker may be healthy, so wait for it until the caller times out.
                 let _ = changes.changed().await;
                 continue;
             };
             if Instant::now() >= deadline {
-                // A newer worker only waits for the lock of the oldest.
+                // Blame the oldest worker, because the newer workers only wait for its lock.
                 let oldest = self.0.borrow().first().map(|worker| worker.epoch);
                 return Err(HookError::WorkerStuck(oldest.unwrap_or(previous.epoch)));
             }
-            // Whichever comes first, the next round decides.
+            // Check again when the workers change, or when the deadline passes.
             let _ = timeout_at(deadline, changes.changed()).await;
         }
     }
 
-    /// Fails with the newest worker if `limit` workers run.
+    /// Takes a slot if fewer than `limit` workers run. Otherwise, the error is the newest worker.
     fn try_admit(&self, epoch: Epoch, token: &Token, limit: usize) -> Result<Slot, LiveWorker> {
         let mut previous = None;
         self.0.send_if_modified(|workers| {

@@ -1,5 +1,7 @@
-//! Coordinates a boundary with other threads: who may change a checkpoint, and whether a capture
-//! was in time.
+//! Synchronizes the work at an epoch boundary with other threads.
+//!
+//! [`ArtifactLocks`] decides who may create or remove an *artifact*, such as a checkpoint.
+//! [`CaptureClaim`] decides whether the rows were captured before the node handled more events.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU8;
@@ -11,8 +13,7 @@ use snapshot_format::Epoch;
 
 use crate::panics::lock;
 
-/// Keeps a boundary, which takes a checkpoint, and background jobs, which remove checkpoints, from
-/// changing the same one.
+/// Prevents background jobs from removing a checkpoint that a boundary is taking or still needs.
 ///
 /// A boundary waits only while a checkpoint of its own epoch is being removed. Background jobs
 /// never wait.
@@ -28,7 +29,8 @@ struct State {
     locked: BTreeSet<ArtifactName>,
     /// The epoch of the boundary that is taking a checkpoint.
     boundary: Option<Epoch>,
-    /// The epoch of the newest boundary of this run whose checkpoint is still needed.
+    /// The epoch of the *pinned* checkpoint, which cleanup must not remove. Each boundary pins its
+    /// checkpoint, and thereby unpins the previous one.
     pinned: Option<Epoch>,
 }
 
@@ -49,7 +51,9 @@ impl ArtifactLocks {
             return Err(earlier);
         }
         state.boundary = Some(epoch);
+
         let name = ArtifactName::finished(ArtifactKind::Checkpoint, epoch);
+        // Wait until `insert` succeeds, which locks the name.
         let waited = self
             .released
             .wait_while(state, |state| !state.locked.insert(name));
@@ -68,22 +72,27 @@ impl ArtifactLocks {
         if is_checkpoint && state.pinned == Some(name.epoch) {
             return None;
         }
-        self.guard(state, name)
+        self.try_lock(state, name)
     }
 
-    /// As [`for_removal`](Self::for_removal), even for the pinned checkpoint.
+    /// Like [`for_removal`](Self::for_removal), but ignores the pin. This is for releasing space
+    /// when the disk is nearly full.
     pub(crate) fn for_release(&self, name: ArtifactName) -> Option<ArtifactGuard<'_>> {
-        self.guard(lock(&self.state), name)
+        self.try_lock(lock(&self.state), name)
     }
 
-    fn guard(
+    fn try_lock(
         &self,
         mut state: MutexGuard<'_, State>,
         name: ArtifactName,
     ) -> Option<ArtifactGuard<'_>> {
+        // An artifact's temporary name and final name share one lock.
         let name = ArtifactName::finished(name.kind, name.epoch);
-        // The guard is created lazily, because dropping it would lock the state again.
-        state.locked.insert(name).then(|| ArtifactGuard {
+        let was_unlocked = state.locked.insert(name);
+        if !was_unlocked {
+            return None;
+        }
+        Some(ArtifactGuard {
             locks: self,
             name,
             is_boundary: false,
@@ -99,7 +108,7 @@ impl ArtifactLocks {
         lock(&self.state).pinned
     }
 
-    /// The epoch of another boundary that has pinned its checkpoint since `epoch` did.
+    /// If another boundary has replaced the pin of `epoch`, returns that boundary's epoch.
     pub(crate) fn overtaken_by(&self, epoch: Epoch) -> Option<Epoch> {
         self.pinned().filter(|&pinned| pinned != epoch)
     }
@@ -127,45 +136,49 @@ impl Drop for ArtifactGuard<'_> {
     }
 }
 
-/// Shared by the worker, which takes a checkpoint or view, and the event handler, which waits for
-/// it. The result may be used only if its content was fixed while the handler waited. After that,
-/// the tables may contain later events.
+/// Decides a race between a worker thread, which *captures* the rows in a checkpoint or RocksDB
+/// snapshot, and the node's event handler, which waits for the worker for a limited time.
+///
+/// A capture may be used only if it was completed while the handler waited. After that, the tables
+/// may contain later events. The value is [`OPEN`], or a combination of [`TAKEN`] and [`LEFT`].
 #[derive(Debug, Default)]
 pub(crate) struct CaptureClaim(AtomicU8);
 
-/// The content of the checkpoint or view is fixed.
+/// The handler waits, and the rows are not captured yet.
+const OPEN: u8 = 0;
+/// The worker has captured the rows.
 const TAKEN: u8 = 1;
 /// The handler no longer waits. The claim never changes after that.
 const LEFT: u8 = 2;
 
 impl CaptureClaim {
-    /// Whether the handler still waits, and the content is not fixed.
+    /// Whether the handler still waits, and the rows are not captured yet.
     pub(crate) fn is_open(&self) -> bool {
-        self.0.load(SeqCst) == 0
+        self.0.load(SeqCst) == OPEN
     }
 
-    /// Whether the handler left before the content was fixed. The handler has reported that.
+    /// Whether the handler stopped waiting before the capture. The handler reports that itself.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.0.load(SeqCst) == LEFT
     }
 
-    /// Called by the worker once the content is fixed. Returns whether the handler still waits.
+    /// Called by the worker after the capture. Returns whether the handler still waits.
     pub(crate) fn take(&self) -> bool {
-        self.0.compare_exchange(0, TAKEN, SeqCst, SeqCst).is_ok()
+        self.0.compare_exchange(OPEN, TAKEN, SeqCst, SeqCst).is_ok()
     }
 
     /// Called by the worker before it retries. Returns whether the handler still waits.
     pub(crate) fn give_back(&self) -> bool {
-        self.0.compare_exchange(TAKEN, 0, SeqCst, SeqCst).is_ok()
+        self.0.compare_exchange(TAKEN, OPEN, SeqCst, SeqCst).is_ok()
     }
 
-    /// Called by the handler when it stops waiting. Returns whether the content was fixed in time.
+    /// Called by the handler when it stops waiting. Returns whether the capture was in time.
     pub(crate) fn leave(&self) -> bool {
         self.0.fetch_or(LEFT, SeqCst) & TAKEN != 0
     }
 }
 
-/// Leaves the claim when it is dropped, so that a cancelled handler does not appear to wait.
+/// Calls [`CaptureClaim::leave`] on drop, so that a cancelled handler does not appear to wait.
 pub(crate) struct Waiting(pub(crate) Arc<CaptureClaim>);
 
 impl Drop for Waiting {
@@ -226,8 +239,8 @@ mod tests {
         assert!(locks.for_boundary(Epoch(9)).is_ok());
     }
 
-    /// Each operation is atomic, so these are all interleavings of a worker that retries once with
-    /// the handler.
+    /// The worker retries once, and the handler leaves after any number of the worker's steps. Each
+    /// step is atomic, so this covers all interleavings.
     #[test]
     fn claim_gives_worker_and_handler_the_same_result() {
         let steps = [
@@ -235,9 +248,9 @@ mod tests {
             CaptureClaim::give_back,
             CaptureClaim::take,
         ];
-        for (before, is_in_time) in [(0, false), (1, true), (2, false), (3, true)] {
+        for (steps_done, is_in_time) in [(0, false), (1, true), (2, false), (3, true)] {
             let claim = Arc::new(CaptureClaim::default());
-            assert!(steps[..before].iter().all(|step| step(&claim)));
+            assert!(steps[..steps_done].iter().all(|step| step(&claim)));
             assert_eq!(claim.is_open(), !is_in_time);
             drop(Waiting(Arc::clone(&claim)));
             assert!(!steps.iter().any(|step| step(&claim)));

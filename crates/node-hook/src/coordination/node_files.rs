@@ -1,8 +1,9 @@
-//! The one record of which snapshot files the node needs.
+//! Records which snapshot files the node needs, so that the hook does not remove them.
 //!
-//! The node and the hook share a directory, and the hook's jobs continue after the node's event
-//! handler has stopped waiting for them. So the handler updates this record before the node looks
-//! at its file, and a job takes a finished snapshot away only inside [`NodeFiles::unless_needed`].
+//! The hook shares a directory with Walrus's own snapshot code, the *node's writer*. The hook's
+//! jobs continue after the node's event handler has stopped waiting for them. So the handler
+//! updates this record before the node looks at its file. A job removes a finished snapshot by
+//! renaming it first, and does that only inside [`NodeFiles::unless_needed`].
 //!
 //! `unless_needed` locks the file's epoch from its check until the end of its rename. After an
 //! update, the handler [waits](NodeFiles::wait_for_renames) until its own epoch is unlocked. So a
@@ -21,17 +22,18 @@ pub(crate) struct NodeFiles(watch::Sender<State>);
 struct State {
     /// The epoch of the latest boundary of this run. The node encodes its file and votes for it.
     boundary: Option<Epoch>,
-    /// The epochs that the node may be in, as long as no boundary has shown which one it is.
+    /// The epochs that the node may be in after a restart. Ignored once `boundary` is set.
     possible_epochs: BTreeSet<Epoch>,
     /// The epochs whose file the node's own writer may write, or accept if it exists.
     left_to_writer: BTreeSet<Epoch>,
     /// Further epochs whose `.tmp` file the node's writer may be writing.
     with_temporary_file: BTreeSet<Epoch>,
-    /// The epoch of each [`RenameLock`].
+    /// The locked epochs, with one entry for each [`RenameLock`].
     renaming: Vec<Epoch>,
 }
 
 impl State {
+    /// Whether a file of `epoch` must stay, although a job has `reason` to remove it.
     fn needs(&self, epoch: Epoch, reason: Reason) -> bool {
         let is_left_to_writer = self.left_to_writer.contains(&epoch);
         match (reason, self.boundary) {
@@ -48,13 +50,13 @@ impl State {
 /// Why a job wants to take a file away.
 #[derive(Clone, Copy)]
 pub(crate) enum Reason {
-    /// The file of another epoch replaces it. This never applies to the node's current epoch.
+    /// The file of another epoch replaces this file. Refused for the node's current epoch.
     Superseded,
-    /// The file is corrupt or not durable. The node's writer does not check that, so this
-    /// never applies to an epoch that was left to the writer.
+    /// The file is corrupt or not durable. Refused for an epoch that was left to the node's writer,
+    /// because that writer accepts an existing file unchecked, and the node may be using it.
     Unusable,
-    /// The file is a `.tmp` file that a crash seems to have left. This never applies to an epoch
-    /// for which the node's writer may be running.
+    /// The file is a `.tmp` file that a crash seems to have left. Refused for an epoch for which
+    /// the node's writer may be running.
     Temporary,
 }
 
@@ -78,8 +80,8 @@ impl NodeFiles {
         });
     }
 
-    /// Protects the `.tmp` file of `epoch` once the result is dropped. The hook stays in charge of
-    /// the finished file.
+    /// Returns a guard to hold while the node waits for the hook. Unlike [`Self::leave_to_writer`],
+    /// dropping the guard protects only the `.tmp` file of `epoch`, and not the finished file.
     pub(crate) const fn protect_temporary_file_on_drop(
         &self,
         epoch: Epoch,
@@ -129,7 +131,8 @@ impl NodeFiles {
     }
 }
 
-/// While this exists, the node waits for the hook, so a `.tmp` file of `epoch` is a leftover.
+/// Starts protecting the `.tmp` file of `epoch` on drop, when the node's writer may begin to run.
+/// Until then the node waits for the hook, so such a file is left from a crash and may be removed.
 pub(crate) struct TemporaryFileGuard<'a> {
     files: &'a NodeFiles,
     epoch: Epoch,

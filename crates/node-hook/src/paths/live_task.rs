@@ -1,7 +1,11 @@
-//! Mode `live` for a node that continues once the view is taken, and waits for the file in a task.
+//! Mode `live` for a node that waits for the snapshot file in a separate task.
 //!
-//! The rules of [`live`](super::live) apply, but the node's own writer cannot step in, because the
-//! tables change. So a failure or a crash costs the epoch's file. Files of later epochs stay.
+//! The node's event handler waits only until a worker thread has taken a RocksDB snapshot (a
+//! *view*). The worker then writes the file from that view, while new events change the tables.
+//!
+//! This works like [`live`](super::live), with two differences. The node cannot fall back to its
+//! own snapshot writer once the tables have changed, so a failure or a crash loses the epoch's
+//! file. And the hook does not remove files of later epochs, which a database rollback can leave.
 
 use std::sync::Arc;
 
@@ -17,8 +21,8 @@ use crate::panics::lock;
 use crate::pipeline::Pipeline;
 use crate::scheduler::Token;
 
-/// On this path, a boundary without a view loses its file for good, and no event waits for a
-/// worker. So one worker may take its view while the previous worker is still ending.
+/// A new worker may take its view while the previous worker is still ending. Refusing the new
+/// worker would lose the epoch's file, and admitting it delays no events.
 const MAX_WORKERS: usize = 2;
 
 pub(super) async fn capture(
@@ -30,6 +34,7 @@ pub(super) async fn capture(
 }
 
 fn write(pipeline: &Arc<Pipeline>, job: &Job, view: &dyn NodeView, token: &Token) -> Result<()> {
+    // After two crashes in this epoch, this fails, but still publishes a file that is complete.
     let _attempt = pipeline.begin_attempt_or_recover(job, Pipeline::publish)?;
     pipeline.write_as_only_writer(job, Rows::View(view), token, &lock(&pipeline.writing))
 }

@@ -1,9 +1,14 @@
-//! One module for each way to use the hook. The functions here choose the module by the mode, and
-//! no path asks for the mode again.
+//! Dispatches the node's calls by the configured mode. Each way to use the hook is a *path*, and
+//! has its own module.
+//!
+//! A node waits for the snapshot file in one of two places. If it waits in its event handler, it
+//! can fall back to Walrus's own snapshot code, the *node's writer*. If it waits in a separate
+//! task, the handler waits only for the *capture*, which preserves the rows in a checkpoint or a
+//! RocksDB snapshot.
 //!
 //! | module | mode | use |
 //! | --- | --- | --- |
-//! | [`live`] | `live` | writes the file in front of the node's writer: the recommended path |
+//! | [`live`] | `live` | writes the file while the event handler waits: the recommended path |
 //! | [`checkpoint`] | `checkpoint` | keeps one checkpoint, and leaves every file to the node |
 //! | [`live_task`] | `live` | writes the file for a node that waits in a task |
 //! | [`snapshot`] | `snapshot` | writes the file from a checkpoint, for either kind of node |
@@ -27,7 +32,7 @@ use crate::handler::Handler;
 use crate::job::{Captured, Reply};
 use crate::pipeline::Pipeline;
 
-/// A boundary in front of the node's own writer. Returns the file, if the mode writes one.
+/// Handles a boundary while the event handler waits. Returns the file, if the mode writes one.
 pub(crate) async fn handle_boundary(
     handler: &Handler,
     boundary: EpochBoundary,
@@ -45,7 +50,7 @@ pub(crate) async fn handle_boundary(
     Ok(file)
 }
 
-/// A boundary of a node that continues after the capture, and waits for the file in a task.
+/// Handles a boundary for a node that waits for the file in a task. Returns after the capture.
 pub(crate) async fn capture_for_task(
     handler: &Handler,
     boundary: EpochBoundary,
@@ -54,8 +59,8 @@ pub(crate) async fn capture_for_task(
     let node_files = &handler.pipeline.node_files;
     node_files.enter_epoch(boundary.epoch);
 
-    // The node may run its own writer after the capture. Until then, startup can still remove a
-    // `.tmp` file that a crash has left.
+    // The node may run its own writer after the capture, so that writer's `.tmp` file is protected
+    // from then on. During the capture, startup can still remove a `.tmp` file left by a crash.
     let guard = node_files.protect_temporary_file_on_drop(boundary.epoch);
     let captured = match handler.pipeline.config.mode {
         Mode::Live => live_task::capture(handler, boundary, version).await,
@@ -68,6 +73,7 @@ pub(crate) async fn capture_for_task(
     captured
 }
 
+/// Starts flushing the memtables ahead of a boundary, if the mode takes a checkpoint there.
 pub(crate) fn prepare(handler: &Handler, boundary: EpochBoundary) {
     match handler.pipeline.config.mode {
         Mode::Live => {}

@@ -1,8 +1,9 @@
 //! Mode `snapshot`: takes a checkpoint, writes the file from it, and removes the checkpoint.
 //!
-//! The rules of [`checkpoint`](super::checkpoint) protect the checkpoint, and rules 2 and 3 of
-//! [`live`](super::live) protect the file. After a failure or a crash, the checkpoint stays while
-//! the disk has room, so that the next start can write the file.
+//! A *worker* thread takes the checkpoint while the node's event *handler* waits, as in mode
+//! [`checkpoint`](super::checkpoint). A background job then writes the file atomically, as in mode
+//! [`live`](super::live). After a failure or a crash, the checkpoint stays while the disk has room,
+//! so that the next startup can write the file.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,7 +12,7 @@ use snapshot_file::naming::ArtifactKind;
 use snapshot_format::FormatVersion;
 use tokio::task::spawn_blocking;
 
-use super::checkpoint::{ignore_if_late, require_new_event};
+use super::checkpoint::{downgrade_if_late, require_new_event};
 use crate::artifacts::{Attempt, Room, Rows, checkpoint_name, snapshot_name};
 use crate::boundary::EpochBoundary;
 use crate::coordination::lease::Lease;
@@ -23,15 +24,16 @@ use crate::panics::lock;
 use crate::pipeline::{Pipeline, resume, startup};
 use crate::report;
 
-/// How the hook relates to the node's own writer at a boundary.
+/// Whether the node can fall back to its own snapshot writer at a boundary.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     /// The handler waits for the file, and runs the node's writer if the hook fails.
-    InFront,
+    WithFallback,
     /// The node continues after the checkpoint, so its writer cannot step in.
     OnlyWriter,
 }
 
+/// Waits for the checkpoint and the file. After an error, the epoch is left to the node's writer.
 pub(super) async fn handle_boundary(
     handler: &Handler,
     boundary: EpochBoundary,
@@ -40,14 +42,15 @@ pub(super) async fn handle_boundary(
     let fallback = Fallback::new(&handler.pipeline, boundary.epoch);
     let wait = async {
         handler.require_counted_framing()?;
-        // After two crashes the capture fails, but a complete file is still handed over. Any other
-        // failure is the file's result too.
-        let _ = capture(handler, boundary, version, Role::InFront).await;
+        // Ignore the result, because `wait_for_file` receives any failure too. It may even return a
+        // file: after two crashes, the capture fails but still delivers a complete snapshot.
+        let _ = capture(handler, boundary, version, Role::WithFallback).await;
         handler.wait_for_file(boundary.epoch).await
     };
     fallback.settle(wait.await).await
 }
 
+/// Waits only for the checkpoint. The node waits for the file in a separate task.
 pub(super) async fn capture_for_task(
     handler: &Handler,
     boundary: EpochBoundary,
@@ -64,7 +67,7 @@ async fn capture(
 ) -> Captured {
     let work = move |worker: &Worker| {
         require_new_event(worker)?;
-        take_checkpoint(worker, role).map_err(|error| ignore_if_late(worker, error))?;
+        take_checkpoint(worker, role).map_err(|error| downgrade_if_late(worker, error))?;
         let write = move |pipeline: &Arc<Pipeline>, job: &mut Job| write_file(pipeline, job, role);
         worker.pipeline.enqueue_job(&worker.job, write);
         Ok(())
@@ -76,13 +79,15 @@ async fn capture(
     handler.capture(boundary, version, spawn).await
 }
 
-/// Takes the checkpoint, unless the boundary is replayed and already has a checkpoint or snapshot.
+/// Takes the checkpoint, unless the node is *replaying* the boundary (handling it again after a
+/// restart) and already has its checkpoint or snapshot.
 fn take_checkpoint(worker: &Worker, role: Role) -> Result<()> {
     let Worker { pipeline, job, .. } = worker;
     let artifacts = &pipeline.artifacts;
     let epoch = job.boundary.epoch;
     let started = Instant::now();
 
+    // Digests pause while this guard exists, and leave the disk to the checkpoint.
     let _urgent = pipeline.scheduler.urgent();
     let guard = pipeline.locks.for_boundary(epoch);
     let guard = guard.map_err(HookError::StillRunning)?;
@@ -98,9 +103,10 @@ fn take_checkpoint(worker: &Worker, role: Role) -> Result<()> {
         report::checkpoint_taken(epoch, started.elapsed());
     }
 
-    // A new checkpoint has taken the claim already. An artifact that existed before has the right
-    // content even if the handler has left, so the result does not matter.
+    // Tell the handler that the rows are captured. The result does not matter: `checkpoint` has
+    // checked that a new checkpoint was in time, and an existing one or a snapshot is right anyway.
     worker.claim.take();
+    // Protect the checkpoint from cleanup until its file is written.
     guard.pin();
     Ok(())
 }
@@ -122,12 +128,13 @@ fn write_file(pipeline: &Arc<Pipeline>, job: &mut Job, role: Role) -> Result<()>
         }
     };
     let writing = lock(&pipeline.writing);
-    // No checkpoint was taken if the snapshot exists. If it does not, serializing fails below.
+    // There is no checkpoint if the snapshot already existed. If both are missing, writing fails.
     if let Some(version) = recorded_version {
         // A replayed boundary keeps the version of its checkpoint, as a restart does.
         job.version = version;
-        if role == Role::InFront {
-            // Retirement would report later checkpoints. The hand-over reports a failure.
+        if role == Role::WithFallback {
+            // A database rollback can leave checkpoints of later epochs. Remove them before
+            // `retire` reports them as suspect. After an error, `hand_over_and_list` tries again.
             let _ = pipeline.remove_later_artifacts(epoch);
         }
         pipeline.retire(&[(ArtifactKind::Checkpoint, epoch)]);
@@ -144,21 +151,25 @@ fn write_file(pipeline: &Arc<Pipeline>, job: &mut Job, role: Role) -> Result<()>
         pipeline.finish_snapshot(&snapshot, &writing);
         Ok(())
     };
+    // If the checkpoint was removed because the disk is nearly full, report that as the cause.
     write().map_err(|error| pipeline.disk_watch.explain(checkpoint_name(epoch), error))
 }
 
+/// Returns a guard that counts a crash if the process ends while it exists. After two crashes in
+/// the epoch, this fails, but first gives the node the snapshot if it is complete.
 fn begin_attempt<'a>(pipeline: &'a Pipeline, job: &Job, role: Role) -> Result<Attempt<'a>> {
     match role {
-        Role::InFront => pipeline.begin_attempt_or_recover(job, Pipeline::hand_over),
+        Role::WithFallback => pipeline.begin_attempt_or_recover(job, Pipeline::hand_over),
         Role::OnlyWriter => pipeline.begin_attempt_or_recover(job, Pipeline::publish),
     }
 }
 
+/// Startup: cleans up after the previous run, and writes the file if only its checkpoint exists.
 pub(super) fn start(pipeline: &Arc<Pipeline>, store: Lease, reply: &Reply) -> Result<()> {
     let latest_handled = startup::read_latest_event(pipeline, store)?;
     // A partial file is no loss, because its checkpoint still has the rows.
     let present = startup::remove_temporary_files(pipeline, |_partial_file| {})?;
     let found = startup::keep_newest(pipeline, present, latest_handled, snapshot_name)?;
-    resume::offer_previous_file(pipeline, &found, reply);
+    resume::publish_previous_file(pipeline, &found, reply);
     Ok(())
 }

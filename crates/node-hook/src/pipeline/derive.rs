@@ -1,5 +1,8 @@
-//! The last step of the pipeline: the content digest of an artifact and, for a snapshot, its blob
-//! ID and attestation. No boundary waits for these, and a newer artifact cancels them.
+//! Computes the values that are *derived* from a finished checkpoint or snapshot (an *artifact*).
+//!
+//! These are the content digest and, for a snapshot, its blob ID and *attestation*: the node's
+//! signed statement about the file. The work runs in the background. No epoch boundary waits for
+//! it, and a newer artifact cancels it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,8 +20,9 @@ use crate::scheduler::Token;
 use crate::{artifacts::snapshot_name, blob_id::BlobIds, panics::lock};
 
 impl Pipeline {
-    /// Starts deriving the values of the artifact `name`, which is `snapshot` or a checkpoint.
+    /// Starts deriving the values of the artifact `name`. `snapshot` is `None` for a checkpoint.
     pub(crate) fn derive(self: &Arc<Self>, name: ArtifactName, snapshot: Option<Summary>) {
+        // Failures of the job as a whole are counted under its first enabled stage.
         let first_stage = if self.config.content_digest {
             Stage::Content
         } else if self.config.blob_id {
@@ -45,11 +49,13 @@ impl Pipeline {
         snapshot: Option<Summary>,
         token: &Token,
     ) {
-        // `check` pauses until the work on files is done, so a crash in that work is not blamed on
-        // this job.
+        // `check` blocks while other jobs work on files, and fails if this job is cancelled. It
+        // comes before the attempt, so that a crash in those jobs is not blamed on this job.
         if token.progress().check().is_err() {
             return;
         }
+        // A crash is counted if the process ends while `attempt` exists. After two crashes, the
+        // artifact is no longer read.
         let attempt = match self.artifacts.begin_attempt(name.epoch, Work::Produce) {
             Ok(attempt) => attempt,
             Err(crashed @ HookError::Crashed { .. }) => return report::left_unread(name, &crashed),
@@ -66,14 +72,15 @@ impl Pipeline {
         }
         drop(attempt);
 
-        // This was the epoch's last work, unless a replayed boundary can still write the list.
+        // Reset the crash count once all work for the epoch is done. If the list of invalid blobs
+        // is missing, work remains: the node may handle the boundary again, and write the list.
         let lacks_list = snapshot.is_some_and(|snapshot| self.artifacts.lacks_list(&snapshot));
         if has_succeeded && !lacks_list {
             self.artifacts.forget_crashes(name.epoch, Work::Produce);
         }
     }
 
-    /// Returns whether it has succeeded.
+    /// Computes and reports the content digest. Returns `true` on success.
     fn derive_content_digest(&self, name: ArtifactName, token: &Token) -> bool {
         let started = Instant::now();
         let digest = panics::caught(|| self.artifacts.content_digest(name, token));
@@ -93,16 +100,19 @@ impl Pipeline {
         has_succeeded
     }
 
-    /// Returns whether it has succeeded.
+    /// Computes and reports the blob ID, and writes an attestation if the hook has a signer.
+    /// Returns `true` on success.
     #[cfg(feature = "blob-id")]
     fn derive_blob_id(&self, blob_ids: &BlobIds, snapshot: Summary, token: &Token) -> bool {
-        let (epoch, started) = (snapshot.header.epoch(), Instant::now());
+        let epoch = snapshot.header.epoch();
+        let started = Instant::now();
         let mut stage = Stage::BlobId;
         let derived = panics::caught(|| {
             let metadata = blob_ids.encode(&self.artifacts, snapshot, token)?;
             let path = self.artifacts.path_of(snapshot_name(epoch));
             self.report
                 .blob_id(&snapshot, &metadata.blob_id(), &path, started);
+
             stage = Stage::Attest;
             let Some(attestation) = blob_ids.sign(&snapshot, &metadata, token)? else {
                 return Ok(());
@@ -122,8 +132,8 @@ impl Pipeline {
         match derived.map_err(|error| token.or(error)) {
             Ok(()) => {}
             Err(HookError::Stopped) => report::blob_id_cancelled(epoch),
-            // The node's own writer replaces the hook's file if it started before that file
-            // existed.
+            // The node's own snapshot writer has replaced the hook's file. That happens if the
+            // writer started before the hook's file existed.
             Err(HookError::OtherWriter(_)) => self.report_other_writer(),
             Err(error) => self.report.failed(stage, &error),
         }

@@ -1,5 +1,16 @@
-//! The steps that the paths are made of (`paths/`), and the state that they share. No step asks for
-//! the mode. Everything here blocks.
+//! The steps of the work at an epoch boundary, and the state that they share. The modules in
+//! `paths/` combine these steps for each mode. Everything here blocks.
+//!
+//! 1. *Decide* whether to skip the boundary.
+//! 2. *Capture* the rows, in a checkpoint or in a RocksDB snapshot (a *view*).
+//! 3. *Serialize* the rows to the snapshot file.
+//! 4. *Publish* the file, which here means giving it to the node.
+//! 5. *Retire* (remove) the files that it replaces.
+//! 6. *Derive* its digest, its blob ID, and a signed statement about it (an *attestation*).
+//!
+//! An *artifact* is a checkpoint, snapshot or attestation. The node's event *handler* waits for the
+//! first steps. If they fail, it may run Walrus's own snapshot code, the *node's writer*. After a
+//! restart, the node may *replay* a boundary, which means that it handles the same event again.
 //!
 //! Steps in the background can overlap with the next boundary and with shutdown. Each of these
 //! mechanisms prevents one conflict:
@@ -69,12 +80,13 @@ pub(crate) struct Pipeline {
     /// Held while a snapshot or attestation is written, and while the files that it replaces are
     /// removed.
     pub(crate) writing: Mutex<()>,
-    /// The epoch of the snapshot in the metrics. In mode `live`, a boundary can finish before
-    /// startup has read the previous snapshot, which must then not be exported.
+    /// The epoch of the latest boundary that has set the metrics. In mode `live`, a boundary can
+    /// finish before startup, which must then not overwrite the metrics with an older snapshot.
     pub(crate) exported: Mutex<Option<Epoch>>,
     pub(crate) has_reported_other_writer: AtomicBool,
-    /// Whether `prepare` is flushing. A store that hangs is not asked again.
+    /// Whether `SnapshotHook::prepare` is flushing memtables. If a flush hangs, no other starts.
     pub(crate) is_flushing: AtomicBool,
+    /// The snapshot that a crash has interrupted, while a replay may still write it.
     pub(crate) interrupted: Interrupted,
 }
 
@@ -98,14 +110,18 @@ pub(crate) fn skip_if_replayed(
 impl Pipeline {
     // 1. Decide
 
-    /// The part of the decision that needs no database.
+    /// Checks the reasons to skip a boundary that need no database. See also [`skip_if_replayed`].
     pub(crate) fn decide(&self, boundary: &EpochBoundary) -> Result<(), SkipReason> {
-        match boundary.epoch {
-            _ if !self.config.enabled => Err(SkipReason::Disabled),
-            Epoch(0) => Err(SkipReason::Genesis),
-            _ if boundary.catching_up => Err(SkipReason::CatchingUp),
-            _ => Ok(()),
+        if !self.config.enabled {
+            return Err(SkipReason::Disabled);
         }
+        if boundary.epoch == Epoch(0) {
+            return Err(SkipReason::Genesis);
+        }
+        if boundary.catching_up {
+            return Err(SkipReason::CatchingUp);
+        }
+        Ok(())
     }
 
     // 2. Capture
@@ -114,7 +130,7 @@ impl Pipeline {
     pub(crate) fn has_checkpoint(&self, boundary: &BoundaryRecord) -> Result<bool> {
         let name = checkpoint_name(boundary.epoch);
         let existing = self.artifacts.existing_checkpoint(boundary);
-        let existing = self.unless_corrupt(Stage::Checkpoint, name, existing)?;
+        let existing = self.set_aside_if_corrupt(Stage::Checkpoint, name, existing)?;
         Ok(existing.is_some())
     }
 
@@ -129,7 +145,7 @@ impl Pipeline {
 
     // 3. Serialize
 
-    /// Writes the snapshot, unless a valid one exists.
+    /// Writes the snapshot, unless a valid one exists. `_writing` proves that the lock is held.
     pub(crate) fn serialize(
         &self,
         job: &Job,
@@ -140,15 +156,18 @@ impl Pipeline {
     ) -> Result<SnapshotFile> {
         let epoch = job.boundary.epoch;
         let serialized = self.find_or_write(job, rows, room, token);
-        // The handler has reported the cause, and the node's own writer may be running.
+        // If the handler has given up, it has reported why, and the node's writer may be running.
         if self.scheduler.is_snapshot_cancelled(epoch) {
             return Err(HookError::Abandoned);
         }
-        serialized.inspect_err(|error| {
-            if error.is_unknown_variant_in_tables() {
-                self.node_files.leave_to_writer(epoch);
-            }
-        })
+
+        // A newer node may store enum variants that the hook cannot decode, but its writer can.
+        if let Err(error) = &serialized
+            && error.is_unknown_variant_in_tables()
+        {
+            self.node_files.leave_to_writer(epoch);
+        }
+        serialized
     }
 
     fn find_or_write(
@@ -158,40 +177,47 @@ impl Pipeline {
         room: Room,
         token: &Token,
     ) -> Result<SnapshotFile> {
-        let name = snapshot_name(job.boundary.epoch);
-        let header = job.boundary.header(self.config.framing);
-        let existing = || {
-            self.report_other_writer();
-            let existing = self.artifacts.existing_snapshot(&job.boundary, token);
-            // The node may have written this file because the hook could not. The file is known to
-            // be corrupt only if the tables have no such variant.
-            if existing
-                .as_ref()
-                .is_err_and(HookError::is_unknown_variant_in_file)
-            {
-                self.artifacts
-                    .require_readable(job.boundary.epoch, rows, token)?;
-            }
-            self.unless_corrupt(Stage::Serialize, name, existing)
-        };
-        if let Some(snapshot) = existing()? {
+        if let Some(snapshot) = self.find_snapshot(job, rows, token)? {
             return Ok(snapshot);
         }
+
+        let header = job.boundary.header(self.config.framing);
         match self
             .artifacts
             .serialize(&header, job.version, room, rows, token)
         {
             // Another writer was faster, and its file has the same rows.
             Err(error @ HookError::Publish(PublishError::Exists { .. })) => {
-                existing()?.ok_or(error)
+                self.find_snapshot(job, rows, token)?.ok_or(error)
             }
             other => other,
         }
     }
 
-    /// Reports a corrupt artifact and renames it, because its name is needed. An unreadable
-    /// artifact may be intact, so it stays, and the error is returned.
-    fn unless_corrupt<T>(
+    /// Returns the snapshot of `job` if a valid one exists. A corrupt one is moved aside.
+    fn find_snapshot(
+        &self,
+        job: &Job,
+        rows: Rows<'_>,
+        token: &Token,
+    ) -> Result<Option<SnapshotFile>> {
+        let epoch = job.boundary.epoch;
+        self.report_other_writer();
+        let existing = self.artifacts.existing_snapshot(&job.boundary, token);
+
+        // An unknown enum variant need not be corruption: the node's writer may have copied it
+        // from the tables. So treat the file as corrupt only if the hook can decode all rows.
+        if let Err(error) = &existing
+            && error.is_unknown_variant_in_file()
+        {
+            self.artifacts.require_readable(epoch, rows, token)?;
+        }
+        self.set_aside_if_corrupt(Stage::Serialize, snapshot_name(epoch), existing)
+    }
+
+    /// If `existing` says that the artifact is corrupt, reports that, renames the artifact to free
+    /// its name, and returns `None`. Other errors are returned: an unreadable file may be intact.
+    fn set_aside_if_corrupt<T>(
         &self,
         stage: Stage,
         name: ArtifactName,
@@ -207,6 +233,7 @@ impl Pipeline {
         }
     }
 
+    /// Reports, at most once, that the node's writer has run when it should not have.
     pub(crate) fn report_other_writer(&self) {
         if let Some(path) = self.artifacts.foreign_snapshot()
             && !self.has_reported_other_writer.swap(true, Ordering::AcqRel)
@@ -218,15 +245,17 @@ impl Pipeline {
 
     // 4. Publish
 
-    /// Publishes the file to a waiting handler, after removing the artifacts of later epochs. The
-    /// node would vote for such a file without checking it.
+    /// Removes the artifacts of later epochs, and publishes the file to the waiting handler.
+    ///
+    /// A database rollback can leave a snapshot of a later epoch. On reaching that epoch, the node
+    /// would vote for the stale file without checking it.
     pub(crate) fn hand_over(&self, snapshot: &SnapshotFile, reply: &Reply) -> Result<()> {
         self.remove_later_artifacts(snapshot.summary.header.epoch())?;
         self.publish(snapshot, reply)
     }
 
-    /// As [`hand_over`](Self::hand_over), and writes the list of invalid blobs, normally while the
-    /// node continues.
+    /// Like [`hand_over`](Self::hand_over), but also writes the list of invalid blobs. Normally the
+    /// list comes second, so that the node does not wait for it.
     pub(crate) fn hand_over_and_list(
         &self,
         snapshot: &SnapshotFile,
@@ -236,8 +265,8 @@ impl Pipeline {
     ) -> Result<()> {
         let needs_list = !snapshot.summary.version.has_marks();
         if needs_list && !self.artifacts.crashed_lists(job.boundary.epoch)?.is_empty() {
-            // A list has ended the process before. While the handler waits, another crash costs no
-            // vote: the node replays the boundary and finds its file.
+            // Writing a list has crashed the process before, so write this list while the handler
+            // waits. After another crash, the node then replays the boundary and can still vote.
             self.list_invalid_blobs(snapshot, rows, token)?;
             return self.hand_over(snapshot, &job.reply);
         }
@@ -246,8 +275,8 @@ impl Pipeline {
         self.list_invalid_blobs(snapshot, rows, token)
     }
 
-    /// Removes what a rollback has left. Fails if a snapshot stays, so that the node's writer tries
-    /// to remove it.
+    /// Removes the artifacts of epochs after `epoch`, which a database rollback has left. Fails if
+    /// a snapshot cannot be removed, so that the node's writer runs and tries to remove it.
     pub(crate) fn remove_later_artifacts(&self, epoch: Epoch) -> Result<()> {
         let later = self.artifacts.later_than(epoch)?;
         // These artifacts are certainly stale only if the node is still at this boundary.
@@ -259,7 +288,7 @@ impl Pipeline {
             if name.kind == ArtifactKind::Snapshot {
                 self.artifacts.remove_superseded(name)?;
             } else if !self.artifacts.is_newer_checkpoint(name) {
-                // The next start would turn a checkpoint into such a snapshot.
+                // The next startup would otherwise write a stale snapshot from a stale checkpoint.
                 self.remove(Stage::Retention, &[name]);
             }
         }
@@ -272,9 +301,9 @@ impl Pipeline {
         let epoch = summary.header.epoch();
         let path = self.artifacts.path_of(snapshot_name(epoch));
 
-        // The process that wrote an existing file may have been killed before it synced the name.
-        let has_existed = took.is_none();
-        if has_existed {
+        // The writer of an existing file may have been killed before it synced the directory.
+        let already_existed = took.is_none();
+        if already_existed {
             self.artifacts.step(Step::SyncSnapshotName, "sync", &path)?;
             self.artifacts.sync()?;
         }
@@ -305,9 +334,9 @@ impl Pipeline {
 
         let epoch = snapshot.summary.header.epoch();
         match panics::caught(|| self.artifacts.list_invalid_blobs(epoch, rows, token)) {
-            // The checkpoint stays, so that the next start can write the list.
+            // Failing skips retirement, so the next startup can write the list from the checkpoint.
             Err(HookError::Stopped) if matches!(rows, Rows::Checkpoint) => Err(HookError::Stopped),
-            // The node is stopping, or the handler has left and has reported why.
+            // The node is stopping, or the handler has given up and has reported why.
             Err(HookError::Stopped)
                 if self.scheduler.is_stopped() || self.scheduler.is_snapshot_cancelled(epoch) =>
             {
@@ -383,26 +412,29 @@ impl Pipeline {
         }
     }
 
+    /// Removes the obsolete marker files that count the crashes of epochs before `epoch`.
     fn remove_old_markers(&self, epoch: Epoch) {
         let removed = self.artifacts.remove_old_markers(epoch);
         report::cleanup(&self.artifacts.path, removed);
     }
 
-    /// After a corrupt checkpoint, keeps only the newest valid one before it. Each checkpoint pins
-    /// deleted SST files.
+    /// Removes the checkpoints before `epoch`, except the newest valid one. They must not pile up,
+    /// because each keeps SST files on disk that the database has deleted.
     fn retire_all_but_one_checkpoint(&self, epoch: Epoch) {
-        let mut older = match self.artifacts.list() {
+        let mut to_remove = match self.artifacts.list() {
             Ok(present) => retention::older(&present, ArtifactKind::Checkpoint, epoch),
             Err(error) => return self.report.failed(Stage::Retention, &error),
         };
-        older.retain(|name| !self.artifacts.is_newer_checkpoint(*name));
+        // Leave the checkpoints of a newer release alone.
+        to_remove.retain(|name| !self.artifacts.is_newer_checkpoint(*name));
+
         let is_valid = |name: &ArtifactName| {
             panics::caught(|| self.artifacts.valid_checkpoint(name.epoch)).is_ok()
         };
-        if let Some(newest) = older.iter().rposition(is_valid) {
-            older.remove(newest);
+        if let Some(newest) = to_remove.iter().rposition(is_valid) {
+            to_remove.remove(newest);
         }
-        self.remove(Stage::Retention, &older);
+        self.remove(Stage::Retention, &to_remove);
     }
 
     /// Removes artifacts, except checkpoints that are in use.
@@ -426,6 +458,7 @@ impl Pipeline {
         }
     }
 
+    /// Reports a valid artifact that may belong to another node.
     pub(crate) fn report_suspect(&self, stage: Stage, name: ArtifactName, doubt: Doubt) {
         let path = self.artifacts.path_of(name);
         self.report.failed(stage, &HookError::Suspect(path, doubt));
@@ -450,15 +483,16 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Begins an attempt at the boundary of `epoch`. Fails after two crashes there.
+    /// Returns a guard that counts a crash in `epoch` if the process ends while the guard exists.
+    /// Fails after two such crashes.
     pub(crate) fn begin_attempt(&self, epoch: Epoch) -> Result<Attempt<'_>> {
-        // Retirement never runs if every boundary crashes.
+        // `retire` also does this, but is never reached if every boundary crashes.
         self.remove_old_markers(epoch);
         self.artifacts.begin_attempt(epoch, Work::Produce)
     }
 
-    /// As [`begin_attempt`](Self::begin_attempt). If the crashed attempts had completed the
-    /// snapshot, this still fails, but first passes the file to `deliver`.
+    /// Like [`begin_attempt`](Self::begin_attempt), but before failing because of crashes, passes
+    /// the snapshot to `deliver` if an earlier attempt has completed it.
     pub(crate) fn begin_attempt_or_recover(
         &self,
         job: &Job,

@@ -1,4 +1,5 @@
-//! The end of startup on the paths that write files: gives the node the previous run's file.
+//! The last step of startup in modes `live` and `snapshot`: gives the node the newest snapshot file
+//! from before its restart.
 
 use std::sync::Arc;
 
@@ -11,9 +12,11 @@ use crate::job::{Job, Reply};
 use crate::panics::lock;
 use crate::report;
 
-/// Offers the newest file, and first writes it if the previous run has left its checkpoint. This
-/// also sets the metrics, so that a restarted node does not appear never to have succeeded.
-pub(crate) fn offer_previous_file(pipeline: &Arc<Pipeline>, found: &Found, reply: &Reply) {
+/// Sends the newest snapshot to the node through `reply`. If the previous run has left a
+/// checkpoint, this first writes the snapshot from that checkpoint.
+///
+/// This also sets the metrics. Otherwise a restarted node would appear to have no snapshot.
+pub(crate) fn publish_previous_file(pipeline: &Arc<Pipeline>, found: &Found, reply: &Reply) {
     reply.enter(Stage::Serialize);
     if let Some((boundary, version)) = found.checkpoint {
         let job = Job {
@@ -24,22 +27,25 @@ pub(crate) fn offer_previous_file(pipeline: &Arc<Pipeline>, found: &Found, reply
         reply.report_failure_of(|| write_from_checkpoint(pipeline, &job));
     } else if let Some(snapshot) = &found.snapshot {
         reply.report_failure_of(|| pipeline.publish(snapshot, reply));
-        export(pipeline, snapshot);
+        export_metrics_and_digests(pipeline, snapshot);
     }
 
     found.export_crashed_epoch(pipeline);
+    // Only the first reply counts, so this has no effect if a file or an error was sent above.
     reply.send(Err(SnapshotFileError::NotFound));
 }
 
 fn write_from_checkpoint(pipeline: &Arc<Pipeline>, job: &Job) -> Result<()> {
     let epoch = job.boundary.epoch;
-    // A boundary in mode `live` does not wait for startup, and removes checkpoints under this lock.
+    // In mode `live`, an epoch boundary does not wait for startup, and may remove the checkpoint.
+    // It does so under this lock, so take the lock before checking that the checkpoint exists.
     let writing = lock(&pipeline.writing);
     if pipeline.artifacts.is_absent(checkpoint_name(epoch)) {
         return Ok(());
     }
 
     report::resuming(epoch);
+    // After two crashes in this epoch, this fails, but still publishes a file that is complete.
     let _attempt = pipeline.begin_attempt_or_recover(job, Pipeline::publish)?;
     let token = pipeline.scheduler.checkpoint_token(epoch);
     pipeline
@@ -47,17 +53,21 @@ fn write_from_checkpoint(pipeline: &Arc<Pipeline>, job: &Job) -> Result<()> {
         .map_err(|error| pipeline.disk_watch.explain(checkpoint_name(epoch), error))
 }
 
-/// Sets the metrics and starts the digests, unless a boundary has overtaken startup.
-fn export(pipeline: &Arc<Pipeline>, snapshot: &SnapshotFile) {
+/// Sets the metrics for `snapshot` and starts computing its digests, unless the boundary of another
+/// epoch has set the metrics meanwhile. Also reports a missing list of invalid blobs.
+fn export_metrics_and_digests(pipeline: &Arc<Pipeline>, snapshot: &SnapshotFile) {
     let summary = snapshot.summary;
     let name = snapshot_name(summary.header.epoch());
     if pipeline.artifacts.lacks_list(&summary) && !pipeline.artifacts.is_absent(name) {
         report::no_list(&pipeline.artifacts.path_of(name));
     }
 
-    let exported = lock(&pipeline.exported);
-    if exported.is_none_or(|epoch| epoch == name.epoch) {
-        pipeline.report.export(&summary, snapshot.time, None);
+    let exported_epoch = lock(&pipeline.exported);
+    if exported_epoch.is_none_or(|epoch| epoch == name.epoch) {
+        let write_duration = None;
+        pipeline
+            .report
+            .export(&summary, snapshot.time, write_duration);
         pipeline.derive(name, Some(summary));
     }
 }

@@ -1,5 +1,8 @@
-//! The steps of startup that all paths share. Each artifact of the previous run is verified, then
-//! kept or removed.
+//! The steps of startup that all modes share. They verify the *artifacts* (checkpoints, snapshots
+//! and signed attestations) that the node's previous run has left, and remove the obsolete ones.
+//!
+//! Startup runs in the background. Meanwhile, the node may reach a new epoch boundary or *replay*
+//! its last one, and the *disk watch* thread may remove checkpoints from a nearly full disk.
 
 use std::time::SystemTime;
 
@@ -14,21 +17,22 @@ use crate::coordination::lease::Lease;
 use crate::error::{HookError, Result};
 use crate::panics::{self, lock};
 use crate::report;
-use crate::retention::{self, ValidArtifact};
+use crate::retention::{self, StartPlan, ValidArtifact};
 
 /// The newest valid artifacts of the previous run.
 pub(crate) struct Found {
     pub(crate) checkpoint: Option<(BoundaryRecord, FormatVersion)>,
     pub(crate) snapshot: Option<SnapshotFile>,
-    /// An artifact that is not read again after crashes, and when it was made.
-    unread: Option<(Epoch, SystemTime)>,
+    /// The epoch and modification time of an artifact that was not verified, because the process
+    /// has crashed twice while working on it.
+    unverified: Option<(Epoch, SystemTime)>,
 }
 
 impl Found {
-    /// Exports the epoch of an artifact that is not read again after crashes. The node would
-    /// otherwise appear to have missed that epoch, and raise an alert until its next boundary.
+    /// Sets the success metrics for the `unverified` artifact, unless a boundary has set them. The
+    /// node would otherwise appear to have missed that epoch, and alert until its next boundary.
     pub(crate) fn export_crashed_epoch(&self, pipeline: &Pipeline) {
-        if let Some((epoch, time)) = self.unread {
+        if let Some((epoch, time)) = self.unverified {
             let exported = lock(&pipeline.exported);
             if exported.is_none() {
                 pipeline.report.succeeded(epoch, time);
@@ -37,7 +41,8 @@ impl Found {
     }
 }
 
-/// Returns the latest handled event, and releases the store. Also starts the disk watch.
+/// Returns the index of the latest event that the node has handled, and releases its database. Also
+/// starts the disk watch if any checkpoint exists.
 pub(crate) fn read_latest_event(pipeline: &Pipeline, store: Lease) -> Result<Option<u64>> {
     // This comes first, so that no later failure leaves a checkpoint unwatched.
     let retained = pipeline.artifacts.retained_checkpoints();
@@ -51,24 +56,71 @@ pub(crate) fn read_latest_event(pipeline: &Pipeline, store: Lease) -> Result<Opt
     Ok(latest_handled)
 }
 
-/// Verifies the artifacts that are `present`, and removes those that are superseded. `result` names
-/// the artifact that the path keeps of an epoch.
+/// Verifies the artifacts that are `present`, and removes those that are superseded.
+///
+/// `output_name` returns the name of the mode's output for an epoch: a checkpoint or a snapshot.
 pub(crate) fn keep_newest(
     pipeline: &Pipeline,
-    mut present: Vec<ArtifactName>,
+    present: Vec<ArtifactName>,
     latest_handled: Option<u64>,
-    result: fn(Epoch) -> ArtifactName,
+    output_name: fn(Epoch) -> ArtifactName,
 ) -> Result<Found> {
+    let Verification {
+        valid,
+        mut failed,
+        checkpoints,
+        snapshots,
+    } = verify_all(pipeline, &present)?;
+    let plan = plan_removals(pipeline, present, &valid, latest_handled);
+
+    // An artifact that is about to be removed need not be valid.
+    failed.retain(|(name, _)| !plan.remove.contains(name));
+    let unverified = report_failures(pipeline, &failed, output_name);
+    for (name, doubt) in plan.doubtful {
+        pipeline.report_suspect(Stage::Start, name, doubt);
+    }
+
+    pipeline.remove(Stage::Start, &plan.remove);
+    {
+        let _writing = lock(&pipeline.writing);
+        pipeline.remove_orphans(Stage::Start);
+    }
+
+    let has_later_snapshot = |epoch| plan.snapshot.is_some_and(|newest| newest > epoch);
+    Ok(Found {
+        checkpoint: checkpoints
+            .into_iter()
+            .rfind(|(boundary, _)| Some(boundary.epoch) == plan.checkpoint),
+        snapshot: snapshots
+            .into_iter()
+            .rfind(|file| Some(file.summary.header.epoch()) == plan.snapshot),
+        unverified: unverified.filter(|&(epoch, _)| !has_later_snapshot(epoch)),
+    })
+}
+
+#[derive(Default)]
+struct Verification {
+    valid: Vec<ValidArtifact>,
+    failed: Vec<(ArtifactName, HookError)>,
+    /// The details of the checkpoints in `valid`.
+    checkpoints: Vec<(BoundaryRecord, FormatVersion)>,
+    /// The details of the snapshots in `valid`.
+    snapshots: Vec<SnapshotFile>,
+}
+
+/// Verifies each finished checkpoint and snapshot. Fails only if the hook is shutting down.
+fn verify_all(pipeline: &Pipeline, present: &[ArtifactName]) -> Result<Verification> {
+    let artifacts = &pipeline.artifacts;
     let token = pipeline.scheduler.token();
-    let (mut valid, mut failed) = (Vec::new(), Vec::new());
-    let (mut checkpoints, mut snapshots) = (Vec::new(), Vec::new());
+    let mut results = Verification::default();
+
     for &name in present.iter().filter(|name| !name.unfinished) {
-        let artifacts = &pipeline.artifacts;
-        let event_index = match name.kind {
+        let verified = match name.kind {
             ArtifactKind::Checkpoint => panics::caught(|| {
+                // A crash is counted if the process ends while this guard exists.
                 let _attempt = artifacts.begin_attempt(name.epoch, Work::Produce)?;
                 let (boundary, version) = artifacts.valid_checkpoint(name.epoch)?;
-                checkpoints.push((boundary, version));
+                results.checkpoints.push((boundary, version));
                 Ok(Some(boundary.event_index))
             }),
             ArtifactKind::Snapshot => panics::caught(|| {
@@ -76,67 +128,75 @@ pub(crate) fn keep_newest(
                 else {
                     return Ok(None);
                 };
-                snapshots.push(snapshot);
+                results.snapshots.push(snapshot);
                 Ok(Some(event_index))
             }),
             // An attestation is compared with its snapshot once the blob ID is computed.
             ArtifactKind::Attestation => continue,
         };
-        match event_index {
-            Ok(Some(event_index)) => valid.push(ValidArtifact { name, event_index }),
+
+        match verified {
+            Ok(Some(event_index)) => results.valid.push(ValidArtifact { name, event_index }),
             // A replayed boundary has replaced the snapshot since it was listed.
             Ok(None) => {}
             // A boundary or the disk watch has removed the artifact since it was listed.
             Err(_) if artifacts.is_absent(name) => {}
-            Err(error) => failed.push((name, error)),
+            Err(error) => results.failed.push((name, error)),
         }
     }
+
     if token.is_cancelled() {
         return Err(HookError::Stopped);
     }
+    Ok(results)
+}
 
-    // The plan would count these as corrupt.
+/// Decides which artifacts to remove, and protects the files that the node may still need.
+fn plan_removals(
+    pipeline: &Pipeline,
+    mut present: Vec<ArtifactName>,
+    valid: &[ValidArtifact],
+    latest_handled: Option<u64>,
+) -> StartPlan {
+    // Checkpoints of a newer release fail verification, but must not be removed as corrupt.
     present.retain(|name| !pipeline.artifacts.is_newer_checkpoint(*name));
-    let mode = pipeline.config.mode;
-    let mut plan = retention::at_start(&present, &valid, latest_handled, mode);
+    let mut plan = retention::at_start(&present, valid, latest_handled, pipeline.config.mode);
+
+    // A node that computes the blob ID itself needs the snapshot of its current epoch.
     if pipeline.node_encodes {
         for &name in &present {
-            if retention::may_be_current(name, &valid, latest_handled) {
+            if retention::may_be_current(name, valid, latest_handled) {
                 plan.remove.retain(|&planned| planned != name);
-                // A checkpoint that is resumed later must not retire the file either.
+                // Startup may go on to write a snapshot from a checkpoint. The cleanup after that
+                // must not remove this file either.
                 pipeline.node_files.keep_until_first_boundary(name.epoch);
             }
         }
     }
+    plan
+}
 
-    let mut unread = None;
-    // An artifact that is about to be removed need not be valid.
-    for (name, error) in failed.iter().filter(|it| !plan.remove.contains(&it.0)) {
+/// Reports the artifacts that could not be verified.
+///
+/// An artifact that was skipped because of repeated crashes is not counted as a failure if its
+/// epoch has an output. Returns the epoch and modification time of the newest such output.
+fn report_failures(
+    pipeline: &Pipeline,
+    failed: &[(ArtifactName, HookError)],
+    output_name: fn(Epoch) -> ArtifactName,
+) -> Option<(Epoch, SystemTime)> {
+    let mut newest_unverified = None;
+    for (name, error) in failed {
         if matches!(error, HookError::Crashed { .. })
-            && let Some(time) = pipeline.artifacts.modified(result(name.epoch))
+            && let Some(time) = pipeline.artifacts.modified(output_name(name.epoch))
         {
             report::left_unread(*name, error);
-            unread = unread.max(Some((name.epoch, time)));
+            newest_unverified = newest_unverified.max(Some((name.epoch, time)));
         } else {
             pipeline.report.failed(Stage::Start, error);
         }
     }
-    for (name, doubt) in plan.doubtful {
-        pipeline.report_suspect(Stage::Start, name, doubt);
-    }
-    pipeline.remove(Stage::Start, &plan.remove);
-    {
-        let _writing = lock(&pipeline.writing);
-        pipeline.remove_orphans(Stage::Start);
-    }
-
-    checkpoints.retain(|(boundary, _)| Some(boundary.epoch) == plan.checkpoint);
-    snapshots.retain(|it| Some(it.summary.header.epoch()) == plan.snapshot);
-    Ok(Found {
-        checkpoint: checkpoints.pop(),
-        snapshot: snapshots.pop(),
-        unread: unread.filter(|&(epoch, _)| plan.snapshot <= Some(epoch)),
-    })
+    newest_unverified
 }
 
 /// Removes temporary files and returns the other artifacts. A replayed boundary waits for this,
@@ -148,19 +208,22 @@ pub(crate) fn remove_temporary_files(
 ) -> Result<Vec<ArtifactName>> {
     let _writing = lock(&pipeline.writing);
     pipeline.artifacts.remove_foreign_temporary_files()?;
+
     let mut present = pipeline.artifacts.list()?;
-    let is_file =
+    let is_temporary_file =
         |name: &mut ArtifactName| name.unfinished && name.kind != ArtifactKind::Checkpoint;
-    let files: Vec<_> = present.extract_if(.., is_file).collect();
-    let partial = files
+    let temporary_files: Vec<_> = present.extract_if(.., is_temporary_file).collect();
+
+    let newest_partial = temporary_files
         .iter()
         .rfind(|name| name.kind == ArtifactKind::Snapshot);
-    if let Some(&ArtifactName { epoch, .. }) = partial
+    if let Some(&ArtifactName { epoch, .. }) = newest_partial
         && present.iter().all(|name| name.epoch < epoch)
     {
         on_partial(epoch);
     }
-    pipeline.remove(Stage::Start, &files);
+
+    pipeline.remove(Stage::Start, &temporary_files);
     Ok(present)
 }
 
