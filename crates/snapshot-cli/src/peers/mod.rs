@@ -3,14 +3,24 @@
 //! `status`, `bootstrap` and `fetch` get every voter and majority from here, so that they cannot
 //! disagree.
 //!
+//! A *peer* is a store that another node publishes to. The store's *catalog* lists its contents.
+//! The *ballot* is the part of the catalog that matters here: the nodes that the store says it
+//! belongs to, and for each epoch the snapshot's blob ID and the digest of the list of invalid
+//! blobs.
+//!
+//! Each peer is normally one *voter*. Several stores of one node are a single voter if they give
+//! the same answer. A store that cannot be read is still a voter, but has no vote, unless `status`
+//! supplies its cached ballot from an earlier run. A [`Count`] has the votes on one question, such
+//! as the snapshot of an epoch. A value *wins* if more than half of the voters vote for it.
+//!
 //! | module | job |
 //! | --- | --- |
 //! | `ask` | reads catalogs and lists; the only I/O |
 //! | `identity` | says which node a configuration or a catalog stands for |
-//! | `ballot` | takes from a catalog whom it speaks for, and what it votes for |
-//! | `voters` | turns the answers into the voters on each question |
-//! | `count` | finds the value that more than half of the voters hold |
-//! | `marks` | runs that count for each mark of an invalid blob |
+//! | `ballot` | extracts the ballot from a catalog |
+//! | `voters` | turns the stores' answers into the voters on each question |
+//! | `count` | finds the value that wins |
+//! | `marks` | counts the votes on each mark of an invalid blob separately |
 
 pub(crate) mod ask;
 mod ballot;

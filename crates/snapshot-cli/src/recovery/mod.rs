@@ -1,14 +1,25 @@
 //! The recovery of a node, for `restore` and `bootstrap`. The commands resolve their options into a
 //! [`Request`], and print the [`Outcome`]. Warnings go to a [`Reporter`].
 //!
+//! `restore` reads the snapshot from files. `bootstrap` downloads it from *mirrors*, which are
+//! locations that supply bytes and are never trusted. The *authority* says which snapshot is right:
+//! it is the command line, the chain or the peers. A [`plan::RecoveryPlan`] lists the snapshots
+//! that may be downloaded, and their mirrors. The library's `restore::Plan` is a different thing: a
+//! step in restoring one snapshot.
+//!
+//! A snapshot of format version 1 lacks the marks of invalid blobs, so it needs a separate *list*.
+//! A list that is built from the peers' lists has the marks that most peers have. The other marks
+//! are *disputed*. A *candidate list* is a peer's list that the operator can add with a second
+//! command, for example to get a disputed mark.
+//!
 //! | modules | job |
 //! | --- | --- |
 //! | `driver` | the steps in order; start here |
-//! | `if_absent`, `target`, `storage_path` | the database's directory |
-//! | `plan`, `advice` | which snapshots a download may take, or what to do; `status` asks too |
+//! | `if_absent`, `target`, `storage_path` | locking and checking the database's directory |
+//! | `plan`, `advice` | the plan, which `status` also uses, and the advice if there is no plan |
 //! | `mirrors`, `transfer`, `partial` | the transfers, which `fetch` shares |
 //! | `download`, `builder` | building the tables while the snapshot is downloaded |
-//! | `list`, `peer_lists`, `missing_marks` | the invalid blobs, which format version 1 lacks |
+//! | `list`, `peer_lists`, `missing_marks` | choosing the list, and warning of missing marks |
 //! | `checks`, `wording`, `warning` | what rejects a snapshot, and what deserves a warning |
 //! | `keep` | the copy of the snapshot that the node publishes afterwards |
 

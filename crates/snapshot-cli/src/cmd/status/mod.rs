@@ -1,20 +1,26 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! 1. `gather` collects the `facts` from the `sources`, the `node`, its `marks` and its `position`.
-//!    `cached_claims` and `last_ballots` add what sources that fail have said before. After a
-//!    restore, the `restored` snapshot stands in for the node's own.
-//! 2. `verdict` decides, as a pure function, and `readiness` asks for the plan of a lost disk.
-//! 3. The `textfile` and the `report` publish the verdict.
-//! 4. Only then does `explain` download the `other` snapshot, and print the `repair`.
+//! The chain, each peer's store and the reference file are the *sources*. A *claim* is a source's
+//! statement that the snapshot of an epoch has a certain blob ID or digest.
 //!
-//! | term | meaning |
-//! | --- | --- |
-//! | source | the chain, a peer's store, or the reference file |
-//! | claim | a source's statement that the snapshot of an epoch has some blob ID or digest |
-//! | artifact | a snapshot or a checkpoint in the node's directory |
-//! | record | the digests and blob IDs of an artifact, which the state keeps between runs |
-//! | mark | the note in a node's database that a blob is invalid |
-//! | list | a file with all marks of a node, which snapshots of format version 1 do not have |
+//! An *artifact* is a snapshot or a checkpoint in the node's directory. Its *record* has its
+//! digests and blob IDs, which the claims are compared with.
+//!
+//! The *state* is what `status` saves between runs. It has the records, because a source may answer
+//! after the node has deleted the artifact. It also *caches* each source's last answer, so that an
+//! outage of that source neither starts nor ends the verdict `differs`.
+//!
+//! A run has these stages:
+//!
+//! 1. `node` lists the node's artifacts, and loads their saved records.
+//! 2. `gather` reads the sources, and compares their claims with the records. The result is the
+//!    plain data in `facts`.
+//! 3. `verdict` decides, as a pure function of the facts. `wording` phrases the reason.
+//! 4. `planning` checks whether the node could recover from a lost disk.
+//! 5. `print` writes the metrics and the verdict. If the node differs, it then shows the
+//!    differences, and the repair that `planning` chooses.
+//!
+//! With `--as-watch`, the module `watch` runs the comparison and prints its own output.
 
 mod absent;
 mod args;
