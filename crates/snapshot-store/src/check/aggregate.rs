@@ -1,15 +1,17 @@
 //! Compares each row of `aggregate_blob_info` with the objects of its blob.
 //!
-//! The rows and the sorted objects are both ordered by blob ID, so one pass over both pairs them.
+//! A row summarizes the objects of one blob: it counts them by kind (permanent, deletable or
+//! pooled). A [`Tally`] computes the same summary from the objects themselves. The rows and the
+//! sorted objects are both ordered by blob ID, so one pass over both pairs them.
 
 use node_tables::{
     BlobInfo, BlobInfoV2, ColumnFamily, Exact, PermanentBlobInfo, Tally, ValidBlobInfoV2,
 };
 use snapshot_format::{BlobId, InvalidBlob};
 
-use super::checker::{Cause, Checker};
+use super::checker::{Checker, StepError};
 use super::report::Problem;
-use crate::objects::{SORT_BUDGET, Sorted, groups};
+use crate::objects::{Known, SORT_BUDGET, Sorted, groups};
 use crate::plan::KeyRange;
 use crate::scan::{RangeScan, RowCursor as _};
 
@@ -17,64 +19,74 @@ const FAMILY: ColumnFamily = ColumnFamily::AggregateBlobInfo;
 
 impl Checker<'_> {
     /// Compares all rows of `aggregate_blob_info` with the `sorted` objects.
-    pub(super) fn check_aggregate(&mut self, sorted: &Sorted) -> Result<(), Cause> {
+    pub(super) fn check_aggregate(&mut self, sorted: &Sorted) -> Result<(), StepError> {
         let mut rows = AggregateRows {
             scan: RangeScan::new(self.database, FAMILY, &KeyRange::default())?,
-            next: None,
+            current: None,
         };
         rows.advance(self)?;
 
-        let failed = Cause::Sort;
-        for part in sorted.parts() {
-            groups(sorted, &part, SORT_BUDGET, failed, |blob_id, tally, _| {
-                self.progress.check()?;
-                rows.compare_before(Some(blob_id), self)?;
+        let mut check_blob = |blob_id: &BlobId, tally: &Tally, _: &Known| {
+            self.progress.check()?;
+            rows.compare_before(Some(blob_id), self)?;
 
-                if let Some((row_id, info)) = &rows.next
-                    && row_id == blob_id
-                {
-                    self.compare(blob_id, info.as_ref(), tally);
-                    return rows.advance(self);
-                }
-                let objects = tally.objects();
-                self.found(FAMILY, blob_id.as_bytes(), Problem::NoAggregate { objects });
-                Ok(())
-            })?;
+            if let Some(row) = &rows.current
+                && row.blob_id == *blob_id
+            {
+                self.compare(row, tally);
+                return rows.advance(self);
+            }
+            let objects = tally.objects();
+            self.report_violation(FAMILY, blob_id.as_bytes(), Problem::NoAggregate { objects });
+            Ok(())
+        };
+        for part in sorted.parts() {
+            groups(sorted, &part, SORT_BUDGET, StepError::Sort, &mut check_blob)?;
         }
+
+        // The remaining rows come after the last blob that has objects.
         rows.compare_before(None, self)
     }
 
-    /// Compares a row with the objects of its blob ID; there may be none. `info` is `None` for a
-    /// row that cannot be read, which was reported.
-    fn compare(&mut self, blob_id: &BlobId, info: Option<&BlobInfo>, tally: &Tally) {
-        let info = match info {
-            Some(BlobInfo::V1(row)) => (*row).into(),
-            Some(BlobInfo::V2(row)) => *row,
+    /// Compares a row with the `tally` of its blob's objects, which may be empty.
+    fn compare(&mut self, row: &AggregateRow, tally: &Tally) {
+        let info = match row.info {
+            Some(BlobInfo::V1(info)) => info.into(),
+            Some(BlobInfo::V2(info)) => info,
             None => return,
         };
         match info {
-            BlobInfoV2::Valid(row) => self.compare_valid(blob_id, &row, tally),
+            BlobInfoV2::Valid(valid) => self.compare_valid(&row.blob_id, &valid, tally),
             // The row of an invalid blob counts no objects.
             BlobInfoV2::Invalid { epoch, event } => self.count_mark(InvalidBlob {
-                blob_id: *blob_id,
+                blob_id: row.blob_id,
                 epoch,
                 event_id: event,
             }),
         }
     }
 
+    fn report_undecodable(&mut self, key: &[u8], problem: Problem) {
+        self.report_violation(FAMILY, key, problem);
+        // The row may be a mark, so a digest that covers the marks cannot be computed.
+        if self.version.has_marks() {
+            self.hasher = None;
+        }
+    }
+
+    /// Counts a mark, and adds it to the content digest if the format version includes marks.
     fn count_mark(&mut self, mark: InvalidBlob) {
         self.report.invalid_rows += 1;
-        if let Some(content) = &mut self.content
+        if let Some(hasher) = &mut self.hasher
             && self.version.has_marks()
         {
-            content.item(&snapshot_format::Item::Mark(mark));
+            hasher.item(&snapshot_format::Item::Mark(mark));
         }
     }
 
     fn compare_valid(&mut self, blob_id: &BlobId, row: &ValidBlobInfoV2, tally: &Tally) {
         let key = blob_id.as_bytes();
-        let in_row = numbers_of(row);
+        let in_row = exact_fields(row);
         let from_objects = tally.exact();
         if self.has_unreadable_objects && objects_in(row) > tally.objects() {
             // The objects that seem to be missing may be the unreadable ones.
@@ -90,7 +102,7 @@ impl Checker<'_> {
                     expected,
                     got,
                 };
-                self.found(FAMILY, key, problem);
+                self.report_violation(FAMILY, key, problem);
             }
         }
 
@@ -103,16 +115,18 @@ impl Checker<'_> {
                     expected,
                     got,
                 };
-                self.found(FAMILY, key, problem);
+                self.report_violation(FAMILY, key, problem);
             }
         }
 
+        // The row must have this epoch exactly if it counts a certified object.
         let since = row.initial_certified_epoch;
         let certified = in_row.any_certified();
         if since.is_some() != certified {
-            self.found(FAMILY, key, Problem::CertifiedSince { since, certified });
+            self.report_violation(FAMILY, key, Problem::CertifiedSince { since, certified });
         }
 
+        // A row that counts no objects is harmless: garbage collection has yet to delete it.
         let counts_nothing = in_row == Tally::default().exact();
         if counts_nothing {
             self.report.awaiting_collection += 1;
@@ -131,8 +145,8 @@ fn objects_in(row: &ValidBlobInfoV2) -> u64 {
     counts.into_iter().map(u64::from).sum()
 }
 
-/// The fields of `row` that the blob's objects determine exactly.
-fn numbers_of(row: &ValidBlobInfoV2) -> Exact {
+/// The fields of `row` that can be recomputed exactly from the blob's objects.
+fn exact_fields(row: &ValidBlobInfoV2) -> Exact {
     let counts = [
         row.count_deletable_total,
         row.count_deletable_certified,
@@ -149,51 +163,55 @@ fn numbers_of(row: &ValidBlobInfoV2) -> Exact {
     }
 }
 
-/// The rows that have not been compared yet. The next one is decoded already, if it can be.
+/// A row of `aggregate_blob_info` with a valid key.
+struct AggregateRow {
+    blob_id: BlobId,
+    /// `None` if the value cannot be decoded, which has already been reported.
+    info: Option<BlobInfo>,
+}
+
+/// A cursor over the rows that have not been compared yet.
 struct AggregateRows<'a> {
     scan: RangeScan<'a>,
-    next: Option<(BlobId, Option<BlobInfo>)>,
+    /// The row to compare next. `None` at the end of the table.
+    current: Option<AggregateRow>,
 }
 
 impl AggregateRows<'_> {
     /// Moves on to the next row with a valid key, and reports each row that does not decode.
-    fn advance(&mut self, checker: &mut Checker<'_>) -> Result<(), Cause> {
-        self.next = None;
+    fn advance(&mut self, checker: &mut Checker<'_>) -> Result<(), StepError> {
+        self.current = None;
         while let Some((key, value)) = self.scan.next()? {
             checker.report.aggregate_rows += 1;
-            let problem = match (<[u8; 32]>::try_from(key), BlobInfo::decode(value)) {
-                (Ok(id), Ok(info)) => {
-                    self.next = Some((BlobId::new(id), Some(info)));
-                    return Ok(());
-                }
-                (Err(_), _) => Problem::KeyLength { got: key.len() },
-                (Ok(id), Err(error)) => {
-                    self.next = Some((BlobId::new(id), None));
-                    Problem::Value(error)
+            let Ok(blob_id) = key.try_into().map(BlobId::new) else {
+                checker.report_undecodable(key, Problem::KeyLength { got: key.len() });
+                continue;
+            };
+
+            let info = match BlobInfo::decode(value) {
+                Ok(info) => Some(info),
+                Err(error) => {
+                    checker.report_undecodable(key, Problem::Value(error));
+                    None
                 }
             };
-            checker.found(FAMILY, key, problem);
-            // The row may be a mark, so a digest that covers the marks is unknown.
-            if checker.version.has_marks() {
-                checker.content = None;
-            }
-            if self.next.is_some() {
-                return Ok(());
-            }
+            self.current = Some(AggregateRow { blob_id, info });
+            break;
         }
         Ok(())
     }
 
-    /// Compares the rows before `blob_id`, or all that are left. Their blobs have no objects.
+    /// Compares the rows before the blob ID `end` with an empty tally, because their blobs have no
+    /// objects. Without an `end`, compares all remaining rows.
     fn compare_before(
         &mut self,
-        blob_id: Option<&BlobId>,
+        end: Option<&BlobId>,
         checker: &mut Checker<'_>,
-    ) -> Result<(), Cause> {
-        while let Some((id, info)) = &self.next
-            && blob_id.is_none_or(|blob_id| id < blob_id)
+    ) -> Result<(), StepError> {
+        while let Some(row) = &self.current
+            && end.is_none_or(|end| row.blob_id < *end)
         {
-            checker.compare(id, info.as_ref(), &Tally::default());
+            checker.compare(row, &Tally::default());
             self.advance(checker)?;
         }
         Ok(())

@@ -1,4 +1,7 @@
-//! The state of a running check, and its last step, which checks the event cursors.
+//! [`Checker`] holds the state of a consistency check of a database, and collects its results.
+//!
+//! This file also has the last step of the check, which reads the event cursors. The earlier steps
+//! are in `rows.rs` and `aggregate.rs`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,9 +17,9 @@ use crate::database::Database;
 use crate::plan::KeyRange;
 use crate::scan::{RangeScan, RowCursor as _, ScanError};
 
-/// Why a check ended early. The [`CheckError`] names the path as well.
+/// Why a check ended early. [`Checker::finish`] adds the path to make a [`CheckError`].
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Cause {
+pub(super) enum StepError {
     #[error(transparent)]
     Scan(#[from] ScanError),
     #[error(transparent)]
@@ -27,13 +30,15 @@ pub(super) struct Checker<'a> {
     pub(super) database: &'a Database,
     pub(super) options: &'a CheckOptions,
     pub(super) progress: &'a Progress,
+    /// The format version for which the content digest and the row counts are computed.
     pub(super) version: FormatVersion,
-    /// Computes the content digest. `None` if no digest is wanted, or after a row that a snapshot
-    /// cannot hold.
-    pub(super) content: Option<ContentHasher>,
-    /// Whether a row of an object cannot be read. It may belong to any blob.
+    /// Computes the content digest. `None` if no digest is wanted, or once a row has failed to
+    /// decode.
+    pub(super) hasher: Option<ContentHasher>,
+    /// Whether the row of some blob object failed to decode. Its blob is unknown, so any blob may
+    /// then have more objects than the check has counted.
     pub(super) has_unreadable_objects: bool,
-    /// The number of rows in each section that was checked.
+    /// The number of rows that were checked, by the snapshot section that would hold them.
     pub(super) rows: BTreeMap<SectionId, u64>,
     pub(super) report: CheckReport,
     pub(super) on_violation: &'a mut dyn FnMut(AnyViolation),
@@ -51,7 +56,7 @@ impl<'a> Checker<'a> {
             options,
             progress,
             version: FormatVersion::V1,
-            content: None,
+            hasher: None,
             has_unreadable_objects: false,
             rows: BTreeMap::new(),
             report: CheckReport::default(),
@@ -59,26 +64,26 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Returns the report, or the error with which the steps of the check have ended.
+    /// Builds the report, or the error if `outcome` says that a step of the check has failed.
     pub(super) fn finish(
         mut self,
-        checked: Result<(), Cause>,
+        outcome: Result<(), StepError>,
     ) -> Result<Versioned<CheckReport>, CheckError> {
         self.rows.insert(SectionId::Marks, self.report.invalid_rows);
         let rows_in = |section| self.rows.get(&section).copied().unwrap_or(0);
         let counts = Versioned::from_counts(self.version, rows_in);
 
-        match checked {
+        match outcome {
             Ok(()) => Ok(counts.map(|rows| CheckReport {
                 rows,
-                content: self.content.map(ContentHasher::finish),
+                content: self.hasher.map(ContentHasher::finish),
                 ..self.report
             })),
-            Err(Cause::Scan(source)) => {
+            Err(StepError::Scan(source)) => {
                 let path = self.database.path().to_path_buf();
                 Err(CheckError::Scan { path, source })
             }
-            Err(Cause::Sort(source)) => {
+            Err(StepError::Sort(source)) => {
                 let dir = self.options.scratch.clone();
                 Err(CheckError::Spill { dir, source })
             }
@@ -86,7 +91,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Counts a violation, and passes it to the caller.
-    pub(super) fn found(&mut self, family: impl Into<AnyFamily>, key: &[u8], problem: Problem) {
+    pub(super) fn report_violation(
+        &mut self,
+        family: impl Into<AnyFamily>,
+        key: &[u8],
+        problem: Problem,
+    ) {
         self.report.violations += 1;
         (self.on_violation)(AnyViolation {
             family: family.into(),
@@ -95,23 +105,25 @@ impl<'a> Checker<'a> {
         });
     }
 
-    /// Checks the two tables that have a single row.
-    pub(super) fn check_cursors(&mut self) -> Result<(), Cause> {
+    /// Checks the two tables that record the node's position in the events. Each has a single row.
+    pub(super) fn check_cursors(&mut self) -> Result<(), StepError> {
         let family = ColumnFamily::EventCursor;
         let key = EVENT_CURSOR_KEY;
-        if let Some(value) = self.single(family, key)? {
+        if let Some(value) = self.read_single_row(family, key)? {
             match StoredEventCursor::decode(&value) {
                 Ok(cursor) => self.report.next_event_index = Some(cursor.next_event_index()),
-                Err(error) => self.found(family, key, Problem::Value(error)),
+                Err(error) => self.report_violation(family, key, Problem::Value(error)),
             }
         }
 
         let family = ColumnFamily::LatestHandledEventIndex;
         let key = LATEST_HANDLED_EVENT_INDEX_KEY;
-        if let Some(value) = self.single(family, key)? {
+        if let Some(value) = self.read_single_row(family, key)? {
             match value.as_slice().try_into().map(u64::from_le_bytes) {
                 Ok(index) => self.report.latest_handled_event_index = Some(index),
-                Err(_) => self.found(family, key, Problem::IndexLength { got: value.len() }),
+                Err(_) => {
+                    self.report_violation(family, key, Problem::IndexLength { got: value.len() });
+                }
             }
         }
 
@@ -120,15 +132,19 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    /// The value of `key`, the only one that the table should have.
-    fn single(&mut self, family: ColumnFamily, key: &[u8]) -> Result<Option<Vec<u8>>, Cause> {
+    /// Returns the value of `key`, and reports every other key in `family` as a violation.
+    fn read_single_row(
+        &mut self,
+        family: ColumnFamily,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, StepError> {
         let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
         let mut value = None;
-        while let Some((found, row)) = scan.next()? {
-            if found == key {
-                value = Some(row.to_vec());
+        while let Some((row_key, row_value)) = scan.next()? {
+            if row_key == key {
+                value = Some(row_value.to_vec());
             } else {
-                self.found(family, found, Problem::UnknownKey);
+                self.report_violation(family, row_key, Problem::UnknownKey);
             }
         }
         Ok(value)

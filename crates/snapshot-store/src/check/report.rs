@@ -1,4 +1,4 @@
-//! The options, results and errors of a check, with their messages.
+//! The options, results and errors of checking that a database's tables agree with each other.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -13,8 +13,8 @@ use crate::scan::ScanError;
 /// How a database is checked.
 #[derive(Clone, Debug)]
 pub struct CheckOptions {
-    /// The epoch at whose beginning the tables stand. Without it, rows that have ended are not
-    /// reported.
+    /// The epoch at whose boundary the tables were captured. Rows that garbage collection should
+    /// have removed by then are violations. With `None`, such rows are not reported.
     pub epoch: Option<Epoch>,
     /// An existing directory for temporary files: 41 bytes for each object.
     pub scratch: PathBuf,
@@ -25,14 +25,14 @@ pub struct CheckOptions {
 pub struct CheckReport {
     /// Rows of the three tables of a snapshot.
     pub rows: PerTable<u64>,
-    /// The content digest of a snapshot of these rows; absent if a snapshot could not hold one of
-    /// them.
+    /// The content digest of a snapshot of these rows. `None` if one of the rows cannot be decoded.
     pub content: Option<ContentDigest>,
     /// Rows of `aggregate_blob_info`.
     pub aggregate_rows: u64,
-    /// Rows of blob IDs that are marked as invalid, which count nothing.
+    /// Rows of `aggregate_blob_info` that mark a blob as invalid.
     pub invalid_rows: u64,
-    /// Rows that count no object: garbage collection has yet to delete them, which does no harm.
+    /// Rows of `aggregate_blob_info` whose object counts are all zero. They are harmless: garbage
+    /// collection has yet to delete them.
     pub awaiting_collection: u64,
     /// The index of the next event in `event_cursor`, if it is there.
     pub next_event_index: Option<u64>,
@@ -66,22 +66,16 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            family,
-            key,
-            problem,
-        } = self.clone();
-        let family = family.into();
-        AnyViolation {
-            family,
-            key,
-            problem,
-        }
-        .fmt(f)
+        let violation = AnyViolation {
+            family: self.family.into(),
+            key: self.key.clone(),
+            problem: self.problem.clone(),
+        };
+        violation.fmt(f)
     }
 }
 
-/// A [`Violation`] in any column family.
+/// Like [`Violation`], but can also name a column family that a later format version adds.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct AnyViolation {
@@ -91,7 +85,8 @@ pub struct AnyViolation {
 }
 
 impl AnyViolation {
-    /// Passes the violation to `on_violation`, if the closed type can name its column family.
+    /// Passes this to `on_violation` as a [`Violation`]. Does nothing if the column family is not
+    /// in [`ColumnFamily`], which is a *closed* enum: later format versions add no variants to it.
     pub(crate) fn pass_closed(self, on_violation: &mut dyn FnMut(&Violation)) {
         if let Some(family) = self.family.closed() {
             on_violation(&Violation {
@@ -148,8 +143,8 @@ pub enum Problem {
     },
     #[error(
         "{field} is {}, expected {} from the blob's objects",
-        permanent(*got),
-        permanent(*expected)
+        describe_permanent(*got),
+        describe_permanent(*expected)
     )]
     Permanent {
         field: &'static str,
@@ -171,9 +166,10 @@ pub enum Problem {
     HandledBeyondCursor { latest: u64, next: u64 },
 }
 
-fn permanent(value: Option<(u64, Epoch)>) -> String {
-    value.map_or_else(
-        || "absent".to_owned(),
-        |(count, end)| format!("{count} until epoch {end}"),
-    )
+/// Describes a blob's permanent objects, given their count and their latest end epoch.
+fn describe_permanent(objects: Option<(u64, Epoch)>) -> String {
+    match objects {
+        Some((count, end)) => format!("{count} until epoch {end}"),
+        None => "absent".to_owned(),
+    }
 }

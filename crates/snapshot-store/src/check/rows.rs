@@ -6,17 +6,17 @@ use std::io;
 use node_tables::{AnyFamily, BlobObject, ColumnFamily};
 use snapshot_format::{BlobId, CommonFields, Epoch, ObjectId, SectionId, Table};
 
-use super::checker::{Cause, Checker};
+use super::checker::{Checker, StepError};
 use super::report::Problem;
 use crate::database::Database;
 use crate::plan::KeyRange;
 use crate::scan::{self, RangeScan, RowCursor as _, ScanError};
 
-/// The size at which [`Pools`] is emptied, so that its memory is bounded.
-const REMEMBERED_POOLS: usize = 1 << 16;
+/// The size at which [`PoolCache`] is emptied, so that its memory is bounded.
+const MAX_CACHED_POOLS: usize = 1 << 16;
 
 /// The end epochs of the storage pools that were looked up; `None` for a pool that does not exist.
-type Pools = HashMap<ObjectId, Option<Epoch>>;
+type PoolCache = HashMap<ObjectId, Option<Epoch>>;
 
 impl Checker<'_> {
     /// Checks each row of `sections`, and passes the objects that count in `aggregate_blob_info` to
@@ -25,8 +25,8 @@ impl Checker<'_> {
         &mut self,
         sections: &[SectionId],
         mut on_object: impl FnMut(BlobId, BlobObject) -> io::Result<()>,
-    ) -> Result<(), Cause> {
-        let mut pools = self.first_pools()?;
+    ) -> Result<(), StepError> {
+        let mut pools = self.preload_pools()?;
         for &section in sections {
             let family = AnyFamily::Of(section);
             let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
@@ -53,14 +53,14 @@ impl Checker<'_> {
         section: SectionId,
         key: &[u8],
         value: &[u8],
-        pools: &mut Pools,
+        pools: &mut PoolCache,
     ) -> Result<Option<(BlobId, BlobObject)>, ScanError> {
         let family = AnyFamily::Of(section);
         let (id, row) = match decode(section, key, value) {
             Ok(row) => row,
             Err(problem) => {
-                self.found(family, key, problem);
-                self.content = None;
+                self.report_violation(family, key, problem);
+                self.hasher = None;
                 self.has_unreadable_objects |= matches!(
                     section,
                     SectionId::Table(Table::PerObjectBlobInfo | Table::PerObjectPooledBlobInfo)
@@ -68,84 +68,94 @@ impl Checker<'_> {
                 return Ok(None);
             }
         };
-        if let Some(content) = &mut self.content {
-            content.section_row(section, &id, value);
+        if let Some(hasher) = &mut self.hasher {
+            hasher.section_row(section, &id, value);
         }
-        // In a later table, a field with the same name need not follow the same rules.
+        // The checks below apply only to the three blob info tables. In a table that a later format
+        // version adds, a field with the same name need not follow the same rules.
         if !matches!(section, SectionId::Table(_)) {
             return Ok(None);
         }
 
         let epoch = self.options.epoch;
         let database = self.database;
-        let mut found = |problem| self.found(family, key, problem);
-        check_fields(&row, epoch, &mut found);
+        let mut on_problem = |problem| self.report_violation(family, key, problem);
+        check_fields(&row, epoch, &mut on_problem);
         // A pooled object ends with its pool.
         if let Some(pool) = row.storage_pool_id {
             match end_of_pool(database, pool, pools)? {
-                Some(end) => check_ended(end, epoch, found),
-                None => found(Problem::NoPool { pool }),
+                Some(end) => check_not_expired(end, epoch, on_problem),
+                None => on_problem(Problem::NoPool { pool }),
             }
         }
         Ok(BlobObject::of(id, &row))
     }
 
-    /// Reads the first pools by one scan. Without a block cache, each lookup would read a whole
-    /// block.
-    fn first_pools(&self) -> Result<Pools, ScanError> {
+    /// Fills up to half of the cache with one scan. That is faster than looking up each pool: the
+    /// database has no block cache, so each lookup reads a whole block.
+    fn preload_pools(&self) -> Result<PoolCache, ScanError> {
         let family = ColumnFamily::StoragePoolInfo;
         let mut scan = RangeScan::new(self.database, family, &KeyRange::default())?;
-        let mut pools = Pools::new();
-        while pools.len() < REMEMBERED_POOLS / 2
+        let mut pools = PoolCache::new();
+        while pools.len() < MAX_CACHED_POOLS / 2
             && let Some((key, value)) = scan.next()?
         {
             if let Ok(id) = key.try_into() {
-                pools.insert(ObjectId::new(id), Some(end_epoch(value)));
+                pools.insert(ObjectId::new(id), Some(decode_pool_end(value)));
             }
         }
         Ok(pools)
     }
 }
 
-/// Passes the problems that a row shows by itself to `found`. `epoch` is
-/// [`CheckOptions::epoch`](super::CheckOptions::epoch).
+/// Calls `on_problem` for each problem that can be seen in `row` alone. If the tables are from the
+/// boundary of a known `epoch`, a row that has expired or was deleted is a problem, too.
 #[inline]
 pub(crate) fn check_fields(
     row: &CommonFields,
     epoch: Option<Epoch>,
-    mut found: impl FnMut(Problem),
+    mut on_problem: impl FnMut(Problem),
 ) {
     if let Some(end) = row.end_epoch {
-        check_lifetime(row.begun(), end, epoch, &mut found);
+        check_lifetime(row.begun(), end, epoch, &mut on_problem);
     }
-    check_certification(row.begun(), row.certified_epoch, &mut found);
+    check_certification(row.begun(), row.certified_epoch, &mut on_problem);
     if row.deleted == Some(true)
         && let Some(epoch) = epoch
     {
-        found(Problem::Deleted { epoch });
+        on_problem(Problem::Deleted { epoch });
     }
 }
 
-fn check_lifetime(begin: Epoch, end: Epoch, epoch: Option<Epoch>, mut found: impl FnMut(Problem)) {
+fn check_lifetime(
+    begin: Epoch,
+    end: Epoch,
+    epoch: Option<Epoch>,
+    mut on_problem: impl FnMut(Problem),
+) {
     if end <= begin {
-        found(Problem::EndsBeforeItBegins { begin, end });
+        on_problem(Problem::EndsBeforeItBegins { begin, end });
     }
-    check_ended(end, epoch, found);
+    check_not_expired(end, epoch, on_problem);
 }
 
-fn check_ended(end: Epoch, epoch: Option<Epoch>, found: impl FnOnce(Problem)) {
+fn check_not_expired(end: Epoch, epoch: Option<Epoch>, on_problem: impl FnOnce(Problem)) {
     if let Some(epoch) = epoch
         && end <= epoch
     {
-        found(Problem::Ended { end, epoch });
+        on_problem(Problem::Ended { end, epoch });
     }
 }
 
-fn check_certification(registered: Epoch, certified: Option<Epoch>, found: impl FnOnce(Problem)) {
+fn check_certification(
+    registered: Epoch,
+    certified: Option<Epoch>,
+    on_problem: impl FnOnce(Problem),
+) {
     if let Some(certified) = certified
         && certified < registered
     {
-        found(Problem::CertifiedBeforeRegistered {
+        on_problem(Problem::CertifiedBeforeRegistered {
             certified,
             registered,
         });
@@ -156,14 +166,14 @@ fn check_certification(registered: Epoch, certified: Option<Epoch>, found: impl 
 fn end_of_pool(
     database: &Database,
     pool: ObjectId,
-    pools: &mut Pools,
+    pools: &mut PoolCache,
 ) -> Result<Option<Epoch>, ScanError> {
-    if let Some(known) = pools.get(&pool) {
-        return Ok(*known);
+    if let Some(cached) = pools.get(&pool) {
+        return Ok(*cached);
     }
     let row = scan::get(database, ColumnFamily::StoragePoolInfo, pool.as_bytes())?;
-    let end = row.as_deref().map(end_epoch);
-    if pools.len() >= REMEMBERED_POOLS {
+    let end = row.as_deref().map(decode_pool_end);
+    if pools.len() >= MAX_CACHED_POOLS {
         pools.clear();
     }
     pools.insert(pool, end);
@@ -171,9 +181,10 @@ fn end_of_pool(
 }
 
 /// The end epoch in a row of `storage_pool_info`.
-fn end_epoch(row: &[u8]) -> Epoch {
+fn decode_pool_end(row: &[u8]) -> Epoch {
     let pool = CommonFields::read(SectionId::Table(Table::StoragePoolInfo), row);
-    // An invalid pool never ends, so that it is reported once and not with each of its objects.
+    // A pool that cannot be decoded is treated as never ending, so that it is reported once and not
+    // with each of its objects.
     let end = pool.ok().and_then(|pool| pool.end_epoch);
     end.unwrap_or(Epoch(u32::MAX))
 }

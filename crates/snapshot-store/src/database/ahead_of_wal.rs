@@ -1,9 +1,13 @@
-//! Finds the column families that have flushed since a damaged log.
+//! Finds the column families that are *ahead of the WAL*: their SST files have writes that are
+//! newer than a corrupt or incomplete record in the write-ahead log.
 //!
-//! RocksDB drops all writes from a corrupt or incomplete record on, but fails if a column family
-//! has flushed since that log (`DBImpl::RecoverLogFiles`). It checks only the column families that
-//! it opens, and a node opens all of them. So a reader's success proves nothing about the node.
-//! RocksDB overlooks some damage, and a node then runs with writes missing.
+//! When RocksDB opens a database, it drops that record and all later writes. It cannot drop writes
+//! that are already in SST files, so it fails if a column family is ahead
+//! (`DBImpl::RecoverLogFiles`).
+//!
+//! This program cannot rely on that check. RocksDB checks only the column families that it opens,
+//! and this program opens a few, whereas a node opens all. RocksDB also overlooks some damage, and
+//! a node then runs with writes missing.
 
 use std::path::{Path, PathBuf};
 
@@ -11,18 +15,22 @@ use rocksdb_logs::{Loss, Manifest};
 
 use super::error::OpenError;
 
-/// The column families that have flushed since a damaged log. There are none if the WAL is intact.
+/// The column families that are ahead of the WAL. There are none if the WAL is intact.
 #[derive(Debug, Default)]
 pub(crate) struct AheadOfWal {
+    /// The log file that has the damaged record.
     log: PathBuf,
     pub(crate) families: Vec<String>,
 }
 
 impl AheadOfWal {
+    /// Compares the `manifest` of the database in `dir` with `loss`, the part of the WAL that is
+    /// dropped because of damage.
     pub(crate) fn find(dir: &Path, manifest: &Manifest, loss: Option<&Loss>) -> Self {
         let Some(loss) = loss else {
             return Self::default();
         };
+        // A column family has flushed all its writes from the logs before its `log_number`.
         let families = manifest
             .families
             .values()

@@ -12,11 +12,22 @@ use snapshot_file::backup_repository;
 use super::error::{OpenError, OptionsFileError, unreadable};
 use crate::files::{exists, if_exists, numbered_files};
 
+/// The marker file of an interrupted restore by the first release of this program. Such a restore
+/// can leave tables without their rows, which RocksDB reads as if they were complete. The file
+/// contains the digest of the snapshot.
+pub(crate) const UNFINISHED_FILE: &str = "RESTORE-UNFINISHED";
+
+/// A column family that is a second marker of such a restore. It keeps a node from opening the
+/// database.
+pub(crate) const UNFINISHED_FAMILY: &str = "restore_unfinished";
+
+/// The name of a restore's working directory, which is inside the database's directory.
+pub(crate) const WORKING: &str = snapshot_file::RestoreRecord::WORKING;
+
 /// Refuses a directory that is not a database, with advice for the usual mistakes.
 pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
-    let given = path.to_path_buf();
     if path.to_str().is_none() {
-        return Err(OpenError::NotUtf8 { path: given });
+        return Err(OpenError::NotUtf8 { path: path.into() });
     }
 
     let children = children(path).map_err(unreadable(path))?;
@@ -27,35 +38,38 @@ pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
         return Ok(());
     }
 
+    // A working directory without `CURRENT` means that a restore has yet to create the database.
     if exists(&path.join(WORKING)).map_err(unreadable(path))? {
-        return Err(OpenError::Unrestored { path: given });
+        return Err(OpenError::Unrestored { path: path.into() });
     }
     Err(OpenError::NotADatabase {
-        path: given,
+        path: path.into(),
         found: suggest_database(children),
     })
 }
 
-/// Describes a directory without a database, if its contents suggest that the user meant another
-/// one.
+/// Looks for signs that the user chose `path`, a directory without a database, by mistake: it is a
+/// backup repository, or has a database in a subdirectory. Returns the error that says so.
 pub(crate) fn find_unusual_contents(path: &Path) -> io::Result<Option<OpenError>> {
     if let Some(path) = backup_repository(path) {
         return Ok(Some(OpenError::BackupRepository { path }));
     }
     let children = if_exists(children(path))?.unwrap_or_default();
-    Ok(
-        suggest_database(children).map(|found| OpenError::NotADatabase {
-            path: path.to_path_buf(),
-            found: Some(found),
-        }),
-    )
+    let Some(database) = suggest_database(children) else {
+        return Ok(None);
+    };
+    Ok(Some(OpenError::NotADatabase {
+        path: path.to_path_buf(),
+        found: Some(database),
+    }))
 }
 
 fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// The database among the `children` of a directory that the user may have meant instead.
+/// Picks the database among the `children` of a directory that the user may have meant instead. If
+/// several qualify, picks the last by name.
 fn suggest_database(mut children: Vec<PathBuf>) -> Option<PathBuf> {
     // A directory with a manifest is the intended database, which has only lost `CURRENT`.
     if children
@@ -65,8 +79,9 @@ fn suggest_database(mut children: Vec<PathBuf>) -> Option<PathBuf> {
         return None;
     }
 
-    children
-        .retain(|child| !is_set_aside(child) && exists(&child.join("CURRENT")).unwrap_or(false));
+    children.retain(|child| {
+        !is_secondary_database(child) && exists(&child.join("CURRENT")).unwrap_or(false)
+    });
     let is_copy = |child: &&PathBuf| children.iter().any(|other| is_named_after(child, other));
     children
         .iter()
@@ -75,15 +90,17 @@ fn suggest_database(mut children: Vec<PathBuf>) -> Option<PathBuf> {
         .cloned()
 }
 
-/// Whether a node or the manual keeps a database of this name below a storage path.
-fn is_set_aside(path: &Path) -> bool {
+/// Whether the name of `path` shows that it is not a node's main database: it is hidden, is one of
+/// the node's event databases, or was moved aside during a recovery (`docs/recovery.md`).
+fn is_secondary_database(path: &Path) -> bool {
     const PREFIXES: [&str; 5] = [".", "broken-", "discarded", "event", "wiped-"];
 
-    let is_kept = path.extension().is_some_and(|extension| extension == "old");
-    is_kept || PREFIXES.iter().any(|prefix| name_starts_with(path, prefix))
+    let is_backup = path.extension().is_some_and(|extension| extension == "old");
+    is_backup || PREFIXES.iter().any(|prefix| name_starts_with(path, prefix))
 }
 
-/// Whether `copy` is `original` with a suffix, as in `db-backup`. A longer number is no suffix.
+/// Whether `copy` is `original` with a suffix, as `db-backup` is for `db`. The suffix must not
+/// start with a digit, because `epoch_10` is not a copy of `epoch_1`.
 fn is_named_after(copy: &Path, original: &Path) -> bool {
     let original = original.as_os_str().as_encoded_bytes();
     let suffix = copy.as_os_str().as_encoded_bytes().strip_prefix(original);
@@ -95,21 +112,11 @@ fn name_starts_with(path: &Path, prefix: &str) -> bool {
         .is_some_and(|name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
 }
 
-/// The file that marks a database in which an interrupted restore left tables without their rows.
-/// It has the digest of the snapshot. Only the first version of this program left such databases,
-/// which RocksDB reads as if complete.
-pub(crate) const UNFINISHED_FILE: &str = "RESTORE-UNFINISHED";
-
-/// The column family that marks such a database, and keeps a node from opening it.
-pub(crate) const UNFINISHED_FAMILY: &str = "restore_unfinished";
-
-/// The working directory of a restore inside a database. Without `CURRENT` beside it, there is no
-/// database yet.
-pub(crate) const WORKING: &str = snapshot_file::RestoreRecord::WORKING;
-
 /// Rejects a database in which an interrupted restore of an old release left tables without their
-/// rows. Only the manifest is read. The temporary directory `restore.tmp` does not count: it exists
-/// before the first table is dropped, and after the last one is complete.
+/// rows. This looks for that restore's marker file and marker column family, and reads no rows.
+///
+/// A leftover working directory `restore.tmp` is not a marker, because it also exists while the
+/// tables are complete.
 ///
 /// # Errors
 ///
@@ -125,7 +132,7 @@ pub fn require_finished(path: &Path) -> Result<(), OpenError> {
         return Ok(());
     }
 
-    // The file counts as a mark even if it cannot be read.
+    // The digest only adds detail to the error, so a failure to read it is ignored.
     let mut text = String::new();
     let _ = File::open(&file).and_then(|file| file.take(1024).read_to_string(&mut text));
     let digest = text.lines().find_map(|line| line.strip_prefix("digest "));
@@ -140,17 +147,23 @@ pub(super) fn has_restored_files(path: &Path) -> io::Result<bool> {
     Ok(exists(&path.join(WORKING))? || exists(&path.join(snapshot_file::RestoreRecord::FILE))?)
 }
 
-/// Whether RocksDB's own repair has written the `manifest` of `path`, and no node has run since.
-/// The repair moves the real manifest to `lost`, and starts a new one with a low number.
-pub(super) fn has_manifest_of_repair(path: &Path, manifest: &Manifest) -> io::Result<bool> {
-    // `lost` outlives its database, so the manifest decides. The repair gives every column family
-    // the log number 0 (`Repairer::AddTables`), unlike a restore or a running node.
+/// Whether RocksDB's `RepairDB` has written the `manifest` of `path`, and no node has run since.
+/// `RepairDB` moves the original manifest to the subdirectory `lost`, and starts a new manifest
+/// with a low file number.
+pub(super) fn is_manifest_from_rocksdb_repair(
+    path: &Path,
+    manifest: &Manifest,
+) -> io::Result<bool> {
+    // `lost` may be left over from an earlier database, so check the manifest first. `RepairDB`
+    // gives every column family the log number 0 (`Repairer::AddTables`), unlike a restore or a
+    // running node.
     if manifest.max_log_number() > 0 {
         return Ok(false);
     }
 
-    // A node that creates a database among the files of a killed restore begins such a manifest
-    // too. But no node has ever opened that database, so it has no slivers to lose.
+    // The log numbers are also 0 if a node began to create a database among the files of a killed
+    // restore. No node has ever opened such a database successfully, so it has no slivers that a
+    // refusal would protect.
     if newest_options_file(path)?.is_none() && rocksdb_logs::has_only_failed_starts(path) {
         return Ok(false);
     }
@@ -170,20 +183,21 @@ pub(super) fn require_own_logs(path: &Path) -> Result<(), OpenError> {
         return Ok(());
     }
 
-    let failed = |path: &Path, source| OptionsFileError::Io {
+    let options_error = |path: &Path, source| OptionsFileError::Io {
         path: path.to_path_buf(),
         source,
     };
-    let Some(options) = newest_options_file(path).map_err(|source| failed(path, source))? else {
+    let Some(options) = newest_options_file(path).map_err(|source| options_error(path, source))?
+    else {
         return Ok(());
     };
-    let text = fs::read(&options).map_err(|source| failed(&options, source))?;
-    let own_dir = fs::canonicalize(path).map_err(unreadable(path))?;
+    let text = fs::read(&options).map_err(|source| options_error(&options, source))?;
+    let database_dir = fs::canonicalize(path).map_err(unreadable(path))?;
 
     let Some(wal_dir) = wal_dir(&String::from_utf8_lossy(&text)) else {
         return Ok(());
     };
-    if fs::canonicalize(&wal_dir).is_ok_and(|dir| dir == own_dir) {
+    if fs::canonicalize(&wal_dir).is_ok_and(|dir| dir == database_dir) {
         return Ok(());
     }
     Err(OpenError::LogsElsewhere {

@@ -10,13 +10,13 @@ use rocksdb_logs::WalError;
 use snapshot_file::lock::LockError;
 use snapshot_format::Digest;
 
-/// Something the opener of a database should tell its user.
+/// A problem that does not prevent opening a database, but that the user should see.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each message names its fields")]
 pub enum OpenWarning {
     #[error("the database is in use{}: results may be inconsistent, so do not compare its \
-        digest", by(*pid))]
+        digest", by_process(*pid))]
     Live { pid: Option<u32> },
     #[error("rows may be missing because the write-ahead log is corrupt: {cause}")]
     DamagedWal { cause: String },
@@ -28,7 +28,7 @@ pub enum OpenWarning {
     #[error(
         "rows may be missing if {manifest} was truncated: it does not list {}; a killed node also \
          leaves such files, so compare the digest with another node's or use a checkpoint",
-        listed(files)
+        list_names(files)
     )]
     UnreferencedFiles {
         manifest: PathBuf,
@@ -68,10 +68,10 @@ pub enum OpenError {
     #[error(
         "{path} is in use{}: stop the node, or use a checkpoint; do not delete the file LOCK, \
          which protects the database",
-        by(*pid)
+        by_process(*pid)
     )]
     InUse { path: PathBuf, pid: Option<u32> },
-    /// An earlier version was interrupted when it replaced tables of the database.
+    /// An earlier release of this program was interrupted while it replaced the database's tables.
     #[error(
         "{path} is not complete: a restore that replaced its tables was interrupted{}; restore \
          again to finish it",
@@ -93,7 +93,7 @@ pub enum OpenError {
     #[error(
         "{manifest} does not list {}: it was truncated, or these files are left over from another \
          copy; take another checkpoint, or unpack the original into an empty directory",
-        listed(files)
+        list_names(files)
     )]
     UnreferencedFiles {
         manifest: PathBuf,
@@ -179,14 +179,16 @@ pub enum OpenError {
         limit: u64,
         needed: u64,
     },
-    /// The log is damaged at a place from where on other tables already hold rows. With `torn`, its
-    /// last record is incomplete, nothing else is wrong, and dropping only it was not yet tried.
+    /// RocksDB cannot drop the writes after a damaged record of the WAL, because some of them are
+    /// already in SST files.
     #[error(
         "cannot read {path}: its write-ahead log is corrupt, and tables hold rows from \
          after the corruption"
     )]
     AheadOfLogs {
         path: PathBuf,
+        /// Whether the only damage is an incomplete last record, and the recovery mode that drops
+        /// only that record has not been tried yet.
         torn: bool,
         source: rocksdb::Error,
     },
@@ -212,10 +214,11 @@ pub enum OpenError {
         "RocksDB's repair of {path} has not finished: its manifest does not list {}, and a node \
          would delete these files; do not start the node, but finish that repair, or move the \
          files in lost/ back and write the name of that manifest to CURRENT",
-        listed(files)
+        list_names(files)
     )]
     UnfinishedRepair { path: PathBuf, files: Vec<PathBuf> },
-    /// As [`Self::AheadOfLogs`], but found in the manifest, for any column family.
+    /// The same damage as [`Self::AheadOfLogs`], but detected from the manifest rather than by
+    /// RocksDB. That also covers the column families that were not opened.
     #[error("{log} is corrupt or truncated, and {family} has flushed rows from after that point")]
     UnrecoverableWal { log: PathBuf, family: String },
     #[error("{manifest} is truncated: it ends within its list of the database's files")]
@@ -236,7 +239,7 @@ pub enum OpenError {
 pub enum OptionsFileError {
     #[error("cannot read {path}")]
     Io { path: PathBuf, source: io::Error },
-    /// A line is not as RocksDB writes it. Never returned: what such a file says is not needed.
+    /// A line has invalid syntax. Never returned, because such lines are ignored.
     #[error("{path}, line {line}: expected {expected}")]
     Malformed {
         path: PathBuf,
@@ -246,8 +249,8 @@ pub enum OptionsFileError {
 }
 
 impl OpenError {
-    /// Whether the files were read and are not those of a complete database. Any other error leaves
-    /// that open.
+    /// Whether this error proves that the directory does not hold a complete, intact database.
+    /// After other errors, such as a denied permission, the database may still be intact.
     #[must_use]
     pub fn is_verdict(&self) -> bool {
         match self {
@@ -264,8 +267,9 @@ impl OpenError {
             | Self::CutTable { .. }
             | Self::UnopenableTable { .. }
             | Self::WrongSize { .. } => true,
+            // A newer RocksDB may have written the field.
             Self::Log(WalError::UnknownField { .. }) => false,
-            // A file that is named and not there is missing.
+            // The database refers to this file, so its absence is damage.
             Self::Log(WalError::Io { source, .. }) => source.kind() == io::ErrorKind::NotFound,
             Self::Log(_) => true,
             Self::RocksDb { source, .. } => source.kind() == rocksdb::ErrorKind::Corruption,
@@ -297,7 +301,8 @@ impl OpenError {
         were_dropped(missing, present)
     }
 
-    /// RocksDB opens a blob file only when one of its values is read, so a node starts without it.
+    /// Whether a `.blob` file, in which RocksDB stores large values, is missing or has the wrong
+    /// size. A node still starts, because RocksDB opens such a file only to read one of its values.
     #[doc(hidden)]
     #[must_use]
     pub fn is_about_blob_file(&self) -> bool {
@@ -309,6 +314,7 @@ impl OpenError {
     }
 }
 
+/// Returns a function for `map_err` that adds `path` to an I/O error.
 pub(crate) fn unreadable(path: &Path) -> impl Fn(io::Error) -> OpenError + '_ {
     |source| OpenError::Unreadable {
         path: path.to_path_buf(),
@@ -316,24 +322,27 @@ pub(crate) fn unreadable(path: &Path) -> impl Fn(io::Error) -> OpenError + '_ {
     }
 }
 
-fn by(pid: Option<u32>) -> String {
+fn by_process(pid: Option<u32>) -> String {
     pid.map_or_else(String::new, |pid| format!(" by process {pid}"))
 }
 
 /// The names of the first files, and how many more there are.
-fn listed(files: &[PathBuf]) -> String {
-    const NAMES: usize = 3;
+fn list_names(files: &[PathBuf]) -> String {
+    const MAX_NAMES: usize = 3;
 
-    let names = files.iter().take(NAMES).filter_map(|file| file.file_name());
+    let names = files
+        .iter()
+        .take(MAX_NAMES)
+        .filter_map(|file| file.file_name());
     let names: Vec<_> = names.map(|name| name.to_string_lossy()).collect();
     let mut text = names.join(", ");
-    if files.len() > NAMES {
-        text.push_str(&format!(" and {} more", files.len() - NAMES));
+    if files.len() > MAX_NAMES {
+        text.push_str(&format!(" and {} more", files.len() - MAX_NAMES));
     }
     text
 }
 
-/// The tables that even a node from before the storage pools has.
+/// The tables that every node has, even if its release predates storage pools.
 pub(super) const TABLES_OF_EVERY_NODE: [ColumnFamily; 4] = [
     ColumnFamily::AggregateBlobInfo,
     ColumnFamily::PerObjectBlobInfo,
@@ -341,18 +350,20 @@ pub(super) const TABLES_OF_EVERY_NODE: [ColumnFamily; 4] = [
     ColumnFamily::LatestHandledEventIndex,
 ];
 
-/// Whether the `present` column families are a node's, and that node had one of the `missing` ones.
+/// Whether tables were dropped: the `present` column families show that this is a node's database,
+/// yet a table that every node has is `missing`.
 fn were_dropped(missing: &[&str], present: &[String]) -> bool {
-    let is_of_node = present.iter().any(|name| {
+    let is_node_database = present.iter().any(|name| {
         name.starts_with("shard-") || name == NODE_STATUS_FAMILY || name == GARBAGE_COLLECTOR_FAMILY
     });
     let lacks_table = TABLES_OF_EVERY_NODE
         .iter()
         .any(|table| missing.contains(&table.name()));
-    is_of_node && lacks_table
+    is_node_database && lacks_table
 }
 
-/// The cause of `missing` column families, which are in the order of their sections.
+/// Explains why column families are `missing`. They are listed in the order in which a snapshot
+/// stores them, so the first belongs to the oldest format version.
 fn why_missing(missing: &[&str], present: &[String]) -> String {
     if were_dropped(missing, present) {
         return "tables were dropped from this node's database".to_owned();
@@ -360,6 +371,7 @@ fn why_missing(missing: &[&str], present: &[String]) -> String {
 
     let first = missing.first().and_then(|name| AnyFamily::from_name(name));
     match first {
+        // An optional column family is one that only a later format version needs.
         Some(family @ AnyFamily::Of(section)) if family.is_optional() => format!(
             "the node, or the snapshot that it was restored from, is older than format version \
              {}; use an older format version",

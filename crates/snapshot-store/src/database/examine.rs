@@ -1,6 +1,10 @@
 //! Checks the lock, the manifest and the write-ahead logs of a database before RocksDB opens it,
-//! and decides which damage to the logs is tolerated. RocksDB would overlook these faults, or end
-//! the process. Nothing here writes.
+//! because RocksDB overlooks some damage, and aborts the process on other damage. Also decides
+//! which damage to the logs is tolerated. Nothing here writes.
+//!
+//! A *torn tail* is an incomplete last record in the last log. An *extract* is a copy of the logs
+//! with only the writes to selected column families, which RocksDB replays faster than the whole
+//! WAL.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +18,7 @@ use snapshot_file::{Progress, Stage, Unit, with_causes};
 
 use super::ahead_of_wal::AheadOfWal;
 use super::directory::{
-    has_manifest_of_repair, has_restored_files, require_database, require_own_logs,
+    has_restored_files, is_manifest_from_rocksdb_repair, require_database, require_own_logs,
 };
 use super::error::{OpenError, OpenWarning, unreadable};
 
@@ -36,8 +40,9 @@ pub struct OpenOptions {
 /// How damage to the write-ahead logs is treated (`docs/tables.md`, "The WAL").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WalRecovery {
-    /// Any damage is an error. Only this mode guarantees that all rows are there. The last record
-    /// of a killed node is no damage: the node never acknowledged it, and drops it, too.
+    /// Any damage is an error. Only this mode guarantees that all rows are there. A record that a
+    /// killed node left incomplete does not count as damage: the node never acknowledged that
+    /// write, and drops it at its next start.
     #[default]
     Absolute,
     /// An incomplete last record of the last log is dropped. All other damage is an error.
@@ -46,21 +51,23 @@ pub enum WalRecovery {
     PointInTime,
 }
 
-/// The modes for logs that end in harmless bytes. Each accepts some logs that the other rejects.
-/// The first rejects a wrong checksum, and zeroes after an incomplete record. The second rejects a
-/// database whose tables have rows from after the damage.
-const LENIENT: &[DBRecoveryMode] = &[
+/// RocksDB's recovery modes for logs with extra bytes after their last complete record. Both are
+/// tried, because each accepts some logs that the other rejects. `TolerateCorruptedTailRecords`
+/// rejects a wrong checksum, and zeroes after an incomplete record. `PointInTime` rejects a
+/// database whose SST files have rows from after the damage.
+const TAIL_MODES: &[DBRecoveryMode] = &[
     DBRecoveryMode::TolerateCorruptedTailRecords,
     DBRecoveryMode::PointInTime,
 ];
 
-/// The same modes, for logs that the first would refuse only after it has read all of them.
-const LENIENT_REVERSED: &[DBRecoveryMode] = &[
+/// The faster order for logs that `TolerateCorruptedTailRecords` is expected to reject, which it
+/// would do only after reading the whole WAL.
+const TAIL_MODES_REVERSED: &[DBRecoveryMode] = &[
     DBRecoveryMode::PointInTime,
     DBRecoveryMode::TolerateCorruptedTailRecords,
 ];
 
-/// The tolerated damage to the write-ahead logs.
+/// Damage to the write-ahead logs that is tolerated, and how RocksDB can read them despite it.
 #[derive(Clone, Copy)]
 pub(crate) struct Damage {
     /// The modes in which RocksDB may read the logs, to be tried in this order.
@@ -75,9 +82,9 @@ impl Damage {
         is_torn_tail: false,
     };
 
-    /// A log ends with harmless bytes.
-    pub(super) const UNEVEN_END: Self = Self {
-        modes: LENIENT,
+    /// All records are intact, but a log has harmless bytes after its last record.
+    pub(super) const TRAILING_BYTES: Self = Self {
+        modes: TAIL_MODES,
         is_torn_tail: false,
     };
 
@@ -97,9 +104,9 @@ impl Damage {
                     return None;
                 }
                 if has_bytes_after_torn_record(error) {
-                    LENIENT_REVERSED
+                    TAIL_MODES_REVERSED
                 } else {
-                    LENIENT
+                    TAIL_MODES
                 }
             }
             WalRecovery::PointInTime => {
@@ -116,7 +123,8 @@ impl Damage {
     }
 }
 
-/// Whether `error` is an incomplete last record that zeroes follow, as after a power failure.
+/// Whether `error` is a torn tail that is followed by more bytes, such as the zeroes that a power
+/// failure leaves.
 fn has_bytes_after_torn_record(error: &WalError) -> bool {
     let WalError::TornTail {
         path,
@@ -127,6 +135,7 @@ fn has_bytes_after_torn_record(error: &WalError) -> bool {
         return false;
     };
     match fault {
+        // The record was partly written over zeroes or old data, and the rest of those remains.
         Fault::Overwritten => true,
         // For this fault, `offset` is the end of the record's last fragment.
         Fault::Unfinished { .. } => fs::metadata(path).is_ok_and(|log| log.len() > *offset),
@@ -145,12 +154,14 @@ pub(crate) struct Examined {
     pub(crate) loss: Option<Loss>,
     /// The sizes of the logs without those writes.
     pub(crate) remaining: LogSizes,
+    /// The column families whose SST files have writes from after the damage.
     pub(crate) ahead_of_wal: AheadOfWal,
-    /// Whether later writes than the lost ones may remain in the logs.
+    /// Whether the WAL may have a hole: some writes are lost, but later writes remain.
     pub(crate) has_gap: bool,
-    /// Whether one column family may have flushed a write whose part in another one is lost.
+    /// Whether an atomic write to several column families may have survived only in part, because
+    /// one of them flushed it before it was lost from the WAL.
     pub(crate) may_have_partial_writes: bool,
-    /// `None` if RocksDB has to replay the WAL itself.
+    /// The extract for the wanted column families. `None` if RocksDB has to replay the whole WAL.
     pub(crate) extract: Option<Extract>,
 }
 
@@ -173,7 +184,7 @@ pub(crate) fn examine(
     )
 }
 
-/// As [`examine`], with a choice of what happens to the logs after a corrupt log.
+/// Like [`examine`], but `later_logs` says whether to keep the logs that follow a corrupt log.
 pub(crate) fn examine_with(
     path: &Path,
     options: &OpenOptions,
@@ -195,7 +206,7 @@ pub(crate) fn examine_with(
     }
 
     require_own_logs(path)?;
-    let unreferenced = verify_manifest(path, is_live)?;
+    let manifest_warning = verify_manifest(path, is_live)?;
     let manifest = rocksdb_logs::read_manifest(path)?;
     if manifest.is_truncated() {
         let manifest = manifest.path;
@@ -211,11 +222,12 @@ pub(crate) fn examine_with(
         progress,
         warnings,
     )?;
-    warnings.extend(unreferenced);
+    warnings.extend(manifest_warning);
     Ok(examined)
 }
 
-/// Checks the manifest. Returns a warning if there are table files that it does not know.
+/// Checks the manifest. Returns a warning if the directory has SST files that the manifest does not
+/// list.
 fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, OpenError> {
     rocksdb_logs::verify_manifest(path)?;
     let (manifest, files) = match rocksdb_logs::compare_table_files(path)? {
@@ -223,7 +235,7 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
             manifest,
             unreferenced,
         } => (manifest, unreferenced),
-        // RocksDB does not open such a database either.
+        // The manifest has an unknown field, so RocksDB would not open the database either.
         TableFiles::NotCompared { manifest, tag } => {
             let error = WalError::UnknownField {
                 path: manifest,
@@ -236,14 +248,15 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
         return Ok(None);
     }
 
-    let listed = rocksdb_logs::read_manifest(path)?;
-    if has_manifest_of_repair(path, &listed).map_err(unreadable(path))? {
+    let contents = rocksdb_logs::read_manifest(path)?;
+    if is_manifest_from_rocksdb_repair(path, &contents).map_err(unreadable(path))? {
         let path = path.to_path_buf();
         return Err(OpenError::UnfinishedRepair { path, files });
     }
 
-    // A checkpoint has only files that it needs. In other databases, a process that was killed
-    // while it wrote table files leaves unknown ones, which RocksDB ignores.
+    // A checkpoint has only files that it needs, so an unlisted file is an error. In other
+    // databases, a process that was killed while it wrote SST files leaves unlisted files, which
+    // RocksDB ignores.
     let is_checkpoint = !is_live
         && rocksdb_logs::is_checkpoint(path)
         && !has_restored_files(path).map_err(unreadable(path))?;
@@ -263,8 +276,9 @@ fn verify_logs(
     progress: &Progress,
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<Examined, OpenError> {
-    let mut tolerate = |error| tolerate(path, error, wal_recovery, warnings);
-    // A missing log, or one with an invalid name, is found before the long pass.
+    let mut tolerate = |error| warn_or_fail(path, error, wal_recovery, warnings);
+    // The directory listing already shows a missing log or an invalid name, so check it before the
+    // slow pass.
     let listing_damage = match rocksdb_logs::require_logs(path, &manifest) {
         Ok(()) => None,
         Err(error) => Some(tolerate(error)?),
@@ -272,7 +286,8 @@ fn verify_logs(
 
     let wal = match (Wal::list(path), listing_damage) {
         (Ok(wal), _) => wal,
-        // The tolerated fault is a log with an invalid name. RocksDB decides what to do with it.
+        // A log has an invalid name, which was tolerated above. The logs cannot be scanned, so
+        // leave them to RocksDB and assume the worst.
         (Err(WalError::FileName { .. }), Some(damage)) => {
             return Ok(Examined {
                 manifest,
@@ -290,30 +305,26 @@ fn verify_logs(
     };
 
     let scan = scan_wal(&wal, &manifest, wanted, later_logs, progress)?;
-    let has_gap = listing_damage.is_some()
-        || scan
-            .loss
-            .as_ref()
-            .is_some_and(|loss| loss.keeps_later_writes)
-        || !matches!(
-            scan.verified,
-            Ok(_) | Err(WalError::Damaged { .. } | WalError::TornTail { .. })
-        );
-    let has_flushed_since_loss = scan
-        .loss
-        .as_ref()
-        .is_some_and(|loss| manifest.max_log_number() > loss.log);
+    let loss = scan.loss.as_ref();
+    let keeps_later_writes = loss.is_some_and(|loss| loss.keeps_later_writes);
+    let has_flushed_since_loss = loss.is_some_and(|loss| manifest.max_log_number() > loss.log);
+    // `loss` describes only corrupt and incomplete records.
+    let has_other_fault = match scan.verified {
+        Ok(_) | Err(WalError::Damaged { .. } | WalError::TornTail { .. }) => false,
+        Err(_) => true,
+    };
+    let has_gap = listing_damage.is_some() || keeps_later_writes || has_other_fault;
 
     let damage = match (listing_damage, scan.verified) {
         (Some(damage), _) => damage,
         (None, Err(error)) => tolerate(error)?,
-        (None, Ok(summary)) if summary.uneven_ends > 0 => Damage::UNEVEN_END,
+        (None, Ok(summary)) if summary.uneven_ends > 0 => Damage::TRAILING_BYTES,
         (None, Ok(_)) => Damage::NONE,
     };
     Ok(Examined {
         bytes: wal.size(&manifest),
         damage,
-        ahead_of_wal: AheadOfWal::find(path, &manifest, scan.loss.as_ref()),
+        ahead_of_wal: AheadOfWal::find(path, &manifest, loss),
         has_gap,
         may_have_partial_writes: has_gap || has_flushed_since_loss,
         loss: scan.loss,
@@ -339,16 +350,17 @@ pub(super) fn scan_wal(
 }
 
 /// Converts a fault of the logs to a warning if `wal_recovery` tolerates it, and otherwise fails.
-fn tolerate(
+fn warn_or_fail(
     path: &Path,
     error: WalError,
     wal_recovery: WalRecovery,
     warnings: &mut Vec<OpenWarning>,
 ) -> Result<Damage, OpenError> {
-    let is_killed = rocksdb_logs::is_killed_write(path, &error);
+    let is_killed_write = rocksdb_logs::is_killed_write(path, &error);
     let recovery = match wal_recovery {
-        // The node never acknowledged the last write, and drops it, too.
-        WalRecovery::Absolute if is_killed => WalRecovery::TolerateTornTail,
+        // The node was killed during its last write. It never acknowledged that write, so nothing
+        // is lost by dropping it.
+        WalRecovery::Absolute if is_killed_write => WalRecovery::TolerateTornTail,
         wal_recovery => wal_recovery,
     };
     let Some(damage) = Damage::tolerated(&error, recovery) else {
@@ -356,7 +368,7 @@ fn tolerate(
     };
 
     warnings.push(match error {
-        WalError::TornTail { path: log, .. } if is_killed => {
+        WalError::TornTail { path: log, .. } if is_killed_write => {
             let bytes = fs::metadata(&log).map_or(0, |log| log.len());
             OpenWarning::KilledWrite { log, bytes }
         }

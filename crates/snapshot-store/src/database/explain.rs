@@ -11,8 +11,8 @@ use super::examine::Damage;
 use super::table_files::{require_family_files, require_known_format};
 use crate::rocks::missing_compression;
 
-/// The number of files that a process has open at most besides table files, and besides those of
-/// worker threads.
+/// An upper bound on the process's open files, not counting SST files and the files of worker
+/// threads.
 pub(crate) const OTHER_FILES: u64 = 40;
 
 /// Fails if the process may not open `needed` files to work on the database in `path`.
@@ -27,8 +27,9 @@ fn open_files_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The error if the limit on open files is too low. An `estimate` that the limit already meets was
-/// too low as well.
+/// Builds the error for a limit on open files that is too low. The error recommends `estimate` as
+/// the new limit. If the current limit already covers the estimate, the estimate was wrong, so the
+/// error recommends twice the current limit.
 pub(super) fn too_many_files(path: &Path, estimate: u64) -> OpenError {
     let limit = open_files_limit();
     OpenError::TooManyFiles {
@@ -42,8 +43,8 @@ pub(super) fn too_many_files(path: &Path, estimate: u64) -> OpenError {
     }
 }
 
-/// Converts the error with which RocksDB failed to open the database in `path`, whose logs have
-/// this damage.
+/// Converts RocksDB's error from opening the database in `path` to an error that names the cause.
+/// `damage` has the WAL recovery modes that were tried.
 pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> OpenError {
     let path = path.to_path_buf();
     let text = source.to_string();
@@ -51,19 +52,21 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
     let families = manifest.families.values();
 
     if text.contains("Too many open files") {
+        // Count the SST files of only those column families that this program knows.
         let opened = families.filter(|family| AnyFamily::from_name(&family.name).is_some());
-        let tables: usize = opened.map(|family| family.tables.len()).sum();
-        return too_many_files(&path, tables as u64 + OTHER_FILES);
+        let sst_files: usize = opened.map(|family| family.tables.len()).sum();
+        return too_many_files(&path, sst_files as u64 + OTHER_FILES);
     }
 
-    // These are the messages of RocksDB 8.10 and 11.8 (`DBImpl::RecoverLogFiles`).
+    // The WAL is damaged, and SST files have writes from after the damage. RocksDB 8.10 and 11.8
+    // word this differently (`DBImpl::RecoverLogFiles`).
     if text.contains("ahead of WALs") || text.contains("beyond the point of corruption") {
-        let was_tolerated = damage
+        let tried_dropping_last_record = damage
             .modes
             .contains(&rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
         return OpenError::AheadOfLogs {
             path,
-            torn: damage.is_torn_tail && !was_tolerated,
+            torn: damage.is_torn_tail && !tried_dropping_last_record,
             source,
         };
     }
@@ -72,7 +75,7 @@ pub(crate) fn explain(path: &Path, damage: Damage, source: rocksdb::Error) -> Op
         return OpenError::Compression { path, method };
     }
 
-    // The table files may have a format that this RocksDB does not know.
+    // The SST files may have a format that this RocksDB does not know.
     for family in families {
         if let Ok(format) = require_family_files(&path, family)
             && let Err(newer_format) = require_known_format(&path, format)

@@ -17,15 +17,18 @@ use crate::options::MergeRules;
 pub struct Database {
     pub(crate) db: ReadOnlyDb,
     pub(super) path: PathBuf,
-    /// `None` with a node's own merge operators, which record no failures.
+    /// Records why a merge operator failed on a row. `None` if the database was opened with the
+    /// node's own merge operators, which do not record their failures.
     pub(crate) failures: Option<MergeFailures>,
     pub(super) warnings: Vec<OpenWarning>,
+    /// The column families whose SST files have writes from after a damaged record of the WAL.
     pub(super) ahead_of_wal: AheadOfWal,
     /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the
     /// kernel.
     pub(crate) read_ahead: usize,
-    /// The files of a running node. They must be dropped after `db`.
-    pub(super) held: Option<Held>,
+    /// Present if the node is running. This field must be dropped after `db`, which reads the
+    /// files.
+    pub(super) held: Option<HeldDatabase>,
 }
 
 impl std::fmt::Debug for Database {
@@ -50,15 +53,16 @@ impl Database {
     }
 }
 
-/// The files of a running node, and the directory of symlinks to them that RocksDB has open.
+/// The files of a running node, held open so that they stay readable if the node deletes them.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct HeldDatabase {
+    /// A directory of symlinks to `files`, which RocksDB opens instead of the node's directory.
     pub(super) links: TempDir,
     pub(super) files: HeldFiles,
 }
 
-/// The `column_families` and `default`, with the options to scan them. A column family without
-/// options in `rules` is left out, so reading it fails.
+/// Returns the descriptors with which RocksDB opens `column_families` and `default` for scanning.
+/// If `rules` has no options for a column family, that family is not opened, so reading it fails.
 pub(super) fn descriptors(
     column_families: &[AnyFamily],
     rules: &MergeRules,
@@ -68,8 +72,10 @@ pub(super) fn descriptors(
         let options = rules.reader_options(*family, failures)?;
         Some(ColumnFamilyDescriptor::new(family.name(), options))
     });
-    // RocksDB always opens this column family, although nothing reads it. Without a merge operator,
-    // RocksDB refuses operands in the log or takes them for damage. This one is never called.
+
+    // RocksDB always opens `default`. Without a merge operator, it would reject any merge operands
+    // for `default` in the WAL, or treat them as corruption. The placeholder operator is never
+    // called, because nothing reads `default`.
     let mut options = Options::default();
     options.set_merge_operator("stand-in", |_, _, _| None, |_, _, _| None);
     let default = ColumnFamilyDescriptor::new("default", options);

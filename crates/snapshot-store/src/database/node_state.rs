@@ -1,5 +1,8 @@
-//! Reads how far a node is: its event cursor, its status and its garbage collection
-//! (`docs/tables.md`, "The state of a node").
+//! Reads a node's state from its database: the event cursor, the node's status, and the progress of
+//! garbage collection (`docs/tables.md`, "The state of a node").
+//!
+//! [`NodeState`] reads from a database that is already open. The functions that take a path open
+//! the database first.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -28,7 +31,7 @@ use crate::rocks::{Db, limit_open_files};
 const EVENT_CURSOR: &str = ColumnFamily::EventCursor.name();
 const LATEST_HANDLED: &str = ColumnFamily::LatestHandledEventIndex.name();
 
-/// The mode in which a node recovers its logs.
+/// The WAL recovery mode that a node uses.
 pub(crate) const AS_NODE: DBRecoveryMode = DBRecoveryMode::PointInTime;
 
 /// The column families that show which events a node has handled.
@@ -50,23 +53,25 @@ pub struct NodeState<'a> {
 }
 
 impl NodeState<'_> {
-    /// As [`collection_epoch`].
+    /// The last epoch whose garbage collection the node began.
     pub fn collection_epoch(self) -> Result<Option<Epoch>, OpenError> {
         let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
         self.decode(GARBAGE_COLLECTOR_FAMILY, started.as_deref(), started_epoch)
     }
 
-    /// As [`is_collecting`].
+    /// Whether the node has begun a garbage collection and not completed it.
     pub fn is_collecting(self) -> Result<bool, OpenError> {
         let started = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_STARTED_KEY)?;
         let completed = self.get(GARBAGE_COLLECTOR_FAMILY, COLLECTION_COMPLETED_KEY)?;
         Ok(started != completed)
     }
 
-    /// As [`next_event_index`].
+    /// The index after the last event that the node has handled.
     pub fn next_event_index(self) -> Result<Option<u64>, OpenError> {
         let cursor = self.get(EVENT_CURSOR, EVENT_CURSOR_KEY)?;
         let handled = self.get(LATEST_HANDLED, LATEST_HANDLED_EVENT_INDEX_KEY)?;
+
+        // `next_index` ignores values that it cannot decode, so reject those here.
         self.decode(EVENT_CURSOR, cursor.as_deref(), |value| {
             StoredEventCursor::decode(value).ok()
         })?;
@@ -80,7 +85,7 @@ impl NodeState<'_> {
         self.decode(LATEST_HANDLED, value.as_deref(), handled_index)
     }
 
-    /// As [`node_status`].
+    /// The status that the node or a restore has stored.
     pub fn status(self) -> Result<Option<NodeStatus>, OpenError> {
         let value = self.get(NODE_STATUS_FAMILY, NODE_STATUS_KEY)?;
         self.decode(NODE_STATUS_FAMILY, value.as_deref(), |value| {
@@ -98,11 +103,12 @@ impl NodeState<'_> {
         let Some(value) = value else {
             return Ok(None);
         };
-        let decoded = decode(value).ok_or_else(|| {
+        let Some(decoded) = decode(value) else {
             let cause = format!("its row in {family} is corrupt, or newer software wrote it");
-            unreadable(self.path)(io::Error::new(io::ErrorKind::InvalidData, cause))
-        });
-        decoded.map(Some)
+            let error = io::Error::new(io::ErrorKind::InvalidData, cause);
+            return Err(unreadable(self.path)(error));
+        };
+        Ok(Some(decoded))
     }
 
     fn get(self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, OpenError> {
@@ -117,27 +123,32 @@ impl NodeState<'_> {
 /// The last epoch whose garbage collection the node began, which it does when the epoch begins.
 /// `None` if the database in the directory `path` has no record of it.
 ///
-/// This reads the WAL. The files of the database are not checked: the caller has opened it before.
+/// This opens the database and replays its WAL, but does not check its files. The caller should
+/// have opened the database before, which checks them.
 pub fn collection_epoch(path: &Path) -> Result<Option<Epoch>, OpenError> {
     let db = &open_existing(path, &Logs::Own, &[GARBAGE_COLLECTOR_FAMILY])?;
     NodeState { db, path }.collection_epoch()
 }
 
-/// Whether the node has begun a garbage collection and not completed it, read as by
-/// [`collection_epoch`].
+/// Whether the node has begun a garbage collection and not completed it.
+///
+/// This opens the database in the same way as [`collection_epoch`].
 pub fn is_collecting(path: &Path) -> Result<bool, OpenError> {
     let db = &open_existing(path, &Logs::Own, &[GARBAGE_COLLECTOR_FAMILY])?;
     NodeState { db, path }.is_collecting()
 }
 
-/// The index after the last event that the node has handled, read as by [`collection_epoch`].
+/// The index after the last event that the node has handled.
+///
+/// This opens the database in the same way as [`collection_epoch`].
 pub fn next_event_index(path: &Path) -> Result<Option<u64>, OpenError> {
     let db = &open_existing(path, &Logs::Own, &CURSOR_FAMILIES)?;
     NodeState { db, path }.next_event_index()
 }
 
-/// The status of the node when it was stopped, or the status that a restore wrote, read as by
-/// [`collection_epoch`].
+/// The status of the node when it was stopped, or the status that a restore wrote.
+///
+/// This opens the database in the same way as [`collection_epoch`].
 pub fn node_status(path: &Path) -> Result<Option<NodeStatus>, OpenError> {
     let db = &open_existing(path, &Logs::Own, &[NODE_STATUS_FAMILY])?;
     NodeState { db, path }.status()
@@ -158,12 +169,14 @@ fn handled_index(value: &[u8]) -> Option<u64> {
 pub(crate) fn next_index(cursor: Option<Vec<u8>>, handled: Option<Vec<u8>>) -> Option<u64> {
     let cursor = cursor.and_then(|value| StoredEventCursor::decode(&value).ok());
     let handled = handled.and_then(|value| handled_index(&value));
-    // Either may be ahead, because the cursor waits for blobs that are still being fetched.
-    let handled = handled.map(|index| index.saturating_add(1));
-    cursor.map(|cursor| cursor.next_event_index()).max(handled)
+    let next_by_cursor = cursor.map(|cursor| cursor.next_event_index());
+    let next_by_handled = handled.map(|index| index.saturating_add(1));
+    // Either may be ahead: `handled` covers only events that changed the tables, and the cursor
+    // waits for blobs that are still being fetched.
+    next_by_cursor.max(next_by_handled)
 }
 
-/// As [`open_families`] in the mode of a node, but skips any column family that is missing.
+/// Opens those of the column families `names` that exist, and recovers the WAL as a node would.
 pub(crate) fn open_existing(
     path: &Path,
     logs: &Logs<'_>,
@@ -172,17 +185,14 @@ pub(crate) fn open_existing(
     let existing = Db::list_cf(&Options::default(), path);
     let mut existing = existing.map_err(|source| explain(path, Damage::NONE, source))?;
     existing.retain(|name| names.contains(&name.as_str()));
-    open_families(
-        path,
-        logs,
-        AS_NODE,
-        None,
-        existing.iter().map(String::as_str),
-    )
+
+    let names = existing.iter().map(String::as_str);
+    let fallback_dir = None;
+    open_families(path, logs, AS_NODE, fallback_dir, names)
 }
 
-/// Opens the column families `names` of a stopped node's database for reading. `fallback_dir` is as
-/// in [`ReadOnlyDb::open`].
+/// Opens the column families `names` of a stopped node's database for reading. Temporary files go
+/// to `fallback_dir` if no other directory is writable.
 pub(crate) fn open_families<'a>(
     path: &Path,
     logs: &Logs<'_>,
@@ -194,12 +204,14 @@ pub(crate) fn open_families<'a>(
     ReadOnlyDb::open(path, logs, fallback_dir, |dir, mut options| {
         options.set_wal_recovery_mode(mode);
         limit_open_files(&mut options);
-        Db::open_cf_descriptors_read_only(&options, dir, families, false)
+        let error_if_wal_exists = false;
+        Db::open_cf_descriptors_read_only(&options, dir, families, error_if_wal_exists)
             .map_err(|source| explain(path, Damage::NONE, source))
     })
 }
 
-/// Opens the column family `name` so that a row that cannot be merged has an empty value.
+/// Returns the descriptor for opening the column family `name`. If its merge operator fails on a
+/// row, reading that row gives an empty value instead of an error.
 pub(crate) fn descriptor(name: &str) -> ColumnFamilyDescriptor {
     let mut options = Options::default();
     // With the default options, RocksDB would fail on a corrupt index block that a node does not

@@ -1,4 +1,8 @@
 //! Lets RocksDB open a database for reading, without any change to the database's directory.
+//!
+//! Where necessary, RocksDB gets temporary substitutes: a directory of symlinks instead of the
+//! database's directory, and an *extract* instead of its WAL. An extract is a copy of the WAL with
+//! only the writes to the column families that will be read.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -21,17 +25,18 @@ use crate::rocks::{Db, options_with};
 pub(crate) enum Logs<'a> {
     /// The logs in the database's own directory.
     Own,
-    /// The logs of the database in this directory.
+    /// The logs of another database, in the given directory. A restore opens its working copy with
+    /// the logs of the original.
     Of(&'a Path),
-    /// A part of the database's logs, in a temporary directory.
+    /// An extract or a truncated copy of the database's logs, in a temporary directory.
     Extract(TempDir),
 }
 
 impl Logs<'_> {
     /// Writes `extract` of the database in `path` to a temporary directory.
     ///
-    /// Without an extract or such a directory, RocksDB replays the complete WAL. That takes longer,
-    /// and gives the same rows.
+    /// If there is no extract, or it cannot be written, RocksDB replays the complete WAL. That
+    /// takes longer, but gives the same rows.
     pub(crate) fn from_extract(path: &Path, extract: Option<&Extract>) -> Self {
         let Some(extract) = extract else {
             return Self::Own;
@@ -39,8 +44,8 @@ impl Logs<'_> {
         Self::only_extract(path, None, extract).unwrap_or(Self::Own)
     }
 
-    /// As [`Self::from_extract`], for a caller for whom the complete WAL is no substitute.
-    /// `fallback_dir` is as in [`ReadOnlyDb::open`].
+    /// Like [`Self::from_extract`], but fails instead of using the complete WAL. The extract goes
+    /// to `fallback_dir` if no other directory is writable.
     pub(crate) fn only_extract(
         path: &Path,
         fallback_dir: Option<&Path>,
@@ -50,8 +55,9 @@ impl Logs<'_> {
         Ok(Self::Extract(dir))
     }
 
-    /// The logs of the database in `path` as a repair's `cuts` will leave them. This is for logs
-    /// that have no extract because only RocksDB can decode them, such as compressed logs.
+    /// Previews a repair that truncates the logs of the database in `path`, by applying the `cuts`
+    /// to temporary copies. This is for logs that have no extract because only RocksDB can decode
+    /// them, such as compressed logs.
     pub(crate) fn after_cuts(path: &Path, cuts: &[Cut]) -> Result<Self, OpenError> {
         let logs = logs_in(path).map_err(unreadable(path))?;
         let (dir, ()) = temporary_dir(path, Some(path), |dir| {
@@ -72,10 +78,13 @@ impl Logs<'_> {
 
 /// A database that is open for reading.
 ///
-/// RocksDB gets a temporary directory of symlinks in two cases. Even if RocksDB 8.10 opens a
-/// database read-only, it deletes its `*.trash` files (`SanitizeOptions`), which a node deletes
-/// slowly on purpose. And if the manifest tracks the logs, RocksDB ends the process unless an
-/// option tells it to compare them (`DBImpl::Recover`, in 11.8 too).
+/// RocksDB opens a temporary directory of symlinks instead of the database in two cases:
+///
+/// - The database has `*.trash` files, which a node deletes slowly on purpose. RocksDB 8.10 would
+///   delete them even in read-only mode (`SanitizeOptions`), so they get no symlinks.
+/// - The manifest records the sizes of the logs. RocksDB then aborts the process unless
+///   `track_and_verify_wals_in_manifest` is set (`DBImpl::Recover`, in 11.8 too). That option is
+///   loaded from an options file, which must not be written into the database.
 #[derive(Debug)]
 pub(crate) struct ReadOnlyDb {
     db: Db,
@@ -84,8 +93,8 @@ pub(crate) struct ReadOnlyDb {
 }
 
 impl ReadOnlyDb {
-    /// Calls `open` with the directory and the options for RocksDB. If no directory for temporary
-    /// files takes the symlinks to the database in `path`, they are created in `fallback_dir`.
+    /// Opens the database in `path` by calling `open` with the directory and the options to pass to
+    /// RocksDB. Any symlinks go to `fallback_dir` if no other directory is writable.
     pub(crate) fn open(
         path: &Path,
         logs: &Logs<'_>,
@@ -93,10 +102,12 @@ impl ReadOnlyDb {
         open: impl FnOnce(&Path, Options) -> Result<Db, OpenError>,
     ) -> Result<Self, OpenError> {
         limits::require_background_threads()?;
-        let (links, options) = make_links(path, logs, fallback_dir)?.unzip();
+        let (links, mut options) = match make_links(path, logs, fallback_dir)? {
+            Some((links, options)) => (Some(links), options),
+            None => (None, Options::default()),
+        };
         let dir = links.as_ref().map_or(path, TempDir::path);
 
-        let mut options = options.unwrap_or_default();
         // By default, RocksDB spawns threads to open the files.
         options.set_max_file_opening_threads(1);
         match logs {
@@ -137,25 +148,26 @@ fn make_links(
         return Ok(None);
     }
 
-    let real = fs::canonicalize(path).map_err(unreadable(path))?;
+    let canonical_path = fs::canonicalize(path).map_err(unreadable(path))?;
     let is_extract = matches!(logs, Logs::Extract(_));
-    let made = temporary_dir(path, fallback_dir, |links| {
+    let (links, options) = temporary_dir(path, fallback_dir, |links| {
         for name in &names {
             let bytes = name.as_encoded_bytes();
             let link = links.join(name);
             if is_extract && manifest.path.ends_with(name) {
-                // The manifest records the original logs' sizes, which were already checked.
+                // RocksDB would reject the extract, because the manifest records the sizes of the
+                // original logs. Those were already checked, so copy the manifest without them.
                 let source = File::open(&manifest.path)?;
                 rocksdb_logs::copy_manifest_untracked(&manifest.path, source, &link)?;
             } else if !is_trash(bytes) && !bytes.starts_with(b"OPTIONS-") {
                 // The node's options files are left out, because `options_with` creates a file
                 // here, and RocksDB loads only the newest.
-                symlink(real.join(name), link)?;
+                symlink(canonical_path.join(name), link)?;
             }
         }
         options_with("track_and_verify_wals_in_manifest=true", links)
-    });
-    made.map(Some)
+    })?;
+    Ok(Some((links, options)))
 }
 
 /// Creates a private temporary directory for the database in `path`, and calls `fill` with it. If
@@ -165,10 +177,10 @@ pub(crate) fn temporary_dir<T>(
     fallback_dir: Option<&Path>,
     fill: impl Fn(&Path) -> io::Result<T>,
 ) -> Result<(TempDir, T), OpenError> {
-    let others = [Path::new("/dev/shm")].into_iter().chain(fallback_dir);
-    let made = in_temporary_dir(others.map(Path::to_path_buf), |parent| {
-        // The current directory can be the database. Only a restore writes there, as
-        // `fallback_dir`.
+    let extra_locations = [Path::new("/dev/shm")].into_iter().chain(fallback_dir);
+    let result = in_temporary_dir(extra_locations.map(Path::to_path_buf), |parent| {
+        // One of the usual locations is the current directory, which may be the database. Write
+        // there only if the caller chose it as `fallback_dir`, as a restore does.
         let is_fallback = fallback_dir == Some(parent);
         if !is_fallback && is_same_file(parent, path) {
             return Err(io::Error::other("is the database"));
@@ -186,6 +198,6 @@ pub(crate) fn temporary_dir<T>(
     });
 
     let path = path.to_path_buf();
-    let (made, _parent) = made.map_err(|source| OpenError::Links { path, source })?;
-    Ok(made)
+    let ((dir, filled), _parent) = result.map_err(|source| OpenError::Links { path, source })?;
+    Ok((dir, filled))
 }

@@ -1,8 +1,9 @@
-//! Opens the database of a running node as of one moment, with one pass over its WAL.
+//! Opens a consistent, point-in-time view of a running node's database.
 //!
 //! RocksDB cannot open the node's directory itself: the node archives logs and deletes SST files
-//! faster than RocksDB reads them. So the files are held open, and RocksDB gets symlinks to them
-//! and an extract of the logs.
+//! faster than RocksDB reads them. So this module holds the files open, which keeps them readable,
+//! and gives RocksDB symlinks to the open files. Instead of the WAL, RocksDB replays an *extract*:
+//! a copy with only the writes to the wanted column families.
 
 use std::path::Path;
 
@@ -16,20 +17,21 @@ use super::directory::{require_database, require_finished, require_own_logs};
 use super::error::OpenError;
 use super::examine::{Damage, OpenOptions, WalRecovery, scan_wal};
 use super::explain::too_many_files;
-use super::handle::{Database, Held};
+use super::handle::{Database, HeldDatabase};
 use super::opener::{OpenStep, Opener, Replay};
 use super::read_only::{Logs, temporary_dir};
 use crate::limits;
 use crate::options::MergeRules;
 
-/// The number of attempts. Most fail before they read the WAL, because a file came and went while
-/// the directory was listed.
-const ATTEMPTS: usize = 20;
+/// How often to try opening the database. Retries are usually cheap: most failures occur before the
+/// WAL is read, because the node replaced a file while the directory was listed.
+const MAX_ATTEMPTS: usize = 20;
 
 /// Why an attempt failed.
 enum Failure {
     /// The node's own changes cannot be the cause.
     Final(OpenError),
+    /// The node may have changed a file during the attempt, so a retry can succeed.
     MayBeRace(OpenError),
 }
 
@@ -38,11 +40,13 @@ impl Database {
     /// node completed before this call, and may have later writes. So rows that the node never
     /// changes again are exact. The WAL is read once.
     ///
-    /// If no other directory takes temporary files, they go to `spare`. `observe` is for tests.
+    /// Temporary files go to `spare` if no other directory is writable. `observe` is called after
+    /// each step, for tests.
     ///
     /// # Errors
     ///
-    /// As [`Self::open`], except that the database may be in use.
+    /// If the directory is not a node's database or is damaged, or if the node replaces files
+    /// during every attempt.
     pub fn open_running(
         path: &Path,
         column_families: &[ColumnFamily],
@@ -62,22 +66,23 @@ impl Database {
 }
 
 impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
-    /// As [`Database::open_running`]. All column families are of the same moment.
+    /// Opens the database of a node that may be running, with the guarantees of
+    /// [`Database::open_running`]. All column families show the same point in time.
     ///
     /// # Errors
     ///
-    /// As [`Database::open_running`].
+    /// Fails in the same cases as [`Database::open_running`].
     pub fn open_running(
         &self,
         wal_recovery: WalRecovery,
         mut observe: impl FnMut(OpenStep),
     ) -> Result<Database, OpenError> {
         let mut last_message = String::new();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let attempt = if is_running(self.path) {
-                self.open_busy(&mut observe)
+                self.attempt_while_running(&mut observe)
             } else {
-                self.open_stopped(wal_recovery, &mut observe)
+                self.attempt_while_stopped(wal_recovery, &mut observe)
             };
             let error = match attempt {
                 Ok(database) => return Ok(database),
@@ -85,10 +90,11 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
                 Err(Failure::MayBeRace(error)) => error,
             };
 
-            // The next attempt does not need a file that the node has moved. So an error that
-            // occurs again, with the same file, is real.
+            // Each attempt lists the files anew, so it does not look for a file that the node moved
+            // earlier. Messages name the file, so the same message twice in a row is not a race.
             let message = error.to_string();
-            if message == last_message || self.progress.check().is_err() {
+            let is_cancelled = || self.progress.check().is_err();
+            if message == last_message || is_cancelled() {
                 return Err(error);
             }
             last_message = message;
@@ -97,7 +103,7 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         Err(OpenError::Busy { path })
     }
 
-    fn open_stopped(
+    fn attempt_while_stopped(
         &self,
         wal_recovery: WalRecovery,
         observe: &mut dyn FnMut(OpenStep),
@@ -113,21 +119,25 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         }
     }
 
-    fn open_busy(&self, observe: &mut dyn FnMut(OpenStep)) -> Result<Database, Failure> {
+    fn attempt_while_running(
+        &self,
+        observe: &mut dyn FnMut(OpenStep),
+    ) -> Result<Database, Failure> {
         let held = self.hold_files().map_err(Failure::MayBeRace)?;
         match self.open_held(&held, observe) {
             Ok(mut database) => {
                 database.held = Some(held);
                 Ok(database)
             }
-            // A node can truncate or recycle a file that it no longer needs.
+            // Holding a file open does not stop the node from truncating or reusing it once the
+            // node no longer needs it.
             Err(error) if held.files.has_moved_files() => Err(Failure::MayBeRace(error)),
             Err(error) => Err(Failure::Final(error)),
         }
     }
 
     /// Opens and checks the files. This reads no log, so it is cheap to repeat.
-    fn hold_files(&self) -> Result<Held, OpenError> {
+    fn hold_files(&self) -> Result<HeldDatabase, OpenError> {
         let path = self.path;
         require_database(path)?;
         require_finished(path)?;
@@ -135,22 +145,26 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         rocksdb_logs::verify_manifest(path)?;
         limits::require_for_reading()?;
 
-        let files = HeldFiles::open(path, &self.opened()).map_err(|error| match error {
-            WalError::Io { source, .. } if Errno::from_io_error(&source) == Some(Errno::MFILE) => {
-                // There is no estimate, so the error suggests twice the current limit.
-                too_many_files(path, 0)
-            }
-            error => error.into(),
-        })?;
+        let files =
+            HeldFiles::open(path, &self.families_to_open()).map_err(|error| match error {
+                WalError::Io { source, .. }
+                    if Errno::from_io_error(&source) == Some(Errno::MFILE) =>
+                {
+                    // There is no estimate, so the error suggests twice the current limit.
+                    too_many_files(path, 0)
+                }
+                error => error.into(),
+            })?;
 
         let (links, ()) = temporary_dir(path, self.fallback_dir, |dir| files.link_into(dir))?;
         self.require_files(links.path(), files.manifest())?;
-        Ok(Held { links, files })
+        Ok(HeldDatabase { links, files })
     }
 
+    /// Verifies and extracts the WAL in one pass, and then lets RocksDB open the `held` files.
     fn open_held(
         &self,
-        held: &Held,
+        held: &HeldDatabase,
         observe: &mut dyn FnMut(OpenStep),
     ) -> Result<Database, OpenError> {
         let manifest = held.files.manifest();
@@ -158,7 +172,7 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         let scan = scan_wal(
             wal,
             manifest,
-            &self.wanted(),
+            &self.families_to_extract(),
             LaterLogs::Discard,
             self.progress,
         )?;
@@ -166,8 +180,9 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
             let path = self.path.to_path_buf();
             return Err(OpenError::Busy { path });
         }
+
         let damage = match scan.verified {
-            Ok(summary) if summary.uneven_ends > 0 => Damage::UNEVEN_END,
+            Ok(summary) if summary.uneven_ends > 0 => Damage::TRAILING_BYTES,
             // The node is writing the last record, or will be when RocksDB reads the log.
             Ok(_) | Err(WalError::TornTail { .. }) => Damage::GROWING,
             Err(error) => return Err(error.into()),
@@ -175,7 +190,7 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         observe(OpenStep::Examined);
 
         let logs = Logs::from_extract(self.path, scan.extract.as_ref());
-        // RocksDB needs this memory for the same rows.
+        // Free the extract's memory before RocksDB loads the same rows into its memtables.
         drop(scan.extract);
         let rules = MergeRules::default();
         let database = self.open_rocksdb(held.links.path(), manifest, &logs, damage, &rules)?;
@@ -184,8 +199,8 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
     }
 }
 
-/// Whether the node may reuse old logs (`recycle_log_file_num`). A log that it overwrites during
-/// the pass then seems to end early, without an error.
+/// Whether the WAL shows signs that the node reuses old log files (`recycle_log_file_num`). If the
+/// node overwrites a log while it is being read, that log seems to end early, without an error.
 const fn may_be_recycled(verified: &Result<WalSummary, WalError>) -> bool {
     match verified {
         Ok(summary) => summary.recycled_tails > 0,
@@ -204,7 +219,7 @@ pub fn retry_while_running<T>(
     path: &Path,
     mut read: impl FnMut() -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
-    for _ in 1..ATTEMPTS {
+    for _ in 1..MAX_ATTEMPTS {
         match read() {
             Err(_) if is_running(path) => {}
             result => return result,

@@ -1,5 +1,8 @@
 //! Checks the SST and blob files that the manifest lists: they must exist, be complete, and have a
 //! format that the linked RocksDB reads. Nothing here writes.
+//!
+//! *Table file* is RocksDB's other name for an SST file. A *blob file* is where RocksDB stores
+//! large values; the name does not refer to Walrus's blobs.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,7 +18,7 @@ use super::error::{OpenError, TABLES_OF_EVERY_NODE, unreadable};
 use crate::limits;
 use crate::rocks::Db;
 
-/// Refuses a database if a file of any column family is missing, has another length, or is in
+/// Refuses a database if a file of any column family is missing, has the wrong size, or is in
 /// another directory. RocksDB checks only the column families that it opens.
 pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
@@ -25,14 +28,16 @@ pub(crate) fn require_all_files(path: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// The first missing or truncated file of each column family. SST files come before blob files.
+/// Yields each column family that has a missing or truncated file, with the error for its first
+/// such file. SST files are checked before blob files.
 pub(crate) fn damaged_files<'a>(
     path: &'a Path,
     manifest: &'a Manifest,
 ) -> impl Iterator<Item = (&'a Family, OpenError)> {
     manifest.families.values().filter_map(|family| {
         let error = require_family_files(path, family).err()?;
-        error.is_verdict().then_some((family, error))
+        let proves_damage = error.is_verdict();
+        proves_damage.then_some((family, error))
     })
 }
 
@@ -55,7 +60,8 @@ pub fn find_dropped_tables(path: &Path) -> Option<OpenError> {
     error.has_dropped_tables().then_some(error)
 }
 
-/// `None` if a node is running, because the files in its manifest come and go.
+/// Reads the manifest. Returns `None` if that fails, or if a node is running, because the files in
+/// its manifest then come and go.
 pub(crate) fn manifest_if_stopped(path: &Path) -> Option<Manifest> {
     if let LockState::Held { .. } = lock::holder(path).ok()? {
         return None;
@@ -65,15 +71,18 @@ pub(crate) fn manifest_if_stopped(path: &Path) -> Option<Manifest> {
 
 fn find_damaged_file_in(path: &Path, manifest: &Manifest) -> Option<OpenError> {
     let errors = damaged_files(path, manifest).map(|(_, error)| error);
-    let gravest = errors.min_by_key(OpenError::is_about_blob_file)?;
+    // Prefer an error about an SST file (`false` sorts first). A node can start without a blob
+    // file.
+    let most_serious = errors.min_by_key(OpenError::is_about_blob_file)?;
 
-    // A node may have started, or hold a lock that this process cannot see. It deletes a file only
-    // after it has changed the manifest.
+    // A node may have deleted the file: it may have started just now, or hold a lock that this
+    // process cannot see. But a node updates the manifest first, so the damage is real if the
+    // manifest is unchanged.
     let is_unchanged = rocksdb_logs::read_manifest(path).is_ok_and(|now| now == *manifest);
-    is_unchanged.then_some(gravest)
+    is_unchanged.then_some(most_serious)
 }
 
-/// As [`require_all_files`], for the column families that are opened. They must exist, too.
+/// Checks that `column_families` exist, and that they and `default` have all their files intact.
 pub(crate) fn require_files(path: &Path, column_families: &[AnyFamily]) -> Result<(), OpenError> {
     let manifest = rocksdb_logs::read_manifest(path)?;
     require_families(path, &manifest, column_families)?;
@@ -94,7 +103,7 @@ pub(super) fn require_families(
     column_families: &[AnyFamily],
 ) -> Result<(), OpenError> {
     /// How many column families an error lists.
-    const LISTED: usize = 12;
+    const MAX_LISTED: usize = 12;
 
     let names = column_families.iter().map(|family| family.name());
     let is_missing = |name: &&str| manifest.family(name).is_none();
@@ -106,23 +115,24 @@ pub(super) fn require_families(
     Err(OpenError::MissingColumnFamily {
         path: path.to_path_buf(),
         missing,
-        present: present.take(LISTED).collect(),
+        present: present.take(MAX_LISTED).collect(),
     })
 }
 
-/// As [`require_all_files`], for a single column family. Returns the newest format of its table
-/// files.
+/// Checks that the files of `family` are in `path` and are complete. Returns the highest format
+/// version among its SST files, or 0 if it has none.
 pub(crate) fn require_family_files(path: &Path, family: &Family) -> Result<u32, OpenError> {
     require_family_files_in(path, path, family)
 }
 
-/// As [`require_family_files`], but reads the files from `dir`. Errors name the files in `path`.
+/// Like [`require_family_files`], but reads the files from `dir`, which may be a directory of
+/// symlinks. Errors still name the files in `path`.
 pub(super) fn require_family_files_in(
     path: &Path,
     dir: &Path,
     family: &Family,
 ) -> Result<u32, OpenError> {
-    // Number 0 is the database's own directory.
+    // A path ID says which directory holds a file. ID 0 is the database's own directory.
     let path_ids = family.tables.values().map(|file| file.path_id);
     let path_id = path_ids.max().unwrap_or(0);
     if path_id > 0 {
@@ -140,7 +150,7 @@ pub(super) fn require_family_files_in(
         let file = path.join(&name);
         require_size(&source, &file, family, table.size)?;
 
-        // A file system that lost a page in a power failure has zeroes in its place.
+        // The right size is not enough: after a power failure, the end of the file may be zeroes.
         let Some(format) = format_of(&source, table.size).map_err(unreadable(&file))? else {
             let family = family.name.clone();
             return Err(OpenError::CutTable { file, family });
@@ -155,10 +165,11 @@ pub(super) fn require_family_files_in(
     Ok(newest_format)
 }
 
-/// Fails unless `source`, a file of `family`, has `expected` bytes. Errors call it `file`.
+/// Fails unless `source`, a file of `family`, has `expected` bytes. Errors show `shown_path`
+/// instead of `source`.
 fn require_size(
     source: &Path,
-    file: &Path,
+    shown_path: &Path,
     family: &Family,
     expected: u64,
 ) -> Result<(), OpenError> {
@@ -166,15 +177,15 @@ fn require_size(
         Ok(metadata) => metadata.len(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(OpenError::MissingFile {
-                file: file.to_path_buf(),
+                file: shown_path.to_path_buf(),
                 family: family.name.clone(),
             });
         }
-        Err(error) => return Err(unreadable(file)(error)),
+        Err(error) => return Err(unreadable(shown_path)(error)),
     };
     if got != expected {
         return Err(OpenError::WrongSize {
-            file: file.to_path_buf(),
+            file: shown_path.to_path_buf(),
             family: family.name.clone(),
             expected,
             got,
@@ -183,9 +194,9 @@ fn require_size(
     Ok(())
 }
 
-/// The newest table format of RocksDB 8.10 (`kLatestFormatVersion`). This program's RocksDB, which
-/// may be newer, reads it.
-const NEWEST_FORMAT: u32 = 6;
+/// The newest SST format of RocksDB 8.10 (`kLatestFormatVersion`). The linked RocksDB is at least
+/// that release, so it reads all formats up to this one.
+const ROCKSDB_8_10_FORMAT: u32 = 6;
 
 /// The last bytes of each table file. The number of its format is in front of them
 /// (`Footer::EncodeTo`).
@@ -193,13 +204,14 @@ const MAGIC: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
 
 /// Rejects the database in `path` if the linked RocksDB cannot read table files of `format`.
 pub(crate) fn require_known_format(path: &Path, format: u32) -> Result<(), OpenError> {
-    if format <= NEWEST_FORMAT {
+    if format <= ROCKSDB_8_10_FORMAT {
         return Ok(());
     }
 
-    // The question is answered by creating a database in memory.
+    // `rocksdb_supports` creates a database in memory, so the process's resource limits must allow
+    // that. It writes 0 bytes to disk.
     limits::require_for_writing(0)?;
-    if is_known(format) {
+    if rocksdb_supports(format) {
         return Ok(());
     }
     let path = path.to_path_buf();
@@ -209,19 +221,19 @@ pub(crate) fn require_known_format(path: &Path, format: u32) -> Result<(), OpenE
 /// The format of a table file of `length` bytes; `None` if it has no valid footer.
 fn format_of(file: &Path, length: u64) -> io::Result<Option<u32>> {
     /// A larger number is corruption. RocksDB gets a new format about every two years.
-    const PLAUSIBLE: u32 = 15;
+    const MAX_PLAUSIBLE_FORMAT: u32 = 15;
 
     let mut end = [0; 12];
     File::open(file)?.read_exact_at(&mut end, length.saturating_sub(12))?;
     let [f0, f1, f2, f3, magic @ ..] = end;
     let format = u32::from_le_bytes([f0, f1, f2, f3]);
-    let is_valid = magic == MAGIC && (1..=PLAUSIBLE).contains(&format);
+    let is_valid = magic == MAGIC && (1..=MAX_PLAUSIBLE_FORMAT).contains(&format);
     Ok(is_valid.then_some(format))
 }
 
 /// Whether this program's RocksDB knows a format. It has no function for that, but refuses options
 /// with an unknown format (`BlockBasedTableFactory::ValidateOptions`).
-fn is_known(format: u32) -> bool {
+fn rocksdb_supports(format: u32) -> bool {
     let mut table = BlockBasedOptions::default();
     table.set_format_version(i32::try_from(format).unwrap_or(i32::MAX));
     let mut options = Options::default();
@@ -239,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damaged_file_is_not_one_that_a_compaction_has_just_deleted() {
+    fn find_damaged_file_ignores_files_deleted_by_compaction() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let mut options = Options::default();

@@ -1,5 +1,8 @@
-//! The items that are sorted by blob ID, and their bytes in a temporary file. Each item has the
-//! blob ID, a *tag* byte with the kind and flags, and then these fields:
+//! Encodes and decodes the [`Item`]s of the external sort that groups objects by blob ID. An item
+//! is either a blob object, or other facts that are [`Known`] about a blob.
+//!
+//! In the sort's temporary files, each item has the blob ID, a *tag* byte with its kind and flags,
+//! and then these fields:
 //!
 //! | kind | fields | total bytes |
 //! |---|---|---|
@@ -16,34 +19,39 @@ use std::io;
 use node_tables::{BlobObject, PermanentObject};
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
-/// The bytes of the shortest item, which is a known blob, and of the longest, which is a permanent
-/// object.
+/// The length in bytes of the shortest item, which has the kind [`KNOWN`].
 pub(super) const SHORTEST: usize = 33;
+/// The length in bytes of the longest item, which has the kind [`PERMANENT`].
 pub(super) const LONGEST: usize = 117;
 
+// The kinds of items, in the low bits of the tag.
 const DELETABLE: u8 = 0;
 const PERMANENT: u8 = 1;
 const POOLED: u8 = 2;
 const KNOWN: u8 = 3;
 const COUNTED: u8 = 4;
 
-/// A flag in the tag: the object is certified, or the known blob is invalid.
+/// A flag in the tag of an object: the object is certified.
 const CERTIFIED: u8 = 0x80;
+
+/// A flag in a [`KNOWN`] tag: the blob is invalid. Only objects are certified, so the bit is free.
 const INVALID: u8 = CERTIFIED;
 
-/// A flag in the tag: the node stores the metadata of the known blob.
-const STORED: u8 = 0x40;
+/// A flag in a [`KNOWN`] tag: the node stores the blob's metadata.
+const HAS_METADATA: u8 = 0x40;
 
 /// The length of an item by its tag. A lookup table avoids a mispredicted branch for each item.
 const LENGTHS: [u8; 256] = {
     let mut lengths = [0; 256];
     let mut tag = 0;
     while tag < lengths.len() {
-        lengths[tag] = match tag as u8 & !(CERTIFIED | STORED) {
+        let kind = tag as u8 & !(CERTIFIED | HAS_METADATA);
+        lengths[tag] = match kind {
             PERMANENT => LONGEST as u8,
             POOLED => 37,
             KNOWN if tag as u8 & INVALID == 0 => SHORTEST as u8,
             KNOWN => 77,
+            // `DELETABLE`, `COUNTED`, or a corrupt tag, which `read` rejects.
             _ => 41,
         };
         tag += 1;
@@ -64,7 +72,8 @@ pub(crate) struct Known {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     Object(BlobObject),
-    /// A permanent object without its ID, registration and event, in a third of the bytes.
+    /// A permanent object with only the fields that are needed to count it, which take a third of
+    /// the bytes. The name is unrelated to the counted framing.
     Counted {
         certified_epoch: Option<Epoch>,
         end_epoch: Epoch,
@@ -73,7 +82,8 @@ pub(crate) enum Item {
 }
 
 impl Item {
-    /// As much of `object` as [`Tally::exact`](node_tables::Tally::exact) depends on.
+    /// The smallest item that suffices to count `object` with
+    /// [`Tally::exact`](node_tables::Tally::exact).
     pub(crate) const fn counted(object: BlobObject) -> Self {
         match object {
             BlobObject::Permanent(object) => Self::Counted {
@@ -85,8 +95,9 @@ impl Item {
     }
 }
 
-/// A permanent object that stands for an [`Item::Counted`] in a tally. What the item lacks is zero.
-pub(super) const fn stand_in(certified_epoch: Option<Epoch>, end_epoch: Epoch) -> BlobObject {
+/// Converts the fields of an [`Item::Counted`] back to a permanent object, so that it can be
+/// counted. The fields that the item omits are zero.
+pub(super) const fn expand_counted(certified_epoch: Option<Epoch>, end_epoch: Epoch) -> BlobObject {
     BlobObject::Permanent(PermanentObject {
         object_id: ObjectId::new([0; 32]),
         registered_epoch: Epoch(0),
@@ -144,8 +155,8 @@ fn write_object_start(kind: u8, certified: Option<Epoch>, out: &mut Vec<u8>) {
 
 fn write_known(known: &Known, out: &mut Vec<u8>) {
     let invalid = if known.invalid.is_some() { INVALID } else { 0 };
-    let stored = if known.has_metadata { STORED } else { 0 };
-    out.push(KNOWN | invalid | stored);
+    let has_metadata = if known.has_metadata { HAS_METADATA } else { 0 };
+    out.push(KNOWN | invalid | has_metadata);
 
     if let Some((epoch, event)) = &known.invalid {
         write_epoch(*epoch, out);
@@ -162,7 +173,8 @@ fn write_event(event: &EventId, out: &mut Vec<u8>) {
     out.extend_from_slice(&event.event_seq.to_le_bytes());
 }
 
-/// The blob ID and the length of the item at the front of `bytes`, unless that is incomplete.
+/// The blob ID and the length of the item at the front of `bytes`. `None` if the item is
+/// incomplete.
 #[inline]
 pub(super) fn peek(bytes: &[u8]) -> Option<(BlobId, usize)> {
     let (blob_id, rest) = bytes.split_first_chunk()?;
@@ -171,72 +183,73 @@ pub(super) fn peek(bytes: &[u8]) -> Option<(BlobId, usize)> {
     (length <= bytes.len()).then_some((BlobId::new(*blob_id), length))
 }
 
-/// Takes a blob ID and its item from the front of `from`.
+/// Takes a blob ID and its item from the front of `input`.
 #[inline]
-pub(super) fn read(from: &mut &[u8]) -> io::Result<(BlobId, Item)> {
-    let blob_id = BlobId::new(take(from)?);
-    let [tag] = take(from)?;
+pub(super) fn read(input: &mut &[u8]) -> io::Result<(BlobId, Item)> {
+    let blob_id = BlobId::new(take(input)?);
+    let [tag] = take(input)?;
     let has = |flag: u8| tag & flag != 0;
 
-    if tag & !(INVALID | STORED) == KNOWN {
+    if tag & !(INVALID | HAS_METADATA) == KNOWN {
         let invalid = if has(INVALID) {
-            Some((epoch(from)?, event(from)?))
+            Some((read_epoch(input)?, read_event(input)?))
         } else {
             None
         };
         let known = Known {
             invalid,
-            has_metadata: has(STORED),
+            has_metadata: has(HAS_METADATA),
         };
         return Ok((blob_id, Item::Known(known)));
     }
 
-    let stored_epoch = epoch(from)?;
+    let stored_epoch = read_epoch(input)?;
     let certified_epoch = has(CERTIFIED).then_some(stored_epoch);
     let object = match tag & !CERTIFIED {
         DELETABLE => BlobObject::Deletable {
             certified_epoch,
-            end_epoch: epoch(from)?,
+            end_epoch: read_epoch(input)?,
         },
         POOLED => BlobObject::Pooled { certified_epoch },
         PERMANENT => BlobObject::Permanent(PermanentObject {
             certified_epoch,
-            end_epoch: epoch(from)?,
-            registered_epoch: epoch(from)?,
-            object_id: ObjectId::new(take(from)?),
-            event: event(from)?,
+            end_epoch: read_epoch(input)?,
+            registered_epoch: read_epoch(input)?,
+            object_id: ObjectId::new(take(input)?),
+            event: read_event(input)?,
         }),
         COUNTED => {
             let counted = Item::Counted {
                 certified_epoch,
-                end_epoch: epoch(from)?,
+                end_epoch: read_epoch(input)?,
             };
             return Ok((blob_id, counted));
         }
-        _ => return Err(changed()),
+        _ => return Err(corruption_error()),
     };
     Ok((blob_id, Item::Object(object)))
 }
 
-fn epoch(from: &mut &[u8]) -> io::Result<Epoch> {
-    take(from).map(u32::from_le_bytes).map(Epoch)
+fn read_epoch(input: &mut &[u8]) -> io::Result<Epoch> {
+    take(input).map(u32::from_le_bytes).map(Epoch)
 }
 
-fn event(from: &mut &[u8]) -> io::Result<EventId> {
+fn read_event(input: &mut &[u8]) -> io::Result<EventId> {
     Ok(EventId {
-        tx_digest: TransactionDigest::new(take(from)?),
-        event_seq: u64::from_le_bytes(take(from)?),
+        tx_digest: TransactionDigest::new(take(input)?),
+        event_seq: u64::from_le_bytes(take(input)?),
     })
 }
 
-fn take<const N: usize>(from: &mut &[u8]) -> io::Result<[u8; N]> {
-    let (taken, rest) = from.split_first_chunk().ok_or_else(changed)?;
-    *from = rest;
+fn take<const N: usize>(input: &mut &[u8]) -> io::Result<[u8; N]> {
+    let (taken, rest) = input.split_first_chunk().ok_or_else(corruption_error)?;
+    *input = rest;
     Ok(*taken)
 }
 
+/// The error for a temporary file that no longer has the bytes that were written to it.
 #[cold]
-pub(super) fn changed() -> io::Error {
+pub(super) fn corruption_error() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "the data read back differs from the data written; check the disk and the memory",
@@ -248,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn items_read_back_as_they_were_written_and_never_half() {
+    fn items_round_trip_and_truncated_items_are_rejected() {
         let blob_id = BlobId::new([9; 32]);
         let event = EventId {
             tx_digest: TransactionDigest::new([3; 32]),

@@ -1,4 +1,6 @@
-//! Merges sorted runs into the order of blob IDs.
+//! The merge phase of the external sort by blob ID. It merges *runs*, which are sorted sequences of
+//! encoded [`Item`]s in temporary files. One call merges one *part*: the items whose blob ID has
+//! its first byte in a given range.
 //!
 //! The number of runs grows with the rows, but the cost per item should stay constant. A heap of
 //! runs would switch to another run for each item, which is a cache miss once there are hundreds.
@@ -15,32 +17,32 @@ use std::{io, iter};
 
 use snapshot_format::BlobId;
 
-use super::item::{self, Item, LONGEST, changed};
+use super::item::{self, Item, LONGEST, corruption_error};
 use super::sorted::{Checksum, Place, Run, Sorted, prefix, sort};
 
-/// The least and the most bytes of the buffer of a run.
+/// The limits on the size of a run's buffer, in bytes.
 const MIN_BUFFER: u64 = 4 << 10;
 const MAX_BUFFER: u64 = 256 << 10;
 
-/// The number of items that are copied before any is decoded, so that the processor waits for the
-/// memory of several at once.
+/// The number of items that are copied before any is decoded, so that their cache misses overlap.
 const BATCH: usize = 64;
 
-/// Calls `on_item` with the items of one part of all runs, in order. After the last one, fails if
-/// the checksums differ.
+/// Calls `on_item` with the items of `part` from all runs, ordered by blob ID. After the last item,
+/// fails if the items that were read have another checksum than the items that were written.
 ///
-/// The buffers of the runs take `budget` bytes, and the places of their items up to half as many.
+/// The buffers of the runs take `budget` bytes. Sorting a round takes up to half as much in
+/// addition.
 pub(super) fn merge<E>(
     sorted: &Sorted,
     part: &Range<usize>,
     budget: usize,
-    error: impl Fn(io::Error) -> E,
+    map_error: impl Fn(io::Error) -> E,
     mut on_item: impl FnMut(&BlobId, &Item) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut round = Round::new(sorted, part, budget);
-    let mut read = Checksum::default();
+    let mut read_checksum = Checksum::default();
     let mut batch = [[0; LONGEST]; BATCH];
-    while round.advance().map_err(&error)? {
+    while round.advance().map_err(&map_error)? {
         for places in round.places.chunks(BATCH) {
             // A copy of a constant length is faster, so it may include bytes after the item.
             for (copy, place) in batch.iter_mut().zip(places) {
@@ -48,50 +50,50 @@ pub(super) fn merge<E>(
             }
             for (copy, place) in batch.iter().zip(places) {
                 let mut bytes = &copy[..place.range().len()];
-                read.add(bytes);
-                let (blob_id, item) = item::read(&mut bytes).map_err(&error)?;
+                read_checksum.add(bytes);
+                let (blob_id, item) = item::read(&mut bytes).map_err(&map_error)?;
                 on_item(&blob_id, &item)?;
             }
         }
     }
 
-    let mut written = Checksum::default();
-    for sum in &sorted.sums[part.clone()] {
-        written.join(*sum);
+    let mut written_checksum = Checksum::default();
+    for sum in &sorted.checksums[part.clone()] {
+        written_checksum.join(*sum);
     }
-    if read != written {
-        return Err(error(changed()));
+    if read_checksum != written_checksum {
+        return Err(map_error(corruption_error()));
     }
     Ok(())
 }
 
-/// The items that come next of all runs.
+/// The state of the merge in its current round.
 struct Round<'a> {
     runs: Vec<RunReader<'a>>,
     /// The buffers of all runs, and then room for the longest item, so that each item can be copied
     /// with that length.
     bytes: Vec<u8>,
-    /// The items of this round, in order.
+    /// The locations in `bytes` of this round's items, ordered by blob ID.
     places: Vec<Place>,
 }
 
 impl<'a> Round<'a> {
-    /// Divides `budget` among the runs by their bytes in `part`, so that all buffers reach about
-    /// the same blob ID.
+    /// Divides `budget` among the runs in proportion to their bytes in `part`, so that all buffers
+    /// reach about the same blob ID.
     fn new(sorted: &'a Sorted, part: &Range<usize>, budget: usize) -> Self {
-        let section = |run: &Run| run.starts[part.start]..run.starts[part.end];
-        let total: u64 = sorted.runs.iter().map(|run| length(&section(run))).sum();
-        let share = budget as f64 / total as f64;
+        let file_range = |run: &Run| run.starts[part.start]..run.starts[part.end];
+        let total: u64 = sorted.runs.iter().map(|run| length(&file_range(run))).sum();
+        let buffered_fraction = budget as f64 / total as f64;
 
         let mut runs = Vec::new();
         let mut end = 0;
         for run in &sorted.runs {
-            let unread = section(run);
+            let unread = file_range(run);
             if unread.is_empty() {
                 continue;
             }
 
-            let wanted = (length(&unread) as f64 * share) as u64;
+            let wanted = (length(&unread) as f64 * buffered_fraction) as u64;
             let size = wanted.clamp(MIN_BUFFER, MAX_BUFFER).min(length(&unread));
             let start = end;
             end += size as usize;
@@ -99,8 +101,8 @@ impl<'a> Round<'a> {
                 file: &run.file,
                 unread,
                 buffer: start..end,
-                rest: start..start,
-                last: None,
+                pending: start..start,
+                bound: None,
             });
         }
         Self {
@@ -110,15 +112,16 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Moves on to the next round, and returns whether it has items. It has at least those in the
-    /// buffer that ends first.
+    /// Moves on to the next round. Returns `false` if no items remain. A round always makes
+    /// progress, because it takes all complete items of the buffer that sets the bound.
     fn advance(&mut self) -> io::Result<bool> {
         for run in &mut self.runs {
             run.fill(&mut self.bytes)?;
         }
 
-        // No run has an unread item before this blob ID.
-        let bound = self.runs.iter().filter_map(|run| run.last).min();
+        // All items before the bound are in the buffers. If every run was read to its end, the
+        // round takes all remaining items.
+        let bound = self.runs.iter().filter_map(|run| run.bound).min();
         let bound = bound.unwrap_or(BlobId::new([u8::MAX; 32]));
 
         self.places.clear();
@@ -140,52 +143,56 @@ struct RunReader<'a> {
     file: &'a File,
     /// The bytes of the file that have not been in the buffer yet.
     unread: Range<u64>,
+    /// This run's range of [`Round::bytes`].
     buffer: Range<usize>,
     /// The bytes of the buffer that no round has taken yet.
-    rest: Range<usize>,
-    /// The blob ID of the last whole item in the buffer, unless the buffer has the end of the part.
-    last: Option<BlobId>,
+    pending: Range<usize>,
+    /// The blob ID of the last complete item in the buffer. `None` once nothing is left to read
+    /// from the file.
+    bound: Option<BlobId>,
 }
 
 impl RunReader<'_> {
     /// Takes the next item of the buffer, unless it comes after `bound`.
     #[inline]
     fn take(&mut self, bytes: &[u8], bound: &BlobId) -> Option<Place> {
-        let (blob_id, length) = item::peek(&bytes[self.rest.clone()])?;
+        let (blob_id, length) = item::peek(&bytes[self.pending.clone()])?;
         // Comparing the prefixes is faster, and decides for nearly all items.
         if prefix(&blob_id) >= prefix(bound) && blob_id > *bound {
             return None;
         }
-        let start = self.rest.start;
-        self.rest.start += length;
-        Some(Place::new(&blob_id, start..self.rest.start))
+        let start = self.pending.start;
+        self.pending.start += length;
+        Some(Place::new(&blob_id, start..self.pending.start))
     }
 
     /// Fills the buffer, if a quarter of it is free. Filling it in every round would move most of
     /// it for a few new items.
     fn fill(&mut self, bytes: &mut [u8]) -> io::Result<()> {
-        let free = self.buffer.len() - self.rest.len();
+        let free = self.buffer.len() - self.pending.len();
         if self.unread.is_empty() || free < self.buffer.len() / 4 {
             return Ok(());
         }
 
         // Move the remaining items to the front, and read more bytes after them.
-        let more = length(&self.unread).min(free as u64);
-        let kept_end = self.buffer.start + self.rest.len();
-        bytes.copy_within(self.rest.clone(), self.buffer.start);
-        self.rest = self.buffer.start..kept_end + more as usize;
-        let room = &mut bytes[kept_end..self.rest.end];
+        let read_len = length(&self.unread).min(free as u64);
+        let moved_end = self.buffer.start + self.pending.len();
+        bytes.copy_within(self.pending.clone(), self.buffer.start);
+        self.pending = self.buffer.start..moved_end + read_len as usize;
+        let room = &mut bytes[moved_end..self.pending.end];
         match self.file.read_exact_at(room, self.unread.start) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(changed()),
-            read => read?,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(corruption_error());
+            }
+            result => result?,
         }
-        self.unread.start += more;
+        self.unread.start += read_len;
 
         // A run that was read to its end does not limit the round.
-        self.last = if self.unread.is_empty() {
+        self.bound = if self.unread.is_empty() {
             None
         } else {
-            last_blob_id(&bytes[self.rest.clone()])
+            last_blob_id(&bytes[self.pending.clone()])
         };
         Ok(())
     }

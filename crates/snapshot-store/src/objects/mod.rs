@@ -1,13 +1,15 @@
-//! Sorts blob objects, and what else is known of blobs, by blob ID in bounded memory, so that the
-//! objects of each blob can be counted. Nothing here touches a database.
+//! Sorts blob objects by blob ID in bounded memory, so that the objects of each blob can be counted
+//! for `aggregate_blob_info`. Other facts about a blob ([`Known`]), such as its mark, can be sorted
+//! along with them. Nothing here touches a database.
 //!
 //! This is an external merge sort. A [`Sorter`] collects [items](Item) in memory. Whenever its
 //! budget is used up, it sorts them and appends them to an anonymous temporary file, as a *run*.
 //! [`groups`] merges the runs.
 //!
-//! A *part* is a range of first bytes of blob IDs. Each run knows where the items of each first
-//! byte start, so that threads can merge different parts concurrently. The parts are equally large,
-//! because blob IDs are hashes; only speed depends on that.
+//! The first byte of the blob ID divides the items into *parts*, such as `0..64`. Each run records
+//! the offset at which each first byte starts, so that threads can merge different parts
+//! concurrently. Blob IDs are hashes, so the parts have similar sizes. Uneven parts would only be
+//! slower.
 
 mod item;
 mod merge;
@@ -28,21 +30,23 @@ use merge::merge;
 pub(crate) use sorted::{Checksum, Sorted, prefix};
 use sorted::{FIRST_BYTES, Place, Run, first_byte, sort};
 
-/// Bytes of memory in which all threads together sort objects, and later merge runs.
+/// The bytes of memory for sorting objects, and later for merging runs, shared by all threads.
 pub(crate) const SORT_BUDGET: usize = 12 << 20;
 
 /// Bytes that are written to a run at a time.
 const WRITE_BUFFER: usize = 256 << 10;
 
+/// Collects items, and writes them to a temporary file in sorted runs.
 pub(crate) struct Sorter<'a> {
     scratch: &'a Path,
     budget: usize,
-    /// The items of the next run, encoded, and the place of each.
+    /// The encoded items of the next run.
     bytes: Vec<u8>,
+    /// The location of each item in `bytes`.
     places: Vec<Place>,
-    /// The file of all runs, and its length.
+    /// The file that holds all runs. It is created for the first run.
     file: Option<Arc<File>>,
-    length: u64,
+    file_len: u64,
     sorted: Sorted,
 }
 
@@ -55,7 +59,7 @@ impl<'a> Sorter<'a> {
             bytes: Vec::new(),
             places: Vec::new(),
             file: None,
-            length: 0,
+            file_len: 0,
             sorted: Sorted::default(),
         }
     }
@@ -64,14 +68,15 @@ impl<'a> Sorter<'a> {
         if self.places.is_empty() {
             // Growing the lists step by step would take twice the memory for a while.
             self.bytes.reserve_exact(self.budget + item::LONGEST);
-            let shortest = item::SHORTEST + size_of::<Place>();
-            self.places.reserve_exact(self.budget / shortest + 1);
+            let min_bytes_per_item = item::SHORTEST + size_of::<Place>();
+            self.places
+                .reserve_exact(self.budget / min_bytes_per_item + 1);
         }
 
         let start = self.bytes.len();
         item::write(blob_id, item, &mut self.bytes);
         let place = Place::new(blob_id, start..self.bytes.len());
-        self.sorted.sums[first_byte(place.prefix)].add(&self.bytes[start..]);
+        self.sorted.checksums[first_byte(place.prefix)].add(&self.bytes[start..]);
         self.places.push(place);
 
         let used = self.bytes.len() + size_of_val(self.places.as_slice());
@@ -100,12 +105,13 @@ impl<'a> Sorter<'a> {
         let mut out = io::BufWriter::with_capacity(WRITE_BUFFER, &*file);
         let mut starts = Vec::with_capacity(FIRST_BYTES + 1);
         for place in &self.places {
-            // If the item has a new first byte, that byte and all skipped ones start here.
-            starts.resize(first_byte(place.prefix) + 1, self.length);
+            // `starts[b]` is the offset of the first item whose blob ID starts with `b` or a higher
+            // byte. So this item's offset fills all missing entries up to its first byte.
+            starts.resize(first_byte(place.prefix) + 1, self.file_len);
             out.write_all(&self.bytes[place.range()])?;
-            self.length += place.range().len() as u64;
+            self.file_len += place.range().len() as u64;
         }
-        starts.resize(FIRST_BYTES + 1, self.length);
+        starts.resize(FIRST_BYTES + 1, self.file_len);
         self.bytes.clear();
         self.places.clear();
         out.flush()?;
@@ -123,15 +129,15 @@ pub(crate) fn groups<E>(
     sorted: &Sorted,
     part: &Range<usize>,
     budget: usize,
-    error: impl Fn(io::Error) -> E,
+    map_error: impl Fn(io::Error) -> E,
     mut on_group: impl FnMut(&BlobId, &Tally, &Known) -> Result<(), E>,
 ) -> Result<(), E> {
-    // The blob ID whose items are being collected, and what they have shown so far.
+    // The blob ID whose items are being collected, and the summary of its items so far.
     let mut current: Option<BlobId> = None;
     let mut tally = Tally::default();
     let mut known = Known::default();
 
-    merge(sorted, part, budget, error, |blob_id, item| {
+    merge(sorted, part, budget, map_error, |blob_id, item| {
         if let Some(finished) = &current
             && finished != blob_id
         {
@@ -146,10 +152,10 @@ pub(crate) fn groups<E>(
             Item::Counted {
                 certified_epoch,
                 end_epoch,
-            } => tally.add(&item::stand_in(certified_epoch, end_epoch)),
-            Item::Known(more) => {
-                known.invalid = known.invalid.or(more.invalid);
-                known.has_metadata |= more.has_metadata;
+            } => tally.add(&item::expand_counted(certified_epoch, end_epoch)),
+            Item::Known(facts) => {
+                known.invalid = known.invalid.or(facts.invalid);
+                known.has_metadata |= facts.has_metadata;
             }
         }
         Ok(())
@@ -171,7 +177,7 @@ mod tests {
     use node_tables::BlobObject;
     use snapshot_format::Epoch;
 
-    use super::sorted::divided;
+    use super::sorted::equal_parts;
     use super::*;
 
     fn blob_id(number: u64, spread: u64) -> BlobId {
@@ -201,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn any_number_of_runs_and_parts_gives_the_same_order() {
-        // Spread over all parts, crowded into one, and all but equal.
+    fn merge_gives_the_same_order_for_any_number_of_runs_and_parts() {
+        // The blob IDs are spread over all parts, crowded into one part, or all equal.
         for spread in [u64::MAX / 2500, 0x0100_0000, 0] {
             let blob_ids = (0..5000).map(|number| blob_id(number % 2500, spread));
             let mut expected: Vec<BlobId> = blob_ids.clone().collect();
@@ -211,7 +217,7 @@ mod tests {
                 let sorted = sort(blob_ids.clone(), budget);
                 assert!(runs.contains(&sorted.runs.len()), "{}", sorted.runs.len());
                 for wanted in [1, 2, 3, 64] {
-                    let parts = divided(wanted).into_iter();
+                    let parts = equal_parts(wanted).into_iter();
                     let found = parts.flat_map(|part| merged(&sorted, part).unwrap());
                     assert_eq!(found.collect::<Vec<_>>(), expected);
                 }
@@ -220,8 +226,9 @@ mod tests {
     }
 
     #[test]
-    fn blob_ids_that_differ_only_in_their_last_bytes_are_ordered() {
-        // The highest prefix is also that of the bound of the last round.
+    fn merge_orders_blob_ids_that_differ_only_in_their_last_bytes() {
+        // With 0xff, the blob IDs share their first eight bytes with the highest possible blob ID,
+        // which the merge uses as its final upper bound.
         for fill in [0, 7, 0xff] {
             let blob_ids = (0..3000_u16).map(|number| {
                 let mut bytes = [fill; 32];
@@ -238,20 +245,23 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_whole_across_rounds_and_runs_of_any_density() {
+    fn groups_are_complete_when_a_blob_spans_buffers_and_runs() {
         let dir = tempfile::tempdir().unwrap();
-        let (certified_epoch, end_epoch) = (Some(Epoch(3)), Epoch(9));
+        let certified_epoch = Some(Epoch(3));
+        let end_epoch = Epoch(9);
         let objects = [
             BlobObject::Pooled { certified_epoch },
-            item::stand_in(certified_epoch, end_epoch),
+            item::expand_counted(certified_epoch, end_epoch),
         ];
         let known = Known {
             invalid: None,
             has_metadata: true,
         };
+
         // Each run is several times as long as its buffer. The lowest and the highest blob ID alone
         // fill many buffers.
         let mut sorter = Sorter::new(dir.path(), 60_000);
+        // For each blob: the number of its objects, and whether it has metadata.
         let mut expected = BTreeMap::<BlobId, (u64, bool)>::new();
         for number in 0..30_000 {
             let id = match number % 5 {
@@ -267,15 +277,17 @@ mod tests {
             sorter.push(&id, &item).unwrap();
             expected.entry(id).or_default().0 += 1;
         }
-        // Known blobs come in order, so each of their runs covers a narrow range of blob IDs.
+
+        // These items are pushed in order, so each of their runs covers a narrow range of blob IDs.
         for (id, (_, has_metadata)) in expected.iter_mut().step_by(2) {
             sorter.push(id, &Item::Known(known)).unwrap();
             *has_metadata = true;
         }
         let sorted = sorter.finish().unwrap();
+
         for (parts, budget) in [(1, 0), (1, 400_000), (4, 0), (1, usize::MAX)] {
             let mut found = Vec::new();
-            for part in divided(parts) {
+            for part in equal_parts(parts) {
                 let grouped = groups(&sorted, &part, budget, identity, |id, tally, known| {
                     found.push((*id, (tally.objects(), known.has_metadata)));
                     Ok(())
@@ -287,8 +299,9 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_was_cut_is_an_error() {
+    fn merge_rejects_a_truncated_run() {
         let sorted = sort((0..10).map(|number| blob_id(number, 5)), 1 << 16);
+        // The run has 10 items of 37 bytes.
         for length in (0..370).rev() {
             sorted.runs[0].file.set_len(length).unwrap();
             let error = merged(&sorted, 0..256).unwrap_err();
@@ -297,8 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_changed_is_an_error() {
-        // The run is longer than its buffer, so that some changes meet the bound of a round.
+    fn merge_rejects_a_run_with_a_flipped_bit() {
+        // The run is longer than its read buffer, so that some flipped bits hit the buffer's last
+        // blob ID, which decides how far the merge advances.
         let sorted = sort((0..300).map(|number| blob_id(number, 5)), 1 << 16);
         let file = &sorted.runs[0].file;
         for offset in (0..300 * 37).step_by(test_support::sweep::size(11, 1)) {
