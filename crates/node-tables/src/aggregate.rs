@@ -1,8 +1,12 @@
 //! The value of `aggregate_blob_info`: one row for each blob ID, which sums up all objects of that
 //! blob (`docs/tables.md`, "Merge operands").
 //!
-//! This file has the types and their bytes. `merge::aggregate` applies merge operands to a row;
-//! `tally` rebuilds rows from the objects of a snapshot.
+//! The row counts three kinds of object. The owner may delete a *deletable* object, a *permanent*
+//! object stays until its end epoch, and a *pooled* object belongs to a storage pool.
+//!
+//! This file defines the row and its encoding, which is BCS (Binary Canonical Serialization).
+//! `merge::aggregate` applies merge operands to a row, and `tally` rebuilds rows from the objects
+//! of a snapshot.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -33,16 +37,14 @@ pub enum BlobInfoV1 {
 /// Version 2 of [`BlobInfo`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum BlobInfoV2 {
-    Invalid {
-        epoch: Epoch,
-        event: EventId,
-    },
+    /// The blob ID was reported as invalid. See [`BlobInfoV1::Invalid`].
+    Invalid { epoch: Epoch, event: EventId },
     /// The blob ID has not been reported as invalid.
     Valid(ValidBlobInfoV2),
 }
 
-/// The counts of a valid blob ID, version 1: of all its objects (`total`) and of the certified
-/// ones, by whether the owner may delete them.
+/// The counts of a valid blob ID, version 1. Fields that end in `_total` cover all objects of their
+/// kind, and fields that end in `_certified` cover only the certified objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ValidBlobInfoV1 {
     pub is_metadata_stored: bool,
@@ -52,7 +54,9 @@ pub struct ValidBlobInfoV1 {
     pub permanent_certified: Option<PermanentBlobInfo>,
     /// The epoch since which the blob has been certified.
     pub initial_certified_epoch: Option<Epoch>,
+    /// The latest end epoch of any deletable object, which may since have been deleted.
     pub latest_seen_deletable_registered_end_epoch: Option<Epoch>,
+    /// The latest end epoch of any certified deletable object, which may since have been deleted.
     pub latest_seen_deletable_certified_end_epoch: Option<Epoch>,
 }
 
@@ -72,7 +76,7 @@ pub struct ValidBlobInfoV2 {
     pub count_pooled_refs_certified: u32,
 }
 
-/// The permanent objects of one blob ID: all of them, or the certified ones. There is at least one.
+/// A summary of one or more permanent objects of the same blob ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PermanentBlobInfo {
     pub count: NonZeroU32,
@@ -163,7 +167,8 @@ impl BlobInfo {
     }
 }
 
-/// Reads whether a row of either version is invalid, and if so the epoch and event of the report.
+/// Reads the variant index of a [`BlobInfoV1`] or [`BlobInfoV2`]. For `Invalid`, also reads and
+/// returns its fields. For `Valid`, returns `None` and leaves the fields to the caller.
 fn read_invalid(fields: &mut Fields<'_>) -> Result<Option<(Epoch, EventId)>, ValueError> {
     match fields.variant()? {
         0 => Ok(Some((fields.epoch("epoch")?, fields.event_id("event")?))),
@@ -176,20 +181,25 @@ impl ValidBlobInfoV1 {
     /// See [`BlobInfo::is_registered_at`].
     #[must_use]
     pub fn is_registered_at(&self, epoch: Epoch) -> bool {
-        // `None` is below every epoch.
         let deletable_end = self.latest_seen_deletable_registered_end_epoch;
-        ends_after(self.permanent_total, epoch)
-            || (self.count_deletable_total > 0 && deletable_end > Some(epoch))
+        let has_deletable =
+            self.count_deletable_total > 0 && deletable_end.is_some_and(|end| end > epoch);
+        has_deletable || ends_after(self.permanent_total, epoch)
     }
 
     /// See [`BlobInfo::is_certified_at`].
     #[must_use]
     pub fn is_certified_at(&self, epoch: Epoch) -> bool {
+        if self
+            .initial_certified_epoch
+            .is_none_or(|initial| epoch < initial)
+        {
+            return false;
+        }
         let deletable_end = self.latest_seen_deletable_certified_end_epoch;
-        let since = self.initial_certified_epoch;
-        since.is_some_and(|since| since <= epoch)
-            && (ends_after(self.permanent_certified, epoch)
-                || (self.count_deletable_certified > 0 && deletable_end > Some(epoch)))
+        let has_deletable =
+            self.count_deletable_certified > 0 && deletable_end.is_some_and(|end| end > epoch);
+        has_deletable || ends_after(self.permanent_certified, epoch)
     }
 
     fn read(fields: &mut Fields<'_>) -> Result<Self, ValueError> {
@@ -220,11 +230,15 @@ impl ValidBlobInfoV2 {
     /// See [`BlobInfo::is_certified_at`].
     #[must_use]
     pub fn is_certified_at(&self, epoch: Epoch) -> bool {
-        let since = self.initial_certified_epoch;
-        since.is_some_and(|since| since <= epoch)
-            && (self.count_deletable_certified > 0
-                || self.count_pooled_refs_certified > 0
-                || ends_after(self.permanent_certified, epoch))
+        if self
+            .initial_certified_epoch
+            .is_none_or(|initial| epoch < initial)
+        {
+            return false;
+        }
+        self.count_deletable_certified > 0
+            || self.count_pooled_refs_certified > 0
+            || ends_after(self.permanent_certified, epoch)
     }
 
     fn read(fields: &mut Fields<'_>) -> Result<Self, ValueError> {
@@ -242,6 +256,7 @@ impl ValidBlobInfoV2 {
 }
 
 impl PermanentBlobInfo {
+    /// Reads the summary. `field` is its name in the row, for error messages.
     fn read(fields: &mut Fields<'_>, field: &'static str) -> Result<Self, ValueError> {
         Ok(Self {
             count: NonZeroU32::new(fields.u32(field)?).ok_or(ValueError::Invalid {

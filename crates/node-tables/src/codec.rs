@@ -1,7 +1,8 @@
-//! The functions `decode` and `encode`, which are alike for merge operands, the event cursor and
-//! the node's status.
+//! A macro that adds `decode` and `encode` to merge operands, the event cursor and the node's
+//! status. A node stores all of them in BCS (Binary Canonical Serialization).
 
-/// Implements `decode` and `encode` for types that have a function `read`.
+/// Implements `decode` and `encode` for each type. The type must implement `Serialize`, and have a
+/// function `read` that parses it from [`snapshot_format::Fields`].
 macro_rules! codec {
     ($($type:ty),+ $(,)?) => {$(
         impl $type {

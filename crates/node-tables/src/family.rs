@@ -1,11 +1,18 @@
-//! The column families of a node that snapshots are made of or that `restore` rebuilds: their
-//! names, keys and merge operators (`docs/tables.md`).
+//! The names, keys and merge operators of the RocksDB column families that a snapshot is read from
+//! or restored to (`docs/tables.md`).
+//!
+//! Two enums identify a column family. [`ColumnFamily`] lists the six that every node has. It is
+//! *closed*: it never gains a variant, because that would break its users' `match` expressions.
+//! [`AnyFamily`] also covers the column families that later format versions add.
 
 use std::fmt;
 
 use snapshot_format::{FormatVersion, Framing, ObjectId, SectionId, Table};
 
-/// A column family of any format version. Each section has one without being listed here.
+/// A column family of any format version.
+///
+/// A snapshot consists of *sections*: one for each table, and one for the marks of invalid blobs.
+/// [`Self::Of`] covers every section, so a new section needs no new variant here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnyFamily {
     /// The column family that a section is read from. It has the section's name and rows, except
@@ -44,7 +51,8 @@ impl AnyFamily {
         })
     }
 
-    /// Formats a key for messages: as the ID that it stands for, or else in hex.
+    /// Formats a key for messages. A section's 32-byte key is shown as an object ID or blob ID, and
+    /// any other key in hex.
     #[must_use]
     pub fn key_text(self, key: &[u8]) -> String {
         match (self, key.try_into()) {
@@ -58,8 +66,8 @@ impl AnyFamily {
 
     /// The column families of all versions.
     pub fn all() -> impl Iterator<Item = Self> {
-        let of_sections = SectionId::ALL.iter().copied().map(Self::Of);
-        of_sections.chain([Self::LatestHandledEventIndex, Self::EventCursor])
+        let section_families = SectionId::ALL.iter().copied().map(Self::Of);
+        section_families.chain([Self::LatestHandledEventIndex, Self::EventCursor])
     }
 
     /// The column family with this name, if it is known.
@@ -71,26 +79,30 @@ impl AnyFamily {
     /// The column families that a snapshot of `version` is read from.
     #[must_use]
     pub fn read_for(version: FormatVersion) -> Vec<Self> {
+        // Both framings have the same sections. The framing only determines their order.
         version.sections(Framing::Sealed).map(Self::Of).collect()
     }
 
-    /// The column families that a snapshot of `version` is restored to. A later section gets none,
-    /// because an empty column family would pass for a table without rows.
+    /// The column families that a snapshot of `version` is restored to.
+    ///
+    /// An optional column family is left out if `version` has no section for it. The restore would
+    /// leave it empty, and it could then be mistaken for a table that really has no rows.
     #[must_use]
     pub fn restored_from(version: FormatVersion) -> Vec<Self> {
-        let read = Self::read_for(version);
+        let in_snapshot = Self::read_for(version);
         Self::all()
-            .filter(|family| !family.is_optional() || read.contains(family))
+            .filter(|family| !family.is_optional() || in_snapshot.contains(family))
             .collect()
     }
 
-    /// Whether a node's database may lack this column family, because it came after version 2.
+    /// Whether a node's database may lack this column family, because it was added after format
+    /// version 2.
     #[must_use]
     pub fn is_optional(self) -> bool {
         self.closed().is_none()
     }
 
-    /// The same column family in the closed enum, if that has it.
+    /// Converts to the closed enum [`ColumnFamily`]; `None` if it has no variant for this family.
     #[must_use]
     pub fn closed(self) -> Option<ColumnFamily> {
         ColumnFamily::from_name(self.name())
@@ -100,7 +112,7 @@ impl AnyFamily {
 impl From<ColumnFamily> for AnyFamily {
     #[inline]
     fn from(family: ColumnFamily) -> Self {
-        family.open()
+        family.to_any()
     }
 }
 
@@ -110,7 +122,7 @@ impl fmt::Display for AnyFamily {
     }
 }
 
-/// A column family that every node's database has. This enum is closed.
+/// A column family that every node's database has. This enum is closed: it never gains a variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ColumnFamily {
     /// `per_object_blob_info`: object ID to `PerObjectBlobInfo`.
@@ -149,24 +161,24 @@ impl ColumnFamily {
     /// The name of the column family in the database.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        self.open().name()
+        self.to_any().name()
     }
 
     /// The name of the merge operator, `None` for a family without one. RocksDB writes it into
     /// every SST file.
     #[must_use]
     pub const fn merge_operator_name(self) -> Option<&'static str> {
-        self.open().merge_operator_name()
+        self.to_any().merge_operator_name()
     }
 
-    /// Formats a key for messages: a key of `aggregate_blob_info` as a blob ID, any other in hex,
-    /// as object IDs are.
+    /// Formats a key for messages. A key of `aggregate_blob_info` is shown as a blob ID, and any
+    /// other key in hex.
     #[must_use]
     pub fn key_text(self, key: &[u8]) -> String {
-        self.open().key_text(key)
+        self.to_any().key_text(key)
     }
 
-    const fn open(self) -> AnyFamily {
+    const fn to_any(self) -> AnyFamily {
         let section = match self {
             Self::PerObjectBlobInfo => SectionId::Table(Table::PerObjectBlobInfo),
             Self::PerObjectPooledBlobInfo => SectionId::Table(Table::PerObjectPooledBlobInfo),

@@ -2,10 +2,11 @@
 //! rules by which `aggregate_blob_info` is rebuilt (`docs/tables.md`). Everything is a pure
 //! function; no database is opened here.
 //!
-//! [`snapshot_format`] defines the values of the three tables that a snapshot holds, this crate
-//! those of the node's other tables.
+//! [`snapshot_format`] defines the values of the three tables that a snapshot holds. This crate
+//! defines the values of the node's other tables.
 //!
-//! This program merges two operands into a row, as RocksDB does when it reads a node's table.
+//! A node updates a row by writing a *merge operand*, which describes the change. This example
+//! merges two operands into a row, as RocksDB does when it reads a node's table.
 //!
 //! ```
 //! use std::error::Error;

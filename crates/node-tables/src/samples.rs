@@ -1,5 +1,7 @@
-//! Builds a value of a type for each combination of its enums' variants, with a deserializer that
-//! invents its input.
+//! Generates sample values of a node's row and operand types, for `check_variants`.
+//!
+//! [`Sampler`] is a serde deserializer that has no input, and makes up whatever the type asks for.
+//! It builds one sample for each combination of variants of the enums in the type.
 //!
 //! `serde-reflection` cannot do this for a node's types: it needs a sample of each type that
 //! validates its input, such as a transaction digest.
@@ -10,44 +12,49 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
-/// The length of every byte string and sequence. A transaction digest accepts no other.
-const LEN: usize = 32;
+/// The length of every byte string and sequence. A transaction digest must have this length.
+const SEQUENCE_LEN: usize = 32;
 
-/// The deepest nesting, which only a recursive type reaches.
+/// The limit on nesting. A type that exceeds it is assumed to be recursive.
 const MAX_DEPTH: usize = 32;
 
 /// The variant that a sample has for one enum.
 struct Choice {
-    name: &'static str,
+    enum_name: &'static str,
     /// The names of the variants, which include their aliases.
     variants: &'static [&'static str],
+    /// The position of the chosen name in `variants`.
     index: usize,
 }
 
-/// The current combination of variants.
+/// A deserializer that builds samples, one combination of variants at a time.
 #[derive(Default)]
 pub(crate) struct Sampler {
-    /// One choice for each enum, in the order in which a value has them.
+    /// The current combination: one choice for each enum, in the order of deserialization.
     choices: Vec<Choice>,
-    /// The number of choices that the value being built has used.
-    used: usize,
+    /// The position in `choices` of the next enum to be deserialized.
+    next_choice: usize,
     depth: usize,
 }
 
 impl Sampler {
     /// Builds a value with the current combination. Every number is 1, and every option is `Some`.
     pub(crate) fn sample<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
-        self.used = 0;
+        self.next_choice = 0;
         T::deserialize(self)
     }
 
     /// The variants of the last sample, as `Enum::Variant`.
     pub(crate) fn variants(&self) -> Vec<String> {
-        let name = |choice: &Choice| format!("{}::{}", choice.name, choice.variants[choice.index]);
+        let name =
+            |choice: &Choice| format!("{}::{}", choice.enum_name, choice.variants[choice.index]);
         self.choices.iter().map(name).collect()
     }
 
     /// Moves to the next combination. Returns `false` after the last one.
+    ///
+    /// This advances the last enum that has another variant, and drops the choices after it. The
+    /// new variant may contain different enums, which the next sample discovers.
     pub(crate) fn advance(&mut self) -> bool {
         while let Some(mut choice) = self.choices.pop() {
             choice.index += 1;
@@ -59,6 +66,7 @@ impl Sampler {
         false
     }
 
+    /// Calls `build` one nesting level deeper, or fails at [`MAX_DEPTH`].
     fn nested<T>(&mut self, build: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == MAX_DEPTH {
             return Err(Error::custom("the type is recursive"));
@@ -89,13 +97,14 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     constants! {
         deserialize_any => visit_u8(1),
         deserialize_bool => visit_bool(true),
-        deserialize_bytes => visit_bytes(&[1; LEN]),
-        deserialize_byte_buf => visit_bytes(&[1; LEN]),
+        deserialize_bytes => visit_bytes(&[1; SEQUENCE_LEN]),
+        deserialize_byte_buf => visit_bytes(&[1; SEQUENCE_LEN]),
         deserialize_string => visit_str(""),
         deserialize_unit => visit_unit(),
     }
 
-    // The types that reject a number are in no known row or operand.
+    // All of these types get the number 1. Some reject it, such as `char` and `map`, but no known
+    // row or operand contains those types.
     serde::forward_to_deserialize_any! {
         u8 u16 u32 u64 u128 i8 i16 i32 i64 i128 f32 f64 char str map unit_struct identifier
         ignored_any
@@ -114,12 +123,12 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let first_choice = Some(self.used);
+        let rewind_to = Some(self.next_choice);
         self.nested(|sampler| {
             visitor.visit_seq(Elements {
                 sampler,
-                left: LEN,
-                first_choice,
+                remaining: SEQUENCE_LEN,
+                rewind_to,
             })
         })
     }
@@ -128,8 +137,8 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         self.nested(|sampler| {
             visitor.visit_seq(Elements {
                 sampler,
-                left: len,
-                first_choice: None,
+                remaining: len,
+                rewind_to: None,
             })
         })
     }
@@ -161,9 +170,10 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         if variants.is_empty() {
             return Err(Error::custom(format_args!("{name} has no variants")));
         }
-        if self.used == self.choices.len() {
+        let is_new_enum = self.next_choice == self.choices.len();
+        if is_new_enum {
             self.choices.push(Choice {
-                name,
+                enum_name: name,
                 variants,
                 index: 0,
             });
@@ -177,10 +187,11 @@ impl<'de> EnumAccess<'de> for &mut Sampler {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        // After an alias, the position of a name is not the index of its variant.
-        let choice = &self.choices[self.used];
+        // Select the variant by name. The list of names includes aliases, so a position in it can
+        // differ from the variant's index.
+        let choice = &self.choices[self.next_choice];
         let name = choice.variants[choice.index];
-        self.used += 1;
+        self.next_choice += 1;
         Ok((seed.deserialize(StrDeserializer::new(name))?, self))
     }
 }
@@ -212,10 +223,11 @@ impl<'de> VariantAccess<'de> for &mut Sampler {
 /// The remaining fields of a struct or tuple, or elements of a sequence.
 struct Elements<'a> {
     sampler: &'a mut Sampler,
-    left: usize,
-    /// Each element of a sequence starts at this choice. With separate choices, the number of
-    /// combinations would be exponential in [`LEN`].
-    first_choice: Option<usize>,
+    remaining: usize,
+    /// For a sequence, the position in `choices` to rewind to before each element, so that all
+    /// elements get the same variants. Otherwise the number of combinations would be exponential in
+    /// [`SEQUENCE_LEN`]. `None` for a struct or tuple, whose fields have separate choices.
+    rewind_to: Option<usize>,
 }
 
 impl<'de> SeqAccess<'de> for Elements<'_> {
@@ -225,12 +237,12 @@ impl<'de> SeqAccess<'de> for Elements<'_> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Ok(None);
         }
-        self.left -= 1;
-        if let Some(first_choice) = self.first_choice {
-            self.sampler.used = first_choice;
+        self.remaining -= 1;
+        if let Some(rewind_to) = self.rewind_to {
+            self.sampler.next_choice = rewind_to;
         }
         seed.deserialize(&mut *self.sampler).map(Some)
     }

@@ -1,6 +1,7 @@
-//! The node's own progress, which it records beside the blob info tables: its position in the event
-//! stream, which `merge::cursor` moves, its status, and the epochs of garbage collection
-//! (`docs/tables.md`, "Merge operands" and "The state of a node").
+//! The progress that a node records next to the blob info tables: its position in the event stream,
+//! its recovery status, and the last epoch of garbage collection.
+//!
+//! See `docs/tables.md`, "Merge operands" and "The state of a node".
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::{Epoch, EventId, Fields, ValueError};
@@ -56,11 +57,11 @@ pub const NODE_STATUS_KEY: &[u8] = b"";
 /// little-endian u32.
 pub const GARBAGE_COLLECTOR_FAMILY: &str = "garbage_collector_last_completed_epoch";
 
-/// The key of the last epoch whose garbage collection began: the length of `started` as a
-/// big-endian u64, and `started`.
+/// The key of the last epoch whose garbage collection began. It is the string `started`, prefixed
+/// with its length as a big-endian u64.
 pub const COLLECTION_STARTED_KEY: &[u8] = b"\0\0\0\0\0\0\0\x07started";
 
-/// The key of the last epoch whose garbage collection ended, in the form of
+/// The key of the last epoch whose garbage collection ended. It is encoded like
 /// [`COLLECTION_STARTED_KEY`].
 pub const COLLECTION_COMPLETED_KEY: &[u8] = b"\0\0\0\0\0\0\0\x09completed";
 
@@ -68,7 +69,7 @@ pub const COLLECTION_COMPLETED_KEY: &[u8] = b"\0\0\0\0\0\0\0\x09completed";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeStatus {
-    /// The node owns no shard. This is also the status of a database that has none recorded.
+    /// The node owns no shard. This is also the default if the database records no status.
     Standby,
     /// The node has all data of its shards.
     Active,
@@ -79,7 +80,7 @@ pub enum NodeStatus {
     RecoveryCatchUp,
     /// The node fetches missing slivers of its shards, in this epoch.
     RecoveryInProgress(Epoch),
-    /// As [`Self::RecoveryCatchUp`], but the oldest events are no longer available.
+    /// Like [`Self::RecoveryCatchUp`], but the oldest events are no longer available.
     RecoveryCatchUpWithIncompleteHistory {
         /// The first epoch of which all events are available.
         first_complete_epoch: Epoch,

@@ -1,7 +1,10 @@
 //! Rebuilds a row of `aggregate_blob_info` from the objects of its blob ID (`docs/tables.md`,
 //! "`aggregate_blob_info` after a restore").
 //!
-//! The row does not depend on the order in which objects are added.
+//! Add each [`BlobObject`] of the blob to a [`Tally`], in any order, and then call [`Tally::row`].
+//!
+//! A node builds its row from events, which say more than the remaining objects do. So some fields
+//! of a rebuilt row always equal the node's ([`Exact`]), and others may differ ([`Doubts`]).
 
 use std::cmp::Ordering;
 use std::num::NonZeroU32;
@@ -15,24 +18,25 @@ use crate::aggregate::{
     BlobInfo, BlobInfoV1, BlobInfoV2, PermanentBlobInfo, ValidBlobInfoV1, ValidBlobInfoV2,
 };
 
-/// A blob object, as it counts in the `aggregate_blob_info` row of its blob ID. The epoch of
-/// certification is `None` if it is not certified, and `end_epoch` is the first one in which it is
-/// no longer stored.
+/// The properties of a blob object that affect the `aggregate_blob_info` row of its blob ID.
+///
+/// `certified_epoch` is `None` if the object is not certified. `end_epoch` is the first epoch in
+/// which the object is no longer stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub enum BlobObject {
-    /// An object that owns its storage, and that its owner may delete.
+    /// An object outside any storage pool, which its owner may delete.
     Deletable {
         certified_epoch: Option<Epoch>,
         end_epoch: Epoch,
     },
-    /// An object that owns its storage, and that nobody can delete before its end epoch.
+    /// An object outside any storage pool, which nobody can delete before its end epoch.
     Permanent(PermanentObject),
     /// An object whose storage belongs to a pool.
     Pooled { certified_epoch: Option<Epoch> },
 }
 
-/// A permanent blob object, with the epochs of [`BlobObject`].
+/// A permanent blob object. [`BlobObject`] explains `certified_epoch` and `end_epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct PermanentObject {
@@ -45,8 +49,8 @@ pub struct PermanentObject {
 }
 
 impl BlobObject {
-    /// The blob ID and object in a row of any variant; `None` if the row is not an object, or is
-    /// marked as deleted.
+    /// Extracts the blob ID and the object from a snapshot row. Returns `None` if the row does not
+    /// describe a blob object, or if the object is deleted.
     #[inline]
     #[must_use]
     pub fn of(object_id: ObjectId, row: &CommonFields) -> Option<(BlobId, Self)> {
@@ -57,6 +61,7 @@ impl BlobObject {
 
         let certified_epoch = row.certified_epoch;
         let object = match row.end_epoch {
+            // A pooled object ends with its pool, so its row has no end epoch.
             None => Self::Pooled { certified_epoch },
             Some(end_epoch) if row.deletable == Some(true) => Self::Deletable {
                 certified_epoch,
@@ -73,12 +78,13 @@ impl BlobObject {
         Some((blob_id, object))
     }
 
-    /// As [`Self::of`], for the first variant of a row of `per_object_blob_info`.
+    /// Like [`Self::of`], but takes a decoded row of `per_object_blob_info`.
     #[must_use]
     pub fn owned(object_id: ObjectId, row: &PerObjectBlobInfo) -> Option<(BlobId, Self)> {
         let section = SectionId::Table(Table::PerObjectBlobInfo);
-        let row = CommonFields::read(section, &row.encode());
-        Self::of(object_id, &row.expect("an encoded value is canonical"))
+        let fields =
+            CommonFields::read(section, &row.encode()).expect("an encoded value is canonical");
+        Self::of(object_id, &fields)
     }
 
     /// The blob ID and object of a row of `per_object_pooled_blob_info`.
@@ -131,19 +137,19 @@ struct ObjectCounts {
     pooled: u64,
 }
 
-/// The number of permanent objects, and the one whose end epoch and event the row shows: the object
-/// that ends last; among several, the one registered first; among several of these, the one with
-/// the smallest ID.
+/// The number of permanent objects, and the object that ends last.
 #[derive(Clone, Copy, Debug)]
 struct PermanentCount {
     count: u64,
-    last: PermanentObject,
-    /// Whether another object has the same end epoch as `last`.
-    tied: bool,
+    /// The object whose end epoch and event go into the row. Ties go to the earliest registration,
+    /// and then to the smallest object ID.
+    last_to_end: PermanentObject,
+    /// Whether another object has the same end epoch as `last_to_end`.
+    is_tied: bool,
 }
 
-/// The fields in which every correct row of a blob ID agrees with the objects, as opposed to those
-/// in [`Doubts`]. Each is given for all objects and for the certified ones.
+/// The fields of a row that the blob's objects determine exactly. Every correct node has these
+/// values in its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exact {
     /// The counts, in the order of [`Self::COUNTS`].
@@ -152,15 +158,18 @@ pub struct Exact {
     pub permanent: [Option<(u64, Epoch)>; 2],
 }
 
-/// Fields of a rebuilt row that may differ from the row of a node that processed all events. The
-/// objects do not show every such difference; `docs/tables.md` lists the others.
+/// Says which fields of a rebuilt row may differ from the row of a node that processed all events.
+///
+/// Other differences are possible, but cannot be predicted from the objects. `docs/tables.md` lists
+/// them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Doubts {
-    /// The event in `permanent_total`. A node has the event of the registration or extension that
-    /// set the end epoch there; a certified object shows only its last event, which may be its
-    /// certification.
+    /// Whether the event in `permanent_total` may differ. A node stores the registration or
+    /// extension that set the end epoch. An object records only its last event, which may be its
+    /// certification instead.
     pub permanent_total_event: bool,
-    /// The event in `permanent_certified`, because several certified objects end in the same epoch.
+    /// Whether the event in `permanent_certified` may differ, because several certified objects
+    /// share the latest end epoch.
     pub permanent_certified_event: bool,
 }
 
@@ -178,9 +187,9 @@ impl Exact {
     /// Whether any object is certified.
     #[must_use]
     pub const fn any_certified(&self) -> bool {
-        let [_, deletable, _, pooled] = self.counts;
-        let [_, permanent] = self.permanent;
-        deletable > 0 || pooled > 0 || permanent.is_some()
+        let [_, deletable_certified, _, pooled_certified] = self.counts;
+        let [_, permanent_certified] = self.permanent;
+        deletable_certified > 0 || pooled_certified > 0 || permanent_certified.is_some()
     }
 }
 
@@ -190,8 +199,8 @@ impl Tally {
         self.total.add(object);
         if let Some(epoch) = object.certified_epoch() {
             self.certified.add(object);
-            let since = self.initial_certified_epoch.unwrap_or(epoch);
-            self.initial_certified_epoch = Some(since.min(epoch));
+            let earliest = self.initial_certified_epoch.unwrap_or(epoch);
+            self.initial_certified_epoch = Some(earliest.min(epoch));
         }
     }
 
@@ -205,8 +214,10 @@ impl Tally {
     /// The fields that the row of the blob ID must have in any node.
     #[must_use]
     pub fn exact(&self) -> Exact {
-        let (total, certified) = (&self.total, &self.certified);
-        let count_and_end = |permanent: PermanentCount| (permanent.count, permanent.last.end_epoch);
+        let total = &self.total;
+        let certified = &self.certified;
+        let count_and_end =
+            |permanent: PermanentCount| (permanent.count, permanent.last_to_end.end_epoch);
         Exact {
             counts: [
                 total.deletable,
@@ -227,7 +238,9 @@ impl Tally {
         if self.objects() == 0 {
             return Ok(None);
         }
-        let (total, certified) = (&self.total, &self.certified);
+
+        let total = &self.total;
+        let certified = &self.certified;
         let v1 = ValidBlobInfoV1 {
             is_metadata_stored: false,
             count_deletable_total: to_u32(total.deletable)?,
@@ -241,6 +254,8 @@ impl Tally {
         if total.pooled == 0 {
             return Ok(Some(BlobInfo::V1(BlobInfoV1::Valid(v1))));
         }
+
+        // Only version 2 of the row can count pooled objects.
         let v2 = ValidBlobInfoV2 {
             count_pooled_refs_total: to_u32(total.pooled)?,
             count_pooled_refs_certified: to_u32(certified.pooled)?,
@@ -249,9 +264,10 @@ impl Tally {
         Ok(Some(BlobInfo::V2(BlobInfoV2::Valid(v2))))
     }
 
-    /// The row of a blob whose data the node may still store. Such a blob needs a row even without
-    /// objects, because garbage collection deletes only the data of blobs that have one. If the
-    /// blob was reported as invalid, `invalid` is the epoch and event of that report.
+    /// Like [`Self::row`], but returns a row even if there are no objects. Use it for a blob whose
+    /// data the node may still store: garbage collection deletes data only if the blob has a row.
+    ///
+    /// If the blob was reported as invalid, `invalid` is the epoch and event of that report.
     ///
     /// # Errors
     ///
@@ -260,13 +276,13 @@ impl Tally {
         &self,
         invalid: Option<(Epoch, EventId)>,
     ) -> Result<BlobInfo, TooManyObjects> {
-        let counted = self.row()?;
-        Ok(match (invalid, counted) {
+        let valid_row = self.row()?;
+        Ok(match (invalid, valid_row) {
             (Some((epoch, event)), Some(BlobInfo::V2(_))) => {
                 BlobInfo::V2(BlobInfoV2::Invalid { epoch, event })
             }
             (Some((epoch, event)), _) => BlobInfo::V1(BlobInfoV1::Invalid { epoch, event }),
-            (None, Some(counted)) => counted,
+            (None, Some(valid_row)) => valid_row,
             (None, None) => BlobInfo::V1(BlobInfoV1::Valid(ValidBlobInfoV1::default())),
         })
     }
@@ -274,11 +290,12 @@ impl Tally {
     /// The fields of [`Self::row`] that may differ from those of a node that processed all events.
     #[must_use]
     pub fn doubts(&self) -> Doubts {
-        let (total, certified) = (self.total.permanent, self.certified.permanent);
+        let total = self.total.permanent;
+        let certified = self.certified.permanent;
         Doubts {
             permanent_total_event: total
-                .is_some_and(|permanent| permanent.last.certified_epoch.is_some()),
-            permanent_certified_event: certified.is_some_and(|permanent| permanent.tied),
+                .is_some_and(|permanent| permanent.last_to_end.certified_epoch.is_some()),
+            permanent_certified_event: certified.is_some_and(|permanent| permanent.is_tied),
         }
     }
 }
@@ -288,7 +305,7 @@ impl ObjectCounts {
         match object {
             BlobObject::Deletable { end_epoch, .. } => {
                 self.deletable += 1;
-                // `None` is below every epoch.
+                // `None` compares less than any `Some`.
                 self.deletable_end = self.deletable_end.max(Some(*end_epoch));
             }
             BlobObject::Permanent(object) => match &mut self.permanent {
@@ -296,8 +313,8 @@ impl ObjectCounts {
                 None => {
                     self.permanent = Some(PermanentCount {
                         count: 1,
-                        last: *object,
-                        tied: false,
+                        last_to_end: *object,
+                        is_tied: false,
                     });
                 }
             },
@@ -306,14 +323,17 @@ impl ObjectCounts {
     }
 
     fn permanent_info(&self) -> Result<Option<PermanentBlobInfo>, TooManyObjects> {
-        let Some(PermanentCount { count, last, .. }) = self.permanent else {
+        let Some(PermanentCount {
+            count, last_to_end, ..
+        }) = self.permanent
+        else {
             return Ok(None);
         };
         let count = NonZeroU32::new(to_u32(count)?);
         Ok(count.map(|count| PermanentBlobInfo {
             count,
-            end_epoch: last.end_epoch,
-            event: last.event,
+            end_epoch: last_to_end.end_epoch,
+            event: last_to_end.event,
         }))
     }
 }
@@ -321,18 +341,18 @@ impl ObjectCounts {
 impl PermanentCount {
     fn add(&mut self, object: &PermanentObject) {
         self.count += 1;
-        match object.end_epoch.cmp(&self.last.end_epoch) {
+        match object.end_epoch.cmp(&self.last_to_end.end_epoch) {
             Ordering::Less => {}
             Ordering::Equal => {
-                self.tied = true;
+                self.is_tied = true;
                 let rank = |object: &PermanentObject| (object.registered_epoch, object.object_id);
-                if rank(object) < rank(&self.last) {
-                    self.last = *object;
+                if rank(object) < rank(&self.last_to_end) {
+                    self.last_to_end = *object;
                 }
             }
             Ordering::Greater => {
-                self.last = *object;
-                self.tied = false;
+                self.last_to_end = *object;
+                self.is_tied = false;
             }
         }
     }

@@ -1,4 +1,7 @@
-//! Checks, in a node's own tests, that this release can read all rows and operands of that node.
+//! Checks that this crate can read every row and merge operand that a Walrus node can write.
+//!
+//! A node calls [`check_variants`] from its tests, with its own types. The test then fails if one
+//! of those types gains an enum variant that this crate does not know.
 
 use std::any::type_name;
 use std::error::Error;
@@ -28,13 +31,16 @@ pub enum VariantError {
     },
 }
 
-/// Checks that this release can read every variant of a node's `Row` and `Operand` types for
-/// `column_family`, including the variants of nested enums. It needs no samples, because serde
-/// lists the variants. It does not compare merge rules.
+/// Checks that this crate can read every variant of a node's `Row` and `Operand` types for
+/// `column_family`, including the variants of nested enums.
+///
+/// A sample of each variant is generated through serde, so the caller provides no values. Only
+/// decoding is checked, not whether a merge gives the same result as in the node.
 ///
 /// # Errors
 ///
-/// Names the first variant that is unknown, or whose fields have another length.
+/// If `column_family` is unknown or has no merge operator, or if a variant is unknown or has an
+/// unexpected encoded length. The error names the first such variant.
 pub fn check_variants<Row, Operand>(column_family: &str) -> Result<(), VariantError>
 where
     Row: Serialize + DeserializeOwned,
@@ -46,18 +52,20 @@ where
             name: column_family.to_owned(),
         })?;
 
-    // The public enums are closed, so only `merge` knows the variants that were added after them.
+    // Decode through `merge`, which knows all variants. The public row and operand enums may not:
+    // for backward compatibility, new variants are never added to them.
     check_type::<Row>(|row| family.merge(Some(row), []))?;
     check_type::<Operand>(|operand| family.merge(None, [operand]))
 }
 
+/// Encodes a sample of each variant of `T`, and checks that `merge` can decode it.
 fn check_type<T: Serialize + DeserializeOwned>(
     merge: impl Fn(&[u8]) -> Result<Vec<u8>, MergeError>,
 ) -> Result<(), VariantError> {
     let read_sample = |sampler: &mut Sampler| -> Result<(), Box<dyn Error>> {
         let bytes = bcs::to_bytes(&sampler.sample::<T>()?)?;
         match merge(&bytes) {
-            // An operand that needs a row was still read.
+            // `Apply` means that the operand was decoded, but had no row to be applied to.
             Ok(_) | Err(MergeError::Apply { .. }) => Ok(()),
             Err(MergeError::StoredValue { source } | MergeError::Operand { source, .. }) => {
                 Err(source.into())

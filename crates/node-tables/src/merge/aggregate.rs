@@ -1,9 +1,12 @@
 //! The merge operator of `aggregate_blob_info`, the summary of all objects of one blob ID
 //! (`docs/tables.md`, "Merge operands").
 //!
-//! An operand that does not fit an existing row leaves it unchanged, as in a node. This hides no
-//! damage: the same event also changes the row of its object, and the merge operator there returns
-//! an error.
+//! A row counts three kinds of object: *deletable* by the owner, *permanent* until their end epoch,
+//! and *pooled* in a storage pool. It has a total count and a certified count for each kind.
+//!
+//! Like Walrus's operator, this one ignores an operand that contradicts an existing row, such as a
+//! certification without a registered object. That error is still detected: the same event also
+//! updates a per-object table, whose merge operator rejects it.
 
 use std::num::NonZeroU32;
 
@@ -18,22 +21,26 @@ use crate::aggregate::{
 ///
 /// # Errors
 ///
-/// If there is no row and the operand creates none, or if a count overflows.
+/// If there is no row and the operand cannot create one, or if a count overflows.
 pub fn apply(
     existing: Option<BlobInfo>,
     operand: &BlobInfoOperand,
 ) -> Result<BlobInfo, ApplyError> {
-    let row = existing.map_or_else(|| first_row(operand), Ok)?;
+    let row = match existing {
+        Some(row) => row,
+        None => empty_row_for(operand)?,
+    };
+
     let is_pooled = matches!(
         operand,
         BlobInfoOperand::PooledBlobChangeStatus { .. } | BlobInfoOperand::PoolExpired { .. }
     );
     let row = match row {
-        // Only version 2 counts pooled objects. A row of version 1 is converted first, even an
-        // invalid one, in which nothing else changes.
+        // Only version 2 counts pooled objects. So convert the row, even if it is invalid.
         BlobInfo::V1(row) if is_pooled => BlobInfo::V2(row.into()),
         row => row,
     };
+
     let mut counts = match row {
         BlobInfo::V1(BlobInfoV1::Valid(row)) => Counts {
             row,
@@ -41,7 +48,7 @@ pub fn apply(
             pooled_certified: 0,
         },
         BlobInfo::V2(BlobInfoV2::Valid(row)) => row.into(),
-        // An invalid row keeps the event that reported it.
+        // An invalid row ignores all operands, including another `MarkInvalid`.
         invalid => return Ok(invalid),
     };
     if let BlobInfoOperand::MarkInvalid {
@@ -54,6 +61,7 @@ pub fn apply(
             BlobInfo::V2(_) => BlobInfo::V2(BlobInfoV2::Invalid { epoch, event }),
         });
     }
+
     counts.apply(operand, &row)?;
     Ok(match row {
         BlobInfo::V1(_) => BlobInfo::V1(BlobInfoV1::Valid(counts.row)),
@@ -65,9 +73,11 @@ pub fn apply(
     })
 }
 
-/// The row without objects to which the first operand of a blob ID is applied.
-fn first_row(operand: &BlobInfoOperand) -> Result<BlobInfo, ApplyError> {
-    let operand = match operand {
+/// Creates the empty row to which the first operand of a blob ID is applied. Fails if `operand`
+/// requires an existing row.
+fn empty_row_for(operand: &BlobInfoOperand) -> Result<BlobInfo, ApplyError> {
+    let no_blob = |name| Err(ApplyError::NoBlob { operand: name });
+    match operand {
         BlobInfoOperand::MarkMetadataStored(_)
         | BlobInfoOperand::MarkInvalid { .. }
         | BlobInfoOperand::ChangeStatus {
@@ -75,29 +85,29 @@ fn first_row(operand: &BlobInfoOperand) -> Result<BlobInfo, ApplyError> {
             ..
         } => {
             let row = ValidBlobInfoV1::default();
-            return Ok(BlobInfo::V1(BlobInfoV1::Valid(row)));
+            Ok(BlobInfo::V1(BlobInfoV1::Valid(row)))
         }
         BlobInfoOperand::PooledBlobChangeStatus {
             change_type: ChangeType::Register,
             ..
         } => {
             let row = ValidBlobInfoV2::default();
-            return Ok(BlobInfo::V2(BlobInfoV2::Valid(row)));
+            Ok(BlobInfo::V2(BlobInfoV2::Valid(row)))
         }
-        BlobInfoOperand::ChangeStatus { .. } => "ChangeStatus other than Register",
-        BlobInfoOperand::DeletableExpired { .. } => "DeletableExpired",
-        BlobInfoOperand::PermanentExpired { .. } => "PermanentExpired",
+        BlobInfoOperand::ChangeStatus { .. } => no_blob("ChangeStatus other than Register"),
+        BlobInfoOperand::DeletableExpired { .. } => no_blob("DeletableExpired"),
+        BlobInfoOperand::PermanentExpired { .. } => no_blob("PermanentExpired"),
         BlobInfoOperand::PooledBlobChangeStatus { .. } => {
-            "PooledBlobChangeStatus other than Register"
+            no_blob("PooledBlobChangeStatus other than Register")
         }
-        BlobInfoOperand::PoolExpired { .. } => "PoolExpired",
-    };
-    Err(ApplyError::NoBlob { operand })
+        BlobInfoOperand::PoolExpired { .. } => no_blob("PoolExpired"),
+    }
 }
 
-/// The counts of a row of either version, so that both always count alike.
+/// The fields of both versions of a valid row, so that the same code can update either version.
 struct Counts {
-    /// Version 2 has no `latest_seen` epochs. They start empty there, and are dropped in the end.
+    /// All fields except the pooled counts. Version 2 has no `latest_seen_*` epochs, so for such a
+    /// row they start as `None`, and are discarded after the update.
     row: ValidBlobInfoV1,
     /// The objects in storage pools, which only version 2 has.
     pooled_total: u32,
@@ -123,10 +133,10 @@ impl From<ValidBlobInfoV2> for Counts {
 }
 
 impl Counts {
-    /// Applies an operand. `before` is the row that these are the counts of.
-    fn apply(&mut self, operand: &BlobInfoOperand, before: &BlobInfo) -> Result<(), ApplyError> {
+    /// Applies an operand. `old_row` is the row from which `self` was created.
+    fn apply(&mut self, operand: &BlobInfoOperand, old_row: &BlobInfo) -> Result<(), ApplyError> {
         match *operand {
-            // The function `apply` above replaces the whole row.
+            // The caller handles this operand, because it replaces the whole row.
             BlobInfoOperand::MarkInvalid { .. } => {}
             BlobInfoOperand::MarkMetadataStored(stored) => self.row.is_metadata_stored = stored,
             BlobInfoOperand::ChangeStatus {
@@ -136,7 +146,7 @@ impl Counts {
                 ChangeType::Register => self.register(&info)?,
                 ChangeType::Certify => {
                     if self.certify(&info)? {
-                        self.set_certified(info.epoch, before);
+                        self.update_certified_epoch(info.epoch, old_row);
                     }
                 }
                 ChangeType::Extend => self.extend(&info),
@@ -162,7 +172,7 @@ impl Counts {
                 ChangeType::Certify => {
                     if self.pooled_total > self.pooled_certified {
                         self.pooled_certified += 1;
-                        self.set_certified(info.epoch, before);
+                        self.update_certified_epoch(info.epoch, old_row);
                     }
                 }
                 // A pooled object ends with its pool, whose end epoch is in `storage_pool_info`.
@@ -181,12 +191,12 @@ impl Counts {
         }
         let row = &mut self.row;
         increment(&mut row.count_deletable_total, "count_deletable_total")?;
-        raise(&mut row.latest_seen_deletable_registered_end_epoch, info);
+        raise_end_epoch(&mut row.latest_seen_deletable_registered_end_epoch, info);
         Ok(())
     }
 
-    /// Counts a certified object. Returns `false`, and changes nothing, if no registered object is
-    /// left to certify.
+    /// Counts an object as certified. Returns `false`, and changes nothing, if the row has no
+    /// uncertified object that could match `info`.
     fn certify(&mut self, info: &ChangeInfo) -> Result<bool, ApplyError> {
         let row = &mut self.row;
         if info.deletable {
@@ -194,30 +204,41 @@ impl Counts {
                 return Ok(false);
             }
             row.count_deletable_certified += 1;
-            raise(&mut row.latest_seen_deletable_certified_end_epoch, info);
+            raise_end_epoch(&mut row.latest_seen_deletable_certified_end_epoch, info);
             return Ok(true);
         }
-        let certified = row.permanent_certified.map_or(0, |it| it.count.get());
-        let fits = row.permanent_total.is_some_and(|total| {
-            info.end_epoch <= total.end_epoch && certified < total.count.get()
-        });
-        if fits {
-            let certified = &mut row.permanent_certified;
-            add_permanent(certified, info, "permanent_certified.count")?;
+
+        let Some(total) = row.permanent_total else {
+            return Ok(false);
+        };
+        let certified_count = row
+            .permanent_certified
+            .map_or(0, |certified| certified.count.get());
+        let all_are_certified = certified_count >= total.count.get();
+        let ends_after_all_registered = info.end_epoch > total.end_epoch;
+        if all_are_certified || ends_after_all_registered {
+            return Ok(false);
         }
-        Ok(fits)
+        add_permanent(
+            &mut row.permanent_certified,
+            info,
+            "permanent_certified.count",
+        )?;
+        Ok(true)
     }
 
     fn extend(&mut self, info: &ChangeInfo) {
         let row = &mut self.row;
         if info.deletable {
-            raise(&mut row.latest_seen_deletable_registered_end_epoch, info);
-            raise(&mut row.latest_seen_deletable_certified_end_epoch, info);
+            raise_end_epoch(&mut row.latest_seen_deletable_registered_end_epoch, info);
+            raise_end_epoch(&mut row.latest_seen_deletable_certified_end_epoch, info);
             return;
         }
-        let permanent = [&mut row.permanent_total, &mut row.permanent_certified];
-        for permanent in permanent.into_iter().flatten() {
-            extend_permanent(permanent, info);
+        if let Some(total) = &mut row.permanent_total {
+            extend_permanent(total, info);
+        }
+        if let Some(certified) = &mut row.permanent_certified {
+            extend_permanent(certified, info);
         }
     }
 
@@ -230,20 +251,20 @@ impl Counts {
         if row.count_deletable_total == 0 {
             row.latest_seen_deletable_registered_end_epoch = None;
         }
-        // An extension may have set this epoch while no object was certified. It then stays, as in
-        // a node.
+        // An extension can set this epoch while no object is certified. Walrus does not clear the
+        // epoch when it removes an uncertified object, so `was_certified` is part of the condition.
         if was_certified && row.count_deletable_certified == 0 {
             row.latest_seen_deletable_certified_end_epoch = None;
         }
-        self.unset_certified();
+        self.clear_epoch_if_uncertified();
     }
 
     fn remove_permanent(&mut self, was_certified: bool) {
-        remove_permanent(&mut self.row.permanent_total);
+        decrement_permanent(&mut self.row.permanent_total);
         if was_certified {
-            remove_permanent(&mut self.row.permanent_certified);
+            decrement_permanent(&mut self.row.permanent_certified);
         }
-        self.unset_certified();
+        self.clear_epoch_if_uncertified();
     }
 
     fn remove_pooled(&mut self, was_certified: bool) {
@@ -254,20 +275,21 @@ impl Counts {
         if was_certified {
             decrement(&mut self.pooled_certified);
         }
-        self.unset_certified();
+        self.clear_epoch_if_uncertified();
     }
 
-    /// Updates `initial_certified_epoch` after a certification in `epoch`. The stored epoch is kept
-    /// if it is earlier, unless `before` shows that the certified objects it stands for have ended
-    /// by `epoch`.
-    fn set_certified(&mut self, epoch: Epoch, before: &BlobInfo) {
-        let since = &mut self.row.initial_certified_epoch;
-        let known = since.filter(|_| before.is_certified_at(epoch));
-        *since = Some(known.map_or(epoch, |since| since.min(epoch)));
+    /// Updates `initial_certified_epoch` after a certification in `epoch`. An earlier value is kept
+    /// only if the blob was still certified in `epoch` according to `old_row`.
+    fn update_certified_epoch(&mut self, epoch: Epoch, old_row: &BlobInfo) {
+        let initial_epoch = match self.row.initial_certified_epoch {
+            Some(stored) if old_row.is_certified_at(epoch) => stored.min(epoch),
+            _ => epoch,
+        };
+        self.row.initial_certified_epoch = Some(initial_epoch);
     }
 
     /// Clears `initial_certified_epoch` after a removal, if no certified object is left.
-    fn unset_certified(&mut self) {
+    fn clear_epoch_if_uncertified(&mut self) {
         let row = &mut self.row;
         if row.count_deletable_certified == 0
             && row.permanent_certified.is_none()
@@ -283,17 +305,18 @@ fn increment(count: &mut u32, field: &'static str) -> Result<(), ApplyError> {
     Ok(())
 }
 
-/// Subtracts 1. A count of 0 stays 0, as in a node.
+/// Subtracts 1. A count of 0 stays 0, as in Walrus.
 fn decrement(count: &mut u32) {
     *count = count.saturating_sub(1);
 }
 
-/// Raises `end_epoch` to that of an event, if that is later.
-fn raise(end_epoch: &mut Option<Epoch>, info: &ChangeInfo) {
-    // `None` is below every epoch.
+/// Raises `end_epoch` to at least `info.end_epoch`.
+fn raise_end_epoch(end_epoch: &mut Option<Epoch>, info: &ChangeInfo) {
+    // `None` compares less than any `Some`.
     *end_epoch = (*end_epoch).max(Some(info.end_epoch));
 }
 
+/// Counts one more permanent object. `field` names the count in an overflow error.
 fn add_permanent(
     permanent: &mut Option<PermanentBlobInfo>,
     info: &ChangeInfo,
@@ -313,8 +336,7 @@ fn add_permanent(
     Ok(())
 }
 
-/// Takes over end epoch and event, if the end epoch is later. Of several events with the same end
-/// epoch the first stays.
+/// Copies the end epoch and the event from `info`, if it ends later. A tie keeps the older event.
 fn extend_permanent(permanent: &mut PermanentBlobInfo, info: &ChangeInfo) {
     if info.end_epoch > permanent.end_epoch {
         permanent.end_epoch = info.end_epoch;
@@ -322,7 +344,8 @@ fn extend_permanent(permanent: &mut PermanentBlobInfo, info: &ChangeInfo) {
     }
 }
 
-fn remove_permanent(permanent: &mut Option<PermanentBlobInfo>) {
+/// Subtracts 1 from the count, and sets `permanent` to `None` if no object is left.
+fn decrement_permanent(permanent: &mut Option<PermanentBlobInfo>) {
     *permanent = permanent.and_then(|permanent| {
         let count = NonZeroU32::new(permanent.count.get() - 1)?;
         Some(PermanentBlobInfo { count, ..permanent })

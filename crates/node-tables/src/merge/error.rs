@@ -1,4 +1,4 @@
-//! Why a merge fails.
+//! The errors of the merge operators, which apply recorded changes (*operands*) to a row.
 
 #![expect(
     missing_docs,
@@ -9,7 +9,7 @@ use snapshot_format::{BlobId, Epoch, ValueError};
 
 use super::operand::ChangeType;
 
-/// Why an operand does not fit the row it is applied to (`docs/tables.md`, "Merge operands").
+/// Why an operand cannot be applied to a row (`docs/tables.md`, "Merge operands").
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApplyError {
@@ -45,7 +45,7 @@ pub enum ApplyError {
 
 /// Why the operands of a row cannot be merged into its stored value.
 ///
-/// `index` counts the operands that RocksDB has not merged yet from 0, the oldest first.
+/// `index` is the position among the row's unmerged operands. The oldest operand has index 0.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MergeError {
@@ -53,12 +53,13 @@ pub enum MergeError {
     StoredValue { source: ValueError },
     #[error("operand {index} cannot be read")]
     Operand { index: usize, source: ValueError },
-    /// An operand does not fit the row as the operands before it left it.
+    /// An operand cannot be applied to the row that results from the earlier operands.
     #[error("operand {index} cannot be applied")]
     Apply { index: usize, source: ApplyError },
     /// The column family has no merge operator: a node only replaces its rows.
     #[error("this column family has no merge operator")]
     NoOperator,
+    /// There is neither a stored value nor an operand.
     #[error("there is nothing to merge")]
     Nothing,
     #[error("the merge operator panicked: {message}; this is a bug, please report it")]

@@ -1,13 +1,16 @@
 //! The merge operators of a node's tables (`docs/tables.md`, "Merge operands").
 //!
-//! Each operator is a pure function `apply` in a file of its own, which takes a row and an operand.
-//! [`merge`] applies encoded operands to an encoded row.
+//! A node updates a row by writing an *operand*, which describes the change. RocksDB later calls
+//! the table's *merge operator* to apply the operands to the row. Each operator is a pure function
+//! `apply` in its own module. [`merge`] wraps the operators for encoded rows and operands.
 //!
-//! A node skips an operand that it cannot read, and panics at one that does not fit the row. Here
-//! both are errors: a snapshot must not lose a row in silence, and a reader must not crash.
+//! A node skips an operand that it cannot decode, and panics at an operand that it cannot apply to
+//! the row. Here both are errors: a snapshot must not silently lose a row, and a reader must not
+//! crash.
 //!
-//! The public operand enums are closed, and [`merge`] is the only reader of operands.
-//! `docs/format-changes.md`, "A new merge operand", says how to add an operand.
+//! For backward compatibility, the public operand enums never gain a variant. A new operand goes
+//! into a private enum that only [`merge`] decodes (`docs/format-changes.md`, "A new merge
+//! operand").
 
 pub mod aggregate;
 pub mod cursor;
@@ -36,7 +39,7 @@ use crate::status::StoredEventCursor;
 ///
 /// # Errors
 ///
-/// If the stored value or an operand cannot be read, or an operand does not fit.
+/// If the stored value or an operand cannot be decoded, or an operand cannot be applied.
 #[inline]
 pub fn merge<'a>(
     family: ColumnFamily,
@@ -47,17 +50,18 @@ pub fn merge<'a>(
 }
 
 impl AnyFamily {
-    /// As [`merge`], for any column family.
+    /// Like [`merge`], but also for column families that [`ColumnFamily`] does not list.
     ///
     /// # Errors
     ///
-    /// As [`merge`].
+    /// If the stored value or an operand cannot be decoded, or an operand cannot be applied.
     #[inline]
     pub fn merge<'a>(
         self,
         existing: Option<&[u8]>,
         operands: impl IntoIterator<Item = &'a [u8]>,
     ) -> Result<Vec<u8>, MergeError> {
+        // Merges with one table's row type, operand type and operator, and encodes the result.
         macro_rules! merged {
             ($row:ty, $operand:ty, $apply:path) => {
                 apply_all(
@@ -70,6 +74,7 @@ impl AnyFamily {
                 .map(|row| row.encode())
             };
         }
+
         match self {
             Self::Of(SectionId::Table(Table::PerObjectBlobInfo)) => {
                 merged!(PerObjectBlobInfo, PerObjectOperand, per_object::apply)

@@ -1,8 +1,8 @@
-//! The merge operands that a node writes (`docs/tables.md`, "Merge operands"): types, encoding and
-//! decoding. The operator of each table, in a file beside this one, applies them.
+//! The merge operands that a node writes (`docs/tables.md`, "Merge operands"). An operand describes
+//! a change to one row, which the table's merge operator applies later.
 //!
-//! Encoding is derived by serde. Decoding is written by hand, since every unmerged row passes
-//! through it, and tests compare the two.
+//! Encoding is derived by serde. Decoding is written by hand for speed, because it runs for every
+//! unmerged operand in a table. Tests check that it agrees with serde.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -37,13 +37,14 @@ impl fmt::Display for ChangeType {
     }
 }
 
-/// An event about a blob object that owns its storage. `epoch` is that of the event, and
-/// `end_epoch` the first one in which the object is no longer stored.
+/// An event about a blob object that is not in a storage pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ChangeInfo {
     pub blob_id: BlobId,
     pub deletable: bool,
+    /// The epoch in which the event occurred.
     pub epoch: Epoch,
+    /// The first epoch in which the object is no longer stored.
     pub end_epoch: Epoch,
     pub status_event: EventId,
 }
@@ -93,7 +94,7 @@ pub enum BlobInfoOperand {
     MarkMetadataStored(bool),
     /// The network found the blob to be inconsistent with its ID.
     MarkInvalid { epoch: Epoch, status_event: EventId },
-    /// An event changed an object that owns its storage.
+    /// An event changed an object that is not in a storage pool.
     ChangeStatus {
         change_type: ChangeType,
         change_info: ChangeInfo,

@@ -1,4 +1,4 @@
-//! The merge operator of `per_object_blob_info`, the blob objects that own their storage.
+//! The merge operator of `per_object_blob_info`, the blob objects that are not in a storage pool.
 
 use snapshot_format::{PerObjectBlobInfo, PerObjectBlobInfoV1};
 
@@ -8,7 +8,7 @@ use super::{ApplyError, ChangeType, PerObjectOperand};
 ///
 /// # Errors
 ///
-/// If the operand does not fit the row, or if there is no row and the operand is no registration.
+/// If the operand contradicts the row, or if there is no row and the operand is not a registration.
 #[inline]
 pub fn apply(
     existing: Option<PerObjectBlobInfo>,
@@ -57,6 +57,7 @@ fn update(
     if row.deleted {
         return Err(ApplyError::Deleted { change });
     }
+
     row.event = info.status_event;
     match (change, row.certified_epoch) {
         (ChangeType::Register, _) => return Err(ApplyError::AlreadyRegistered),
@@ -66,10 +67,13 @@ fn update(
         (ChangeType::Certify, None) => row.certified_epoch = Some(info.epoch),
         (ChangeType::Extend, None) => return Err(ApplyError::NotCertified { change }),
         (ChangeType::Extend, Some(_)) => row.end_epoch = info.end_epoch,
-        (ChangeType::Delete { was_certified: got }, certified) => {
-            let expected = certified.is_some();
-            if got != expected {
-                return Err(ApplyError::WasCertifiedMismatch { expected, got });
+        (ChangeType::Delete { was_certified }, certified_epoch) => {
+            let is_certified = certified_epoch.is_some();
+            if was_certified != is_certified {
+                return Err(ApplyError::WasCertifiedMismatch {
+                    expected: is_certified,
+                    got: was_certified,
+                });
             }
             row.deleted = true;
         }

@@ -1,7 +1,7 @@
 //! The merge operator of `per_object_pooled_blob_info`, the blob objects in storage pools.
 //!
-//! Operands only register and certify: an object ends with its pool, and a node deletes the row of
-//! a deleted object.
+//! An operand can only register or certify an object. To extend an object, a node extends its pool.
+//! To delete an object, a node deletes its row.
 
 use snapshot_format::{PerObjectPooledBlobInfo, PerObjectPooledBlobInfoV1};
 
@@ -11,7 +11,7 @@ use super::{ApplyError, ChangeType, PooledInfo, PooledOperand};
 ///
 /// # Errors
 ///
-/// If the operand does not fit the row, or if there is no row and the operand is no registration.
+/// If the operand contradicts the row, or if there is no row and the operand is not a registration.
 #[inline]
 pub fn apply(
     existing: Option<PerObjectPooledBlobInfo>,
