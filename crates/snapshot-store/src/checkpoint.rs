@@ -1,4 +1,7 @@
-//! Checkpoints whose database confirms their `BOUNDARY` file.
+//! Opens a checkpoint that the hook took, and creates a snapshot from it.
+//!
+//! The hook records the epoch, the event cursor and the format version in the checkpoint's
+//! `BOUNDARY` file. A checkpoint is refused if its database contradicts that file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,14 +48,18 @@ impl Checkpoint {
     /// If it is corrupt, has no `BOUNDARY` file, or a node or a restore has since changed it.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, CheckpointError> {
         let path = path.as_ref().to_path_buf();
+        // The labels are the values in the directory's name and in its `BOUNDARY` file.
         let labels = Labels::read(&path).map_err(unreadable(&path.join(BoundaryRecord::FILE)))?;
         let version = labels.version.unwrap_or_default();
-        let database = open_checkpoint_with(&path, version, &MergeRules::default(), true)?;
+        let with_node_state = true;
+        let database =
+            open_checkpoint_with(&path, version, &MergeRules::default(), with_node_state)?;
 
         let Some(record) = labels.record else {
             return Err(CheckpointError::NoBoundary { path });
         };
-        if let Some(cause) = labels.refutation(&database.position()?) {
+        let contradiction = labels.refutation(&database.position()?);
+        if let Some(cause) = contradiction {
             return Err(CheckpointError::NotAtBoundary { path, cause });
         }
         Ok(Self {
@@ -85,12 +92,13 @@ impl Checkpoint {
             content: true,
             ..CreateOptions::default()
         };
+        let output_file = None;
         create_versioned(
             &self.database,
             &self.header(),
             self.version,
             io::sink(),
-            None,
+            output_file,
             &options,
             &Progress::new(),
         )
@@ -100,7 +108,7 @@ impl Checkpoint {
     ///
     /// # Errors
     ///
-    /// As [`create_file_versioned`].
+    /// The same as for [`create_file_versioned`].
     pub fn write_snapshot(
         &self,
         path: impl AsRef<Path>,
@@ -119,7 +127,8 @@ impl Checkpoint {
 }
 
 impl Database {
-    /// How far the database is. It must have been opened with the state of its node.
+    /// Reads how far the node has advanced in handling events and in garbage collection. The
+    /// database must have been opened with `Opener::with_node_state`.
     #[doc(hidden)]
     pub fn position(&self) -> Result<Position, OpenError> {
         let record_path = self.path().join(RestoreRecord::FILE);
@@ -131,15 +140,18 @@ impl Database {
             Ok(Some(status)) => status.has_incomplete_history(),
             _ => false,
         };
+        let is_catching_up = matches!(status, Ok(Some(NodeStatus::RecoveryCatchUp)));
+        let may_be_catching_up = is_catching_up || has_incomplete_history || status.is_err();
+
         Ok(Position {
             next_event: state.next_event_index()?,
             last_applied_event: state.latest_handled_event_index()?,
-            // A new database has 0 as a placeholder, which stays if collection is disabled.
+            // Epoch 0 is a placeholder in a new database, and stays if garbage collection is
+            // disabled.
             collected: state.collection_epoch()?.filter(|epoch| *epoch != Epoch(0)),
             is_collecting: state.is_collecting()?,
             restored: restore.map(|record| record.epoch),
-            may_be_catching_up: has_incomplete_history
-                || matches!(status, Ok(Some(NodeStatus::RecoveryCatchUp)) | Err(_)),
+            may_be_catching_up,
             has_incomplete_history,
         })
     }

@@ -1,7 +1,8 @@
-//! Deprecated names that released programs use. They are hidden from the documentation.
+//! Deprecated names, for programs that were written against earlier releases. They are hidden from
+//! the documentation.
 //!
-//! The functions are adapters to the current ones, and handle only format version 1. The modules
-//! are the old paths of what is now in [`node_tables`] or [`snapshot_file`].
+//! Each function calls its replacement with a fixed format version. The modules are the old paths
+//! of items that are now in [`node_tables`] or [`snapshot_file`].
 
 use std::io::Write;
 use std::os::unix::fs::FileExt;
@@ -19,7 +20,7 @@ use crate::restore::Verified;
 use crate::scan::TableView;
 use crate::writer::{CreateOptions, create_file_versioned, create_versioned};
 
-/// As [`create_versioned`], for format version 1 and without a file.
+/// Calls [`create_versioned`] with format version 1 and without a file.
 #[doc(hidden)]
 #[deprecated = "use `create_versioned`, which supports every format version"]
 pub fn create(
@@ -33,7 +34,7 @@ pub fn create(
     Ok(create_versioned(view, header, version, out, None, options, progress)?.base)
 }
 
-/// As [`create_versioned`], for format version 1 and with a `file`.
+/// Calls [`create_versioned`] with format version 1 and a `file`.
 #[doc(hidden)]
 #[deprecated = "use `create_versioned`, which supports every format version"]
 pub fn create_in(
@@ -48,7 +49,7 @@ pub fn create_in(
     Ok(create_versioned(view, header, version, out, Some(file), options, progress)?.base)
 }
 
-/// As [`create_file_versioned`], for format version 1 only.
+/// Calls [`create_file_versioned`] with format version 1.
 #[doc(hidden)]
 #[deprecated = "use `create_file_versioned`, which supports every format version"]
 pub fn create_file(
@@ -61,7 +62,7 @@ pub fn create_file(
     Ok(create_file_versioned(view, header, FormatVersion::V1, path, options, progress)?.base)
 }
 
-/// As [`check_versioned`], for format version 1 only.
+/// Calls [`check_versioned`] with format version 1.
 #[doc(hidden)]
 #[deprecated = "use `check_versioned`, which supports every format version"]
 pub fn check(
@@ -73,14 +74,14 @@ pub fn check(
     check_versioned(database, options, FormatVersion::V1, progress, on_violation)
 }
 
-/// As [`open_checkpoint_versioned`], for format version 1 and the default rules.
+/// Calls [`open_checkpoint_versioned`] with format version 1 and the default merge operators.
 #[doc(hidden)]
 #[deprecated = "use `open_checkpoint_versioned`, which supports every format version"]
 pub fn open_checkpoint(path: &Path) -> Result<Database, OpenError> {
     open_checkpoint_versioned(path, FormatVersion::V1, &MergeRules::default())
 }
 
-/// As [`open_checkpoint_versioned`], for format version 2 and the default rules.
+/// Calls [`open_checkpoint_versioned`] with format version 2 and the default merge operators.
 #[doc(hidden)]
 #[deprecated = "use `open_checkpoint_versioned`, which supports every format version"]
 pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenError> {
@@ -88,7 +89,7 @@ pub fn open_checkpoint_for_invalid_blobs(path: &Path) -> Result<Database, OpenEr
 }
 
 impl Verified {
-    /// As [`Self::snapshot_versioned`], without the format version and the marks.
+    /// Like [`Self::snapshot_versioned`], but without the format version and the marks.
     #[doc(hidden)]
     #[deprecated = "use `snapshot_versioned`, which supports every format version"]
     #[must_use]

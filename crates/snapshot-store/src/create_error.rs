@@ -53,7 +53,7 @@ impl CreateError {
         Self::Entry { path, source }
     }
 
-    /// An error of the encoder. The cause is the output or a row of `view`.
+    /// Converts an error of the encoder, which was caused by the output or by a row of `view`.
     pub(crate) fn encode(view: &dyn TableView, error: EncodeError<io::Error>) -> Self {
         match error {
             EncodeError::Sink(error) => write_error(error),
@@ -63,7 +63,7 @@ impl CreateError {
     }
 }
 
-/// Converts an error of writing a snapshot.
+/// Converts an I/O error or a cancellation that occurred while a snapshot was being written.
 pub fn write_error(error: io::Error) -> CreateError {
     OutputError::from(error).into()
 }

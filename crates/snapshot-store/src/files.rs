@@ -1,5 +1,5 @@
-//! Files of a database: whether they are there, and the numbers in the names that RocksDB gives
-//! them.
+//! Helpers for the files in a database's directory: checking that they exist, copying them, and
+//! listing them by the file number that RocksDB puts into their names.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -7,30 +7,27 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// Converts the error for a file that does not exist to `None`. All other errors stay: the file may
-/// exist then, and must not be taken for missing.
-pub(crate) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
-    match found {
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::NotFound
-                    | io::ErrorKind::NotADirectory
-                    | io::ErrorKind::InvalidFilename
-            ) =>
-        {
+/// Converts an error that means "no such file" to `None`. Any other error is returned, because the
+/// file may exist and must not be treated as missing.
+pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound};
+
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) => {
             Ok(None)
         }
-        found => found.map(Some),
+        Err(error) => Err(error),
     }
 }
 
-/// Whether anything exists at `path`, even if it is a link that leads nowhere.
+/// Whether anything exists at `path`, even if it is a dangling symlink.
 pub(crate) fn exists(path: &Path) -> io::Result<bool> {
     Ok(if_exists(fs::symlink_metadata(path))?.is_some())
 }
 
-/// The first of `<path>.before-restore`, `<path>.before-restore-2` and so on that does not exist.
+/// Returns an unused name for a backup of `path`: `<path>.before-restore`, or else
+/// `<path>.before-restore-2`, and so on.
 pub(crate) fn name_before_restore(path: &Path) -> io::Result<PathBuf> {
     let mut name = path.as_os_str().to_owned();
     name.push(".before-restore");
@@ -56,11 +53,10 @@ pub(crate) fn copy_file(from: &Path, to: &Path) -> io::Result<u64> {
     io::copy(&mut source, &mut copy)
 }
 
-/// The largest number in a name that RocksDB gives a file of the database in `target`, old logs
-/// included.
-pub(crate) fn largest_number(target: &Path) -> io::Result<u64> {
-    let archive = numbered_files(&target.join("archive"))?;
-    let files = numbered_files(target)?.into_iter().chain(archive);
+/// The largest file number of the database in `db`, including its archived write-ahead logs.
+pub(crate) fn largest_number(db: &Path) -> io::Result<u64> {
+    let archive = numbered_files(&db.join("archive"))?;
+    let files = numbered_files(db)?.into_iter().chain(archive);
     Ok(files.map(|(number, _)| number).max().unwrap_or(0))
 }
 
@@ -75,8 +71,8 @@ pub(crate) fn logs_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(logs)
 }
 
-/// The files in `dir` whose names RocksDB numbers, in the order of these numbers. A directory that
-/// is missing has none.
+/// Lists the number and name of each numbered file in `dir`, sorted by number. The list is empty if
+/// `dir` does not exist.
 pub(crate) fn numbered_files(dir: &Path) -> io::Result<Vec<(u64, OsString)>> {
     let Some(entries) = if_exists(fs::read_dir(dir))? else {
         return Ok(Vec::new());
@@ -93,7 +89,7 @@ pub(crate) fn numbered_files(dir: &Path) -> io::Result<Vec<(u64, OsString)>> {
     Ok(files)
 }
 
-/// The number in a name that RocksDB gives a file, such as `000012.sst`, `MANIFEST-000012` or
+/// Parses the file number in a name such as `000012.sst`, `MANIFEST-000012` or
 /// `OPTIONS-000012.dbtmp`.
 pub(crate) fn number(name: &OsStr) -> Option<u64> {
     let name = name.to_str()?;

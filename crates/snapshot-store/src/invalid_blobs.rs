@@ -1,14 +1,16 @@
-//! Makes the list of invalid blobs that belongs to a snapshot from a node's tables
-//! (`docs/format.md`, "The list of invalid blobs").
+//! Builds a snapshot's list of invalid blobs from a node's tables. `docs/format.md` specifies the
+//! list ("The list of invalid blobs"), and has the requirements that are cited as `SF-n`.
 //!
 //! A *complete* list has every blob that was found invalid before the snapshot (SF-119). A
 //! *partial* list has only the invalid blobs with a certified object in the snapshot (SF-110).
 //!
-//! All nodes build the same list. A row of `aggregate_blob_info` has the epoch in which the blob
-//! was reported invalid. The contract accepts a report only in the epoch that it names, and the
-//! snapshot is taken at the event that starts an epoch. So the reports before the snapshot are
-//! exactly the reports of earlier epochs. A node that has continued still has them: no event and no
-//! garbage collection changes or removes them.
+//! All nodes build the same list, even after they have passed the epoch boundary:
+//!
+//! - A blob's mark in `aggregate_blob_info` has the epoch in which the blob was reported invalid.
+//!   The Walrus contract accepts a report only during the epoch that the report names.
+//! - The snapshot is taken at the event that starts an epoch. So the marks that existed at that
+//!   moment are exactly the marks of earlier epochs.
+//! - No later event or garbage collection changes or removes a mark.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -24,28 +26,46 @@ use crate::origin::read_lacks_marks;
 use crate::plan::KeyRange;
 use crate::scan::TableView;
 
-/// The number of invalid blobs whose objects are searched for in one pass over all objects. They
-/// take 10 MiB. A network has only a few invalid blobs, but a database could have any number.
+/// The maximum number of invalid blobs for which one pass over all objects searches. This limits
+/// their memory to 10 MiB. A real network has few invalid blobs, but a database can have any
+/// number.
 const BLOBS_PER_PASS: usize = 1 << 17;
+
+// The stages that are reported as progress.
+const SCANNING_MARKS: Stage = Stage {
+    name: "looking for invalid blobs",
+    unit: Unit::Rows,
+};
+const SCANNING_OBJECTS: Stage = Stage {
+    name: "looking for their objects",
+    unit: Unit::Rows,
+};
+const SCANNING_SNAPSHOT: Stage = Stage {
+    name: "looking for their objects",
+    unit: Unit::Bytes,
+};
+
+/// The total of a stage whose amount of work is not known.
+const UNKNOWN_TOTAL: u64 = 0;
 
 /// Makes the complete list for the snapshot of `epoch`: every blob that was found invalid in an
 /// earlier epoch.
 ///
-/// `view` must include `aggregate_blob_info`, so open a checkpoint as for format version 2. Its
-/// node must have reached `epoch`, and may have processed any number of events since.
+/// `view` must include `aggregate_blob_info`, as a checkpoint that was opened for format version 2
+/// does. The node must have reached `epoch`, and may have processed any number of events since.
 ///
 /// A database that was restored without all marks cannot know every such blob, so its list is not
 /// labelled [complete](InvalidBlobs::is_complete).
 ///
 /// # Errors
 ///
-/// If a row cannot be read, or the record of the database's restore.
+/// If a row or the record of the database's last restore cannot be read.
 pub fn all_invalid_blobs(
     view: &dyn TableView,
     epoch: Epoch,
     progress: &Progress,
 ) -> Result<InvalidBlobs, InvalidBlobsScanError> {
-    progress.enter(INVALID, 0);
+    progress.enter(SCANNING_MARKS, UNKNOWN_TOTAL);
     let mut blobs = Vec::new();
     for_each_mark(view, progress, |mark| {
         if mark.epoch < epoch {
@@ -67,9 +87,9 @@ pub fn all_invalid_blobs(
 /// Makes the partial list for the snapshot of `epoch`, whose rows are in `view`: only blobs with a
 /// certified object.
 ///
-/// `view` must include `aggregate_blob_info`; a [`Database`](crate::Database) has to be opened with
-/// it. `view` must be of the epoch boundary: after that, the list can lack blobs whose last object
-/// was deleted. [`invalid_blobs_of_snapshot`] can be used later.
+/// `view` must include `aggregate_blob_info`, so a [`Database`](crate::Database) must be opened
+/// with that column family. `view` must also show the epoch boundary, or the list can lack blobs
+/// whose last object has since been deleted. After the boundary, use [`invalid_blobs_of_snapshot`].
 ///
 /// # Errors
 ///
@@ -95,10 +115,10 @@ fn find_objects_in_view(
         return Ok(());
     }
 
-    progress.enter(OBJECTS, view.estimated_counts().total());
+    progress.enter(SCANNING_OBJECTS, view.estimated_counts().total());
     for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
-        let rows = view.scan(table, &KeyRange::default());
-        let mut rows = rows.map_err(scan_error(view))?;
+        let all_keys = KeyRange::default();
+        let mut rows = view.scan(table, &all_keys).map_err(scan_error(view))?;
         while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
             progress.check()?;
             progress.advance(1);
@@ -130,6 +150,7 @@ pub fn invalid_blobs_of_snapshot(
 ) -> Result<InvalidBlobs, InvalidBlobsScanError> {
     let reader = SnapshotReader::open(snapshot)?;
     let header = *reader.header();
+    // One chunk of a split snapshot has only some of the objects.
     if let Err(source) = header.require_whole() {
         let path = snapshot.to_path_buf();
         return Err(InvalidBlobsScanError::Chunk { path, source });
@@ -144,7 +165,7 @@ pub fn invalid_blobs_of_snapshot(
             Some(reader) => reader,
             None => SnapshotReader::open(snapshot)?,
         };
-        progress.enter(SNAPSHOT, reader.length().unwrap_or_default());
+        progress.enter(SCANNING_SNAPSHOT, reader.length().unwrap_or(UNKNOWN_TOTAL));
         reader.decode_versioned(Hashing::File, progress, |item| {
             // The decoder has validated the value, so decoding it again cannot fail.
             if let Item::Event(Event::Entry(entry)) = item
@@ -158,24 +179,18 @@ pub fn invalid_blobs_of_snapshot(
     })
 }
 
-const INVALID: Stage = stage("looking for invalid blobs", Unit::Rows);
-const OBJECTS: Stage = stage("looking for their objects", Unit::Rows);
-const SNAPSHOT: Stage = stage("looking for their objects", Unit::Bytes);
-
-const fn stage(name: &'static str, unit: Unit) -> Stage {
-    Stage { name, unit }
-}
-
-/// An invalid blob whose objects are searched for.
+/// An invalid blob, which belongs in the partial list if it has a certified object.
 struct Candidate {
     blob: InvalidBlob,
     /// Whether a certified object of the blob was seen.
     has_object: bool,
 }
 
-/// Lists the invalid blobs that have a certified object. `find_objects` sets `has_object` of each
-/// blob that has one. It is called at least once, with at most [`BLOBS_PER_PASS`] blobs, ordered by
-/// ID.
+/// Lists the invalid blobs that have a certified object.
+///
+/// The invalid blobs are passed to `find_objects` in batches of at most [`BLOBS_PER_PASS`], ordered
+/// by ID. It must set `has_object` for each blob with a certified object. It is called at least
+/// once, even if no blob is invalid.
 fn partial_list(
     view: &dyn TableView,
     epoch: Epoch,
@@ -185,7 +200,7 @@ fn partial_list(
     let mut rows = view.scan_aggregate().map_err(scan_error(view))?;
     let mut listed = Vec::new();
     loop {
-        progress.enter(INVALID, 0);
+        progress.enter(SCANNING_MARKS, UNKNOWN_TOTAL);
         let mut candidates = Vec::new();
         while candidates.len() < BLOBS_PER_PASS
             && let Some((key, value)) = rows.next().map_err(scan_error(view))?
@@ -229,16 +244,18 @@ struct CertifiedObject {
     certified_epoch: Epoch,
 }
 
-/// SF-110: the object in a row of a snapshot's table; `None` if the object is deleted or not
-/// certified, or the row is a storage pool.
+/// Decodes the certified object in a row of `table` (SF-110). Returns `None` if the object is
+/// deleted or not certified, or the row is a storage pool.
 fn certified_object(table: Table, value: &[u8]) -> Result<Option<CertifiedObject>, ValueError> {
     let row = CommonFields::read(SectionId::Table(table), value)?;
     // A deleted object keeps its row until the next garbage collection.
     if row.deleted == Some(true) {
         return Ok(None);
     }
-    let object = row.blob_id.zip(row.certified_epoch);
-    Ok(object.map(|(blob_id, certified_epoch)| CertifiedObject {
+    let (Some(blob_id), Some(certified_epoch)) = (row.blob_id, row.certified_epoch) else {
+        return Ok(None);
+    };
+    Ok(Some(CertifiedObject {
         blob_id,
         certified_epoch,
     }))

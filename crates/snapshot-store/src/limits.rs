@@ -1,5 +1,6 @@
 //! Checks that the system allows as many threads and as much address space as RocksDB needs.
-//! RocksDB ends the process if it cannot have them, so this is checked before a database is opened.
+//! RocksDB aborts the process if it cannot get them, so these checks run before a database is
+//! opened.
 
 use std::io;
 use std::sync::Mutex;
@@ -8,15 +9,15 @@ use std::thread::{self, Scope, ScopedJoinHandle};
 
 use rustix::process::{Resource, getrlimit};
 
-/// Threads that RocksDB begins for an open database: one to flush, one to compact.
+/// Threads that RocksDB spawns for an open database: one to flush, one to compact.
 const ROCKSDB_THREADS: usize = 2;
 
-/// More threads that RocksDB begins if the database is open for writing: a timer, and one that
+/// More threads that RocksDB spawns if the database is open for writing: a timer, and one that
 /// deletes files.
 const ROCKSDB_WRITE_THREADS: usize = 2;
 
-/// Bytes of address space for a database, most of them for the stacks and heaps of threads. Small
-/// databases open with a third of that.
+/// The address space that an open database needs, in bytes, mostly for the stacks and heaps of
+/// threads. A small database needs only a third of this.
 const ADDRESS_SPACE: u64 = 512 << 20;
 
 /// A limit of the system that is too low.
@@ -42,7 +43,7 @@ pub enum LimitError {
 }
 
 impl LimitError {
-    /// The error if `needed` threads cannot be begun.
+    /// The error if `needed` threads cannot be spawned.
     #[must_use]
     pub const fn threads(needed: usize, source: io::Error) -> Self {
         Self::Threads { needed, source }
@@ -55,8 +56,8 @@ pub(crate) fn require_for_reading() -> Result<(), LimitError> {
     require_threads(ROCKSDB_THREADS + 1)
 }
 
-/// Checks that RocksDB can spawn its background threads, before it opens any database. It does that
-/// once in each process, and they stay.
+/// Checks that RocksDB can spawn its background threads. Call this before opening any database.
+/// RocksDB spawns these threads only once in each process, so one successful check is enough.
 pub(crate) fn require_background_threads() -> Result<(), LimitError> {
     static WAS_CHECKED: AtomicBool = AtomicBool::new(false);
 
@@ -67,14 +68,17 @@ pub(crate) fn require_background_threads() -> Result<(), LimitError> {
     Ok(())
 }
 
-/// Checks that RocksDB can open a database for writing, with files of up to `needed` bytes, and one
-/// thread can use it.
-pub(crate) fn require_for_writing(needed: u64) -> Result<(), LimitError> {
+/// Checks that RocksDB can open a database for writing, with files of up to `max_file_size` bytes,
+/// and one thread can use it.
+pub(crate) fn require_for_writing(max_file_size: u64) -> Result<(), LimitError> {
     require_address_space()?;
     if let Some(limit) = getrlimit(Resource::Fsize).current
-        && limit < needed
+        && limit < max_file_size
     {
-        return Err(LimitError::FileSize { limit, needed });
+        return Err(LimitError::FileSize {
+            limit,
+            needed: max_file_size,
+        });
     }
     require_threads(ROCKSDB_THREADS + ROCKSDB_WRITE_THREADS + 1)
 }
@@ -87,7 +91,7 @@ fn require_address_space() -> Result<(), LimitError> {
     }
 }
 
-/// Checks that `needed` threads can be begun, by beginning them. All have ended when this returns.
+/// Checks that `needed` threads can run at once, by spawning them. They end before this returns.
 fn require_threads(needed: usize) -> Result<(), LimitError> {
     let gate = Mutex::new(());
     thread::scope(|scope| {
@@ -101,7 +105,7 @@ fn require_threads(needed: usize) -> Result<(), LimitError> {
     })
 }
 
-/// Begins `count` threads, or as many as the system allows. Fails if it allows none.
+/// Spawns `count` threads, or as many as the system allows. Fails if it allows none.
 pub(crate) fn spawn_up_to<'scope, T: Send + 'scope>(
     scope: &'scope Scope<'scope, '_>,
     count: usize,

@@ -1,5 +1,5 @@
 //! Reads the marks of invalid blobs. A *mark* is a row of `aggregate_blob_info` that records that
-//! its blob is invalid, with the epoch and the event of that report.
+//! its blob is invalid, with the epoch and the event that declared it invalid.
 
 use std::io;
 use std::path::PathBuf;
@@ -45,7 +45,7 @@ pub enum InvalidBlobsScanError {
 }
 
 /// Calls `on_mark` for every invalid blob in `view`, by increasing blob ID. `view` must include
-/// `aggregate_blob_info`. `progress` can cancel the scan, and does not advance.
+/// `aggregate_blob_info`. `progress` is only checked for cancellation.
 ///
 /// # Errors
 ///
@@ -55,11 +55,11 @@ pub fn for_each_mark<E: From<InvalidBlobsScanError>>(
     progress: &Progress,
     on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
 ) -> Result<(), E> {
-    scan(view, |_, _| progress.check(), on_mark)
+    scan_rows(view, |_key, _value| progress.check(), on_mark)
 }
 
 /// Calls `on_row` for every row of `aggregate_blob_info`, and then `on_mark` if the row is a mark.
-fn scan<E: From<InvalidBlobsScanError>>(
+fn scan_rows<E: From<InvalidBlobsScanError>>(
     view: &dyn TableView,
     mut on_row: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
     mut on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
@@ -74,17 +74,19 @@ fn scan<E: From<InvalidBlobsScanError>>(
     Ok(())
 }
 
-/// The marks of a view, read ahead of the time at which they are written.
+/// The marks of a view. They are collected while the other tables are scanned, and buffered until
+/// the writer reaches their place in the snapshot.
 #[derive(Default)]
 pub(crate) struct Marks {
+    /// The number of marks in the view, including any that are not buffered.
     pub(crate) count: u64,
-    /// All marks, unless there are more than [`Self::KEPT`].
-    kept: Vec<InvalidBlob>,
+    /// The first marks, up to [`Self::MAX_BUFFERED`].
+    buffered: Vec<InvalidBlob>,
 }
 
 impl Marks {
     /// The maximum number of marks in memory, about 1 MiB. More marks need a second scan.
-    const KEPT: usize = 1 << 14;
+    const MAX_BUFFERED: usize = 1 << 14;
 
     /// Scans `aggregate_blob_info`, and also passes the key and value of every row to `on_row`.
     /// Fails once `stop` is set.
@@ -95,34 +97,35 @@ impl Marks {
         mut on_row: impl FnMut(&[u8], &[u8]),
     ) -> Result<Self, InvalidBlobsScanError> {
         let mut marks = Self::default();
-        let on_row = |key: &[u8], value: &[u8]| {
+        let visit_row = |key: &[u8], value: &[u8]| {
             if stop.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             on_row(key, value);
             progress.check()
         };
-        scan(view, on_row, |mark| {
+        scan_rows(view, visit_row, |mark| {
             marks.count += 1;
-            if marks.kept.len() < Self::KEPT {
-                marks.kept.push(mark);
+            if marks.buffered.len() < Self::MAX_BUFFERED {
+                marks.buffered.push(mark);
             }
             Ok::<_, InvalidBlobsScanError>(())
         })?;
         Ok(marks)
     }
 
-    /// As [`for_each_mark`], for the `view` that was scanned.
+    /// Calls `on_mark` for every mark. If the marks did not all fit into the buffer, this scans
+    /// `view` again, so `view` must be the one that was passed to [`Self::scan`].
     pub(crate) fn for_each<E: From<InvalidBlobsScanError>>(
         self,
         view: &dyn TableView,
         progress: &Progress,
         on_mark: impl FnMut(InvalidBlob) -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.count > self.kept.len() as u64 {
+        if self.count > self.buffered.len() as u64 {
             return for_each_mark(view, progress, on_mark);
         }
-        self.kept.into_iter().try_for_each(on_mark)
+        self.buffered.into_iter().try_for_each(on_mark)
     }
 }
 

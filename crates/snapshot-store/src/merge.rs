@@ -1,9 +1,14 @@
 //! Registers the merge operators of [`node_tables`] with RocksDB, and records the rows that cannot
 //! be merged.
 //!
-//! An operator can only tell RocksDB that it failed. The read then fails with a corruption status
-//! that names neither row nor cause, so the operators record both in [`MergeFailures`]. No panic
-//! may leave an operator, since its caller is C++.
+//! A node updates a row by writing a *merge operand*, which describes the change. When the row is
+//! read, RocksDB calls the table's *merge operator* to apply the operands. There are two kinds:
+//!
+//! - This project's operators fail on a bad operand. RocksDB then reports a corruption without the
+//!   row or the cause, so the operators record both in [`MergeFailures`].
+//! - A node's own operators skip a bad operand, and can report that with [`note_skipped`].
+//!
+//! An operator must not unwind, because its caller is C++.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -29,61 +34,81 @@ pub fn register(options: &mut Options, column_family: ColumnFamily, failures: &M
     register_any(options, column_family.into(), failures);
 }
 
+/// Like [`register`], but accepts the column families of every format version. [`ColumnFamily`]
+/// covers only versions 1 and 2.
 pub(crate) fn register_any(
     options: &mut Options,
     column_family: AnyFamily,
     failures: &MergeFailures,
 ) {
-    set(options, column_family, failures.clone(), move |old, new| {
-        column_family.merge(old, new)
-    });
+    set_operator(
+        options,
+        column_family,
+        failures.clone(),
+        move |existing, operands| column_family.merge(existing, operands),
+    );
 }
 
-/// As [`register`], but a row that cannot be merged has an empty value, for readers that need the
-/// keys of all rows.
+/// Like [`register`], but a row that cannot be merged reads as an empty value instead of failing.
+/// This is for readers that need the keys of all rows.
 pub(crate) fn register_for_keys(options: &mut Options, column_family: AnyFamily) {
-    let merge = move |old: Option<&[u8]>, new: &MergeOperands| {
-        Ok(column_family.merge(old, new).unwrap_or_default())
+    let merge = move |existing: Option<&[u8]>, operands: &MergeOperands| {
+        Ok(column_family.merge(existing, operands).unwrap_or_default())
     };
-    set(options, column_family, MergeFailures::new(), merge);
+    set_operator(options, column_family, MergeFailures::new(), merge);
 }
 
-fn set<F>(options: &mut Options, column_family: AnyFamily, failures: MergeFailures, merge: F)
-where
+/// Installs `merge` as the merge operator, if `column_family` needs one. Its errors and panics are
+/// recorded in `failures`.
+fn set_operator<F>(
+    options: &mut Options,
+    column_family: AnyFamily,
+    failures: MergeFailures,
+    merge: F,
+) where
     F: Fn(Option<&[u8]>, &MergeOperands) -> Result<Vec<u8>, MergeError> + Send + Sync + 'static,
 {
     let Some(name) = column_family.merge_operator_name() else {
         return;
     };
+
     let full_merge = move |key: &[u8], existing: Option<&[u8]>, operands: &MergeOperands| {
         // A merge shares nothing with the next one, so a panic leaves nothing half done.
         let merged = catch_unwind(AssertUnwindSafe(|| merge(existing, operands)));
         let merged = merged.unwrap_or_else(|panic| {
-            let message = message(&*panic);
+            let message = panic_message(&*panic);
             Err(MergeError::Panicked { message })
         });
-        let record = |cause| {
-            failures.record(AnyMergeFailure {
-                column_family,
-                key: key.to_vec(),
-                cause,
-            });
-        };
-        merged.map_err(record).ok()
+        match merged {
+            Ok(value) => Some(value),
+            Err(cause) => {
+                failures.record(AnyMergeFailure {
+                    column_family,
+                    key: key.to_vec(),
+                    cause,
+                });
+                None
+            }
+        }
     };
-    // Operands cannot be merged with each other without the row, so the partial merge always
-    // declines.
+
+    // The last argument is RocksDB's partial merge, which combines operands without their row.
+    // These operands cannot be combined in that way, so it always declines.
     options.set_merge_operator(name, full_merge, |_, _, _| None);
 }
 
-fn message(panic: &(dyn Any + Send)) -> String {
-    let literal = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    literal
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "no message".to_owned())
+fn panic_message(panic: &(dyn Any + Send)) -> String {
+    if let Some(&text) = panic.downcast_ref::<&str>() {
+        text.to_owned()
+    } else if let Some(text) = panic.downcast_ref::<String>() {
+        text.clone()
+    } else {
+        "no message".to_owned()
+    }
 }
 
-/// A row of any column family that could not be merged.
+/// A row that could not be merged. Unlike the public [`MergeFailure`], this type can also name a
+/// column family that was added after format version 2.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("cannot merge the row {}", column_family.key_text(key))]
 pub(crate) struct AnyMergeFailure {
@@ -94,8 +119,9 @@ pub(crate) struct AnyMergeFailure {
 }
 
 impl AnyMergeFailure {
-    /// The released form, which exists for every column family that [`register`] takes.
-    pub(crate) fn closed(&self) -> Option<MergeFailure> {
+    /// Converts this failure to the public type. Returns `None` if the closed enum [`ColumnFamily`]
+    /// has no variant for its column family.
+    pub(crate) fn to_public(&self) -> Option<MergeFailure> {
         Some(MergeFailure {
             column_family: self.column_family.closed()?,
             key: self.key.clone(),
@@ -114,7 +140,8 @@ pub struct MergeFailure {
 }
 
 impl MergeFailure {
-    /// A node panics whenever it reads such a row.
+    /// Whether an operand extends a storage pool that has no row. A node panics whenever it reads
+    /// that key.
     pub(crate) const fn extends_unknown_pool(&self) -> bool {
         matches!(
             self.cause,
@@ -128,7 +155,8 @@ impl MergeFailure {
 
 impl fmt::Display for MergeFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (family, cause) = (self.column_family, with_causes(&self.cause));
+        let family = self.column_family;
+        let cause = with_causes(&self.cause);
         write!(f, "{} of {family}: {cause}", family.key_text(&self.key))
     }
 }
@@ -137,12 +165,13 @@ impl fmt::Display for MergeFailure {
 /// each column family have one clone, and the reader has another.
 #[derive(Clone, Debug, Default)]
 pub struct MergeFailures {
-    kept: Arc<Mutex<VecDeque<AnyMergeFailure>>>,
+    recent: Arc<Mutex<VecDeque<AnyMergeFailure>>>,
 }
 
 impl MergeFailures {
-    /// The number of failures that are kept, the latest ones. A reader stops at one, and a few more
-    /// show whether it is the only one. A damaged column family must not fill the memory.
+    /// The maximum number of stored failures. Older failures are dropped, so that a corrupt column
+    /// family cannot fill the memory. A reader stops at its first failure, and the others only show
+    /// whether more rows are affected.
     pub const CAPACITY: usize = 16;
 
     /// An empty collection.
@@ -154,13 +183,13 @@ impl MergeFailures {
     /// The latest failure.
     #[must_use]
     pub fn last(&self) -> Option<MergeFailure> {
-        self.lock().back()?.closed()
+        self.lock().back()?.to_public()
     }
 
     /// The latest failure in one column family.
     #[must_use]
     pub fn last_in(&self, column_family: ColumnFamily) -> Option<MergeFailure> {
-        self.last_in_any(column_family.into())?.closed()
+        self.last_in_any(column_family.into())?.to_public()
     }
 
     pub(crate) fn last_in_any(&self, column_family: AnyFamily) -> Option<AnyMergeFailure> {
@@ -170,41 +199,44 @@ impl MergeFailures {
             .cloned()
     }
 
-    /// Removes and returns the kept failures, each row once, the latest last.
+    /// Removes and returns the stored failures, oldest first. Each row appears once.
     #[must_use]
     pub fn take(&self) -> Vec<MergeFailure> {
-        let kept = std::mem::take(&mut *self.lock());
-        kept.iter().filter_map(AnyMergeFailure::closed).collect()
+        let recent = std::mem::take(&mut *self.lock());
+        recent
+            .iter()
+            .filter_map(AnyMergeFailure::to_public)
+            .collect()
     }
 
-    /// Keeps a failure. RocksDB may try a row several times; the row is kept once.
+    /// Stores `failure`. It replaces an earlier failure of the same row, because RocksDB may try to
+    /// merge a row several times.
     fn record(&self, failure: AnyMergeFailure) {
         let is_same_row = |earlier: &AnyMergeFailure| {
             earlier.column_family == failure.column_family && earlier.key == failure.key
         };
-        let mut kept = self.lock();
-        kept.retain(|earlier| !is_same_row(earlier));
-        if kept.len() >= Self::CAPACITY {
-            kept.pop_front();
+        let mut recent = self.lock();
+        recent.retain(|earlier| !is_same_row(earlier));
+        if recent.len() >= Self::CAPACITY {
+            recent.pop_front();
         }
-        kept.push_back(failure);
+        recent.push_back(failure);
     }
 
-    /// Locks the list, also after a panic: no panic leaves it half changed.
+    /// Locks the list and ignores poisoning, because no panic leaves the list inconsistent.
     fn lock(&self) -> MutexGuard<'_, VecDeque<AnyMergeFailure>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 thread_local! {
-    /// The operand that was skipped last. RocksDB merges on the thread that reads, so only the
-    /// cursor of that thread sees it.
+    /// The operand that was last skipped on this thread. RocksDB runs the merge operator on the
+    /// reading thread, so a reader can check this after each row.
     static SKIPPED: Cell<Option<Box<SkippedOperand>>> = const { Cell::new(None) };
 }
 
 /// An operand that a node's own merge operator skipped because it could not be read or applied. The
-/// row then differs from that of other nodes, and the digest of a snapshot alone would not show
-/// why.
+/// row then differs from the same row on other nodes, and a snapshot's digest would not show why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedOperand {
     /// The key of the row; empty if it is unknown.
@@ -223,17 +255,17 @@ impl fmt::Display for SkippedOperand {
     }
 }
 
-/// To be called by a node's own merge operator whenever it skips an operand of the row `key`. A
-/// snapshot of this row then fails and names it. Without this call, the snapshot would have a wrong
-/// row.
+/// Records that an operand of the row `key` was skipped. A node's own merge operator should call
+/// this for every operand that it skips. Creating a snapshot then fails with an error that names
+/// the row. Without this call, the snapshot would have a wrong row.
 pub fn note_skipped(key: &[u8], cause: impl fmt::Display) {
     let key = key.to_vec();
     let cause = cause.to_string();
     SKIPPED.set(Some(Box::new(SkippedOperand { key, cause })));
 }
 
-/// As [`note_skipped`], for callers that do not know the row's key. The reader adds the key if it
-/// can.
+/// Like [`note_skipped`], but for callers that do not know the row's key. The reader adds the key
+/// if it can.
 pub fn note_skipped_operand(cause: impl fmt::Display) {
     note_skipped(&[], cause);
 }
@@ -249,9 +281,9 @@ mod tests {
 
     use super::*;
 
-    /// No operator can be made to panic from outside, so this one is made for it.
+    /// No input makes a real operator panic, so this test installs an operator that always does.
     #[test]
-    fn a_panic_fails_the_row_and_stops_there() {
+    fn merge_operator_panic_becomes_a_read_error() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let failures = MergeFailures::new();
         let mut options = Options::default();
@@ -262,10 +294,12 @@ mod tests {
             std::panic::panic_any::<String>(text)
         };
         let family = ColumnFamily::StoragePoolInfo;
-        set(&mut options, family.into(), failures.clone(), panics);
+        set_operator(&mut options, family.into(), failures.clone(), panics);
+
         let db = DB::open(&options, dir.path()).expect("the database opens");
         db.merge(b"row", b"out of ").expect("the merge is written");
         db.merge(b"row", b"luck").expect("the merge is written");
+
         let read = db.get(b"row");
         assert!(read.is_err(), "{read:?}");
         let cause = MergeError::Panicked {

@@ -1,11 +1,16 @@
-//! Finds the [`RestoreRecord`] of the restore that installed the present tables of a database.
+//! Finds out whether a database's current tables come from a restore, and whether that restore
+//! lacked marks of invalid blobs.
 //!
-//! The node's own backup and restore keep only RocksDB's files and the subdirectories, so the
-//! record has a copy among the node's snapshots. That copy also stays if the operator returns to
-//! other tables, from an older backup or by going back. So its name has the IDs of the column
-//! families that the restore created, and it applies only while the manifest has those IDs.
+//! A restore writes a [`RestoreRecord`] to a file in the database's directory. That file is lost if
+//! the operator uses Walrus's own backup and restore, which preserve only RocksDB's files and the
+//! subdirectories. So the subdirectory with the node's snapshots has a *copy* of the record.
 //!
-//! Release 0.4 kept only one fact in this way, as the empty file `MARKS_MISSING-<ID>`.
+//! The copy can outlive the tables that it describes: the operator may load an older backup, or
+//! undo the restore. So the copy's name contains the IDs of the column families that the restore
+//! created, and the copy applies only while RocksDB's manifest has those IDs.
+//!
+//! A restore that lacks marks also leaves an empty *marker* file next to the copy,
+//! `MARKS_MISSING-<ID>`. A database that release 0.4 restored has only this marker, and no copy.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -22,72 +27,87 @@ pub(crate) const DIRECTORY: &str = "blob_info_snapshots";
 
 const MARKS_MISSING: &str = "MARKS_MISSING";
 
-/// The restore that installed the present tables of the database in `db`, if one did. Unlike
-/// [`RestoreRecord::read`], this also finds it after the node's own backup and restore.
+/// Reads the record of the restore that installed the current tables of the database in `db`, if
+/// there was one. Unlike [`RestoreRecord::read`], this falls back to the record's copy, which
+/// survives Walrus's own backup and restore.
 ///
 /// # Errors
 ///
-/// If the record cannot be read, or the manifest that says whether its copy applies.
+/// If the record, its copy or the database's manifest cannot be read.
 pub fn last_restore(db: &Path) -> io::Result<Option<RestoreRecord>> {
-    let record = RestoreRecord::read(db)?;
-    if record.is_some() || !exists(&db.join("CURRENT"))? || !has_any(db, RestoreRecord::FILE)? {
-        return Ok(record);
+    if let Some(record) = RestoreRecord::read(db)? {
+        return Ok(Some(record));
+    }
+    let may_have_copy = is_database(db)? && has_file_with_prefix(db, RestoreRecord::FILE)?;
+    if !may_have_copy {
+        return Ok(None);
     }
 
-    let copy = db.join(DIRECTORY).join(copy_name(&read_live_manifest(db)?));
-    RestoreRecord::read_copy(&copy).map_err(naming(&copy))
+    let manifest = read_live_manifest(db)?;
+    let copy = db.join(DIRECTORY).join(copy_name(&manifest));
+    RestoreRecord::read_copy(&copy).map_err(with_path(&copy))
 }
 
-/// Whether the database in `db` was restored without all marks of invalid blobs. It counts as such
-/// if the record of its restore cannot be read.
+/// Whether the database in `db` was restored without all marks of invalid blobs. Also returns
+/// `true` if the record of its restore cannot be read.
 #[must_use]
 pub fn lacks_marks(db: &Path) -> bool {
     read_lacks_marks(db).unwrap_or(true)
 }
 
-/// As [`lacks_marks`], but fails if the record cannot be read.
+/// Like [`lacks_marks`], but fails if the record cannot be read.
 pub(crate) fn read_lacks_marks(db: &Path) -> io::Result<bool> {
     if let Some(record) = last_restore(db)? {
         return Ok(record.lacks_marks);
     }
-    if !exists(&db.join("CURRENT"))? {
+    if !is_database(db)? {
         return Ok(false);
     }
-    if has_any(db, MARKS_MISSING)? {
+    if has_file_with_prefix(db, MARKS_MISSING)? {
         return exists(&marker_path(db, &read_live_manifest(db)?));
     }
-
-    // A checkpoint has the IDs of its node's column families, and is next to the node's copy.
-    if !rocksdb_logs::is_checkpoint(db) {
-        return Ok(false);
+    if rocksdb_logs::is_checkpoint(db) {
+        return checkpoint_lacks_marks(db);
     }
-    let checkpoint = fs::canonicalize(db)?;
-    let copy = filesystem::parent(&checkpoint).join(copy_name(&read_live_manifest(db)?));
-    let record = RestoreRecord::read_copy(&copy).map_err(naming(&copy))?;
+    Ok(false)
+}
+
+/// Whether the tables in `checkpoint` were restored without all marks. A checkpoint is in the same
+/// directory as the copy of its node's record, and has the same column family IDs as its node.
+fn checkpoint_lacks_marks(checkpoint: &Path) -> io::Result<bool> {
+    let real_path = fs::canonicalize(checkpoint)?;
+    let manifest = read_live_manifest(checkpoint)?;
+    let copy = filesystem::parent(&real_path).join(copy_name(&manifest));
+    let record = RestoreRecord::read_copy(&copy).map_err(with_path(&copy))?;
     Ok(record.is_some_and(|record| record.lacks_marks))
 }
 
-/// Reads the manifest of a running node, which may be appending to it, or replacing it.
+fn is_database(dir: &Path) -> io::Result<bool> {
+    exists(&dir.join("CURRENT"))
+}
+
+/// Reads the manifest, and retries once, because a running node may be appending to it or replacing
+/// it.
 fn read_live_manifest(db: &Path) -> io::Result<Manifest> {
     let manifest = read_manifest(db).or_else(|_| read_manifest(db));
     manifest.map_err(io::Error::other)
 }
 
 /// Adds `path` to the message of an error.
-fn naming(path: &Path) -> impl Fn(io::Error) -> io::Error {
+fn with_path(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Whether any tables of `db` have a file with this `prefix`. This saves reading the manifest,
-/// which can be large.
-fn has_any(db: &Path, prefix: &str) -> io::Result<bool> {
+/// Whether the snapshot directory of `db` has a file whose name starts with `prefix`. If it has
+/// none, callers need not read the manifest, which can be large.
+fn has_file_with_prefix(db: &Path, prefix: &str) -> io::Result<bool> {
     let dir = db.join(DIRECTORY);
-    // A symlink to a disk that is not mounted exists, and fails below.
-    if !exists(&dir).map_err(naming(&dir))? {
+    // A symlink to an unmounted disk counts as existing, so that `read_dir` reports the error.
+    if !exists(&dir).map_err(with_path(&dir))? {
         return Ok(false);
     }
-    for entry in fs::read_dir(&dir).map_err(naming(&dir))? {
-        let name = entry.map_err(naming(&dir))?.file_name();
+    for entry in fs::read_dir(&dir).map_err(with_path(&dir))? {
+        let name = entry.map_err(with_path(&dir))?.file_name();
         if name.to_string_lossy().starts_with(prefix) {
             return Ok(true);
         }
@@ -104,7 +124,8 @@ pub(crate) fn copy_name(manifest: &Manifest) -> String {
     name
 }
 
-/// Every restore creates these column families, so a name stays the same when a version adds one.
+/// The column families whose IDs are in the copy's name. Every restore creates them. The list is
+/// fixed, so that names stay the same when a format version adds a column family.
 fn identifying_families() -> Vec<&'static str> {
     AnyFamily::restored_from(FormatVersion::V1)
         .into_iter()
@@ -113,6 +134,7 @@ fn identifying_families() -> Vec<&'static str> {
         .collect()
 }
 
+/// The path of the `MARKS_MISSING` marker for the tables in `manifest`.
 pub(crate) fn marker_path(db: &Path, manifest: &Manifest) -> PathBuf {
     let id = id_of(ColumnFamily::AggregateBlobInfo.name(), manifest);
     db.join(DIRECTORY).join(format!("{MARKS_MISSING}-{id}"))
@@ -120,16 +142,19 @@ pub(crate) fn marker_path(db: &Path, manifest: &Manifest) -> PathBuf {
 
 /// The ID of the column family `name`; 0 if it does not exist.
 fn id_of(name: &str, manifest: &Manifest) -> u32 {
-    let mut families = manifest.families.iter();
-    let found = families.find(|(_, family)| family.name == name);
-    found.map_or(0, |(id, _)| *id)
+    for (id, family) in &manifest.families {
+        if family.name == name {
+            return *id;
+        }
+    }
+    0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// With another list, the copies that released versions wrote would no longer be found.
+    /// If this list changed, the copies that earlier releases wrote would no longer be found.
     #[test]
     fn record_copy_is_named_after_the_released_column_families() {
         let released = [

@@ -1,15 +1,21 @@
-//! How a table is cut into key ranges, so that threads can scan it side by side.
+//! Cuts a table into key ranges with similar numbers of rows, so that threads can scan it in
+//! parallel.
+//!
+//! RocksDB knows the first key, the last key and the number of rows of each SST file. This module
+//! treats keys as numbers, and assumes that a file's rows are evenly spread between its first and
+//! last key.
 //!
 //! Where a table is cut affects only the speed: any cut gives the same rows in the same order.
 
-/// A range of keys: from `lower` on, up to but without `upper`; an absent bound is the table's end.
+/// A range of keys from `lower` (inclusive) to `upper` (exclusive). `None` means unbounded, so the
+/// default range is the whole table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRange {
     pub(crate) lower: Option<[u8; 16]>,
     pub(crate) upper: Option<[u8; 16]>,
 }
 
-/// Rows known to lie between two keys, both included: an SST file, or a memtable.
+/// The number of rows in an SST file or a memtable, and the inclusive bounds of their keys.
 #[derive(Clone, Debug)]
 pub struct Extent {
     first: u128,
@@ -20,12 +26,13 @@ pub struct Extent {
 impl Extent {
     pub(crate) fn new(first: &[u8], last: &[u8], rows: u64) -> Self {
         Self {
-            first: prefix(first),
-            last: prefix(last),
+            first: key_to_number(first),
+            last: key_to_number(last),
             rows: rows as f64,
         }
     }
 
+    /// An extent whose keys are unknown, so that it spans the whole key space.
     pub(crate) const fn anywhere(rows: u64) -> Self {
         Self {
             first: 0,
@@ -34,14 +41,15 @@ impl Extent {
         }
     }
 
-    /// Rows for each possible key, if they are evenly spread.
+    /// The average number of rows per possible key.
     fn density(&self) -> f64 {
         self.rows / ((self.last - self.first) as f64 + 1.0)
     }
 }
 
-/// The first 16 bytes of a key as a number that orders as keys do; shorter keys end in zeros.
-fn prefix(key: &[u8]) -> u128 {
+/// Converts the first 16 bytes of a key to a number, preserving the order of keys. A shorter key is
+/// padded with zeros.
+fn key_to_number(key: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     for (to, from) in bytes.iter_mut().zip(key) {
         *to = *from;
@@ -49,13 +57,13 @@ fn prefix(key: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// Cuts the key space into ranges of about `target` rows or somewhat fewer, in key order.
-pub(crate) fn cut(extents: &[Extent], target: u64) -> Vec<KeyRange> {
+/// Cuts the key space into ranges of about `target_rows` or somewhat fewer, in key order.
+pub(crate) fn cut(extents: &[Extent], target_rows: u64) -> Vec<KeyRange> {
     /// Tolerates rounding errors, so that a range of exactly the right size is not divided.
     const ROUNDING: f64 = 1.0 + 1e-9;
 
     let total: f64 = extents.iter().map(|extent| extent.rows).sum();
-    let range_count = (total / target.max(1) as f64 / ROUNDING).ceil();
+    let range_count = (total / target_rows.max(1) as f64 / ROUNDING).ceil();
     let rows_per_range = total / range_count * ROUNDING;
 
     let mut ranges = Vec::new();
@@ -80,20 +88,20 @@ fn split_keys(extents: &[Extent], rows_per_range: f64) -> Vec<u128> {
 
     let mut keys = Vec::new();
     // The number of rows that the current range still needs.
-    let mut missing = rows_per_range;
+    let mut rows_needed = rows_per_range;
     for pair in edges.windows(2) {
         let mut from = pair[0];
         let to = pair[1];
         let density = density_at(extents, from);
 
         // Split as long as more rows are left before `to` than the current range needs.
-        while density * (to - from) as f64 > missing {
-            let step = (missing / density).ceil().max(1.0);
-            from = from.saturating_add(step as u128).min(to);
+        while density * (to - from) as f64 > rows_needed {
+            let keys_needed = (rows_needed / density).ceil().max(1.0);
+            from = from.saturating_add(keys_needed as u128).min(to);
             keys.push(from);
-            missing = rows_per_range;
+            rows_needed = rows_per_range;
         }
-        missing -= density * (to - from) as f64;
+        rows_needed -= density * (to - from) as f64;
     }
     keys
 }
@@ -128,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn even_keys_are_cut_evenly() {
+    fn cut_gives_equal_ranges_for_evenly_spread_keys() {
         let ranges = cut(&[Extent::anywhere(1_000_000)], 30_000);
         assert_covers(&ranges);
         assert_eq!(ranges.len(), 34);
@@ -143,17 +151,19 @@ mod tests {
     }
 
     #[test]
-    fn crowded_keys_are_cut_where_they_are() {
-        let crowd = Extent::new(&[0x7f; 32], &[0x7f, 0x7f, 0x80], 1_000_000);
-        let ranges = cut(&[crowd], 40_000);
+    fn cut_splits_inside_a_cluster_of_keys() {
+        let cluster = Extent::new(&[0x7f; 32], &[0x7f, 0x7f, 0x80], 1_000_000);
+        let ranges = cut(&[cluster], 40_000);
         assert_covers(&ranges);
-        let inside = starts(&ranges).into_iter().filter(|it| it >> 112 == 0x7f7f);
+        let inside = starts(&ranges)
+            .into_iter()
+            .filter(|start| start.to_be_bytes().starts_with(&[0x7f, 0x7f]));
         assert_eq!(ranges.len(), 25, "{ranges:?}");
         assert_eq!(inside.count(), 24, "{ranges:?}");
     }
 
     #[test]
-    fn equal_keys_and_empty_tables_end() {
+    fn cut_terminates_for_equal_keys_and_empty_tables() {
         assert_eq!(cut(&[], 1), [KeyRange::default()]);
         let ranges = cut(&[Extent::new(&[9; 32], &[9; 32], 1_000_000)], 1);
         assert_covers(&ranges);

@@ -1,5 +1,7 @@
-//! Reads a file again that was just written. The digest of a counted snapshot needs this, as its
-//! counts are filled in last.
+//! Reads back a snapshot file that was just written, to compute its digest.
+//!
+//! In the counted framing, each table starts with its number of rows. The writer fills in these
+//! numbers afterwards, so it cannot hash the bytes while it writes them.
 
 use std::os::unix::fs::FileExt;
 use std::sync::mpsc;
@@ -9,81 +11,85 @@ use snapshot_file::Progress;
 
 /// The number of bytes that are read at once. Larger pieces would leave the processor's cache
 /// before they are hashed.
-const PIECE: usize = 256 << 10;
+const PIECE_BYTES: usize = 256 << 10;
 
-/// The number of pieces in memory while one thread reads ahead of another. With more than two,
-/// neither waits for each delay of the other.
-const PIECES: usize = 8;
+/// The number of buffers that the reading and the hashing thread share. With more than two, a short
+/// delay in one thread does not stall the other.
+const BUFFER_COUNT: usize = 8;
 
-/// The kernel copies three times as slowly (AMD Zen 3) to memory that does not begin at a multiple
-/// of this, so reading ahead aligns its pieces.
-const PAGE: usize = 4096;
+/// The alignment of the buffers for reading ahead. The kernel copies three times as slowly to
+/// memory that is not page-aligned (measured on AMD Zen 3).
+const PAGE_BYTES: usize = 4096;
 
 /// The first `length` bytes of a file.
 pub(crate) struct WrittenPart<'a> {
     pub(crate) file: &'a dyn FileExt,
     pub(crate) length: u64,
+    /// Used only to check for cancellation.
     pub(crate) progress: &'a Progress,
 }
 
 impl WrittenPart<'_> {
     /// Passes all bytes to `on_bytes`, in order.
     pub(crate) fn read(&self, on_bytes: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let mut piece = vec![0; PIECE];
-        for offset in (0..self.length).step_by(PIECE) {
-            on_bytes(self.read_piece(&mut piece, offset)?);
+        let mut buffer = vec![0; PIECE_BYTES];
+        for offset in (0..self.length).step_by(PIECE_BYTES) {
+            on_bytes(self.read_piece(&mut buffer, offset)?);
         }
         Ok(())
     }
 
-    /// As [`read`](Self::read), but another thread calls `on_bytes` while this one reads the next
-    /// bytes.
+    /// Like [`read`](Self::read), but a second thread calls `on_bytes` while this thread reads the
+    /// next piece.
     ///
-    /// A fixed number of pieces goes round: this thread fills a piece and sends it to the other
-    /// thread, which sends it back after the call.
+    /// The buffers are reused: this thread fills a buffer and sends it to the second thread, which
+    /// sends it back after the call.
     pub(crate) fn read_ahead(&self, on_bytes: &mut (dyn FnMut(&[u8]) + Send)) -> io::Result<()> {
-        let mut memory = vec![0; PIECES * PIECE + PAGE];
-        let start = memory.as_ptr().align_offset(PAGE).min(PAGE);
-        let unused_pieces = memory[start..].chunks_exact_mut(PIECE);
+        let mut memory = vec![0; BUFFER_COUNT * PIECE_BYTES + PAGE_BYTES];
+        // `align_offset` may return `usize::MAX`, in which case the buffers stay unaligned.
+        let start = memory.as_ptr().align_offset(PAGE_BYTES).min(PAGE_BYTES);
+        let unused_buffers = memory[start..].chunks_exact_mut(PIECE_BYTES);
 
-        let has_thread = thread::scope(|scope| -> io::Result<bool> {
+        let was_spawned = thread::scope(|scope| -> io::Result<bool> {
             let (send_filled, filled_pieces) = mpsc::channel::<&mut [u8]>();
-            let (send_back, returned_pieces) = mpsc::channel();
+            let (send_back, returned_buffers) = mpsc::channel();
             let on_bytes = &mut *on_bytes;
-            let pass_on = move || {
+            let consume = move || {
                 for piece in filled_pieces {
                     on_bytes(piece);
                     // Sending fails after the last piece was read, when no more memory is needed.
                     let _ = send_back.send(piece);
                 }
             };
-            if thread::Builder::new().spawn_scoped(scope, pass_on).is_err() {
+            if thread::Builder::new().spawn_scoped(scope, consume).is_err() {
                 return Ok(false);
             }
 
+            // Once each buffer has been used, this iterator waits for one to be sent back.
+            let buffers = unused_buffers.chain(returned_buffers);
             // The channels close early only if the other thread has panicked, and the scope passes
             // that panic on.
-            let offsets = (0..self.length).step_by(PIECE);
-            for (offset, piece) in offsets.zip(unused_pieces.chain(returned_pieces)) {
-                let filled = self.read_piece(piece, offset)?;
+            let offsets = (0..self.length).step_by(PIECE_BYTES);
+            for (offset, buffer) in offsets.zip(buffers) {
+                let filled = self.read_piece(buffer, offset)?;
                 let _ = send_filled.send(filled);
             }
             Ok(true)
         })?;
 
         // If no thread can be spawned, this one does all the work.
-        if !has_thread {
+        if !was_spawned {
             return self.read(on_bytes);
         }
         Ok(())
     }
 
-    /// Reads the bytes at `offset` into `piece`, and returns them. Only the last piece is not
-    /// filled.
-    fn read_piece<'p>(&self, piece: &'p mut [u8], offset: u64) -> io::Result<&'p mut [u8]> {
+    /// Reads the piece at `offset` into `buffer`, and returns it. Only the last piece can be
+    /// shorter than the buffer.
+    fn read_piece<'p>(&self, buffer: &'p mut [u8], offset: u64) -> io::Result<&'p mut [u8]> {
         self.progress.check()?;
-        let length = (self.length - offset).min(PIECE as u64);
-        let piece = &mut piece[..length as usize];
+        let length = (self.length - offset).min(PIECE_BYTES as u64);
+        let piece = &mut buffer[..length as usize];
         self.file.read_exact_at(piece, offset)?;
         Ok(piece)
     }
@@ -95,8 +101,8 @@ mod tests {
 
     use super::*;
 
-    /// The bytes that each way of reading passes on, of a file with `bytes` of which `length` are
-    /// asked for.
+    /// Writes `bytes` to a file, and reads its first `length` bytes with both `read` and
+    /// `read_ahead`.
     fn read_both_ways(
         bytes: &[u8],
         length: usize,
@@ -109,23 +115,25 @@ mod tests {
             length: length as u64,
             progress,
         };
-        let (mut here, mut ahead) = (Vec::new(), Vec::new());
-        let read_here = part.read(&mut |bytes| here.extend_from_slice(bytes));
+
+        let mut plain = Vec::new();
+        let mut ahead = Vec::new();
+        let read_plain = part.read(&mut |bytes| plain.extend_from_slice(bytes));
         let read_ahead = part.read_ahead(&mut |bytes| ahead.extend_from_slice(bytes));
-        [read_here.map(|()| here), read_ahead.map(|()| ahead)]
+        [read_plain.map(|()| plain), read_ahead.map(|()| ahead)]
     }
 
     #[test]
-    fn all_bytes_come_in_order_and_no_others() {
-        let numbers = 0..(2 * PIECES * PIECE / 4 + 2) as u32;
+    fn reading_yields_exactly_the_requested_bytes_in_order() {
+        let numbers = 0..(2 * BUFFER_COUNT * PIECE_BYTES / 4 + 2) as u32;
         let bytes: Vec<u8> = numbers.flat_map(u32::to_be_bytes).collect();
         for length in [
             0,
             1,
-            PIECE - 1,
-            PIECE,
-            PIECE + 1,
-            PIECES * PIECE,
+            PIECE_BYTES - 1,
+            PIECE_BYTES,
+            PIECE_BYTES + 1,
+            BUFFER_COUNT * PIECE_BYTES,
             bytes.len() - 1,
         ] {
             for read in read_both_ways(&bytes, length, &Progress::new()) {
@@ -135,8 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_ends_early_is_an_error() {
-        let bytes = vec![7; (PIECES + 1) * PIECE];
+    fn reading_fails_if_the_file_is_truncated() {
+        let bytes = vec![7; (BUFFER_COUNT + 1) * PIECE_BYTES];
         for read in read_both_ways(&bytes, bytes.len() + 1, &Progress::new()) {
             let kind = read.err().map(|error| error.kind());
             assert_eq!(kind, Some(io::ErrorKind::UnexpectedEof));

@@ -1,5 +1,8 @@
-//! One trait for all types of RocksDB databases with column families: plain or with transactions,
-//! single- or multi-threaded. The crate `rocksdb` has the same methods for each type, but no trait.
+//! Additions to the crate `rocksdb`: a common trait for its database types, and helpers for its
+//! options and errors.
+//!
+//! A database is plain or has transactions, and is single- or multi-threaded. These types have the
+//! same methods but no common trait for them, so this module defines [`NodeDatabase`].
 
 use std::path::Path;
 use std::{fs, io};
@@ -15,11 +18,11 @@ use rocksdb::{
 /// another type if the node enables the feature `multi-threaded-cf`.
 pub type Db = DBWithThreadMode<SingleThreaded>;
 
-/// Keeps RocksDB from holding table files open that are not being read, of which a database may
-/// have many thousands.
+/// Makes RocksDB close the SST files that it is not reading. A database may have many thousands of
+/// them.
 pub(crate) fn limit_open_files(options: &mut Options) {
-    // This is RocksDB's minimum. It caches 10 files less, but at least one in each shard of the
-    // cache.
+    // 20 is RocksDB's minimum. Its cache of open files holds 10 fewer than this limit, but at least
+    // one file in each of the cache's shards. So the cache gets only one shard.
     options.set_max_open_files(20);
     options.set_table_cache_num_shard_bits(0);
 }
@@ -27,7 +30,8 @@ pub(crate) fn limit_open_files(options: &mut Options) {
 /// A node's own database: plain or with optimistic transactions, single- or multi-threaded.
 #[expect(clippy::missing_errors_doc, reason = "all errors are those of RocksDB")]
 pub trait NodeDatabase: DBAccess + Send + Sync + Sized + 'static {
-    /// The handle of a column family. It cannot be sent to other threads, so each looks it up.
+    /// The handle of a column family. A handle cannot be sent to other threads, so each thread
+    /// looks up its own.
     type Family<'a>: AsColumnFamilyRef;
 
     /// The column family called `name`, if it is open.
@@ -43,19 +47,20 @@ pub trait NodeDatabase: DBAccess + Send + Sync + Sized + 'static {
         options: ReadOptions,
     ) -> DBRawIteratorWithThreadMode<'_, Self>;
 
-    /// The table files of all column families.
+    /// The SST files of all column families.
     fn table_files(&self) -> Result<Vec<LiveFile>, Error>;
 
     /// An integer property of a column family, 0 if RocksDB has none.
     fn property(&self, family: &Self::Family<'_>, name: &str) -> u64;
 
-    /// Writes to disk what a column family has in memory.
+    /// Flushes the memtables of a column family to disk.
     fn flush(&self, family: &Self::Family<'_>, options: &FlushOptions) -> Result<(), Error>;
 
     /// Makes a checkpoint in `path`.
     fn checkpoint(&self, path: &Path) -> Result<(), Error>;
 }
 
+/// Implements [`NodeDatabase`] for each `database type => type of its column family handles`.
 macro_rules! node_database {
     ($($database:ty => $family:ty),+ $(,)?) => {$(
         impl NodeDatabase for $database {
@@ -82,7 +87,10 @@ macro_rules! node_database {
             }
 
             fn property(&self, family: &Self::Family<'_>, name: &str) -> u64 {
-                self.property_int_value_cf(family, name).ok().flatten().unwrap_or(0)
+                match self.property_int_value_cf(family, name) {
+                    Ok(Some(value)) => value,
+                    Ok(None) | Err(_) => 0,
+                }
             }
 
             fn flush(
@@ -107,8 +115,8 @@ node_database! {
     OptimisticTransactionDB<MultiThreaded> => std::sync::Arc<BoundColumnFamily<'a>>,
 }
 
-/// The missing compression method, if `error` is one of the messages for that in RocksDB 8.10 and
-/// 11.8.
+/// If `error` says that this build lacks a compression method, returns the method's name. This
+/// recognizes the messages of RocksDB 8.10 and 11.8.
 pub(crate) fn missing_compression(error: &Error) -> Option<String> {
     let text = error.to_string();
     if let Some((_, method)) = text.split_once("Unsupported compression method for this build: ") {
@@ -120,7 +128,7 @@ pub(crate) fn missing_compression(error: &Error) -> Option<String> {
     before.split(' ').next_back().map(str::to_owned)
 }
 
-/// The part of a message that says what [`missing_compression`] found.
+/// The text that tells the user that this build lacks the compression `method`, and how to add it.
 pub(crate) fn without_compression(method: &str) -> String {
     format!(
         "its files are compressed with {method}, which this build does not support; rebuild this \
@@ -129,11 +137,13 @@ pub(crate) fn without_compression(method: &str) -> String {
     )
 }
 
-/// Default options with one `option`, written as in an options file, for which some releases of the
-/// crate `rocksdb` have no setter. RocksDB reads it from a file that is made in the directory
-/// `dir`. The version in the file is high because RocksDB ignores unknown options only in files of
-/// later versions (`RocksDBOptionsParser::ParseSection`).
+/// Returns the default options plus `option`, which has the form `name=value`.
+///
+/// This is for options that have no setter in some releases of the crate `rocksdb`. It writes an
+/// options file to the directory `dir`, and lets RocksDB load that file.
 pub(crate) fn options_with(option: &str, dir: &Path) -> io::Result<Options> {
+    // The file states a high version, because RocksDB ignores unknown options only in files from
+    // later versions (`RocksDBOptionsParser::ParseSection`).
     let text = format!(
         "[Version]\n  rocksdb_version=999.0.0\n  options_file_version=1.1\n[DBOptions]\n  \
          {option}\n[CFOptions \"default\"]\n"

@@ -1,4 +1,8 @@
-//! Which sections a database can supply, and how large they are.
+//! Estimates the size of a database's snapshot, and finds the newest format version that the
+//! database has the tables for.
+//!
+//! A snapshot consists of *sections*, and its format version determines which ones. Each section is
+//! a copy of one column family, except for the section with the marks of invalid blobs.
 
 use std::path::Path;
 
@@ -24,36 +28,45 @@ pub(crate) fn estimated_rows(view: &dyn TableView, version: FormatVersion) -> u6
         .sum()
 }
 
-/// The largest size in bytes of a snapshot with the estimated number of rows, without the marks.
+/// Estimates the size of a snapshot in bytes, without the marks. This uses RocksDB's estimate of
+/// the number of rows, and assumes that each row has its maximum size.
 pub fn estimated_size(view: &dyn TableView, version: FormatVersion, framing: Framing) -> u64 {
-    let empty = max_size(framing, &PerTable::default());
+    let size_without_rows = max_size(framing, &PerTable::default());
     copied(version, framing)
         .into_iter()
         .map(|section| section.max_size_of_rows(framing, view.estimated_rows(section)))
-        .fold(empty, u64::saturating_add)
+        .fold(size_without_rows, u64::saturating_add)
 }
 
-/// The newest format version for which the database in `path` lacks no optional column family.
+/// The newest format version whose column families all exist in the database in `path`. Only the
+/// optional column families are checked, which are those added after version 2.
 #[must_use]
 pub fn newest_version(path: &Path) -> FormatVersion {
     newest_version_without(|section| {
-        // An unreadable manifest proves no absence. Opening the database reports it.
+        // If the manifest is unreadable, assume that the column family exists. Opening the database
+        // will report the error.
         let manifest = rocksdb_logs::read_manifest(path);
         manifest.is_ok_and(|manifest| manifest.family(section.name()).is_none())
     })
 }
 
-/// As [`newest_version`], for a view.
+/// Like [`newest_version`], but for a view.
 pub fn newest_version_in(view: &dyn TableView) -> FormatVersion {
-    // A new cursor has read nothing, so it fails only without its column family.
+    // Creating a cursor reads no row, so it fails only if the column family is absent.
     newest_version_without(|section| view.scan_section(section, &KeyRange::default()).is_err())
 }
 
+/// The newest format version that has no optional section for which `is_absent` holds.
 fn newest_version_without(is_absent: impl Fn(SectionId) -> bool) -> FormatVersion {
-    let is_lacking = |section| AnyFamily::Of(section).is_optional() && is_absent(section);
+    let is_optional_and_absent =
+        |section| AnyFamily::Of(section).is_optional() && is_absent(section);
     FormatVersion::ALL
         .iter()
         .copied()
-        .rfind(|version| !version.sections(Framing::Sealed).any(is_lacking))
+        .rfind(|version| {
+            !version
+                .sections(Framing::Sealed)
+                .any(is_optional_and_absent)
+        })
         .unwrap_or_default()
 }

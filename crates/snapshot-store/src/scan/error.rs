@@ -1,5 +1,8 @@
-//! The errors of reading a table. Their constructors take any column family, and choose the
-//! released variant if it can name that family.
+//! The errors of reading a table.
+//!
+//! Most variants name their table with [`ColumnFamily`], a closed enum that covers only format
+//! versions 1 and 2. The constructors take an [`AnyFamily`], which also covers later versions, and
+//! convert it with [`AnyFamily::closed`]. If that fails, they return [`ScanError::LaterTable`].
 
 use std::error::Error;
 
@@ -17,14 +20,14 @@ use crate::rocks::{is_checksum_mismatch, missing_compression, without_compressio
 pub enum ScanError {
     #[error("table {table} was not opened")]
     NotOpened { table: ColumnFamily },
-    #[error("cannot merge the row {failure}; {}", likely_cause(failure))]
+    #[error("cannot merge the row {failure}; {}", likely_merge_cause(failure))]
     Merge {
         table: ColumnFamily,
         failure: Box<MergeFailure>,
     },
-    /// The row differs from that of other nodes, as the node's own merge operator skipped an
-    /// operand.
-    #[error("{}", about_skipped(table.name(), operand))]
+    /// The node's own merge operator skipped an operand, which is a change to a row. So the row
+    /// differs from the same row on other nodes.
+    #[error("{}", skipped_message(table.name(), operand))]
     Skipped {
         table: ColumnFamily,
         operand: Box<SkippedOperand>,
@@ -37,21 +40,17 @@ pub enum ScanError {
     Compression { table: ColumnFamily, method: String },
     #[error(
         "cannot read {table} {}; {}",
-        after.map_or_else(|| "from its start".to_owned(), |key| format!("after key {key}")),
-        if source.to_string().contains("Input/output error") {
-            "the disk has reported an error"
-        } else {
-            "the database is corrupt"
-        }
+        scan_position(after.as_ref()),
+        likely_read_cause(source.as_ref())
     )]
     RocksDb {
         table: ColumnFamily,
         after: Option<ObjectId>,
-        /// RocksDB's error. It is boxed because the node's hook, whose interface has no type of
-        /// RocksDB, passes it on.
+        /// RocksDB's error. It is boxed because the hook returns this error, and the hook's API
+        /// exposes no RocksDB types.
         source: Box<dyn Error + Send + Sync>,
     },
-    /// Any of these failures, in a table that [`ColumnFamily`] cannot name.
+    /// Any of the failures above, in a table that was added after format version 2.
     #[error("cannot read {table}")]
     LaterTable {
         table: &'static str,
@@ -59,14 +58,14 @@ pub enum ScanError {
     },
 }
 
-fn about_skipped(table: &str, operand: &SkippedOperand) -> String {
+fn skipped_message(table: &str, operand: &SkippedOperand) -> String {
     format!(
         "the node's merge operator skipped an operand of {table}, {operand}; its tables are \
          corrupt, or newer software wrote them"
     )
 }
 
-fn likely_cause(failure: &MergeFailure) -> &'static str {
+fn likely_merge_cause(failure: &MergeFailure) -> &'static str {
     if failure.extends_unknown_pool() {
         return "the node lacks the event that created this pool, as after a start on an empty \
             database when the first events had expired";
@@ -74,9 +73,25 @@ fn likely_cause(failure: &MergeFailure) -> &'static str {
     "the database is corrupt, or newer software wrote it"
 }
 
+fn scan_position(last_key: Option<&ObjectId>) -> String {
+    match last_key {
+        Some(key) => format!("after key {key}"),
+        None => "from its start".to_owned(),
+    }
+}
+
+fn likely_read_cause(error: &dyn Error) -> &'static str {
+    if error.to_string().contains("Input/output error") {
+        "the disk has reported an error"
+    } else {
+        "the database is corrupt"
+    }
+}
+
 impl ScanError {
-    /// Whether a block was read completely, and does not match its checksum. Unlike a missing or
-    /// short file, this cannot result from a running node that deletes the file.
+    /// Whether a block of an SST file was read completely, and does not match its checksum. A
+    /// running node that deletes a file can make the file appear missing or truncated, but cannot
+    /// cause this error.
     #[doc(hidden)]
     #[must_use]
     pub fn is_checksum_mismatch(&self) -> bool {
@@ -89,7 +104,7 @@ impl ScanError {
     pub(crate) fn not_opened(family: AnyFamily) -> Self {
         match family.closed() {
             Some(table) => Self::NotOpened { table },
-            None => Self::later(
+            None => Self::in_later_table(
                 family,
                 "the database lacks it, or it was not opened; use an older format version",
             ),
@@ -100,17 +115,17 @@ impl ScanError {
     pub(crate) fn skipped(family: AnyFamily, operand: Box<SkippedOperand>) -> Self {
         match family.closed() {
             Some(table) => Self::Skipped { table, operand },
-            None => Self::later(family, about_skipped(family.name(), &operand)),
+            None => Self::in_later_table(family, skipped_message(family.name(), &operand)),
         }
     }
 
     pub(crate) fn merge(family: AnyFamily, failure: AnyMergeFailure) -> Self {
-        match failure.closed() {
+        match failure.to_public() {
             Some(failure) => Self::Merge {
                 table: failure.column_family,
                 failure: Box::new(failure),
             },
-            None => Self::later(family, failure),
+            None => Self::in_later_table(family, failure),
         }
     }
 
@@ -122,12 +137,12 @@ impl ScanError {
                 after: None,
                 source: source.into(),
             },
-            (None, Some(method)) => Self::later(family, without_compression(&method)),
-            (None, None) => Self::later(family, source),
+            (None, Some(method)) => Self::in_later_table(family, without_compression(&method)),
+            (None, None) => Self::in_later_table(family, source),
         }
     }
 
-    fn later(family: AnyFamily, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+    fn in_later_table(family: AnyFamily, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::LaterTable {
             table: family.name(),
             source: source.into(),
