@@ -1,4 +1,6 @@
-//! Reads a header without regard to its framing.
+//! Accessors for a [`Header`] of either framing.
+//!
+//! A sealed snapshot can be split into several files, called *chunks*, each with its own header.
 
 use crate::header::{ChunkPosition, EventCursor, Header};
 use crate::id::Epoch;

@@ -1,4 +1,4 @@
-//! An adapter for callbacks of the decoder that can fail.
+//! An adapter that lets the decoder call a fallible callback.
 
 use crate::decode::Item;
 

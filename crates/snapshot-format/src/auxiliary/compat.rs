@@ -1,5 +1,5 @@
-//! Deprecated names that released programs use. Each is an adapter to a current function, for a
-//! caller that knows only format version 1. They are hidden from the documentation.
+//! Deprecated functions for programs that were written against earlier releases and know only
+//! format version 1. Each forwards to a current function, and is hidden from the documentation.
 
 #![expect(clippy::disallowed_methods, reason = "callers know only version 1")]
 
@@ -25,7 +25,7 @@ pub struct Decoder {
 
 impl Default for Decoder {
     fn default() -> Self {
-        Self::over(VersionedDecoder::new())
+        Self::limited_to_v1(VersionedDecoder::new())
     }
 }
 
@@ -35,24 +35,24 @@ impl Decoder {
     #[deprecated = "use `VersionedDecoder::new`, which supports every format version"]
     #[must_use]
     pub fn new() -> Self {
-        Self::over(VersionedDecoder::new())
+        Self::limited_to_v1(VersionedDecoder::new())
     }
 
     /// See [`VersionedDecoder::expecting`].
     #[deprecated = "use `VersionedDecoder::expecting`, which supports every format version"]
     #[must_use]
     pub fn expecting(framing: Framing) -> Self {
-        Self::over(VersionedDecoder::expecting(framing))
+        Self::limited_to_v1(VersionedDecoder::expecting(framing))
     }
 
     /// See [`VersionedDecoder::of_validated`].
     #[deprecated = "use `VersionedDecoder::of_validated`, which supports every format version"]
     #[must_use]
     pub fn of_validated() -> Self {
-        Self::over(VersionedDecoder::of_validated())
+        Self::limited_to_v1(VersionedDecoder::of_validated())
     }
 
-    fn over(decoder: VersionedDecoder) -> Self {
+    fn limited_to_v1(decoder: VersionedDecoder) -> Self {
         Self {
             inner: decoder.up_to(FormatVersion::V1),
         }
@@ -85,7 +85,7 @@ impl Decoder {
 
 #[doc(hidden)]
 impl<E, F: FnMut(Event<'_>) -> Result<(), E>> FallibleCallback<F, E> {
-    /// As [`Self::of_items`], for a `callback` that takes the events of format version 1.
+    /// Like [`Self::of_items`], but for a `callback` that takes the events of format version 1.
     #[deprecated = "use `of_items`, which supports every format version"]
     pub const fn new(callback: F) -> Self {
         let result = Ok(());
@@ -102,14 +102,14 @@ impl<E, F: FnMut(Event<'_>) -> Result<(), E>> FallibleCallback<F, E> {
 }
 
 impl<S: Sink> Encoder<S> {
-    /// As [`Self::sealed_versioned`], for format version 1 only.
+    /// Like [`Self::sealed_versioned`], but for format version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `sealed_versioned`, which supports every format version"]
     pub fn sealed(sink: S, header: &SealedHeader) -> Result<Self, EncodeError<S::Error>> {
         Self::sealed_versioned(sink, header, FormatVersion::V1)
     }
 
-    /// As [`Self::counted_versioned`], for format version 1 only.
+    /// Like [`Self::counted_versioned`], but for format version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `counted_versioned`, which supports every format version"]
     pub fn counted(
@@ -120,7 +120,7 @@ impl<S: Sink> Encoder<S> {
         Self::counted_versioned(sink, header, Versioned::v1(counts))
     }
 
-    /// As [`Self::counted_later_versioned`], for format version 1 only.
+    /// Like [`Self::counted_later_versioned`], but for format version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `counted_later_versioned`, which supports every format version"]
     pub fn counted_later(sink: S, header: &CountedHeader) -> Result<Self, EncodeError<S::Error>>
@@ -130,7 +130,7 @@ impl<S: Sink> Encoder<S> {
         Self::counted_later_versioned(sink, header, FormatVersion::V1)
     }
 
-    /// As [`Self::finish_versioned`], without the format version and the marks.
+    /// Like [`Self::finish_versioned`], but without the format version and the marks.
     #[doc(hidden)]
     #[deprecated = "use `finish_versioned`, which supports every format version"]
     pub fn finish(self) -> Result<Encoded<S>, EncodeError<S::Error>> {
@@ -139,7 +139,7 @@ impl<S: Sink> Encoder<S> {
 }
 
 impl ChunkPlan {
-    /// As [`Self::new_versioned`], for format version 1 only.
+    /// Like [`Self::new_versioned`], but for format version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `new_versioned`, which supports every format version"]
     pub fn new(header: &SealedHeader, limit: u64) -> Result<Self, ChunkError> {
@@ -148,8 +148,8 @@ impl ChunkPlan {
 }
 
 impl ContentHasher {
-    /// As [`Self::item`], for format version 1 only. Events carry neither the version nor the
-    /// marks, so the events of a version 2 snapshot yield the digest of version 1.
+    /// Like [`Self::item`], but for format version 1 only. Events carry neither the version nor
+    /// the marks, so the events of a version 2 snapshot yield the digest of version 1.
     #[doc(hidden)]
     #[deprecated = "use `item`, which supports every format version"]
     pub fn event(&mut self, event: &Event<'_>) {

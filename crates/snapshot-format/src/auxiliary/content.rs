@@ -1,8 +1,10 @@
 //! The content digest, which covers only the rows: it does not depend on the framing, the event
 //! cursor or the chunks (`docs/fingerprint.md`, "The digests").
 //!
-//! `snapshot-tools` uses the same [`RangeHasher`] for the digests of key ranges, which locate
-//! differences.
+//! The digest has two levels. A [`RangeHasher`] hashes the rows of each *section*, which is a table
+//! or the marks. The [`ContentDigest`] is a hash of those digests and the row counts.
+//!
+//! `snapshot-tools` also uses [`RangeHasher`] on smaller key ranges, to locate differences.
 
 use alloc::vec::Vec;
 
@@ -18,14 +20,14 @@ use crate::table::{PerTable, Table};
 use crate::version::FormatVersion;
 
 /// The context string from which BLAKE3 derives the key for ranges of rows.
-const RANGE: &str = "blob-snapshot fingerprint v1: range of rows";
+const RANGE_CONTEXT: &str = "blob-snapshot fingerprint v1: range of rows";
 
-/// The context string from which BLAKE3 derives the key for all tables.
-const CONTENT: &str = "blob-snapshot fingerprint v1: content";
+/// The context string from which BLAKE3 derives the key for the content digest.
+const CONTENT_CONTEXT: &str = "blob-snapshot fingerprint v1: content";
 
-/// The number of bytes that are hashed at once. BLAKE3 is fastest with 16 KiB and more, if their
-/// number is a power of two and they start at a multiple of it.
-const HASHED_AT_ONCE: usize = 65_536;
+/// The number of bytes that are hashed at once. BLAKE3 is fastest if a batch has at least 16 KiB,
+/// its length is a power of two, and it starts at a multiple of its length.
+const BATCH_LEN: usize = 65_536;
 
 digest256! {
     /// The digest of all rows of a snapshot, printed as 64 lower-case hex digits.
@@ -53,15 +55,16 @@ impl ContentDigest {
     ) -> Self {
         let tables = tables
             .iter()
-            .map(|(table, hashed)| (SectionId::Table(table), *hashed));
-        Self::of_sections(tables.chain(marks.map(|hashed| (SectionId::Marks, hashed))))
+            .map(|(table, count_and_digest)| (SectionId::Table(table), *count_and_digest));
+        let marks = marks.map(|count_and_digest| (SectionId::Marks, count_and_digest));
+        Self::of_sections(tables.chain(marks))
     }
 
     /// Computes the digest from each section's row count and [`RangeHasher::finalize`] result.
     /// `sections` must have all sections of one version, in the sealed framing's order.
     #[must_use]
     pub fn of_sections(sections: impl IntoIterator<Item = (SectionId, (u64, [u8; 32]))>) -> Self {
-        let mut hasher = Hasher::new_derive_key(CONTENT);
+        let mut hasher = Hasher::new_derive_key(CONTENT_CONTEXT);
         for (section, (rows, digest)) in sections {
             hasher.update(&[tag(section)]);
             hasher.update(&rows.to_be_bytes());
@@ -99,9 +102,9 @@ impl RangeHasher {
     /// Like [`Self::new`], for any section.
     #[must_use]
     pub fn of_section(section: SectionId, prefix: &[u8]) -> Self {
-        let mut hasher = Hasher::new_derive_key(RANGE);
-        let level = u8::try_from(prefix.len()).unwrap_or(u8::MAX);
-        hasher.update(&[tag(section), level]);
+        let mut hasher = Hasher::new_derive_key(RANGE_CONTEXT);
+        let prefix_len = u8::try_from(prefix.len()).unwrap_or(u8::MAX);
+        hasher.update(&[tag(section), prefix_len]);
         hasher.update(prefix);
         let pending = Vec::new();
         Self(Buffered { hasher, pending })
@@ -112,7 +115,7 @@ impl RangeHasher {
     pub fn put_row(bytes: &mut Vec<u8>, key: &ObjectId, value: &[u8]) {
         bytes.reserve(ObjectId::LEN + 4 + value.len());
         bytes.extend_from_slice(key.as_bytes());
-        // Values have at most 1 KiB.
+        // The length always fits, because values have at most 1 KiB.
         let len = u32::try_from(value.len()).unwrap_or(u32::MAX);
         bytes.extend_from_slice(&len.to_be_bytes());
         bytes.extend_from_slice(value);
@@ -123,11 +126,11 @@ impl RangeHasher {
     pub fn row(&mut self, key: &ObjectId, value: &[u8]) {
         let Buffered { hasher, pending } = &mut self.0;
         Self::put_row(pending, key, value);
-        if pending.len() >= HASHED_AT_ONCE {
-            // After these bytes, the hasher is at a multiple of `HASHED_AT_ONCE` again.
-            let len = HASHED_AT_ONCE - hasher.count() as usize % HASHED_AT_ONCE;
-            let (whole, _) = pending.split_at(len);
-            hasher.update(whole);
+        if pending.len() >= BATCH_LEN {
+            // Stop at the next multiple of `BATCH_LEN`, so that the following batch is aligned.
+            let len = BATCH_LEN - hasher.count() as usize % BATCH_LEN;
+            let (batch, _) = pending.split_at(len);
+            hasher.update(batch);
             pending.drain(..len);
         }
     }
@@ -153,7 +156,8 @@ impl RangeHasher {
 #[derive(Clone, Debug)]
 pub struct ContentHasher {
     sections: Sections,
-    file: Scanner,
+    /// Finds the rows in the bytes that are passed to [`Self::file`].
+    scanner: Scanner,
 }
 
 #[derive(Clone, Debug)]
@@ -187,7 +191,7 @@ impl ContentHasher {
                 version: FormatVersion::V1,
                 hashers,
             },
-            file: Scanner::new(),
+            scanner: Scanner::new(),
         }
     }
 
@@ -195,8 +199,8 @@ impl ContentHasher {
     /// validated: the digest is correct only if a [`VersionedDecoder`](crate::VersionedDecoder)
     /// accepts the file.
     pub fn file(&mut self, bytes: &[u8]) {
-        // The decoder that validates the file reports this error to the caller.
-        let _ = self.file.push_without_digest(
+        // A scan error can be ignored: the decoder that validates the file also fails.
+        let _ = self.scanner.push_without_digest(
             bytes,
             #[inline(always)]
             |item| self.sections.item(&item),
@@ -213,7 +217,7 @@ impl ContentHasher {
         self.section_row(SectionId::Table(table), key, value);
     }
 
-    /// As [`Self::row`], for any section.
+    /// Like [`Self::row`], but for any section.
     #[doc(hidden)]
     pub fn section_row(&mut self, section: SectionId, key: &ObjectId, value: &[u8]) {
         self.sections.row(section, key, value);
@@ -221,9 +225,9 @@ impl ContentHasher {
 
     /// Hashes the next `count` rows of `table`, encoded by [`RangeHasher::put_row`].
     pub fn rows(&mut self, table: Table, count: u64, rows: &[u8]) {
-        let hashed = self.sections.of(SectionId::Table(table));
-        hashed.rows += count;
-        hashed.hasher.update(rows);
+        let section = self.sections.hasher_mut(SectionId::Table(table));
+        section.rows += count;
+        section.hasher.update(rows);
     }
 
     /// The digest of all rows so far.
@@ -237,25 +241,27 @@ impl ContentHasher {
     #[must_use]
     pub fn digest_in(&self, version: FormatVersion) -> ContentDigest {
         let sections = version.sections(Framing::Sealed);
-        let hashed = self.sections.hashers.iter().map(SectionHasher::finalize);
-        ContentDigest::of_sections(sections.zip(hashed))
+        // The sections of a version are a prefix of `SectionId::ALL`, so `zip` drops the others.
+        let counts_and_digests = self.sections.hashers.iter().map(SectionHasher::finalize);
+        ContentDigest::of_sections(sections.zip(counts_and_digests))
     }
 }
 
 impl Sections {
     #[inline(always)]
     fn item(&mut self, item: &Item<'_>) {
-        // Nearly all items are entries. As a `RawRow`, each would take 10% longer to hash.
+        // Nearly all items are rows of the three tables, so they get a fast path. Converting them
+        // with `Item::row` would make hashing 10% slower.
         if let Item::Event(Event::Entry(entry)) = item {
-            self.of(SectionId::Table(entry.table))
+            self.hasher_mut(SectionId::Table(entry.table))
                 .row(&entry.key, entry.value);
         } else {
-            self.any_item(*item);
+            self.rare_item(*item);
         }
     }
 
     #[cold]
-    fn any_item(&mut self, item: Item<'_>) {
+    fn rare_item(&mut self, item: Item<'_>) {
         if let Item::Version(version) = item {
             self.version = self.version.max(version);
         } else if let Some(row) = item.row() {
@@ -265,13 +271,14 @@ impl Sections {
 
     #[inline]
     fn row(&mut self, section: SectionId, key: &ObjectId, value: &[u8]) {
-        // A row must count even if the caller has not passed the version.
+        // `finish` omits the sections that `self.version` lacks. Raise the version, so that this
+        // row is included even if the caller has passed no `Item::Version`.
         self.version = self.version.max(section.since());
-        self.of(section).row(key, value);
+        self.hasher_mut(section).row(key, value);
     }
 
     #[inline]
-    fn of(&mut self, section: SectionId) -> &mut SectionHasher {
+    fn hasher_mut(&mut self, section: SectionId) -> &mut SectionHasher {
         self.hashers
             .get_mut(section.index())
             .expect("`SectionId::ALL` has every section")
@@ -284,6 +291,7 @@ impl SectionHasher {
         Self { rows: 0, hasher }
     }
 
+    /// Returns the row count and the digest.
     fn finalize(&self) -> (u64, [u8; 32]) {
         (self.rows, self.hasher.finalize())
     }

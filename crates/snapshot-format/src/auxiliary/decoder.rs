@@ -1,5 +1,5 @@
-//! The public decoder. Each call is forwarded to the strict decoder or, for a file that is known to
-//! be valid, to a [`Scanner`].
+//! The public decoder. It forwards each call to a [`StrictDecoder`], which checks every rule of the
+//! format, or to a [`Scanner`], which only extracts the rows of a file that is known to be valid.
 
 use super::validated::Scanner;
 use crate::decode::{Decoded, Item, Status, StrictDecoder};
@@ -70,8 +70,11 @@ impl VersionedDecoder {
     /// another decoder validates or that an [`Encoder`](crate::Encoder) just wrote. For a valid
     /// file, [`end`](Self::end) returns the same as for any decoder.
     ///
-    /// The counts of a counted file may still be zeros. So if the last count is zero, only `end`
-    /// shows that the file is complete. The digest covers the counts as they are in the input.
+    /// This decoder also accepts a counted file whose row counts are still zero, as
+    /// [`Encoder::counted_later_versioned`](crate::Encoder::counted_later_versioned) first writes
+    /// them. So it treats a count of zero as unknown. If the last count is zero,
+    /// [`push`](Self::push) does not return [`Status::Complete`], but `end` succeeds. The file
+    /// digest covers the counts as they are in the input.
     #[must_use]
     pub fn of_validated() -> Self {
         Self {

@@ -1,15 +1,15 @@
-//! The words for each format version and section, in help texts and messages.
+//! Descriptions of each format version and section (a table or the marks), for help and errors.
 
 use crate::section::SectionId;
 use crate::table::Table;
 use crate::version::FormatVersion;
 
-/// A [`ParseIdError`](crate::ParseIdError) needs a constant, so this is not built from
-/// [`FormatVersion::ALL`].
+/// Completes the message "`3` is not ..." for an unknown version. The text is not built from
+/// [`FormatVersion::ALL`], because [`ParseIdError`](crate::ParseIdError) needs a `&'static str`.
 pub(super) const KNOWN_VERSION: &str = "a known format version: expected 1 or 2";
 
 impl FormatVersion {
-    /// What this version contains, for a list of all versions.
+    /// Describes the contents of this version for `--help`, which lists the versions in order.
     #[doc(hidden)]
     #[must_use]
     pub const fn description(self) -> &'static str {
@@ -21,7 +21,7 @@ impl FormatVersion {
 }
 
 impl SectionId {
-    /// What this section's rows are, for a list of all sections.
+    /// Describes the rows of this section for `--help`.
     #[doc(hidden)]
     #[must_use]
     pub const fn description(self) -> &'static str {

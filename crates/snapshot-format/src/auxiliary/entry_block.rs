@@ -1,4 +1,7 @@
-//! The released form of a [`RowBlock`], for the three tables.
+//! A buffer of *entries* (encoded rows) that an encoder can write at once.
+//!
+//! [`EntryBlock`] is part of the stable API, and supports only the three tables. It wraps the more
+//! general [`RowBlock`], which can also hold marks.
 
 use crate::encode::{Encoder, RowBlock, Sink};
 use crate::error::{EncodeError, EntryError};
@@ -30,12 +33,12 @@ impl EntryBlock {
         Self { table, rows }
     }
 
-    /// Appends an entry, validated in place and copied once.
+    /// Validates an entry and appends it. The bytes are copied only once.
     ///
     /// # Errors
     ///
-    /// If the key is not 32 bytes or is out of order, or the value is not the canonical BCS of a
-    /// known variant. The block is left unchanged.
+    /// If the key is not 32 bytes or is out of order, or the value is not the canonical BCS
+    /// encoding of a known variant of the table's value type. The block is left unchanged.
     #[inline]
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), EntryError> {
         self.rows.push(key, value)
@@ -47,7 +50,7 @@ impl EntryBlock {
         self.rows.clear();
     }
 
-    /// Removes all entries but keeps the allocation. Any key of `table` may follow.
+    /// Turns this into an empty block of `table`, but keeps the allocation. Any key may follow.
     pub fn reset(&mut self, table: Table) {
         self.table = table;
         self.rows.reset(SectionId::Table(table));
@@ -97,12 +100,12 @@ impl EntryBlock {
 }
 
 impl<S: Sink> Encoder<S> {
-    /// Appends a block of entries that are already framed and validated.
+    /// Appends a block of entries that are already encoded and validated.
     ///
     /// # Errors
     ///
-    /// If the block has the wrong framing, its table's section is already closed, its first key is
-    /// out of order, or the sink fails.
+    /// If the block has the wrong framing, the encoder has moved on from its table, its first key
+    /// is out of order, or the sink fails.
     pub fn append(&mut self, block: &EntryBlock) -> Result<(), EncodeError<S::Error>> {
         self.append_rows(&block.rows)
     }

@@ -4,6 +4,9 @@
 //! The network may discover that a certified blob is incorrectly encoded. A node records this in a
 //! table that version 1 snapshots omit, so a restored node needs this list. `snapshot-store`
 //! selects the blobs.
+//!
+//! A list has its own version number, which is unrelated to the snapshot's format version: 1 for a
+//! partial list, and 2 for a complete list. IDs such as SF-110 name rules in `docs/format.md`.
 
 use alloc::vec::Vec;
 
@@ -14,7 +17,7 @@ use crate::record::InvalidBlob;
 /// SF-111: the context string from which BLAKE3 derives the key for lists of invalid blobs.
 const CONTEXT: &str = "blob-snapshot invalid blobs v1";
 
-/// The version of a list that has only the blobs with a certified object (SF-110).
+/// The version of a list that has only the invalid blobs with a certified object (SF-110).
 const PARTIAL: u32 = 1;
 
 /// The version of a list that has every invalid blob (SF-119).
@@ -111,7 +114,7 @@ pub enum InvalidBlobsDecodeError {
 }
 
 impl InvalidBlobsDecodeError {
-    /// Whether the list has a later version than all that this crate knows.
+    /// Whether the list's version is newer than any version that this crate knows.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_newer(&self) -> bool {
@@ -136,7 +139,7 @@ impl InvalidBlobs {
     /// The first four bytes of every list, big-endian. No snapshot begins with them.
     pub const MAGIC: u32 = 0xb10b_1bad;
 
-    /// Creates a version 1 list: the invalid blobs that have a certified object in the snapshot of
+    /// Creates a partial list: the invalid blobs that have a certified object in the snapshot of
     /// `epoch`.
     ///
     /// # Errors
@@ -145,7 +148,7 @@ impl InvalidBlobs {
     pub fn new(epoch: Epoch, blobs: Vec<InvalidBlob>) -> Result<Self, InvalidBlobsError> {
         let mut previous = None;
         for blob in &blobs {
-            admit(epoch, previous, blob)?;
+            check_entry(epoch, previous, blob)?;
             previous = Some(blob.blob_id);
         }
         Ok(Self {
@@ -168,8 +171,8 @@ impl InvalidBlobs {
         })
     }
 
-    /// Whether the list has every invalid blob, which a node needs to write the same version 2
-    /// snapshots as others.
+    /// Whether the list has every invalid blob. Snapshots of format version 2 include all marks,
+    /// so a restored node needs a complete list to write the same snapshots as other nodes.
     #[must_use]
     pub const fn is_complete(&self) -> bool {
         self.version == COMPLETE
@@ -203,6 +206,7 @@ impl InvalidBlobs {
     /// The first violation of the format, in file order.
     pub fn decode(file: &[u8]) -> Result<Self, InvalidBlobsDecodeError> {
         let mut reader = ListReader { file, rest: file };
+
         let magic = reader.u32()?;
         // SF-071
         if magic != Self::MAGIC {
@@ -214,33 +218,10 @@ impl InvalidBlobs {
             return Err(InvalidBlobsDecodeError::UnknownVersion { got: version });
         }
         let epoch = Epoch(reader.u32()?);
+
         let count = reader.u64()?;
-        // The count may be wrong, so this reserves memory only for entries that the input can hold.
-        let room = usize::try_from(count)
-            .unwrap_or(usize::MAX)
-            .min(reader.rest.len() / ENTRY_LEN);
-        let mut blobs = Vec::with_capacity(room);
-        let mut previous = None;
-        for _ in 0..count {
-            let start = reader.offset();
-            let blob = InvalidBlob {
-                blob_id: BlobId::new(reader.array()?),
-                epoch: Epoch(reader.u32()?),
-                event_id: EventId {
-                    tx_digest: TransactionDigest::new(reader.array()?),
-                    event_seq: reader.u64()?,
-                },
-            };
-            admit(epoch, previous, &blob).map_err(|source| InvalidBlobsDecodeError::Entry {
-                offset: match source {
-                    InvalidBlobsError::NotIncreasing { .. } => start,
-                    InvalidBlobsError::NotBefore { .. } => start + BlobId::LEN as u64,
-                },
-                source,
-            })?;
-            previous = Some(blob.blob_id);
-            blobs.push(blob);
-        }
+        let blobs = reader.entries(count, epoch)?;
+
         let offset = reader.offset();
         let (body, _) = file.split_at(file.len() - reader.rest.len());
         let expected = digest(body);
@@ -253,6 +234,7 @@ impl InvalidBlobs {
                 got,
             });
         }
+
         // SF-118
         if !reader.rest.is_empty() {
             return Err(InvalidBlobsDecodeError::TrailingBytes {
@@ -295,27 +277,28 @@ impl InvalidBlobs {
     }
 }
 
-/// Checks that an entry may follow the previous one. Making a list and reading a file share this
-/// rule.
-fn admit(
+/// Checks that `blob` sorts after the `previous` entry, and was found invalid before `epoch`.
+fn check_entry(
     epoch: Epoch,
     previous: Option<BlobId>,
     blob: &InvalidBlob,
 ) -> Result<(), InvalidBlobsError> {
     let blob_id = blob.blob_id;
-    match previous {
-        // SF-114
-        Some(previous) if previous >= blob_id => {
-            Err(InvalidBlobsError::NotIncreasing { previous, blob_id })
-        }
-        // SF-115
-        _ if blob.epoch >= epoch => Err(InvalidBlobsError::NotBefore {
+    // SF-114
+    if let Some(previous) = previous
+        && previous >= blob_id
+    {
+        return Err(InvalidBlobsError::NotIncreasing { previous, blob_id });
+    }
+    // SF-115
+    if blob.epoch >= epoch {
+        return Err(InvalidBlobsError::NotBefore {
             blob_id,
             got: blob.epoch,
             epoch,
-        }),
-        _ => Ok(()),
+        });
     }
+    Ok(())
 }
 
 fn digest(body: &[u8]) -> InvalidBlobsDigest {
@@ -333,12 +316,53 @@ impl ListReader<'_> {
         (self.file.len() - self.rest.len()) as u64
     }
 
+    /// Reads and checks the `count` entries of the list of `epoch`.
+    fn entries(
+        &mut self,
+        count: u64,
+        epoch: Epoch,
+    ) -> Result<Vec<InvalidBlob>, InvalidBlobsDecodeError> {
+        // The count may be wrong, so this reserves memory only for entries that the input can hold.
+        let capacity = usize::try_from(count)
+            .unwrap_or(usize::MAX)
+            .min(self.rest.len() / ENTRY_LEN);
+        let mut blobs = Vec::with_capacity(capacity);
+
+        let mut previous = None;
+        for _ in 0..count {
+            let start = self.offset();
+            let blob = self.entry()?;
+            if let Err(source) = check_entry(epoch, previous, &blob) {
+                // Point at the invalid field: the blob ID, or the epoch that follows it.
+                let offset = match source {
+                    InvalidBlobsError::NotIncreasing { .. } => start,
+                    InvalidBlobsError::NotBefore { .. } => start + BlobId::LEN as u64,
+                };
+                return Err(InvalidBlobsDecodeError::Entry { offset, source });
+            }
+            previous = Some(blob.blob_id);
+            blobs.push(blob);
+        }
+        Ok(blobs)
+    }
+
+    fn entry(&mut self) -> Result<InvalidBlob, InvalidBlobsDecodeError> {
+        Ok(InvalidBlob {
+            blob_id: BlobId::new(self.array()?),
+            epoch: Epoch(self.u32()?),
+            event_id: EventId {
+                tx_digest: TransactionDigest::new(self.array()?),
+                event_seq: self.u64()?,
+            },
+        })
+    }
+
     fn array<const N: usize>(&mut self) -> Result<[u8; N], InvalidBlobsDecodeError> {
         // SF-116
-        let end = InvalidBlobsDecodeError::UnexpectedEnd {
+        let truncated = InvalidBlobsDecodeError::UnexpectedEnd {
             offset: self.file.len() as u64,
         };
-        let (array, rest) = self.rest.split_first_chunk().ok_or(end)?;
+        let (array, rest) = self.rest.split_first_chunk().ok_or(truncated)?;
         self.rest = rest;
         Ok(*array)
     }

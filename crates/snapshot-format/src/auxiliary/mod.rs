@@ -1,6 +1,7 @@
 //! Code that decides neither the bytes of a snapshot nor whether a file is a valid snapshot.
 //!
-//! No module outside this directory may import it. The step `structure` enforces that.
+//! An audit of the format can skip this directory, because no other module of the crate may import
+//! it. The `structure` step of `cargo xtask test` enforces that.
 
 pub(crate) mod any_header;
 pub(crate) mod callback;

@@ -1,4 +1,7 @@
 //! Computes the size of a snapshot without writing it.
+//!
+//! A snapshot has a *section* for each table and, from version 2 on, for the marks. An *entry* is a
+//! row as it is encoded in a section.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -41,7 +44,8 @@ pub(super) fn empty_size(header: &Header, version: FormatVersion) -> u64 {
             Encoder::sealed_versioned(sink, &SealedHeader { chunk, ..*header }, version)
         }
         Header::Counted(header) => {
-            Encoder::counted_versioned(sink, header, Versioned::from_counts(version, |_| 0))
+            let zero_counts = Versioned::from_counts(version, |_section| 0);
+            Encoder::counted_versioned(sink, header, zero_counts)
         }
     };
     encoder
@@ -50,7 +54,7 @@ pub(super) fn empty_size(header: &Header, version: FormatVersion) -> u64 {
         .size
 }
 
-/// Length in bytes of a framed entry whose value has `value_len` bytes.
+/// Length in bytes of an entry whose value has `value_len` bytes.
 pub(super) fn entry_size(framing: Framing, value_len: usize) -> u64 {
     let mut bytes = Vec::new();
     emit::entry(&mut bytes, framing, &[0; KEY_LEN], &vec![0; value_len]);
@@ -60,18 +64,16 @@ pub(super) fn entry_size(framing: Framing, value_len: usize) -> u64 {
 /// The exact size in bytes of a version 1 snapshot, given the length of each value.
 pub fn size(header: &Header, values: impl IntoIterator<Item = usize>) -> u64 {
     let framing = header.framing();
-    empty_size(header, FormatVersion::V1)
-        + values
-            .into_iter()
-            .map(|len| entry_size(framing, len))
-            .sum::<u64>()
+    let entry_sizes = values.into_iter().map(|len| entry_size(framing, len));
+    empty_size(header, FormatVersion::V1) + entry_sizes.sum::<u64>()
 }
 
 /// An upper bound on the size in bytes of a version 1 snapshot with these entry counts, for
-/// checking free disk space. The bound is reached if all objects are certified.
+/// checking free disk space. The bound is reached if all objects are certified, because their
+/// values then include the optional `certified_epoch`.
 #[must_use]
 pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
-    let header = match framing {
+    let longest_header = match framing {
         Framing::Sealed => {
             let mut header = SealedHeader::offline(Epoch(0));
             header.event_cursor.event_id = Some(EXAMPLE_EVENT);
@@ -83,10 +85,11 @@ pub fn max_size(framing: Framing, counts: &PerTable<u64>) -> u64 {
             next_event_index: 0,
         }),
     };
-    let entries = counts
+    let table_sizes = counts
         .iter()
         .map(|(table, count)| SectionId::Table(table).max_size_of_rows(framing, *count));
-    entries.fold(empty_size(&header, FormatVersion::V1), u64::saturating_add)
+    let size_without_rows = empty_size(&longest_header, FormatVersion::V1);
+    table_sizes.fold(size_without_rows, u64::saturating_add)
 }
 
 impl SectionId {
@@ -101,11 +104,15 @@ impl SectionId {
 /// The size in bytes of the section with `count` marks, which version 2 adds to version 1.
 #[must_use]
 pub fn marks_size(framing: Framing, count: u64) -> u64 {
-    // The tag and the count, and in the sealed framing the end marker.
-    let empty = 1 + 8 + u64::from(framing == Framing::Sealed);
+    const TAG_LEN: u64 = 1;
+    const COUNT_LEN: u64 = 8;
+    let end_marker_len = match framing {
+        Framing::Sealed => 1,
+        Framing::Counted => 0,
+    };
     count
         .saturating_mul(entry_size(framing, InvalidBlob::VALUE_LEN))
-        .saturating_add(empty)
+        .saturating_add(TAG_LEN + COUNT_LEN + end_marker_len)
 }
 
 /// An event ID to compute lengths with. All event IDs have the same length.

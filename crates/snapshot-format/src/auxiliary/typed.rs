@@ -1,4 +1,5 @@
-//! A typed value of any of the three tables. Snapshots are written and read as bytes, without it.
+//! [`Record`], the decoded value of a row. It is a convenience for callers: the encoder and the
+//! decoder themselves handle values as bytes.
 
 use alloc::vec::Vec;
 
@@ -12,7 +13,10 @@ use crate::record::{PerObjectBlobInfo, PerObjectPooledBlobInfo, StoragePoolInfo}
 use crate::table::Table;
 use crate::value::ValueError;
 
-/// A value of any of the three tables, in its first variant.
+/// A decoded value of any of the three tables.
+///
+/// Walrus stores each value as an enum in Sui's BCS encoding, with a variant for each version of
+/// the value's layout. A `Record` can hold only the first variant of that stored enum.
 /// [`SectionId::read_fields`](crate::SectionId::read_fields) reads every variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(untagged)]
@@ -28,7 +32,7 @@ impl Record {
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of the first variant.
+    /// If `value` is not the canonical BCS of the stored enum's first variant.
     pub fn decode(table: Table, value: &[u8]) -> Result<Self, ValueError> {
         Ok(match table {
             Table::PerObjectBlobInfo => Self::PerObjectBlobInfo(PerObjectBlobInfo::decode(value)?),
@@ -76,7 +80,7 @@ impl Entry<'_> {
     ///
     /// # Errors
     ///
-    /// If the value is not in its first variant.
+    /// If the value is not the stored enum's first variant.
     /// [`SectionId::read_fields`](crate::SectionId::read_fields) reads every variant.
     pub fn record(&self) -> Result<Record, ValueError> {
         Record::decode(self.table, self.value)

@@ -1,5 +1,11 @@
-//! Finds the rows in bytes that an encoder wrote or the strict decoder validates. Nothing here
-//! checks a value, the order of keys, a sealed count or a checksum.
+//! Extracts the rows from bytes that are known to be valid, because an encoder wrote them or the
+//! strict decoder checks them too. Nothing here checks values, the order of keys, or the row counts
+//! and checksum of a sealed file.
+//!
+//! A file has a *section* for each table and, from version 2 on, for the marks. A section has a
+//! one-byte *tag*, its *entries* (encoded rows), and their count. The count precedes the entries in
+//! the counted framing, and follows them in the sealed framing. An *element* is a piece of the file
+//! that is parsed at once, such as the header, the start of a section, or an entry.
 
 use alloc::vec::Vec;
 
@@ -19,18 +25,23 @@ use crate::version::FormatVersion;
 use crate::versioned::Versioned;
 use crate::wire::{Reader, Stop};
 
-/// The number of entries that are left in a section whose count is not known in advance.
-const UNKNOWN: u64 = u64::MAX;
+/// Stands for the number of remaining entries if a section's count is not known in advance.
+const UNKNOWN_COUNT: u64 = u64::MAX;
 
-// Without its count, a counted section ends where no entry begins. So no tag may be a key length.
+// In the counted framing, `next_entry` tells an entry from the next section by the first byte,
+// which is either `KEY_LEN` or a tag. Tags count up from 1, and must never reach `KEY_LEN`.
 const _: () = assert!(SectionId::ALL.len() < KEY_LEN);
 
 impl EntryBlock {
     /// The entries, in order.
     pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        // The offset and the section are arbitrary: they appear only in errors, which are dropped.
         let mut reader = Reader::new(self.as_bytes(), 0, Section::End);
         core::iter::from_fn(move || {
-            let entry = next_entry(self.framing(), &mut reader).ok()??;
+            // A block has only valid entries, so reading fails only at its end.
+            let Ok(Some(entry)) = next_entry(self.framing(), &mut reader) else {
+                return None;
+            };
             Some(Entry {
                 table: self.table(),
                 key: ObjectId::new(*entry.key),
@@ -49,7 +60,8 @@ fn next_entry<'a>(framing: Framing, reader: &mut Reader<'a>) -> Result<Option<Ra
             EntryOrEnd::End { .. } => Ok(None),
         },
         Framing::Counted => {
-            if usize::from(reader.clone().u8()?) != KEY_LEN {
+            let peeked_byte = reader.clone().u8()?;
+            if usize::from(peeked_byte) != KEY_LEN {
                 return Ok(None);
             }
             element::counted_entry(reader).map(Some)
@@ -57,18 +69,23 @@ fn next_entry<'a>(framing: Framing, reader: &mut Reader<'a>) -> Result<Option<Ra
     }
 }
 
-/// Emits the items of a valid file that arrives in slices. Its counts may still be zeros.
+/// Emits the items of a valid file that arrives in slices.
+///
+/// An encoder may write zeros for the counts of a counted file, and fill them in when it finishes.
+/// The scanner therefore treats a count of zero as unknown.
 #[derive(Clone, Debug)]
 pub(super) struct Scanner {
+    /// The newest version that is accepted.
     newest: FormatVersion,
     state: State,
     header: Option<Header>,
-    /// The version, and the entries of each section so far.
+    /// The version, and the number of entries in each section so far.
     counts: Versioned<PerTable<u64>>,
-    /// The beginning of an element that is still incomplete.
+    /// The beginning of an element that the previous slice left incomplete.
     carry: Vec<u8>,
     /// The offset of the next element.
     offset: u64,
+    /// The number of bytes pushed so far.
     received: u64,
     /// The checksum of a sealed file, which is its digest.
     checksum: Option<Digest>,
@@ -98,17 +115,19 @@ impl Scanner {
     }
 
     pub(super) fn header(&self) -> Option<Versioned<Header>> {
-        self.header.map(|header| self.counts.map(|_| header))
+        let header = self.header?;
+        Some(self.counts.map(|_table_counts| header))
     }
 
     pub(super) const fn received(&self) -> u64 {
         self.received
     }
 
-    /// Scans the next bytes, and hashes them if [`Self::end`] needs that.
+    /// Scans the next bytes. Also hashes them for [`Self::end`], unless the file is sealed and so
+    /// contains its digest.
     ///
-    /// The callback is not generic, so that callers of the strict decoder get no second copy of
-    /// theirs.
+    /// The callback is `dyn` because `VersionedDecoder::push` passes it either here or to the
+    /// strict decoder. A generic callback would be compiled into both, even if only one is used.
     pub(super) fn push(
         &mut self,
         input: &[u8],
@@ -133,7 +152,11 @@ impl Scanner {
         match self.advance(input, &mut on_item) {
             Ok(()) if self.state == State::Complete => Ok(Status::Complete),
             Ok(()) => Ok(Status::NeedMore),
-            Err(error) => Err(self.failure.insert(self.state.locate(error)).clone()),
+            Err(error) => {
+                let error = self.state.locate(error);
+                self.failure = Some(error.clone());
+                Err(error)
+            }
         }
     }
 
@@ -157,41 +180,46 @@ impl Scanner {
     /// Whether the input so far can be an entire file.
     fn may_end(&self, framing: Framing) -> bool {
         let state = match self.state {
+            // A section with an unknown count may end after any complete entry.
             State::Entries {
                 section,
-                left: UNKNOWN,
+                left: UNKNOWN_COUNT,
             } if self.carry.is_empty() => State::after(section, self.counts.version, framing),
             state => state,
         };
         state == State::Complete
     }
 
+    /// Reads all elements that `input` completes, and saves the remaining bytes in `self.carry`.
     fn advance(
         &mut self,
         mut input: &[u8],
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), DecodeError> {
         if !self.carry.is_empty() {
+            // Complete the carried element with the first bytes of `input`.
             let carried = self.carry.len();
             let mut joined = core::mem::take(&mut self.carry);
             joined.extend(input.iter().take(MAX_ELEMENT_LEN));
-            let consumed = self.elements(&joined, on_item)?;
+            let consumed = self.read_elements(&joined, on_item)?;
             self.carry = joined;
             if consumed < carried {
-                // The element is still incomplete, so all of `input` was short enough to be joined.
+                // The element is still incomplete. `MAX_ELEMENT_LEN` bytes would have completed it,
+                // so `input` is shorter than that, and all of it is now in `self.carry`.
                 return Ok(());
             }
             self.carry.clear();
             (_, input) = input.split_at(consumed - carried);
         }
 
-        let (_, incomplete) = input.split_at(self.elements(input, on_item)?);
+        let consumed = self.read_elements(input, on_item)?;
+        let (_, incomplete) = input.split_at(consumed);
         self.carry.extend_from_slice(incomplete);
         Ok(())
     }
 
     /// Reads all complete elements at the front of `bytes`, and returns their length.
-    fn elements(
+    fn read_elements(
         &mut self,
         bytes: &[u8],
         on_item: &mut impl FnMut(Item<'_>),
@@ -199,7 +227,7 @@ impl Scanner {
         let mut rest = bytes;
         while !rest.is_empty() {
             let mut reader = Reader::new(rest, self.offset, self.state.section());
-            match self.element(&mut reader, on_item) {
+            match self.read_element(&mut reader, on_item) {
                 Ok(()) => {}
                 Err(Stop::NeedMore) => break,
                 Err(Stop::Error(error)) => return Err(error),
@@ -211,15 +239,17 @@ impl Scanner {
     }
 
     /// Reads one element, or all complete entries that follow each other.
-    fn element(
+    fn read_element(
         &mut self,
         reader: &mut Reader<'_>,
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
-        let framing = self
-            .header
-            .as_ref()
-            .map_or(Framing::Sealed, Header::framing);
+        let framing = match &self.header {
+            Some(header) => header.framing(),
+            // An arbitrary value: the framing is used only after the header.
+            None => Framing::Sealed,
+        };
+
         match self.state {
             State::Preamble => {
                 self.counts.version = element::preamble(reader, self.newest)?;
@@ -227,25 +257,28 @@ impl Scanner {
                 self.state = State::Header;
             }
             State::Header => {
-                let header = element::header(reader, None)?;
+                let expected_framing = None;
+                let header = element::header(reader, expected_framing)?;
                 on_item(Item::Event(Event::Header(&header)));
                 self.header = Some(header);
                 self.state = State::SectionStart(SectionId::FIRST);
             }
             State::SectionStart(section) => {
                 element::tag(reader, section.tag(framing))?;
-                let count = match framing {
-                    Framing::Sealed => 0,
-                    Framing::Counted => reader.u64_be()?,
+                let left = match framing {
+                    Framing::Sealed => UNKNOWN_COUNT,
+                    Framing::Counted => match reader.u64_be()? {
+                        0 => UNKNOWN_COUNT,
+                        count => count,
+                    },
                 };
                 if let SectionId::Table(table) = section {
                     on_item(Item::Event(Event::SectionStart(table)));
                 }
-                let left = if count == 0 { UNKNOWN } else { count };
                 self.state = State::Entries { section, left };
             }
             State::Entries { section, left } => {
-                self.entries(framing, section, left, reader, on_item)?;
+                self.read_entries(framing, section, left, reader, on_item)?;
             }
             State::Trailer => {
                 self.checksum = Some(Digest(reader.u64_be()?));
@@ -259,8 +292,9 @@ impl Scanner {
         Ok(())
     }
 
-    /// Reads complete entries until the input or the section ends; `left` of them remain.
-    fn entries(
+    /// Reads complete entries until the input or the section ends. `left` is the number of unread
+    /// entries in the section, or [`UNKNOWN_COUNT`].
+    fn read_entries(
         &mut self,
         framing: Framing,
         section: SectionId,
@@ -269,16 +303,18 @@ impl Scanner {
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), Stop> {
         let mut rows = 0;
-        let mut has_ended = false;
-        while !has_ended {
+        let mut section_ended = false;
+        while !section_ended {
+            // Read from a copy, so that `reader` does not consume part of an incomplete entry.
             let mut ahead = reader.clone();
             match next_entry(framing, &mut ahead) {
                 Ok(Some(entry)) => {
                     pass_row(section, entry.key, entry.value, on_item);
                     rows += 1;
-                    has_ended = rows == left;
+                    section_ended = rows == left;
                 }
-                Ok(None) => has_ended = true,
+                Ok(None) => section_ended = true,
+                // The caller consumes bytes only on `Ok`, and must consume the emitted rows.
                 Err(Stop::NeedMore) if rows > 0 => break,
                 Err(stop) => return Err(stop),
             }
@@ -286,12 +322,12 @@ impl Scanner {
         }
         *self.counts.rows_in_mut(section) += rows;
 
-        if has_ended {
+        if section_ended {
             if let SectionId::Table(table) = section {
                 on_item(Item::Event(Event::SectionEnd(table)));
             }
             self.state = State::after(section, self.counts.version, framing);
-        } else if left != UNKNOWN {
+        } else if left != UNKNOWN_COUNT {
             let left = left - rows;
             self.state = State::Entries { section, left };
         }
