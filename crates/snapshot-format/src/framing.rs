@@ -10,7 +10,8 @@ pub(crate) const ENTRY_MARKER: u8 = 0x01;
 /// The byte that ends a section in the sealed framing.
 pub(crate) const END_MARKER: u8 = 0x00;
 
-// SF-010: the first byte of a sealed file's header length is zero.
+// SF-010: `from_byte_8` requires that a sealed file's header length, a big-endian u32, starts with
+// a zero byte.
 const _: () = assert!(MAX_HEADER_LEN < 1 << 24);
 
 /// The layout of header, sections and entries in a file (`docs/format.md`, "Two framings").
@@ -28,7 +29,8 @@ impl Framing {
     /// The number of leading bytes needed to detect a file's framing.
     pub const DETECTION_LEN: usize = 9;
 
-    /// Detects the framing from the byte at offset 8 (SF-010).
+    /// Detects the framing from the byte at offset 8 (SF-010). That is the first byte of the
+    /// header's length, which is zero only in a sealed file.
     #[must_use]
     pub const fn from_byte_8(byte: u8) -> Self {
         if byte == 0 {

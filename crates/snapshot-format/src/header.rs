@@ -1,4 +1,7 @@
 //! The headers of both framings (`docs/format.md`, "Header").
+//!
+//! A header is encoded in BCS (Binary Canonical Serialization). The `SF-` numbers are requirements
+//! in `docs/format.md`.
 
 use alloc::vec::Vec;
 
@@ -18,7 +21,7 @@ pub struct EventCursor {
     pub element_index: u64,
 }
 
-/// The position of a file in a set of chunks.
+/// The position of a file among the *chunks*, the files into which a sealed snapshot can be split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChunkPosition {
@@ -100,7 +103,7 @@ impl SealedHeader {
         Ok(header)
     }
 
-    /// SF-041: checks the chunk position, which the types do not.
+    /// SF-041: checks that the chunk index is below the chunk count.
     pub(crate) fn check(&self) -> Result<(), ValueError> {
         if self.chunk.index < self.chunk.count {
             Ok(())
@@ -118,7 +121,8 @@ impl SealedHeader {
 /// header := epoch 0x00 event_id next_event_index     SF-040; 0x00 is the cursor's variant
 /// ```
 ///
-/// Only [`Self::encode`] gives these bytes. The derived `Serialize` omits the variant.
+/// In the file, the last two fields form the event cursor, which is an enum. Use [`Self::encode`]
+/// to get these bytes: the derived `Serialize` omits the variant index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CountedHeader {
@@ -130,7 +134,7 @@ pub struct CountedHeader {
     pub next_event_index: u64,
 }
 
-/// The cursor as the counted header has it: an enum with one variant.
+/// The event cursor as it is encoded in a counted header: an enum with one variant.
 #[derive(Serialize)]
 enum VersionedCursor {
     V1 {

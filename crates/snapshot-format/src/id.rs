@@ -1,4 +1,7 @@
-//! Identifiers and their BCS encodings (`docs/format.md`, "Identifiers").
+//! Identifiers and their encodings in BCS, the Binary Canonical Serialization (`docs/format.md`,
+//! "Identifiers").
+//!
+//! Comments with `:=` give the encoded bytes of a type.
 
 use serde::{Deserialize, Serialize, Serializer};
 

@@ -5,13 +5,14 @@ use crate::id::{BlobId, ObjectId};
 /// The first four bytes of every snapshot, big-endian (SF-071).
 pub const MAGIC: u32 = 0xb10b_1f05;
 
-/// The number of the first format version, which deprecated functions without a version use.
+/// The number of the first format version. Deprecated functions that take no version use it.
 pub const VERSION: u32 = 1;
 
 /// Maximum header length in bytes (SF-079).
 pub const MAX_HEADER_LEN: usize = 1024;
 
-/// Maximum key or value length in bytes (SF-079). This leaves room for new variants.
+/// Maximum key or value length in bytes (SF-079). This leaves room for future values with more
+/// fields.
 pub const MAX_FIELD_LEN: usize = 1024;
 
 /// Length in bytes of every key: an object ID or a blob ID (SF-078).

@@ -1,16 +1,17 @@
-//! SF-077: keys strictly increase within a section. The encoder and the decoder share this guard.
+//! Checks that keys strictly increase within a section of a snapshot (SF-077 in `docs/format.md`).
+//! The encoder and the decoder share this check.
 
 use crate::id::ObjectId;
 use crate::limits::KEY_LEN;
 
-/// Watches the keys of one section.
+/// Remembers the last key of a section, to reject a key that is out of order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OrderGuard {
     last: Option<ObjectId>,
 }
 
 impl OrderGuard {
-    /// Admits `key` if it is above the last one, and otherwise returns the last one.
+    /// Records `key` if it is greater than the last key. Otherwise, fails with the last key.
     #[inline]
     pub(crate) fn admit(&mut self, key: &[u8; KEY_LEN]) -> Result<(), ObjectId> {
         match &self.last {
@@ -38,8 +39,8 @@ impl OrderGuard {
     }
 }
 
-/// Compares by bytes. Object IDs are hashes, so their first bytes nearly always decide. Comparing
-/// these as one number saves a call for each entry.
+/// Whether `low < high`. Object IDs are hashes, so their first eight bytes nearly always differ.
+/// Comparing those bytes as one integer saves a function call for each row.
 #[inline]
 fn is_below(low: &[u8; KEY_LEN], high: &[u8; KEY_LEN]) -> bool {
     let (low_head, high_head) = (head(low), head(high));

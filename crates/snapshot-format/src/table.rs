@@ -1,6 +1,6 @@
-//! The three tables of a snapshot, and a value for each of them.
+//! The three tables of a snapshot, and [`PerTable`], which holds one value for each table.
 //!
-//! `section` has their order and their tags.
+//! The module `section` defines the order of the tables in a file.
 
 use core::ops::{Index, IndexMut};
 

@@ -1,4 +1,5 @@
-//! Strict, allocation-free BCS parsing, shared by `record` and `header`.
+//! Parses BCS (Binary Canonical Serialization), the encoding of a snapshot's header and of each
+//! row's value. The parser accepts only the one canonical encoding, and does not allocate.
 
 use alloc::vec::Vec;
 
@@ -58,7 +59,7 @@ pub enum ValueError {
 }
 
 /// A strict BCS reader that parses a value in place, field by field, without allocating. Its
-/// methods are the rules of SF-060 and SF-061.
+/// methods implement the requirements SF-060 and SF-061 of `docs/format.md`.
 ///
 /// # Errors
 ///
@@ -67,6 +68,7 @@ pub enum ValueError {
 #[derive(Clone, Debug)]
 pub struct Fields<'a> {
     rest: &'a [u8],
+    /// The length of the whole value, including the bytes that were already read.
     len: usize,
 }
 
@@ -81,9 +83,9 @@ impl<'a> Fields<'a> {
         read: impl FnOnce(&mut Self) -> Result<T, ValueError>,
     ) -> Result<T, ValueError> {
         let mut fields = Self::new(value);
-        let read = read(&mut fields)?;
+        let parsed = read(&mut fields)?;
         fields.end()?;
-        Ok(read)
+        Ok(parsed)
     }
 
     /// Starts at the first byte of `value`.
@@ -95,6 +97,8 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// The offset of the next byte in the value.
+    ///
     /// The subtraction cannot overflow. Wrapping avoids an overflow check on paths that never use
     /// the offset.
     #[inline(always)]
@@ -133,18 +137,20 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The rest of a variant index of more than one byte.
+    /// Reads the rest of a variant index that is longer than one byte. Each byte holds seven bits,
+    /// the lowest first, and its top bit is set if another byte follows.
     #[inline(always)]
     fn long_variant(&mut self, first: u8) -> Result<u32, ValueError> {
         let mut index = u32::from(first & 0x7f);
         for shift in [7, 14, 21, 28] {
             let byte = self.byte("variant")?;
-            // A fifth byte may hold the top four of 32 bits; a last byte of 0 is not minimal.
+            // The fifth byte may hold only the top four of the 32 bits.
             if shift == 28 && byte > 0x0f {
                 break;
             }
             index |= u32::from(byte & 0x7f) << shift;
             match byte {
+                // A number that ends with a zero byte is not minimal.
                 0 => break,
                 1..0x80 => return Ok(index),
                 0x80.. => {}
@@ -153,7 +159,7 @@ impl<'a> Fields<'a> {
         Err(ValueError::InvalidVariantIndex)
     }
 
-    /// Reads the variant index of an enum of which only variant 0 is known.
+    /// Reads the variant index of an enum, and fails unless it is 0, the index of `V1`.
     #[inline(always)]
     pub(crate) fn variant_v1(&mut self) -> Result<(), ValueError> {
         match self.variant()? {
@@ -218,7 +224,7 @@ impl<'a> Fields<'a> {
         self.array(field).map(|bytes| ObjectId::new(*bytes))
     }
 
-    /// Reads an event ID.
+    /// Reads an event ID: the length of its digest (`0x20`), the digest, and a sequence number.
     #[inline(always)]
     pub fn event_id(&mut self, field: &'static str) -> Result<EventId, ValueError> {
         let offset = self.offset();

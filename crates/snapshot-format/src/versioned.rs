@@ -1,4 +1,8 @@
-//! What the format versions add to the closed types of version 1.
+//! [`Versioned`], which adds a snapshot's format version and further row counts to another type.
+//!
+//! A snapshot of version 1 has three sections, one for each table. Version 2 adds a section for the
+//! marks of invalid blobs. The public structs that describe version 1 cannot gain fields without
+//! breaking their users, so this wrapper holds the additional fields.
 
 use core::ops::Deref;
 
@@ -7,10 +11,11 @@ use crate::section::SectionId;
 use crate::table::PerTable;
 use crate::version::FormatVersion;
 
-/// The position in [`SectionId::ALL`] after the marks. The counts of the sections before it have
-/// public fields.
+/// The index in [`SectionId::ALL`] at which the *later* sections start: those that future format
+/// versions add after the marks.
 const FIRST_LATER: usize = SectionId::Marks.index() + 1;
 
+/// The number of later sections, which is 0 up to version 2.
 const LATER_SECTIONS: usize = SectionId::ALL.len() - FIRST_LATER;
 
 /// Adds the format version and the number of marks to `T`, which describes the header and the three
@@ -92,7 +97,7 @@ impl<T> Deref for Versioned<T> {
 }
 
 impl Versioned<PerTable<u64>> {
-    /// Calls `rows` for the number of rows in each section of `version`.
+    /// Creates the counts by calling `rows` to get the number of rows in each section of `version`.
     pub fn from_counts(version: FormatVersion, mut rows: impl FnMut(SectionId) -> u64) -> Self {
         let mut counts = Self {
             version,

@@ -1,7 +1,8 @@
-//! Reads the integers of the framings from input that may end anywhere.
+//! Reads integers and byte strings from a slice of a snapshot file. The slice may end anywhere.
 //!
-//! A reader returns an element, an error, or that it needs more bytes. What follows an element
-//! never changes the result for it.
+//! The decoder uses these methods to read an *element*, such as the header or one row. Each read
+//! succeeds, fails, or reports that it needs more bytes. The result never depends on the bytes
+//! after the element. The `SF-` numbers are requirements in `docs/format.md`.
 
 use crate::error::DecodeError;
 use crate::location::{Location, Section};
@@ -21,19 +22,19 @@ impl From<DecodeError> for Stop {
     }
 }
 
-/// Reads elements from the front of a slice whose place in the file is known.
+/// Reads elements from the front of a slice whose offset in the file is known.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
-    /// The length of the whole slice. Together with `start`, the offset of the slice in the file,
-    /// it gives the location of the next byte, which is only computed for errors.
+    /// The length of the whole slice, including the bytes that were already read.
     len: usize,
+    /// The offset of the slice in the file, for the locations in errors.
     start: u64,
     section: Section,
 }
 
 impl<'a> Reader<'a> {
-    /// A reader of `bytes`, the first of which stands at `offset` in the file.
+    /// Creates a reader of `bytes`, which start at `offset` in the file.
     #[inline]
     pub(crate) const fn new(bytes: &'a [u8], offset: u64, section: Section) -> Self {
         Self {
@@ -50,7 +51,7 @@ impl<'a> Reader<'a> {
         self.location_of(self.consumed())
     }
 
-    /// The location of the byte after the first `consumed` ones.
+    /// The location of the byte at index `consumed` of the whole slice.
     #[inline]
     pub(crate) const fn location_of(&self, consumed: usize) -> Location {
         Location {
@@ -94,7 +95,8 @@ impl<'a> Reader<'a> {
         self.array().map(|bytes| u64::from_be_bytes(*bytes))
     }
 
-    /// Reads a ULEB128 number. SF-031, SF-082: it is minimal, and has at most 32 bits.
+    /// Reads a ULEB128 number. SF-031, SF-082: it must have no superfluous bytes, and must fit into
+    /// 32 bits.
     #[inline]
     pub(crate) fn uleb128(&mut self) -> Result<u32, Stop> {
         let at = self.location();
@@ -106,15 +108,18 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads the rest of a number that is longer than one byte. Each byte holds seven bits, the
+    /// lowest first, and its top bit is set if another byte follows.
     fn long_uleb128(&mut self, at: Location, first: u8) -> Result<u32, Stop> {
         let mut value = u32::from(first & 0x7f);
         for shift in [7, 14, 21, 28] {
             let byte = self.u8()?;
-            let low = u32::from(byte & 0x7f);
+            let bits = u32::from(byte & 0x7f);
+            // The fifth byte may hold only the top four of the 32 bits.
             if shift == 28 && byte > 0x0f {
                 return Err(DecodeError::OversizedUleb128 { at }.into());
             }
-            value |= low << shift;
+            value |= bits << shift;
             if byte < 0x80 {
                 return if byte == 0 {
                     Err(DecodeError::NonMinimalUleb128 { at }.into())
@@ -123,7 +128,7 @@ impl<'a> Reader<'a> {
                 };
             }
         }
-        // The fifth byte is at most 0x0f, so the loop has returned.
+        // Unreachable: a valid fifth byte is at most 0x0f, so the loop has returned.
         Err(DecodeError::OversizedUleb128 { at }.into())
     }
 }

@@ -1,10 +1,12 @@
-//! Reads single elements of a snapshot from contiguous bytes.
+//! Reads single elements of a snapshot from contiguous bytes. An *element* is a part that is parsed
+//! as a unit, such as the header or an *entry*, which is one row. The `SF-` numbers are
+//! requirements in `docs/format.md`.
 //!
-//! Each field is checked before the next one is read, so that the error for some bytes does not
-//! depend on what follows them. `state` checks what depends on earlier elements.
+//! Each field is checked before the next one is read, so that an error never depends on the bytes
+//! after the invalid field. The module `state` checks the rules that involve earlier elements.
 //!
 //! The functions for an entry are always inlined: passing their results through memory costs more
-//! than reading.
+//! than parsing the entry.
 
 use crate::error::DecodeError;
 use crate::framing::{END_MARKER, ENTRY_MARKER, Framing};
@@ -17,13 +19,15 @@ use crate::wire::{Reader, Stop};
 /// An upper bound in bytes on one element. It bounds the memory of a decoder (SF-090).
 pub(crate) const MAX_ELEMENT_LEN: usize = 2_048;
 
-/// The most bytes that a length takes in either framing (SF-031).
+/// The maximum size in bytes of a length field in either framing (SF-031).
 const MAX_LENGTH_LEN: usize = 5;
 
 // The longest elements are a header with its length, and a sealed entry.
 const _: () = assert!(MAX_LENGTH_LEN + MAX_HEADER_LEN <= MAX_ELEMENT_LEN);
 const _: () = assert!(1 + 2 * MAX_LENGTH_LEN + KEY_LEN + MAX_FIELD_LEN <= MAX_ELEMENT_LEN);
 
+/// Reads the first two fields of a file, and returns its format version.
+///
 /// ```text
 /// magic       u32 BE      0xB10B1F05                               SF-071
 /// version     u32 BE      known, and not above `newest`            SF-072
@@ -44,16 +48,19 @@ pub(crate) fn preamble(
         .ok_or_else(|| DecodeError::UnknownVersion { at, got }.into())
 }
 
+/// Detects the framing, which must be the `expected` framing if one is given, and reads the header.
+///
 /// ```text
 /// header_len  sealed: u32 BE; counted: ULEB128                     SF-079, SF-082
 ///             its first byte shows the framing                     SF-010
 /// header      BCS, which `header.rs` checks for SF-040 and SF-041  SF-073
 /// ```
 ///
-/// SF-050: a chunk is decoded like any file. A caller that needs a complete snapshot calls
-/// [`Header::require_whole`].
+/// SF-050: a chunk, which is one file of a split snapshot, is decoded like any file. A caller that
+/// needs a complete snapshot calls [`Header::require_whole`].
 pub(crate) fn header(reader: &mut Reader<'_>, expected: Option<Framing>) -> Result<Header, Stop> {
     let at = reader.location();
+    // Peek at the next byte, which is byte 8 of the file.
     let framing = Framing::from_byte_8(reader.clone().u8()?);
     if let Some(expected) = expected
         && expected != framing
@@ -79,6 +86,8 @@ pub(crate) fn header(reader: &mut Reader<'_>, expected: Option<Framing>) -> Resu
     header.map_err(|source| DecodeError::InvalidHeader { at, source }.into())
 }
 
+/// Reads the byte that identifies a section, and checks that it is `expected`.
+///
 /// ```text
 /// tag         u8          the tag of the next section              SF-074
 /// ```
@@ -142,6 +151,8 @@ pub(crate) fn counted_entry<'a>(reader: &mut Reader<'a>) -> Result<RawEntry<'a>,
     entry(reader, Reader::uleb128)
 }
 
+/// Reads the key and value of an entry in either framing.
+///
 /// ```text
 /// key_len     32                                                   SF-078, SF-079
 /// key         32 bytes
@@ -151,18 +162,19 @@ pub(crate) fn counted_entry<'a>(reader: &mut Reader<'a>) -> Result<RawEntry<'a>,
 #[inline(always)]
 fn entry<'a>(
     reader: &mut Reader<'a>,
-    length: impl Fn(&mut Reader<'a>) -> Result<u32, Stop>,
+    read_length: impl Fn(&mut Reader<'a>) -> Result<u32, Stop>,
 ) -> Result<RawEntry<'a>, Stop> {
     let at = reader.location();
-    let got = length(reader)?;
+    let got = read_length(reader)?;
     if got as usize != KEY_LEN {
+        // A length above the limit has its own error, which takes precedence.
         bounded(at, "key", got, MAX_FIELD_LEN)?;
         return Err(DecodeError::KeyLength { at, got }.into());
     }
     let key_at = reader.consumed();
     let key = reader.array()?;
     let at = reader.location();
-    let len = bounded(at, "value", length(reader)?, MAX_FIELD_LEN)?;
+    let len = bounded(at, "value", read_length(reader)?, MAX_FIELD_LEN)?;
     let value_at = reader.consumed();
     let value = reader.bytes(len)?;
     Ok(RawEntry {
@@ -173,7 +185,8 @@ fn entry<'a>(
     })
 }
 
-/// SF-079: a length above its limit is rejected before any of its bytes are awaited (SF-090).
+/// SF-079: returns the length `got`, or fails if it exceeds `limit`. The decoder therefore never
+/// buffers an oversized field (SF-090). `what` names the field in the error.
 #[inline]
 fn bounded(at: Location, what: &'static str, got: u32, limit: usize) -> Result<usize, Stop> {
     let len = got as usize;

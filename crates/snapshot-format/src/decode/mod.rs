@@ -1,7 +1,9 @@
 //! The streaming decoder: it takes input in slices of any size and emits borrowed items.
 //!
-//! `element` parses single elements from contiguous bytes, and `state` enforces their order. This
-//! module reassembles elements that span two slices and computes the digest.
+//! An *element* is a part of a snapshot that is parsed as a unit, such as the header or one row.
+//! The module `element` parses elements from contiguous bytes, and `state` enforces their order.
+//! This module reassembles elements that span several slices, and computes the file digest. The
+//! `SF-` numbers are requirements in `docs/format.md`.
 
 pub(crate) mod element;
 mod event;
@@ -49,24 +51,26 @@ pub struct Decoded {
 /// The strict decoder behind [`VersionedDecoder`](crate::VersionedDecoder). No check can be turned
 /// off.
 ///
-/// SF-070: it accepts one byte string for each content. Each rule is named where it is checked.
-/// SF-092: no input makes it panic. Clippy rejects indexing, `unwrap` and `panic!` in this crate,
-/// and the fuzz target `decoder` looks for other panics.
+/// SF-070: it accepts only one encoding of given content in each version and framing. SF-092: no
+/// input makes it panic. Clippy rejects indexing, `unwrap` and `panic!` in this crate, and the fuzz
+/// target `decoder` looks for other panics.
 #[derive(Clone, Debug)]
 pub(crate) struct StrictDecoder {
     machine: Machine,
     digest: RunningDigest,
-    /// Whether the digest has all the bytes it covers.
+    /// Whether `digest` is final. It covers the *body*: all bytes except the checksum at the end of
+    /// a sealed file.
     body_hashed: bool,
     /// The beginning of an element that is still incomplete. SF-090: this is the only buffer.
     carry: Vec<u8>,
     /// Bytes received.
     received: u64,
+    /// The first error, which all later calls return again.
     failure: Option<DecodeError>,
 }
 
 impl StrictDecoder {
-    /// Creates a decoder that accepts the `expected` framing, or both.
+    /// Creates a decoder that accepts the `expected` framing, or both framings for `None`.
     pub(crate) fn new(expected: Option<Framing>) -> Self {
         Self {
             machine: Machine::new(expected),
@@ -128,28 +132,33 @@ impl StrictDecoder {
         }
     }
 
+    /// Decodes all complete elements in `input`, and saves an incomplete last element in `carry`.
     fn advance(
         &mut self,
         input: &[u8],
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<(), DecodeError> {
-        let base = self.received;
+        let input_offset = self.received;
         self.received += input.len() as u64;
+
         let mut rest = input;
         if !self.carry.is_empty() {
-            let Some(after) = self.join(input, base, on_item)? else {
+            let Some(after_element) = self.join(input, input_offset, on_item)? else {
                 self.hash(input);
                 return Ok(());
             };
-            rest = after;
+            rest = after_element;
         }
+
         loop {
-            // SF-100: the digest covers every byte except the checksum of a sealed file.
+            // SF-100: if the body ends within `input`, hash only up to its end. This must happen
+            // before the next step compares the digest with the checksum of a sealed file.
             if self.machine.body_is_complete() && !self.body_hashed {
                 let (body, _) = input.split_at(input.len() - rest.len());
                 self.digest.update(body);
                 self.body_hashed = true;
             }
+
             // SF-084: no byte follows the snapshot.
             if self.machine.is_complete() {
                 let offset = self.received - rest.len() as u64;
@@ -164,6 +173,7 @@ impl StrictDecoder {
                     })
                 };
             }
+
             let offset = self.received - rest.len() as u64;
             match self.machine.step(rest, offset, &self.digest, on_item) {
                 Ok(consumed) => rest = rest.get(consumed..).unwrap_or_default(),
@@ -177,7 +187,7 @@ impl StrictDecoder {
         }
     }
 
-    /// Adds bytes to the digest, unless they are after those that it covers.
+    /// Adds bytes to the digest, unless the digest is already final.
     fn hash(&mut self, bytes: &[u8]) {
         if !self.body_hashed {
             self.digest.update(bytes);
@@ -185,19 +195,22 @@ impl StrictDecoder {
     }
 
     /// Completes the element that the previous slice left incomplete, and returns the rest of
-    /// `input`, or `None` if the element is still incomplete. `base` is the file offset of `input`.
+    /// `input`, or `None` if the element is still incomplete. `input_offset` is the file offset of
+    /// `input`.
     ///
     /// SF-091: an element is always parsed from contiguous bytes, however the input is sliced.
     fn join<'a>(
         &mut self,
         input: &'a [u8],
-        base: u64,
+        input_offset: u64,
         on_item: &mut impl FnMut(Item<'_>),
     ) -> Result<Option<&'a [u8]>, DecodeError> {
-        let carried = self.carry.len();
-        let offset = base - carried as u64;
-        let (taken, _) = input.split_at(input.len().min(MAX_ELEMENT_LEN));
-        self.carry.extend_from_slice(taken);
+        let carried_len = self.carry.len();
+        let offset = input_offset - carried_len as u64;
+        // This many bytes complete any element. So if the step needs more, `carry` holds all of
+        // `input`.
+        let (prefix, _) = input.split_at(input.len().min(MAX_ELEMENT_LEN));
+        self.carry.extend_from_slice(prefix);
         match self
             .machine
             .step(&self.carry, offset, &self.digest, on_item)
@@ -205,7 +218,7 @@ impl StrictDecoder {
             Ok(consumed) => {
                 self.carry.clear();
                 // The element was incomplete before, so it ends within `input`.
-                Ok(input.get(consumed.saturating_sub(carried)..))
+                Ok(input.get(consumed.saturating_sub(carried_len)..))
             }
             Err(Stop::NeedMore) => Ok(None),
             Err(Stop::Error(error)) => Err(error),

@@ -1,5 +1,7 @@
-//! Runs of rows that are validated and framed. Every row of every section passes through
-//! [`RowBlock::push_sized`].
+//! Validates consecutive rows, and encodes them into a buffer, called a *block*.
+//!
+//! Every row of a snapshot passes through [`RowBlock::push_sized`]. The `SF-` numbers are
+//! requirements in `docs/format.md`.
 
 use alloc::vec::Vec;
 
@@ -21,6 +23,7 @@ pub struct RowBlock {
     section: SectionId,
     bytes: Vec<u8>,
     count: u64,
+    /// The first key, or `None` if the block is empty.
     pub(crate) first: Option<ObjectId>,
     pub(super) order: OrderGuard,
 }
@@ -52,8 +55,10 @@ impl RowBlock {
             .map_err(|error| error.in_row(self.section, key))
     }
 
-    /// SF-093: this rejects each value (SF-080, SF-081) and each order of keys (SF-077) that the
-    /// decoder rejects, since both call the same functions.
+    /// Like [`Self::push`], but for a key that is known to have the right length.
+    ///
+    /// SF-093: the decoder calls the same two checks, so both reject the same invalid values
+    /// (SF-080, SF-081) and out-of-order keys (SF-077).
     #[inline(always)]
     pub(super) fn push_sized(&mut self, key: &[u8; KEY_LEN], value: &[u8]) -> Result<(), RowError> {
         self.section
@@ -69,7 +74,8 @@ impl RowBlock {
         Ok(())
     }
 
-    /// Removes all rows. The block keeps its memory and its last key.
+    /// Removes all rows. The block keeps its memory, and still requires the next key to be greater
+    /// than the last key.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.count = 0;
@@ -112,7 +118,7 @@ impl RowBlock {
     }
 }
 
-/// SF-093: a key has 32 bytes (SF-078).
+/// Converts `key` to an array, or fails if it does not have 32 bytes (SF-078, SF-093).
 #[inline]
 pub(super) fn sized_key(section: SectionId, key: &[u8]) -> Result<&[u8; KEY_LEN], EntryError> {
     key.try_into()

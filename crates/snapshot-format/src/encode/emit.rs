@@ -1,5 +1,9 @@
-//! Every byte of a snapshot that is not inside its header or a value, in file order
-//! (`docs/format.md`, "Two framings"). No other code frames anything.
+//! Produces every byte of a snapshot that is not inside its header or a value (`docs/format.md`,
+//! "Two framings"). No other code writes these bytes.
+//!
+//! The functions are in file order, and each shows the grammar of its part. A *section* holds one
+//! table, or the marks, and an *entry* is a row. The `SF-` numbers are requirements in
+//! `docs/format.md`.
 //!
 //! ```text
 //! sealed   file := start section(1) section(2) section(3) [section(4)] checksum    SF-020, SF-120
@@ -26,10 +30,10 @@ const SEALED_ENTRY_START: [u8; 5] = {
     [ENTRY_MARKER, a, b, c, d]
 };
 
-/// The bytes of a sealed entry before its value. A counted entry has fewer.
+/// The number of bytes in a sealed entry before its value. A counted entry has fewer.
 const ENTRY_PREFIX_LEN: usize = SEALED_ENTRY_START.len() + KEY_LEN + 4;
 
-// Lengths are cast to `u32`.
+// The casts of lengths to `u32` below cannot truncate.
 const _: () = assert!(MAX_FIELD_LEN <= u32::MAX as usize && MAX_HEADER_LEN <= u32::MAX as usize);
 
 /// ```text
@@ -133,9 +137,9 @@ fn uleb128(out: &mut Vec<u8>, mut value: u32) {
 mod tests {
     use super::*;
 
-    /// No value is that long yet.
+    /// No value is longer than 127 bytes yet, so encoding a snapshot does not cover this case.
     #[test]
-    fn numbers_above_127_take_more_than_a_byte() {
+    fn uleb128_uses_several_bytes_above_127() {
         for (number, expected) in [
             (0, &b"\x00"[..]),
             (127, b"\x7f"),

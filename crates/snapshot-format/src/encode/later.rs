@@ -1,5 +1,10 @@
-//! Fills in the counts of the counted framing after all entries are written, so that one pass over
-//! the rows is enough.
+//! Fills in the row counts of a counted snapshot at the end, so that one pass over the rows is
+//! enough.
+//!
+//! In the counted framing, each section starts with its number of rows. The encoder first writes
+//! zeros there, and finally overwrites them. The file *digest* covers the real counts, so it is
+//! computed by reading the output back. A separate *checksum* verifies that the bytes read back are
+//! the bytes that were written.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -20,13 +25,12 @@ pub(super) struct LaterCounts<S: Sink> {
     /// A checksum of the bytes written so far, to verify the read-back. It is not part of the
     /// format, so it uses XXH3, which is twice as fast as the digest.
     written: Box<XxHash3_64>,
-    /// A function pointer, because [`Encoder`](super::Encoder) also accepts sinks that cannot be
-    /// amended.
+    /// Always the free function `fill`, which needs an [`AmendableSink`]. The pointer lets
+    /// [`Encoder`](super::Encoder) call it from code that requires only a [`Sink`].
     fill: Fill<S>,
 }
 
-/// Writes numbers at their offsets. Takes the checksum that the bytes had before, and returns the
-/// digest they have after.
+/// The signature of the free function `fill`.
 type Fill<S> = fn(&mut S, &[(u64, u64)], u64) -> Result<Digest, EncodeError<<S as Sink>::Error>>;
 
 impl<S: AmendableSink> LaterCounts<S> {
@@ -52,7 +56,7 @@ impl<S: Sink> LaterCounts<S> {
         }
     }
 
-    /// Takes in the next bytes that were written to the sink, with zeros instead of the counts.
+    /// Hashes the next bytes that were written to the sink, with zeros instead of the counts.
     pub(super) fn add_to_checksum(&mut self, bytes: &[u8]) {
         self.written.write(bytes);
     }
@@ -69,11 +73,12 @@ impl<S: Sink> fmt::Debug for LaterCounts<S> {
     }
 }
 
-/// Writes the counts in the place of their zeros, and reads all bytes again for their digest.
+/// Overwrites the zeros with `counts`, which are pairs of offset and row count. Then reads all
+/// bytes back, and returns their digest. `written_checksum` covers the bytes with the zeros.
 fn fill<S: AmendableSink>(
     sink: &mut S,
     counts: &[(u64, u64)],
-    written: u64,
+    written_checksum: u64,
 ) -> Result<Digest, EncodeError<S::Error>> {
     for &(offset, rows) in counts {
         sink.amend(offset, &emit::count(rows))
@@ -90,11 +95,11 @@ fn fill<S: AmendableSink>(
         .map_err(EncodeError::Sink)?;
 
     // The digest covers the bytes that the sink returned, so these must be the ones written to it.
-    let got = read_back.checksum.finish();
-    if got != written {
+    let read_checksum = read_back.checksum.finish();
+    if read_checksum != written_checksum {
         return Err(EncodeError::ReadAgain {
-            expected: Digest(written),
-            got: Digest(got),
+            expected: Digest(written_checksum),
+            got: Digest(read_checksum),
         });
     }
     Ok(read_back.digest.current())
@@ -102,6 +107,7 @@ fn fill<S: AmendableSink>(
 
 /// Hashes the bytes that a sink returns.
 struct ReadBack<'a> {
+    /// The offset and the value of each section's count, in file order.
     counts: &'a [(u64, u64)],
     /// The offset of the next byte.
     offset: u64,
@@ -111,24 +117,27 @@ struct ReadBack<'a> {
 }
 
 impl ReadBack<'_> {
+    /// Hashes the next slice of the output, which may start or end in the middle of a count.
     fn update(&mut self, mut bytes: &[u8]) {
         self.digest.update(bytes);
 
-        for &(offset, rows) in self.counts {
-            let before = self.take(&mut bytes, offset);
-            self.checksum.write(before);
-            // The count was first written as zeros. XOR restores a zero only from the right byte.
-            for (end, expected) in (offset + 1..).zip(emit::count(rows)) {
-                if let [got] = self.take(&mut bytes, end) {
+        for &(count_offset, rows) in self.counts {
+            let before_count = self.take(&mut bytes, count_offset);
+            self.checksum.write(before_count);
+            // The original checksum covers zeros in place of this count. So XOR each byte with its
+            // expected value, which gives zero only if the byte is correct.
+            for (byte_end, expected) in (count_offset + 1..).zip(emit::count(rows)) {
+                if let [got] = self.take(&mut bytes, byte_end) {
                     self.checksum.write(&[got ^ expected]);
                 }
             }
         }
-        let after = self.take(&mut bytes, u64::MAX);
-        self.checksum.write(after);
+        let after_counts = self.take(&mut bytes, u64::MAX);
+        self.checksum.write(after_counts);
     }
 
-    /// Takes the bytes before the offset `end` from the front of `bytes`.
+    /// Splits off the front of `bytes` up to the file offset `end`, and returns it. The result is
+    /// empty if that offset was already passed, or if no bytes remain.
     fn take<'b>(&mut self, bytes: &mut &'b [u8], end: u64) -> &'b [u8] {
         let len = end.saturating_sub(self.offset).min(bytes.len() as u64);
         let (taken, rest) = bytes.split_at(len as usize);

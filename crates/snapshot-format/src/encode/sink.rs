@@ -66,11 +66,11 @@ pub trait AmendableSink: Sink {
 
 impl AmendableSink for Vec<u8> {
     fn amend(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Self::Error> {
-        let there = usize::try_from(offset).ok().and_then(|offset| {
+        let target = usize::try_from(offset).ok().and_then(|offset| {
             let end = offset.checked_add(bytes.len())?;
             self.get_mut(offset..end)
         });
-        there
+        target
             .expect("the bytes to amend were written before")
             .copy_from_slice(bytes);
         Ok(())

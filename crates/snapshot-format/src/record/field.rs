@@ -1,4 +1,8 @@
-//! The types that a field of a value can have, and the macros that define a variant by its fields.
+//! The types of the fields in a row's value, and the macros that generate the value's parser.
+//!
+//! A value is an enum, encoded in BCS (Binary Canonical Serialization). Each *variant* is one
+//! version of the value, and holds a struct. The `SF-` numbers are requirements in
+//! `docs/format.md`.
 //!
 //! The struct of a variant is the only definition of its fields: their names, their types and their
 //! order in the bytes. Reading, validating, printing and comparing all follow from it.
@@ -54,6 +58,7 @@ pub(super) trait FieldType: Sized {
     fn data(self) -> FieldData;
 }
 
+/// Implements [`FieldType`] for each listed type.
 macro_rules! field_types {
     ($($type:ty: $len:literal bytes, $read:ident, $kind:ident;)+) => {$(
         impl FieldType for $type {
@@ -109,7 +114,8 @@ pub(crate) struct Layout {
 
 /// Defines the struct of a variant, with its layout and its reader. Serde derives its writer.
 ///
-/// The functions are always inlined, so that validation does not build the value.
+/// The functions are always inlined, so that the compiler can omit building the struct when a
+/// caller only validates.
 macro_rules! variant {
     (
         $(#[$attribute:meta])*
@@ -123,6 +129,7 @@ macro_rules! variant {
             $($(#[$documentation])* pub $field: $type,)+
         }
 
+        // The anonymous constant keeps these imports out of the caller's module.
         const _: () = {
             use $crate::record::field::{FieldData, FieldSpec, FieldType, Layout};
             use $crate::value::{Fields, ValueError};
@@ -130,6 +137,7 @@ macro_rules! variant {
             impl $name {
                 const LAYOUT: Layout = Layout {
                     fields: &[$(FieldSpec { name: stringify!($field), kind: <$type>::KIND }),+],
+                    // The variant index takes one byte.
                     max_len: 1 $(+ <$type as FieldType>::MAX_LEN)+,
                 };
 

@@ -1,4 +1,5 @@
-//! The mark of an invalid blob: an entry of section 4, and of the list of invalid blobs.
+//! The mark of an invalid blob: a row in a snapshot of version 2, or in the list of invalid blobs.
+//! A mark's value is encoded in BCS (Binary Canonical Serialization).
 
 use serde::Serialize;
 
@@ -27,7 +28,7 @@ pub struct InvalidBlob {
     pub event_id: EventId,
 }
 
-/// The value of a mark in a snapshot.
+/// Wraps a value for encoding, so that its bytes start with the variant index.
 #[derive(Serialize)]
 enum Value {
     V1(MarkV1),

@@ -1,4 +1,7 @@
-//! `PerObjectBlobInfo`, the value of `per_object_blob_info`.
+//! `PerObjectBlobInfo`, the value of a row in `per_object_blob_info`.
+//!
+//! The value is encoded in BCS (Binary Canonical Serialization). The macros `variant!` and
+//! `variants!` generate its parser and its `LAYOUT`.
 
 use alloc::vec::Vec;
 
@@ -33,7 +36,8 @@ variants! { 0 => PerObjectBlobInfoV1 }
 /// A blob object that owns its storage, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PerObjectBlobInfo {
-    /// The first variant. This enum is closed, so it cannot hold a later one.
+    /// Version 1. Future versions will not be added here, because a new variant would break
+    /// programs that match on this enum.
     V1(PerObjectBlobInfoV1),
 }
 

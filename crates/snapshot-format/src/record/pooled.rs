@@ -1,4 +1,7 @@
-//! `PerObjectPooledBlobInfo`, the value of `per_object_pooled_blob_info`.
+//! `PerObjectPooledBlobInfo`, the value of a row in `per_object_pooled_blob_info`.
+//!
+//! The value is encoded in BCS (Binary Canonical Serialization). The macros `variant!` and
+//! `variants!` generate its parser and its `LAYOUT`.
 
 use alloc::vec::Vec;
 
@@ -29,7 +32,8 @@ variants! { 0 => PerObjectPooledBlobInfoV1 }
 /// A blob object whose storage belongs to a pool, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PerObjectPooledBlobInfo {
-    /// The first variant. This enum is closed, so it cannot hold a later one.
+    /// Version 1. Future versions will not be added here, because a new variant would break
+    /// programs that match on this enum.
     V1(PerObjectPooledBlobInfoV1),
 }
 

@@ -1,4 +1,7 @@
-//! `StoragePoolInfo`, the value of `storage_pool_info`.
+//! `StoragePoolInfo`, the value of a row in `storage_pool_info`.
+//!
+//! The value is encoded in BCS (Binary Canonical Serialization). The macros `variant!` and
+//! `variants!` generate its parser and its `LAYOUT`.
 
 use alloc::vec::Vec;
 
@@ -23,7 +26,8 @@ variants! { 0 => StoragePoolInfoV1 }
 /// A storage pool, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum StoragePoolInfo {
-    /// The first variant. This enum is closed, so it cannot hold a later one.
+    /// Version 1. Future versions will not be added here, because a new variant would break
+    /// programs that match on this enum.
     V1(StoragePoolInfoV1),
 }
 
