@@ -1,5 +1,6 @@
-//! Makes files and directories appear complete and durable, or not at all. No other module of the
-//! project makes output files.
+//! Creates files and directories atomically: they appear at their final paths complete and durable,
+//! or not at all. This module calls that *publishing*, which is unrelated to publishing a snapshot
+//! to a store. All output files of the project are created here.
 //!
 //! An [`AtomicFile`] is written without a name or under a temporary one, synced, and renamed; then
 //! its directory is synced. The caller may read it back before it gets its name. The files of a

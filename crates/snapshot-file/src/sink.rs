@@ -1,5 +1,6 @@
-//! The sink of an encoder, and the content digest of a snapshot while it is read or written.
-//! Hashing the rows takes as long as everything else, so another thread does it.
+//! Connects a snapshot encoder to a writer, and computes the content digest of a snapshot while it
+//! is read or written. Hashing the rows takes as long as all the other work, so a background thread
+//! does it.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
@@ -14,19 +15,21 @@ use crate::publish::PublishError;
 /// and few enough to stay in the cache until they are decoded and hashed.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
 
-/// The size of a batch in bytes. Each batch may wake the other thread, which costs as much as
-/// reading 64 KiB.
+/// The number of bytes that are passed to the hashing thread at once. Each batch may wake that
+/// thread, which costs as much as reading 64 KiB.
 const BATCH_BYTES: usize = 4 * READ_BYTES;
 
-/// The number of batches that may wait. Two more are in memory: one is being filled, and another
-/// hashed.
-const WAITING: usize = 2;
+/// The number of full batches that may wait for the hashing thread. Two more are in memory: one is
+/// being filled, and one is being hashed.
+const MAX_QUEUED_BATCHES: usize = 2;
 
+/// The size of a memory page in bytes.
 pub(crate) const PAGE: usize = 4096;
 
-/// The part of `memory` that begins with a page. The kernel copies three times as slowly (AMD
-/// Zen 3) to the place where a large vector usually begins, which is 16 bytes after the start of a
-/// page.
+/// Returns `memory` from its first page boundary on.
+///
+/// A large vector usually starts 16 bytes after a page boundary. On AMD Zen 3, the kernel takes
+/// three times as long to copy to such an address.
 pub(crate) fn from_page_start(memory: &mut [u8]) -> &mut [u8] {
     let start = memory.as_ptr().align_offset(PAGE).min(memory.len());
     memory.split_at_mut(start).1
@@ -34,8 +37,9 @@ pub(crate) fn from_page_start(memory: &mut [u8]) -> &mut [u8] {
 
 /// Computes the [`ContentDigest`] of the bytes of a valid snapshot.
 ///
-/// The caller puts them into [`room`](Self::room), so that a reader need not copy them. The other
-/// thread finds the rows once more, which costs the reader less than passing on each row.
+/// To avoid a copy, the caller reads directly into [`unfilled`](Self::unfilled), and then calls
+/// [`advance`](Self::advance). The hashing thread splits the bytes into rows itself, which costs
+/// the caller less than sending each row.
 #[derive(Debug)]
 pub(crate) struct BackgroundHasher {
     batch: Batch,
@@ -50,40 +54,45 @@ enum Worker {
         emptied: Receiver<Batch>,
         thread: JoinHandle<ContentHasher>,
     },
-    /// The calling thread hashes them, because the system grants no other thread.
-    Here(Box<ContentHasher>),
+    /// The calling thread hashes the batches, because no thread could be spawned.
+    CallingThread(Box<ContentHasher>),
 }
 
-/// Consecutive bytes of a snapshot: `filled` of them, from the first page of `memory` on.
+/// Consecutive bytes of a snapshot.
 #[derive(Debug)]
 struct Batch {
+    /// The bytes start at the first page boundary in this vector.
     memory: Vec<u8>,
+    /// The number of bytes in the batch.
     filled: usize,
 }
 
 impl BackgroundHasher {
     pub(crate) fn new() -> Self {
-        let (full, batches) = mpsc::sync_channel(WAITING);
-        let (back, emptied) = mpsc::channel();
-        let worker = match thread::Builder::new().spawn(move || hash(batches, &back)) {
+        let (full_sender, full_receiver) = mpsc::sync_channel(MAX_QUEUED_BATCHES);
+        let (emptied_sender, emptied_receiver) = mpsc::channel();
+        let spawned =
+            thread::Builder::new().spawn(move || hash_batches(full_receiver, &emptied_sender));
+        let worker = match spawned {
             Ok(thread) => Worker::OtherThread {
-                full,
-                emptied,
+                full: full_sender,
+                emptied: emptied_receiver,
                 thread,
             },
-            Err(_) => Worker::Here(Box::default()),
+            Err(_) => Worker::CallingThread(Box::default()),
         };
         let batch = Batch::new();
         Self { batch, worker }
     }
 
-    /// The memory for the next bytes: at least one, and at most [`READ_BYTES`].
-    pub(crate) fn room(&mut self) -> &mut [u8] {
-        let Batch { memory, filled } = &mut self.batch;
-        &mut from_page_start(memory)[*filled..BATCH_BYTES.min(*filled + READ_BYTES)]
+    /// Returns the buffer for the next bytes. Its length is between 1 and [`READ_BYTES`].
+    pub(crate) fn unfilled(&mut self) -> &mut [u8] {
+        let start = self.batch.filled;
+        let end = BATCH_BYTES.min(start + READ_BYTES);
+        &mut from_page_start(&mut self.batch.memory)[start..end]
     }
 
-    /// Takes in the first `length` bytes of [`room`](Self::room).
+    /// Adds the first `length` bytes of [`unfilled`](Self::unfilled) to the digest.
     pub(crate) fn advance(&mut self, length: usize) {
         self.batch.filled += length;
         if self.batch.filled < BATCH_BYTES {
@@ -95,16 +104,16 @@ impl BackgroundHasher {
                 // Sending fails only if the thread has panicked. Joining it passes the panic on.
                 let _ = full.send(mem::replace(&mut self.batch, next));
             }
-            Worker::Here(hasher) => self.batch.empty_into(hasher),
+            Worker::CallingThread(hasher) => self.batch.hash_and_clear(hasher),
         }
     }
 
-    /// Takes in `bytes` by copying them.
-    fn copy(&mut self, mut bytes: &[u8]) {
+    /// Adds `bytes` to the digest, by copying them into batches.
+    fn update(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            let room = self.room();
-            let (now, later) = bytes.split_at(bytes.len().min(room.len()));
-            room[..now.len()].copy_from_slice(now);
+            let unfilled = self.unfilled();
+            let (now, later) = bytes.split_at(bytes.len().min(unfilled.len()));
+            unfilled[..now.len()].copy_from_slice(now);
             self.advance(now.len());
             bytes = later;
         }
@@ -117,9 +126,9 @@ impl BackgroundHasher {
                 let hasher = thread.join();
                 hasher.unwrap_or_else(|panic| panic::resume_unwind(panic))
             }
-            Worker::Here(hasher) => *hasher,
+            Worker::CallingThread(hasher) => *hasher,
         };
-        self.batch.empty_into(&mut hasher);
+        self.batch.hash_and_clear(&mut hasher);
         hasher.finish()
     }
 }
@@ -130,16 +139,17 @@ impl Batch {
         Self { memory, filled: 0 }
     }
 
-    fn empty_into(&mut self, hasher: &mut ContentHasher) {
-        hasher.file(&from_page_start(&mut self.memory)[..mem::take(&mut self.filled)]);
+    fn hash_and_clear(&mut self, hasher: &mut ContentHasher) {
+        let length = mem::take(&mut self.filled);
+        hasher.file(&from_page_start(&mut self.memory)[..length]);
     }
 }
 
-fn hash(batches: Receiver<Batch>, emptied: &Sender<Batch>) -> ContentHasher {
+fn hash_batches(batches: Receiver<Batch>, emptied: &Sender<Batch>) -> ContentHasher {
     let mut hasher = ContentHasher::new();
     for mut batch in batches {
-        batch.empty_into(&mut hasher);
-        // Sending fails if the reader has given up, and dropped the receiver.
+        batch.hash_and_clear(&mut hasher);
+        // Sending fails if the `BackgroundHasher` was dropped without `finish`.
         let _ = emptied.send(batch);
     }
     hasher
@@ -149,28 +159,28 @@ fn hash(batches: Receiver<Batch>, emptied: &Sender<Batch>) -> ContentHasher {
 #[derive(Debug)]
 pub struct ContentWriter<W> {
     out: W,
-    content: Option<BackgroundHasher>,
+    hasher: Option<BackgroundHasher>,
 }
 
 impl<W: Write> ContentWriter<W> {
-    /// Writes to `out`, and computes the digest if `content` is set.
+    /// Writes to `out`, and computes the content digest if `content` is true.
     #[must_use]
     pub fn new(out: W, content: bool) -> Self {
-        let content = content.then(BackgroundHasher::new);
-        Self { out, content }
+        let hasher = content.then(BackgroundHasher::new);
+        Self { out, hasher }
     }
 
-    /// Returns the writer below, and the digest. Call this after the whole snapshot was written.
+    /// Returns the inner writer and the digest. Call this after the whole snapshot was written.
     pub fn finish(self) -> (W, Option<ContentDigest>) {
-        (self.out, self.content.map(BackgroundHasher::finish))
+        (self.out, self.hasher.map(BackgroundHasher::finish))
     }
 }
 
 impl<W: Write> Write for ContentWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
-        if let Some(content) = &mut self.content {
-            content.copy(bytes.get(..written).unwrap_or(bytes));
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(bytes.get(..written).unwrap_or(bytes));
         }
         Ok(written)
     }
@@ -201,17 +211,19 @@ pub enum OutputError {
     Write(#[source] io::Error),
     #[error(transparent)]
     Publish(#[from] PublishError),
-    /// The header contradicts itself, or there are other rows than were announced.
+    /// The header is inconsistent, or the rows do not match what was announced to the encoder.
     #[error("cannot encode the snapshot: {0}")]
     Encode(String),
 }
 
 impl From<io::Error> for OutputError {
-    /// An error of an [`AtomicFile`](crate::publish::AtomicFile) contains a [`PublishError`].
+    /// Extracts the [`PublishError`] if the error came from writing to an
+    /// [`AtomicFile`](crate::publish::AtomicFile).
     fn from(error: io::Error) -> Self {
-        error
-            .downcast::<PublishError>()
-            .map_or_else(Self::Write, Self::Publish)
+        match error.downcast::<PublishError>() {
+            Ok(error) => Self::Publish(error),
+            Err(error) => Self::Write(error),
+        }
     }
 }
 
@@ -221,16 +233,17 @@ mod tests {
     use snapshot_format::{Encoder, Epoch, FormatVersion, ObjectId, SealedHeader, Table};
 
     #[test]
-    fn without_a_thread_the_digest_is_the_same() {
+    fn content_digest_is_the_same_without_a_background_thread() {
         let hashers = [
             BackgroundHasher::new(),
             BackgroundHasher {
                 batch: Batch::new(),
-                worker: Worker::Here(Box::default()),
+                worker: Worker::CallingThread(Box::default()),
             },
         ];
         assert!(matches!(hashers[0].worker, Worker::OtherThread { .. }));
-        // Several batches.
+
+        // These rows fill several batches.
         let rows = (0..70_000_u32).map(|number| {
             let mut key = [7; ObjectId::LEN];
             key[..4].copy_from_slice(&number.to_be_bytes());
@@ -243,10 +256,11 @@ mod tests {
             expected.row(Table::StoragePoolInfo, &key, &value);
         }
         let expected = expected.finish();
+
         for hasher in hashers {
             let out = ContentWriter {
                 out: Vec::new(),
-                content: Some(hasher),
+                hasher: Some(hasher),
             };
             let header = SealedHeader::offline(Epoch(7));
             let mut encoder = Encoder::sealed_versioned(WriteSink(out), &header, FormatVersion::V1)
@@ -256,13 +270,10 @@ mod tests {
                     .entry(Table::StoragePoolInfo, key.as_bytes(), &value)
                     .expect("a row");
             }
-            let (file, content) = encoder
-                .finish_versioned()
-                .expect("complete")
-                .base
-                .sink
-                .0
-                .finish();
+            let encoded = encoder.finish_versioned().expect("complete");
+
+            let WriteSink(writer) = encoded.base.sink;
+            let (file, content) = writer.finish();
             assert!(file.len() > 3 * BATCH_BYTES);
             assert_eq!(content, Some(expected));
         }

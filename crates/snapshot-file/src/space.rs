@@ -24,13 +24,13 @@ pub enum SpaceError {
     Io { path: PathBuf, source: io::Error },
 }
 
-/// Returns the bytes that this user can still write to the file system of `path`.
+/// Returns the number of bytes that this user can still write to the file system of `path`.
 ///
-/// If `path` does not exist, this asks for its directory.
+/// If `path` does not exist, its parent directory is used instead.
 ///
 /// # Errors
 ///
-/// If neither exists, or the file system does not answer.
+/// If neither exists, or the file system cannot be queried.
 pub fn available(path: &Path) -> io::Result<u64> {
     let stat = match rustix::fs::statvfs(path) {
         Err(rustix::io::Errno::NOENT) => rustix::fs::statvfs(parent(path))?,
@@ -46,7 +46,7 @@ pub fn available(path: &Path) -> io::Result<u64> {
 ///
 /// # Errors
 ///
-/// If there is too little space, or the file system does not answer.
+/// If there is too little space, or the file system cannot be queried.
 pub fn require(path: &Path, needed: u64) -> Result<(), SpaceError> {
     let available = available(path).map_err(|source| SpaceError::Io {
         path: path.to_path_buf(),

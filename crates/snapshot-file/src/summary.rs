@@ -14,7 +14,7 @@ pub struct SnapshotSummary {
     pub digest: Digest,
     /// Length in bytes.
     pub size: u64,
-    /// The rows of the three tables, without the marks.
+    /// The number of rows in each of the three tables. Marks are not counted.
     pub counts: PerTable<u64>,
 }
 
@@ -35,7 +35,7 @@ impl SnapshotSummary {
         }
     }
 
-    /// Whether `other` is the same snapshot. Content digests count only if both are known.
+    /// Whether `other` is the same snapshot. Content digests are compared only if both are known.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         let mut other = *other;

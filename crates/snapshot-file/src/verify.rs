@@ -1,6 +1,11 @@
-//! Reads snapshots: from a file, a pipe or standard input, whose header is known before anything
-//! else is read; from any other reader; and back from an output before it appears. Memory is
-//! bounded.
+//! Reads and verifies snapshots, with bounded memory.
+//!
+//! [`SnapshotReader`] reads a file, a pipe or standard input, and provides the header before the
+//! rest is decoded. [`decode_versioned`] accepts any reader. [`read_back`] verifies a newly written
+//! file before it gets its final name.
+//!
+//! Functions whose names end in `_versioned` accept every format version. They pass each decoded
+//! part of the snapshot, such as the header or a row, to a callback as an [`Item`].
 
 use std::cell::Cell;
 use std::fmt;
@@ -24,8 +29,8 @@ use crate::publish::{AtomicFile, PublishError};
 use crate::sink::{BackgroundHasher, PAGE, READ_BYTES, from_page_start};
 use crate::summary::SnapshotSummary;
 
-/// How long a read waits for a silent stream before it checks again whether the job was cancelled.
-const WAIT: Timespec = Timespec {
+/// How long a read waits for data from a stream before it checks for cancellation again.
+const POLL_TIMEOUT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 100_000_000,
 };
@@ -35,9 +40,11 @@ pub struct SnapshotReader {
     path: PathBuf,
     header: Header,
     version: FormatVersion,
-    /// The bytes that were read to find the header. `rest` has the following ones.
+    /// The uncompressed bytes that were already read to find the header.
     beginning: Cursor<Vec<u8>>,
+    /// Reads the bytes after `beginning`, and decompresses them if necessary.
     rest: Transport<File>,
+    /// Whether the input is not a regular file, so that a read may block indefinitely.
     is_stream: bool,
     length: Option<u64>,
 }
@@ -58,7 +65,7 @@ impl SnapshotReader {
     ///
     /// If it cannot be opened, is a directory, or has no valid header.
     pub fn open(path: &Path) -> Result<Self, VerifyError> {
-        let file = File::open(path).map_err(opening(path))?;
+        let file = File::open(path).map_err(open_error(path))?;
         Self::from_file(path, file)
     }
 
@@ -66,35 +73,38 @@ impl SnapshotReader {
     ///
     /// # Errors
     ///
-    /// As [`Self::open`].
+    /// If the input cannot be read, or has no valid header.
     pub fn stdin() -> Result<Self, VerifyError> {
         let path = Path::new("standard input");
         let file = io::stdin().as_fd().try_clone_to_owned();
-        Self::from_file(path, file.map_err(opening(path))?.into())
+        Self::from_file(path, file.map_err(open_error(path))?.into())
     }
 
-    /// Reads `pipe`, which has `length` bytes if that is known. Errors call it `name`.
+    /// Reads from `pipe`. `name` appears in error messages, and `length` is the total number of
+    /// bytes, if known.
     ///
     /// # Errors
     ///
-    /// As [`Self::open`].
+    /// If the input cannot be read, or has no valid header.
     pub fn pipe(name: &Path, pipe: PipeReader, length: Option<u64>) -> Result<Self, VerifyError> {
         let reader = Self::from_file(name, OwnedFd::from(pipe).into())?;
         Ok(Self { length, ..reader })
     }
 
-    /// Reads the open `file` from its current position. Errors call it `path`.
+    /// Reads the open `file` from its current position. `path` is used only in error messages.
     #[doc(hidden)]
     pub fn from_file(path: &Path, file: File) -> Result<Self, VerifyError> {
-        let metadata = file.metadata().map_err(opening(path))?;
+        let metadata = file.metadata().map_err(open_error(path))?;
         if metadata.is_dir() {
             return Err(VerifyError::Directory { path: path.into() });
         }
         if metadata.file_type().is_fifo() {
             os::enlarge_pipe(&file);
         }
-        let mut rest = Transport::new(file).map_err(opening(path))?;
-        let (beginning, header, version) = begin(&mut rest).map_err(VerifyError::reading(path))?;
+
+        let mut rest = Transport::new(file).map_err(open_error(path))?;
+        let (beginning, header, version) =
+            read_header(&mut rest).map_err(VerifyError::reading(path))?;
         Ok(Self {
             path: path.to_path_buf(),
             header,
@@ -118,19 +128,21 @@ impl SnapshotReader {
         self.version
     }
 
-    /// The size of the file in bytes, compressed or not; `None` for a stream of unknown length.
+    /// The size of the input in bytes, before any decompression; `None` for a stream of unknown
+    /// length.
     #[must_use]
     pub const fn length(&self) -> Option<u64> {
         self.length
     }
 
-    /// Reads the snapshot to its end, and calls `on_item` for each item until that breaks.
-    /// `progress` advances in bytes of the file, compressed or not; for a compressed stream, in
-    /// uncompressed bytes.
+    /// Reads the snapshot to its end, and calls `on_item` for each item.
+    ///
+    /// `progress` advances in bytes of the file as it is stored. For a compressed stream, it
+    /// advances in uncompressed bytes.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read or is invalid, or `on_item` broke.
+    /// If the file cannot be read or is invalid, or `on_item` returns [`ControlFlow::Break`].
     pub fn decode_versioned(
         self,
         hashing: Hashing,
@@ -147,42 +159,51 @@ impl SnapshotReader {
         progress: &Progress,
         mut on_item: impl FnMut(Item<'_>) -> ControlFlow<()>,
     ) -> Result<Versioned<SnapshotSummary>, VerifyError> {
-        let is_wanted = Cell::new(true);
-        let mut counted = 0;
+        // The decoder's callback cannot stop the decoder, so the next read fails instead.
+        let is_stopped = Cell::new(false);
+        let mut reported_position = 0;
         let read = |buffer: &mut [u8]| {
-            if !is_wanted.get() {
+            if is_stopped.get() {
                 return Err(io::Error::other("reading was stopped by the caller"));
             }
-            let mut read = self.beginning.read(buffer)?;
-            if read == 0 {
-                self.wait(progress)?;
-                read = self.rest.read(buffer)?;
+            let mut length = self.beginning.read(buffer)?;
+            if length == 0 {
+                self.wait_for_data(progress)?;
+                length = self.rest.read(buffer)?;
             }
-            // The uncompressed size of a compressed file is unknown, so its position counts.
+
+            // The uncompressed size of a compressed file is unknown, so progress is measured by
+            // the position in the compressed file. A stream has no position.
             let position = match self.rest.source().stream_position() {
-                Ok(position) if self.rest.is_compressed() => position.max(counted),
-                _ => counted + read as u64,
+                Ok(position) if self.rest.is_compressed() => position.max(reported_position),
+                _ => reported_position + length as u64,
             };
-            progress.advance(position - counted);
-            counted = position;
-            Ok(read)
+            progress.advance(position - reported_position);
+            reported_position = position;
+            Ok(length)
         };
+
         let on_item = |item: Item<'_>| {
-            if is_wanted.get() {
-                is_wanted.set(on_item(item).is_continue());
+            if !is_stopped.get() {
+                is_stopped.set(on_item(item).is_break());
             }
         };
         decode_bytes(decoder, read, hashing, on_item).map_err(VerifyError::reading(&self.path))
     }
 
-    /// Waits until a stream has bytes, or the job is cancelled. A plain read could not be
-    /// cancelled.
-    fn wait(&self, progress: &Progress) -> io::Result<()> {
+    /// Waits until a read will not block, or fails if `progress` is cancelled. A blocking read
+    /// would not notice the cancellation.
+    fn wait_for_data(&self, progress: &Progress) -> io::Result<()> {
         loop {
             progress.check()?;
+            if !self.is_stream {
+                return Ok(());
+            }
+
             let mut files = [PollFd::new(self.rest.source(), PollFlags::IN)];
-            if !self.is_stream || !matches!(poll(&mut files, Some(&WAIT)), Ok(0) | Err(Errno::INTR))
-            {
+            let ready_count = poll(&mut files, Some(&POLL_TIMEOUT));
+            let should_retry = matches!(ready_count, Ok(0) | Err(Errno::INTR));
+            if !should_retry {
                 return Ok(());
             }
         }
@@ -194,7 +215,8 @@ impl SnapshotReader {
 ///
 /// # Errors
 ///
-/// If the file cannot be read or is invalid. [`VerifyError::is_verdict`] tells which.
+/// If the file cannot be read or is invalid. [`VerifyError::is_verdict`] is true in the second
+/// case.
 pub fn verify_file_versioned(
     path: &Path,
     progress: &Progress,
@@ -202,12 +224,12 @@ pub fn verify_file_versioned(
     decode_file_versioned(path, Hashing::File, progress, |_| {})
 }
 
-/// As [`verify_file_versioned`], and calls `on_item` for each item. `progress` advances in bytes of
-/// the file, compressed or not.
+/// Verifies the snapshot file at `path`, and calls `on_item` for each item. `progress` advances in
+/// bytes of the file as it is stored.
 ///
 /// # Errors
 ///
-/// As [`verify_file_versioned`].
+/// If the file cannot be read or is invalid.
 pub fn decode_file_versioned(
     path: &Path,
     hashing: Hashing,
@@ -232,11 +254,11 @@ pub(crate) fn decode_file_with(
     })
 }
 
-/// Decodes a snapshot from `reader` to its end, and calls `on_item` for each item. Compressed input
-/// needs a [`Transport`] in between.
+/// Decodes a snapshot from `reader` to its end, and calls `on_item` for each item. If the input may
+/// be compressed, wrap `reader` in a [`Transport`].
 ///
-/// `progress` advances in bytes. One chunk of several is decoded like any file; see
-/// [`snapshot_format::Header::require_whole`].
+/// `progress` advances in bytes. A chunk, which is one file of a split snapshot, is accepted too.
+/// To reject chunks, call [`snapshot_format::Header::require_whole`].
 ///
 /// # Errors
 ///
@@ -259,65 +281,71 @@ pub(crate) fn decode_reader(
 ) -> Result<Versioned<SnapshotSummary>, ReadError> {
     let read = |buffer: &mut [u8]| {
         progress.check()?;
-        let read = reader.read(buffer)?;
-        progress.advance(read as u64);
-        Ok(read)
+        let length = reader.read(buffer)?;
+        progress.advance(length as u64);
+        Ok(length)
     };
     decode_bytes(decoder, read, hashing, on_item)
 }
 
-/// As [`decode_versioned`], for the bytes that `read` puts into a buffer. Their number is 0 at the
-/// end.
+/// Decodes the snapshot that `read` supplies. Like [`Read::read`], it fills a buffer and returns
+/// the number of bytes, or 0 at the end.
 fn decode_bytes(
     mut decoder: VersionedDecoder,
     mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,
     hashing: Hashing,
     mut on_item: impl FnMut(Item<'_>),
 ) -> Result<Versioned<SnapshotSummary>, ReadError> {
-    let mut content = (hashing == Hashing::FileAndContent).then(BackgroundHasher::new);
+    let mut content_hasher = match hashing {
+        Hashing::File => None,
+        Hashing::FileAndContent => Some(BackgroundHasher::new()),
+    };
     let mut memory = vec![0; READ_BYTES + PAGE];
     loop {
-        let buffer = match &mut content {
-            Some(content) => content.room(),
+        // Reading directly into the hasher's buffer avoids a copy.
+        let buffer = match &mut content_hasher {
+            Some(hasher) => hasher.unfilled(),
             None => from_page_start(&mut memory),
         };
-        let read = match read(buffer) {
+        let length = match read(buffer) {
             Ok(0) => break,
-            Ok(read) => read,
+            Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(source) => return Err(ReadError::new(decoder.received(), source)),
         };
-        decoder.push(buffer.get(..read).unwrap_or_default(), &mut on_item)?;
-        if let Some(content) = &mut content {
-            content.advance(read);
+        decoder.push(buffer.get(..length).unwrap_or_default(), &mut on_item)?;
+        if let Some(hasher) = &mut content_hasher {
+            hasher.advance(length);
         }
     }
+
     Ok(decoder.end()?.map(|decoded| SnapshotSummary {
-        content: content.map(BackgroundHasher::finish),
+        content: content_hasher.map(BackgroundHasher::finish),
         ..decoded.into()
     }))
 }
 
-/// Verifies an output before it appears: makes the unfinished `file` durable, reads it back and
-/// compares it with what was `written`. `progress` advances in bytes.
+/// Verifies an output before it is committed: syncs `file`, reads it back, and compares the result
+/// with the summary `written`. `progress` advances in bytes.
 ///
-/// This reads through the open descriptor, so that no other file can be read by mistake. If reading
-/// fails, which does not mean that the file is bad, it is tried once more.
+/// This reads through the open descriptor, so that no other file can be read by mistake. An I/O
+/// error does not prove that the file is corrupt, so a failed read is retried once.
 ///
 /// # Errors
 ///
-/// If the file cannot be made durable or read, or differs, which [`ReadBackError::is_verdict`]
-/// tells.
+/// If the file cannot be synced or read, or differs from what was written.
+/// [`ReadBackError::is_verdict`] is true in the last case.
 pub fn read_back(
     file: &mut AtomicFile,
     written: &SnapshotSummary,
     progress: &Progress,
 ) -> Result<(), ReadBackError> {
-    read_back_folding(file, written, progress, &(), |(), _| {})
+    let ignore_item = |_state: &mut (), _item: &Item<'_>| {};
+    read_back_folding(file, written, progress, &(), ignore_item)
 }
 
-/// As [`read_back`], and folds the items that were read into a copy of `initial`. A retry starts
-/// with a new copy, so that no item counts twice.
+/// Like [`read_back`], but also folds the decoded items into a copy of `initial`, and returns that
+/// copy. A retry starts with a new copy, so that no item counts twice.
 pub(crate) fn read_back_folding<T: Clone>(
     file: &mut AtomicFile,
     written: &SnapshotSummary,
@@ -328,20 +356,20 @@ pub(crate) fn read_back_folding<T: Clone>(
     file.sync()?;
     let attempt = || {
         let mut folded = initial.clone();
-        let read = read_unfinished(file, progress, |item| fold(&mut folded, &item))?;
-        Ok((read, folded))
+        let summary = read_unfinished(file, progress, |item| fold(&mut folded, &item))?;
+        Ok((summary, folded))
     };
-    let (read, folded) = match attempt() {
+    let (summary, folded) = match attempt() {
         Err(ReadError::Io { .. }) => attempt(),
         other => other,
     }?;
 
-    if read.is_same(written) {
+    if summary.is_same(written) {
         return Ok(folded);
     }
     Err(ReadBackError::Digest {
         expected: written.digest,
-        got: read.digest,
+        got: summary.digest,
     })
 }
 
@@ -374,11 +402,13 @@ pub enum ReadError {
 
 impl From<DecodeError> for ReadError {
     fn from(error: DecodeError) -> Self {
-        let foreign = match error {
-            DecodeError::WrongMagic { got, .. } => Foreign::of_magic(got.to_be_bytes()),
-            _ => None,
-        };
-        foreign.map_or(Self::Decode(error), Self::Foreign)
+        // A wrong magic number may belong to an unsupported compression format.
+        if let DecodeError::WrongMagic { got, .. } = error
+            && let Some(format) = Foreign::of_magic(got.to_be_bytes())
+        {
+            return Self::Foreign(format);
+        }
+        Self::Decode(error)
     }
 }
 
@@ -386,12 +416,13 @@ impl ReadError {
     /// Converts an error that a reader returned after `offset` bytes.
     #[must_use]
     pub fn new(offset: u64, source: io::Error) -> Self {
-        source
-            .downcast::<ZstdError>()
-            .map_or_else(|source| Self::Io { offset, source }, Self::Zstd)
+        match source.downcast::<ZstdError>() {
+            Ok(error) => Self::Zstd(error),
+            Err(source) => Self::Io { offset, source },
+        }
     }
 
-    /// Whether the input could be read, and is invalid.
+    /// Whether the input is known to be invalid, as opposed to unreadable.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         match self {
@@ -420,7 +451,7 @@ pub enum VerifyError {
 }
 
 impl VerifyError {
-    /// Makes the error for a file at `path` that cannot be read or is invalid.
+    /// Returns a function for `map_err` that adds `path` to a [`ReadError`].
     pub fn reading(path: &Path) -> impl Fn(ReadError) -> Self {
         move |source| Self::Read {
             path: path.to_path_buf(),
@@ -428,7 +459,7 @@ impl VerifyError {
         }
     }
 
-    /// Whether the file could be read, and is invalid.
+    /// Whether the file is known to be invalid, as opposed to unreadable.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         matches!(self, Self::Read { source, .. } if source.is_verdict())
@@ -444,7 +475,7 @@ pub enum ReadBackError {
     Publish(#[from] PublishError),
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The output is a valid snapshot, but another one.
+    /// The output is a valid snapshot, but not the snapshot that was written.
     #[error("its digest is {got} when read back, but was {expected} when written")]
     Digest { expected: Digest, got: Digest },
 }
@@ -461,46 +492,54 @@ impl ReadBackError {
     }
 }
 
+/// Decodes an uncommitted output from its start.
 fn read_unfinished(
     file: &AtomicFile,
     progress: &Progress,
     on_item: impl FnMut(Item<'_>),
 ) -> Result<Versioned<SnapshotSummary>, ReadError> {
-    let failed = |source: io::Error| ReadError::new(0, source);
+    let read_error = |source: io::Error| ReadError::new(0, source);
     let mut reader = file.file();
-    reader.rewind().map_err(failed)?;
-    let reader = Transport::new(reader).map_err(failed)?;
-    // The uncompressed size of a compressed file is unknown.
-    progress.begin(if reader.is_compressed() {
+    reader.rewind().map_err(read_error)?;
+    let reader = Transport::new(reader).map_err(read_error)?;
+
+    // The uncompressed size of a compressed file is unknown, which a total of 0 stands for.
+    let total = if reader.is_compressed() {
         0
     } else {
         file.written()
-    });
+    };
+    progress.begin(total);
     decode_versioned(reader, Hashing::File, progress, on_item)
 }
 
-fn opening(path: &Path) -> impl Fn(io::Error) -> VerifyError {
+fn open_error(path: &Path) -> impl Fn(io::Error) -> VerifyError {
     move |source| VerifyError::Open {
         path: path.to_path_buf(),
         source,
     }
 }
 
-/// Reads until the header is complete. Errors after the header are found when the snapshot is
-/// decoded.
-fn begin(reader: &mut impl Read) -> Result<(Vec<u8>, Header, FormatVersion), ReadError> {
-    let (mut bytes, mut header) = (Vec::new(), None);
+/// Reads until the header is complete. Returns all bytes that were read, the header and the
+/// version.
+///
+/// Invalid bytes after the header are ignored here, and reported when the snapshot is decoded.
+fn read_header(reader: &mut impl Read) -> Result<(Vec<u8>, Header, FormatVersion), ReadError> {
+    let mut bytes = Vec::new();
+    let mut header = None;
     let mut version = FormatVersion::V1;
     let mut decoder = VersionedDecoder::new();
     loop {
-        let mut space = [0; PAGE];
-        let read = match reader.read(&mut space) {
+        let mut buffer = [0; PAGE];
+        let length = match reader.read(&mut buffer) {
+            Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            read => read.map_err(|source| ReadError::new(decoder.received(), source))?,
+            Err(source) => return Err(ReadError::new(decoder.received(), source)),
         };
-        let (read, _) = space.split_at(read);
-        bytes.extend_from_slice(read);
-        let pushed = decoder.push(read, |item| match item {
+        let new_bytes = &buffer[..length];
+        bytes.extend_from_slice(new_bytes);
+
+        let pushed = decoder.push(new_bytes, |item| match item {
             Item::Version(found) => version = found,
             Item::Event(Event::Header(found)) => header = Some(*found),
             _ => {}
@@ -509,9 +548,11 @@ fn begin(reader: &mut impl Read) -> Result<(Vec<u8>, Header, FormatVersion), Rea
             return Ok((bytes, header, version));
         }
         pushed?;
-        if read.is_empty() {
-            // This fails, because the input ended within the header.
-            return Ok((bytes, decoder.end()?.header, version));
+
+        if new_bytes.is_empty() {
+            // The input ended within the header, so `end` returns the error for a truncated file.
+            let decoded = decoder.end()?;
+            return Ok((bytes, decoded.header, version));
         }
     }
 }

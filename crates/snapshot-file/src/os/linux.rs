@@ -1,4 +1,5 @@
-//! The implementation for Linux.
+//! Operations on files and processes that need Linux's system calls or `/proc`. `other.rs` has the
+//! fallbacks for other Unix systems.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -23,12 +24,12 @@ pub(crate) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     one.dev() == other.dev() && one.ino() == other.ino()
 }
 
-/// Whether the entries of `dir` describe a process, instead of being files on a disk.
+/// Whether `dir` is on the `/proc` file system.
 pub(crate) fn is_process_directory(dir: &Path) -> bool {
     const PROC_SUPER_MAGIC: u64 = 0x9fa0;
 
-    // This must not open the directory, because that would create a descriptor.
-    rustix::fs::statfs(dir).is_ok_and(|found| u64::try_from(found.f_type) == Ok(PROC_SUPER_MAGIC))
+    // Opening the directory would add an entry to `/proc/self/fd`, so query it by path.
+    rustix::fs::statfs(dir).is_ok_and(|status| u64::try_from(status.f_type) == Ok(PROC_SUPER_MAGIC))
 }
 
 /// Whether something is mounted at `path`; `None` if the kernel does not report that, as before
@@ -37,8 +38,8 @@ pub(crate) fn is_mount_root(path: &Path) -> io::Result<Option<bool>> {
     let flags = StatxFlags::BASIC_STATS | StatxFlags::MNT_ID;
     let root = StatxAttributes::MOUNT_ROOT;
     match statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, flags) {
-        Ok(found) if found.stx_attributes_mask.contains(root) => {
-            Ok(Some(found.stx_attributes.contains(root)))
+        Ok(status) if status.stx_attributes_mask.contains(root) => {
+            Ok(Some(status.stx_attributes.contains(root)))
         }
         Ok(_) | Err(Errno::NOSYS) => Ok(None),
         Err(error) => Err(error.into()),
@@ -47,9 +48,9 @@ pub(crate) fn is_mount_root(path: &Path) -> io::Result<Option<bool>> {
 
 /// Whether `chattr +i` or `+a` protects `path`.
 pub(crate) fn is_immutable(path: &Path) -> bool {
-    let fixed = StatxAttributes::IMMUTABLE | StatxAttributes::APPEND;
+    let protections = StatxAttributes::IMMUTABLE | StatxAttributes::APPEND;
     statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-        .is_ok_and(|found| found.stx_attributes.intersects(fixed))
+        .is_ok_and(|status| status.stx_attributes.intersects(protections))
 }
 
 /// Whether `path` is on a read-only mount of a file system that is itself writable.
@@ -64,6 +65,8 @@ pub fn is_read_only_mount_of_writable_disk(path: &Path) -> bool {
         return false;
     };
 
+    // A line has the mount's options in its sixth field, and the file system's options in its last
+    // field. Both lists start with `ro` or `rw`.
     let mount_options = line.split(' ').nth(5).unwrap_or_default();
     let file_system_options = line.rsplit(' ').next().unwrap_or_default();
     mount_options.starts_with("ro") && !file_system_options.starts_with("ro")
@@ -81,6 +84,7 @@ pub(crate) fn anonymous_file(dir: &File, flags: OFlags) -> io::Result<Option<Fil
         Err(error) => return Err(error.into()),
     };
 
+    // Check that the file can be reached through `/proc`.
     match (fs::metadata(descriptor_path(&file)), file.metadata()) {
         (Ok(named), Ok(open)) if is_same_file(&named, &open) => Ok(Some(file)),
         _ => Ok(None),
@@ -104,7 +108,7 @@ fn descriptor_path(file: &File) -> String {
     format!("{DESCRIPTORS}/{}", file.as_raw_fd())
 }
 
-/// Creates a file that needs no writable directory.
+/// Creates a file in memory, which needs no writable directory.
 ///
 /// # Errors
 ///
@@ -118,9 +122,10 @@ pub(crate) fn reserve(file: &File, bytes: u64) -> Result<(), Errno> {
     rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes)
 }
 
-/// Makes the kernel start writing these dirty pages, without waiting for them.
+/// Makes the kernel start writing a range of `file` to the disk, and does not wait for the result.
 pub(crate) fn start_writeback(file: &File, offset: u64, length: u64) {
-    // An error does not matter, because the sync reports what cannot be written.
+    // `DontNeed` starts the writeback of dirty pages. Its error can be ignored, because the later
+    // sync reports any failed write.
     let _ = rustix::fs::fadvise(file, offset, NonZeroU64::new(length), Advice::DontNeed);
 }
 
@@ -133,8 +138,8 @@ pub(crate) fn enlarge_pipe(pipe: &File) {
     let _ = rustix::pipe::fcntl_setpipe_size(pipe, BYTES);
 }
 
-/// Gives the calling thread, and the threads that it spawns, the lowest priority for the CPU. The
-/// priority for disks follows from it.
+/// Gives the calling thread, and the threads that it spawns, the lowest CPU priority. Linux derives
+/// their I/O priority from the CPU priority.
 pub fn lower_thread_priority() {
     const LOWEST: i32 = 19;
 
@@ -172,8 +177,8 @@ pub fn database_writer(dir: &Path) -> Option<u32> {
     let processes = fs::read_dir("/proc").ok()?;
     let mut pids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
 
-    // RocksDB always has background threads. A process with one thread may be a new child, which
-    // has its parent's files only until it starts its program.
+    // RocksDB always has background threads. A process with one thread may be a newly forked child,
+    // which shares its parent's open files only until it calls `exec`.
     pids.find(|&pid| has_several_threads(pid) && writes_database(pid, &dir) && !is_dying(pid))
 }
 
@@ -181,11 +186,12 @@ fn has_several_threads(pid: u32) -> bool {
     fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|mut threads| threads.nth(1).is_some())
 }
 
-/// Whether the process has both the directory `dir` open, and a manifest in it for writing, as
-/// RocksDB does. A backup program opens the manifest only for reading.
+/// Whether the process has the directory `dir` open, and also has a `MANIFEST-*` file in it open
+/// for writing, as RocksDB does. A backup program opens the manifest only for reading.
 ///
-/// The directory's inode identifies the database. Its path differs in a container, and a copy from
-/// `cp -al` shares the manifest's inode.
+/// The database is identified by the inode of its directory. Paths cannot be compared, because they
+/// differ in a container. Neither can the manifest's inode, because a copy made with `cp -al`
+/// shares it.
 fn writes_database(pid: u32, dir: &Metadata) -> bool {
     let files = open_files(pid);
     for manifest in files.iter().filter(|file| file.is_writable_manifest()) {
@@ -204,7 +210,8 @@ fn writes_database(pid: u32, dir: &Metadata) -> bool {
 struct OpenFile {
     /// The symlink in `/proc/PID/fd`.
     descriptor: PathBuf,
-    /// The target of that symlink. In a container, the path may mean another file than here.
+    /// The target of that symlink. If the process runs in a container, this path may name a
+    /// different file outside the container.
     path: PathBuf,
 }
 
@@ -238,25 +245,38 @@ fn open_files(pid: u32) -> Vec<OpenFile> {
 /// Whether the process was killed, but still has its locks because the kernel has not cleaned up
 /// yet. This happens if an operator kills a node and runs a command directly afterwards.
 pub(crate) fn is_dying(pid: u32) -> bool {
-    /// The flag in `/proc/PID/stat` of a process that is ending.
-    const PF_EXITING: u64 = 0x4;
-    /// SIGKILL in the sets of signals in `/proc/PID/status`.
-    const SIGKILL: u64 = 1 << 8;
-
     let read = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
     let stat = read("stat");
-    // The fields follow the name of the process, which may itself contain parentheses.
-    let (_, behind_name) = stat.rsplit_once(") ").unwrap_or_default();
-    let mut fields = behind_name.split(' ');
-    let is_gone = matches!(fields.next(), Some("Z" | "X"));
-    let flags = fields.nth(5).and_then(|flags| flags.parse::<u64>().ok());
     let status = read("status");
-    let sets = status.lines().filter_map(|line| {
-        line.strip_prefix("SigPnd:")
-            .or_else(|| line.strip_prefix("ShdPnd:"))
-    });
-    let mut pending = sets.filter_map(|set| u64::from_str_radix(set.trim(), 16).ok());
-    is_gone
-        || flags.is_some_and(|flags| flags & PF_EXITING != 0)
-        || pending.any(|set| set & SIGKILL != 0)
+    is_exiting(&stat) || has_pending_sigkill(&status)
+}
+
+/// Whether `stat`, the text of `/proc/PID/stat`, shows a process that is exiting or has exited.
+fn is_exiting(stat: &str) -> bool {
+    const PF_EXITING: u64 = 0x4;
+
+    // The format is `pid (name) state ppid pgrp session tty_nr tpgid flags ...`. The name may
+    // itself contain parentheses.
+    let (_, after_name) = stat.rsplit_once(") ").unwrap_or_default();
+    let mut fields = after_name.split(' ');
+    let is_zombie_or_dead = matches!(fields.next(), Some("Z" | "X"));
+    let flags = fields.nth(5).and_then(|flags| flags.parse::<u64>().ok());
+
+    is_zombie_or_dead || flags.is_some_and(|flags| flags & PF_EXITING != 0)
+}
+
+/// Whether `status`, the text of `/proc/PID/status`, shows a pending SIGKILL.
+fn has_pending_sigkill(status: &str) -> bool {
+    /// SIGKILL is signal 9, and the lowest bit is signal 1.
+    const SIGKILL_BIT: u64 = 1 << 8;
+
+    // `SigPnd` has the pending signals of the main thread, and `ShdPnd` of the whole process.
+    status
+        .lines()
+        .filter_map(|line| {
+            line.strip_prefix("SigPnd:")
+                .or_else(|| line.strip_prefix("ShdPnd:"))
+        })
+        .filter_map(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .any(|mask| mask & SIGKILL_BIT != 0)
 }

@@ -1,4 +1,5 @@
-//! The fallbacks for other Unix systems. `linux.rs` says what each item is for.
+//! Fallbacks for Unix systems other than Linux, such as macOS. Most of them do nothing or return a
+//! fixed answer. `linux.rs` has the full implementations.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -9,6 +10,7 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
+/// The directory that lists the open files of this process.
 pub(crate) const DESCRIPTORS: &str = "/dev/fd";
 
 #[cfg(target_os = "linux")]
@@ -16,12 +18,14 @@ pub(crate) const NO_ATTRIBUTE: Errno = Errno::NODATA;
 #[cfg(not(target_os = "linux"))]
 pub(crate) const NO_ATTRIBUTE: Errno = Errno::NOATTR;
 
-/// A file that is examined through `/dev/fd` may report the device of that directory.
+/// A file that is examined through `/dev/fd` may report the device of `/dev/fd` instead of its own.
+/// So equal change times are accepted in place of equal devices.
 pub(crate) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
-    let changed = |file: &Metadata| (file.ctime(), file.ctime_nsec());
-    one.ino() == other.ino() && (one.dev() == other.dev() || changed(one) == changed(other))
+    let change_time = |file: &Metadata| (file.ctime(), file.ctime_nsec());
+    one.ino() == other.ino() && (one.dev() == other.dev() || change_time(one) == change_time(other))
 }
 
+/// Whether `dir` is [`DESCRIPTORS`], the nearest equivalent of Linux's `/proc`.
 pub(crate) fn is_process_directory(dir: &Path) -> bool {
     match (fs::canonicalize(dir), fs::canonicalize(DESCRIPTORS)) {
         (Ok(dir), Ok(descriptors)) => dir == descriptors,
@@ -29,23 +33,23 @@ pub(crate) fn is_process_directory(dir: &Path) -> bool {
     }
 }
 
-/// Unknown, so the caller compares devices.
+/// Returns `None` for unknown. The caller then compares the devices of the path and its parent.
 pub(crate) fn is_mount_root(_path: &Path) -> io::Result<Option<bool>> {
     Ok(None)
 }
 
-/// Unknown, so the operation that the attribute forbids reports the error.
+/// Always returns `false`. If the file is immutable, the attempt to change it reports the error.
 pub(crate) fn is_immutable(_path: &Path) -> bool {
     false
 }
 
-/// Unknown.
+/// Always returns `false`, because the mount options are unknown.
 #[must_use]
 pub fn is_read_only_mount_of_writable_disk(_path: &Path) -> bool {
     false
 }
 
-/// Unsupported, so the caller uses a hidden name.
+/// Always returns `None`. The caller then creates a file with a hidden name.
 pub(crate) fn anonymous_file(_dir: &File, _flags: OFlags) -> io::Result<Option<File>> {
     Ok(None)
 }
@@ -54,7 +58,7 @@ pub(crate) fn link_anonymous(_file: &File, _path: &Path) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Creates an anonymous temporary file instead.
+/// Creates an anonymous temporary file, in place of a file in memory.
 ///
 /// # Errors
 ///
@@ -63,7 +67,7 @@ pub fn memory_file() -> io::Result<File> {
     tempfile::tempfile()
 }
 
-/// Unsupported, so the caller checks the free space.
+/// Always fails. The caller then checks the free space without reserving it.
 pub(crate) fn reserve(_file: &File, _bytes: u64) -> Result<(), Errno> {
     Err(Errno::NOTSUP)
 }
@@ -89,25 +93,26 @@ pub fn raise_default_file_limit() {
     }
 }
 
-/// Unknown.
+/// Always returns `false`, because the set of ignored signals is unknown.
 #[must_use]
 pub fn is_signal_ignored(_signal: i32) -> bool {
     false
 }
 
-/// Unknown.
+/// Always returns `None`, because the names of processes are unknown.
 #[must_use]
 pub fn program_name(_pid: u32) -> Option<String> {
     None
 }
 
-/// Unknown, so only the lock file shows that a node is running.
+/// Always returns `None`, so only the lock file shows that a node is running.
 #[must_use]
 pub fn database_writer(_dir: &Path) -> Option<u32> {
     None
 }
 
-/// Unknown, so the lock of a killed process counts as held until the kernel releases it.
+/// Always returns `false`, so the lock of a killed process counts as held until the kernel releases
+/// it.
 pub(crate) fn is_dying(_pid: u32) -> bool {
     false
 }

@@ -1,5 +1,6 @@
-//! Finds out what an output path names, before anything is read or written. So no command mixes its
-//! messages into a snapshot on standard output, or overwrites its own input.
+//! Classifies an output path before anything is read or written. Commands need this to avoid mixing
+//! their messages into a snapshot on standard output, and to avoid overwriting their own input
+//! through a descriptor path such as `/dev/fd/5`.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -32,15 +33,17 @@ impl Destination {
     ///
     /// # Errors
     ///
-    /// If `path` names a directory, a descriptor other than standard output that is a file or not
-    /// open, or something inaccessible.
+    /// If `path` is inaccessible or names a directory. A descriptor path such as `/dev/fd/5` is
+    /// also rejected if the descriptor is closed, or refers to a regular file that is not standard
+    /// output.
     pub fn of(path: &Path) -> Result<Self, PublishError> {
         if path.as_os_str() == "-" {
             return Ok(Self::Stdout);
         }
         let metadata = match if_exists(fs::metadata(path)) {
             Ok(Some(metadata)) => metadata,
-            // The process may open another file under that number before it writes.
+            // The descriptor is closed. Its number may be assigned to another file before the
+            // output is written.
             Ok(None) if leads_through_descriptor(path) => {
                 return Err(PublishError::NotOpen { path: path.into() });
             }
@@ -49,11 +52,21 @@ impl Destination {
                 return Err(PublishError::IsDirectory { path: path.into() });
             }
             Ok(None) => return Ok(Self::New),
-            Err(source) => return Err(PublishError::classify("look at", path, 0, source)),
+            Err(source) => {
+                let bytes_written = 0;
+                return Err(PublishError::classify(
+                    "look at",
+                    path,
+                    bytes_written,
+                    source,
+                ));
+            }
         };
-        // If output and standard output are both /dev/null, results may go there too.
-        let is_null = metadata.file_type().is_char_device() && !io::stdout().is_terminal();
-        if is_stdout(&metadata) && !is_null {
+
+        // If the output and standard output are both /dev/null, messages cannot corrupt the output,
+        // so it is treated like any other device.
+        let is_null_device = metadata.file_type().is_char_device() && !io::stdout().is_terminal();
+        if is_stdout(&metadata) && !is_null_device {
             return Ok(Self::Stdout);
         }
         if metadata.is_dir() {
@@ -76,10 +89,8 @@ fn is_stdout(file: &fs::Metadata) -> bool {
     // On macOS, `stat` reports another inode for a pipe than `fstat` does.
     let by_path = fs::metadata("/dev/fd/1");
 
-    [by_descriptor, by_path]
-        .iter()
-        .flatten()
-        .any(|stdout| os::is_same_file(stdout, file))
+    let is_same = |stdout: fs::Metadata| os::is_same_file(&stdout, file);
+    by_descriptor.is_ok_and(is_same) || by_path.is_ok_and(is_same)
 }
 
 /// What happens to an existing file with the path of the output.
@@ -92,12 +103,13 @@ pub enum Replace {
     Allow,
 }
 
-/// The path that the output will be renamed to, without links.
+/// Checks that an output may be created at `path`, and resolves symlinks. Returns the path that the
+/// finished file will be renamed to.
 pub(super) fn final_path(path: &Path, replace: Replace) -> Result<PathBuf, PublishError> {
     if path.is_dir() {
         return Err(PublishError::IsDirectory { path: path.into() });
     }
-    // The descriptor's number may by now stand for an input file.
+    // A path such as `/dev/fd/5` may refer to an input file that this process has opened.
     if leads_through_descriptor(path) {
         return Err(PublishError::Descriptor { path: path.into() });
     }

@@ -1,4 +1,5 @@
-//! The errors of outputs. Their messages say what the operator can do.
+//! Errors and warnings from writing an output file and giving it its final name. Their messages say
+//! what the operator can do.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,7 +7,11 @@ use std::path::{Path, PathBuf};
 use crate::filesystem::parent;
 use crate::space::{self, SpaceError};
 
-/// Why an output was not written, or did not appear.
+/// Why an output was not written, or did not get its final name.
+///
+/// `tmp` is the output's temporary path. `stage` is the staging directory in which a set of files,
+/// such as the chunks of a split snapshot, is written. Its subdirectory `old` holds the files that
+/// are being replaced.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
@@ -91,7 +96,7 @@ pub enum PublishError {
     Incomplete { path: PathBuf },
 }
 
-/// A shortcoming of an output that has appeared and is complete.
+/// A minor problem with an output that is complete and has its final name.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
@@ -109,7 +114,8 @@ pub enum PublishWarning {
 }
 
 impl PublishError {
-    /// Converts an error of creating or writing `path`, after `written` bytes.
+    /// Chooses the variant for an I/O error on `path` that occurred after `written` bytes. `action`
+    /// is the verb in the fallback message, "cannot {action} {path}".
     pub(super) fn classify(
         action: &'static str,
         path: &Path,
@@ -120,7 +126,7 @@ impl PublishError {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::DiskFull {
                 path: path.to_path_buf(),
                 written,
-                // If the file system does not answer, no space is available either.
+                // If the free space cannot be determined, report none.
                 free: space::available(path).unwrap_or(0),
                 source,
             },
@@ -134,7 +140,8 @@ impl PublishError {
     }
 
     pub(super) fn creating(path: &Path) -> impl Fn(io::Error) -> Self {
-        move |source| Self::classify("create", path, 0, source)
+        let written = 0;
+        move |source| Self::classify("create", path, written, source)
     }
 
     pub(super) fn no_directory(path: &Path) -> Self {
@@ -145,13 +152,17 @@ impl PublishError {
     }
 
     pub(super) fn busy(path: &Path, tmp: &Path) -> Self {
-        let (path, tmp) = (path.to_path_buf(), tmp.to_path_buf());
-        Self::Busy { path, tmp }
+        Self::Busy {
+            path: path.to_path_buf(),
+            tmp: tmp.to_path_buf(),
+        }
     }
 
     pub(super) fn occupied(path: &Path, tmp: &Path) -> Self {
-        let (path, tmp) = (path.to_path_buf(), tmp.to_path_buf());
-        Self::Occupied { path, tmp }
+        Self::Occupied {
+            path: path.to_path_buf(),
+            tmp: tmp.to_path_buf(),
+        }
     }
 
     pub(super) fn syncing(path: &Path) -> impl Fn(io::Error) -> Self {
@@ -176,7 +187,7 @@ impl PublishError {
         }
     }
 
-    /// The kind of the I/O error that [`io::Write`] returns.
+    /// The kind to use when an [`io::Write`] implementation wraps this error in an [`io::Error`].
     pub(super) fn kind(&self) -> io::ErrorKind {
         match self {
             Self::DiskFull { source, .. }

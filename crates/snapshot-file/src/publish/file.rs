@@ -20,34 +20,41 @@ use crate::filesystem::{
 use crate::os;
 use crate::space::{self, SpaceError};
 
-/// The kernel is told to start writing after each of this many bytes. On the 2-core machine of the
-/// measurements, writing and syncing 256 MiB takes 0.15 s this way, and 0.25 s if the sync has to
-/// write everything; 4 to 32 MiB are equally good.
-const WRITEBACK_STRIDE: u64 = 8 << 20;
-
-/// An output file that is being written. It appears by [`commit`](Self::commit); if it is dropped
-/// before, it is removed, unless [`leave_unfinished`](Self::leave_unfinished) was called.
+/// After this many appended bytes, the kernel is asked to start writing them to the disk.
 ///
-/// Until then the file has no name, so that a killed run leaves nothing. If the file system cannot
-/// do that, it has a hidden name in the same directory, and the next run removes what is left. If
-/// it replaces a file, it gets that file's mode and, if permitted, its owner, ACL and other
-/// extended attributes. A new file of root gets the owner of its directory. A device or pipe is
-/// written directly.
+/// On a machine with two cores, writing and syncing 256 MiB takes 0.15 s this way, and 0.25 s if
+/// the sync has to write everything. Values from 4 to 32 MiB are equally good.
+const WRITEBACK_INTERVAL_BYTES: u64 = 8 << 20;
+
+/// An output file that is being written. [`commit`](Self::commit) gives it its final name. If it is
+/// dropped without a commit, it is removed, unless [`leave_unfinished`](Self::leave_unfinished) was
+/// called.
+///
+/// The unfinished file is anonymous, so that a killed process leaves nothing behind. If the file
+/// system does not support that, the file has a hidden name in the same directory, and the next run
+/// removes any leftover.
+///
+/// A file that replaces another gets the old file's mode and, if permitted, its owner, ACL and
+/// other extended attributes. A new file that root creates gets the owner of its directory.
+///
+/// A device or pipe is written directly.
 #[derive(Debug)]
 pub struct AtomicFile {
     file: File,
     /// The final path, or the path of the device or pipe.
     path: PathBuf,
-    place: Place,
+    target: Target,
     replace: Replace,
     written: u64,
     /// The number of bytes that the kernel was told to start writing to the disk.
     in_writeback: u64,
+    /// Syncs in the background, so that the final sync has little left to do.
     early_sync: EarlySync,
+    /// The number of bytes of disk space that `reserve` requested.
     reserved: u64,
-    /// The maximum size of a file of this process.
-    limit: Option<u64>,
-    // These are atomic because `write_at` changes them from several threads.
+    /// The file size limit of this process (`ulimit -f`).
+    size_limit: Option<u64>,
+    // The two flags are atomic because `write_at` changes them from several threads.
     failed: AtomicBool,
     synced: AtomicBool,
     pub(super) warnings: Vec<PublishWarning>,
@@ -55,22 +62,23 @@ pub struct AtomicFile {
 
 /// What the bytes are written to.
 #[derive(Debug)]
-pub(super) enum Place {
-    Direct,
-    /// A file of a [`FileSet`](super::FileSet), which gives it its name.
-    Member,
-    /// A file in the directory `dir` that gets its name by [`AtomicFile::commit`].
+pub(super) enum Target {
+    /// A device or pipe.
+    DeviceOrPipe,
+    /// A file in a [`FileSet`](super::FileSet). The set moves the file to its final path.
+    SetMember,
+    /// A file in the directory `dir`. [`AtomicFile::commit`] gives the file its final name.
     Staged {
         dir: File,
-        /// The name until then; `None` if the file has none.
+        /// The temporary path; `None` if the file is anonymous.
         tmp: Option<PathBuf>,
-        /// Whether the file stays when the output is dropped.
-        stays: bool,
+        keep_on_drop: bool,
     },
 }
 
 impl AtomicFile {
-    /// Begins the file at `path`, or the one that `path` links to.
+    /// Starts writing a file that will appear at `path`. If `path` is a symlink, the file appears
+    /// at its target.
     ///
     /// # Errors
     ///
@@ -85,12 +93,13 @@ impl AtomicFile {
         })
     }
 
-    /// As [`create`](Self::create), with the name `tmp`, in the same directory, for the unfinished
-    /// file. A lock on it keeps other runs away. The unfinished file of a killed run is replaced.
+    /// Like [`create`](Self::create), but the unfinished file has the path `tmp`, which must be in
+    /// the same directory. The file is locked against other runs. If a killed run left a file at
+    /// `tmp`, that file is replaced.
     ///
     /// # Errors
     ///
-    /// As [`create`](Self::create), or if another run is writing it.
+    /// If [`create`](Self::create) would fail, or another run is writing `tmp`.
     pub fn create_as(path: &Path, tmp: &Path, replace: Replace) -> Result<Self, PublishError> {
         Self::start(path, replace, |path, _| {
             let file = unfinished::create_named(path, tmp)?;
@@ -98,14 +107,14 @@ impl AtomicFile {
         })
     }
 
-    /// Continues the unfinished file of an earlier run, or begins one. Its name is that of the
-    /// output with `suffix`. The caller finds out which bytes are already right, and writes the
-    /// others by [`write_at`](Self::write_at).
+    /// Opens the unfinished file of an earlier run, or creates it. Its name is the final name
+    /// followed by `suffix`. The caller must find out which bytes are already correct, and write
+    /// the others with [`write_at`](Self::write_at).
     ///
     /// # Errors
     ///
-    /// As [`create`](Self::create), if `path` is a device or pipe, or if another run is writing the
-    /// file.
+    /// If [`create`](Self::create) would fail, `path` is a device or pipe, or another run is
+    /// writing the file.
     pub fn resume(path: &Path, suffix: &str, replace: Replace) -> Result<Self, PublishError> {
         let file = Self::start(path, replace, |path, _| {
             let mut name = file_name(path)?.to_owned();
@@ -120,36 +129,46 @@ impl AtomicFile {
         Ok(file)
     }
 
+    /// Opens the output. Unless it is a device or pipe, `open_unfinished` is called with the final
+    /// path and its open directory. It returns the unfinished file and its temporary path, if any.
     fn start(
         path: &Path,
         replace: Replace,
-        create: impl FnOnce(&Path, &File) -> Result<(File, Option<PathBuf>), PublishError>,
+        open_unfinished: impl FnOnce(&Path, &File) -> Result<(File, Option<PathBuf>), PublishError>,
     ) -> Result<Self, PublishError> {
-        let fail = PublishError::creating(path);
-        if is_special(path).map_err(&fail)? {
-            let file = OpenOptions::new().write(true).open(path).map_err(fail)?;
-            return Ok(Self::new(file, path, Place::Direct, Replace::Refuse));
+        let create_error = PublishError::creating(path);
+        if is_special(path).map_err(&create_error)? {
+            let file = OpenOptions::new()
+                .write(true)
+                .open(path)
+                .map_err(create_error)?;
+            return Ok(Self::new(file, path, Target::DeviceOrPipe, Replace::Refuse));
         }
+
         let path = final_path(path, replace)?;
+        // Reject a path that has no file name.
         file_name(&path)?;
         let dir = open_parent(&path).map_err(PublishError::creating(&path))?;
-        let (file, tmp) = create(&path, &dir)?;
-        let stays = false;
-        let place = Place::Staged { dir, tmp, stays };
-        Ok(Self::new(file, &path, place, replace))
+        let (file, tmp) = open_unfinished(&path, &dir)?;
+        let target = Target::Staged {
+            dir,
+            tmp,
+            keep_on_drop: false,
+        };
+        Ok(Self::new(file, &path, target, replace))
     }
 
-    pub(super) fn new(file: File, path: &Path, place: Place, replace: Replace) -> Self {
+    pub(super) fn new(file: File, path: &Path, target: Target, replace: Replace) -> Self {
         Self {
             file,
             path: path.to_path_buf(),
-            place,
+            target,
             replace,
             written: 0,
             in_writeback: 0,
             early_sync: EarlySync::default(),
             reserved: 0,
-            limit: getrlimit(Resource::Fsize).current,
+            size_limit: getrlimit(Resource::Fsize).current,
             failed: AtomicBool::new(false),
             synced: AtomicBool::new(false),
             warnings: Vec::new(),
@@ -165,7 +184,7 @@ impl AtomicFile {
     /// Whether the output is a file, and not a device or pipe. Only files can be read back.
     #[must_use]
     pub fn is_file(&self) -> bool {
-        !matches!(self.place, Place::Direct)
+        !matches!(self.target, Target::DeviceOrPipe)
     }
 
     /// The unfinished file, for reading back what was written. Do not write to it.
@@ -176,8 +195,8 @@ impl AtomicFile {
 
     /// Keeps the unfinished file when the output is dropped without [`commit`](Self::commit).
     pub fn leave_unfinished(&mut self) {
-        if let Place::Staged { stays, .. } = &mut self.place {
-            *stays = true;
+        if let Target::Staged { keep_on_drop, .. } = &mut self.target {
+            *keep_on_drop = true;
         }
     }
 
@@ -194,20 +213,23 @@ impl AtomicFile {
     ///
     /// [`PublishError::Space`] if there is too little space.
     pub fn reserve(&mut self, bytes: u64) -> Result<(), PublishError> {
-        // A reservation beyond the file size limit would kill the process by a signal.
-        if !self.is_file() || bytes == 0 || self.limit.is_some_and(|limit| bytes > limit) {
+        // A reservation beyond the file size limit would kill the process with SIGXFSZ.
+        let exceeds_limit = self.size_limit.is_some_and(|limit| bytes > limit);
+        if !self.is_file() || bytes == 0 || exceeds_limit {
             return Ok(());
         }
-        let full = match os::reserve(&self.file, bytes) {
+
+        let is_disk_full = match os::reserve(&self.file, bytes) {
             Ok(()) => false,
             Err(Errno::NOSPC | Errno::DQUOT) => true,
             Err(_) => space::available(&self.path).is_ok_and(|free| free < bytes),
         };
-        // A failed reservation may have taken a part, which is released below.
+        // Even a failed reservation may have allocated some space, which must be released.
         self.reserved = self.reserved.max(bytes);
         *self.synced.get_mut() = false;
-        if full {
-            let released = self.release();
+
+        if is_disk_full {
+            let released = self.release_unused_space();
             let available = released.and_then(|()| space::available(&self.path));
             return Err(PublishError::Space(SpaceError::TooLittle {
                 path: self.path.clone(),
@@ -218,21 +240,21 @@ impl AtomicFile {
         Ok(())
     }
 
-    /// Appends `bytes`, all of them.
+    /// Appends all of `bytes`.
     ///
     /// # Errors
     ///
     /// If writing fails. Nothing more can be written or committed then.
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), PublishError> {
-        self.require_complete()?;
+        self.require_no_failure()?;
         self.write_with(bytes, self.written, |mut file| file.write_all(bytes))?;
         self.written += bytes.len() as u64;
         self.start_writeback();
         Ok(())
     }
 
-    /// Runs `write`, which puts `bytes` at `offset`. Afterwards the output needs another sync or,
-    /// after an error, cannot be committed.
+    /// Calls `write`, which must write `bytes` at `offset`, and marks the output as not synced. Any
+    /// error marks the output as failed, which prevents a commit.
     fn write_with(
         &self,
         bytes: &[u8],
@@ -241,13 +263,13 @@ impl AtomicFile {
     ) -> Result<(), PublishError> {
         self.synced.store(false, Ordering::Relaxed);
         let classify = |error| PublishError::classify("write", &self.path, offset, error);
-        self.require_limit(offset, bytes)
+        self.check_size_limit(offset, bytes)
             .and_then(|()| write(&self.file).map_err(classify))
             .and_then(|()| self.sync_early(bytes.len()))
             .inspect_err(|_| self.failed.store(true, Ordering::Relaxed))
     }
 
-    fn require_complete(&self) -> Result<(), PublishError> {
+    fn require_no_failure(&self) -> Result<(), PublishError> {
         if self.failed.load(Ordering::Relaxed) {
             let path = self.path.clone();
             return Err(PublishError::Incomplete { path });
@@ -257,8 +279,8 @@ impl AtomicFile {
 
     /// Fails if `bytes` at `offset` exceed the file size limit. The system would kill the process,
     /// without a message.
-    fn require_limit(&self, offset: u64, bytes: &[u8]) -> Result<(), PublishError> {
-        match self.limit {
+    fn check_size_limit(&self, offset: u64, bytes: &[u8]) -> Result<(), PublishError> {
+        match self.size_limit {
             Some(limit) if self.is_file() && offset.saturating_add(bytes.len() as u64) > limit => {
                 let path = self.path.clone();
                 Err(PublishError::FileSizeLimit { path, limit })
@@ -271,7 +293,7 @@ impl AtomicFile {
         if !self.is_file() {
             return Ok(());
         }
-        let synced = self.early_sync.count(&self.file, length);
+        let synced = self.early_sync.record_write(&self.file, length);
         synced.map_err(PublishError::syncing(&self.path))
     }
 
@@ -288,64 +310,70 @@ impl AtomicFile {
     /// Lets the disk begin to write, so that the sync has less to do.
     fn start_writeback(&mut self) {
         let length = self.written - self.in_writeback;
-        if self.is_file() && length >= WRITEBACK_STRIDE {
+        if self.is_file() && length >= WRITEBACK_INTERVAL_BYTES {
             os::start_writeback(&self.file, self.in_writeback, length);
             self.in_writeback = self.written;
         }
     }
 
     /// Releases reserved space that was not used.
-    fn release(&mut self) -> io::Result<()> {
+    fn release_unused_space(&mut self) -> io::Result<()> {
         if self.reserved > self.written {
-            // A reservation does not change the length, but `write_at` or an earlier run may have.
+            // Truncating the file to its current length frees the space reserved beyond its end.
+            // That length can exceed `written`, because of `write_at` or an earlier run.
             self.file.set_len(self.file.metadata()?.len())?;
         }
         self.reserved = 0;
         Ok(())
     }
 
-    /// Makes the written bytes durable, and gives the output mode, owner and attributes of the file
-    /// that it will replace. [`commit`](Self::commit) does this too, so call this only to read the
-    /// output back before.
+    /// Makes the written bytes durable, and copies the mode, owner and attributes from the file
+    /// that the output will replace. [`commit`](Self::commit) does this too, so call this only if
+    /// you read the output back before committing it.
     ///
     /// # Errors
     ///
     /// If syncing fails. The output cannot be committed then.
     pub fn sync(&mut self) -> Result<(), PublishError> {
-        self.require_complete()?;
+        self.require_no_failure()?;
         if *self.synced.get_mut() {
             return Ok(());
         }
-        if let Err(source) = self.take_over_attributes() {
+
+        if let Err(source) = self.copy_attributes() {
             let path = self.path.clone();
             self.warnings.push(PublishWarning::Owner { path, source });
         }
-        let synced = (self.early_sync.finish())
-            .and_then(|()| self.release())
+
+        let synced = self
+            .early_sync
+            .finish()
+            .and_then(|()| self.release_unused_space())
             .and_then(|()| self.file.sync_all());
         match synced {
+            Ok(()) => {}
             // Pipes and terminals cannot be synced.
             Err(error) if !self.is_file() && error.kind() == io::ErrorKind::InvalidInput => {}
-            synced => {
-                *self.failed.get_mut() = synced.is_err();
-                synced.map_err(PublishError::syncing(&self.path))?;
+            Err(error) => {
+                *self.failed.get_mut() = true;
+                return Err(PublishError::syncing(&self.path)(error));
             }
         }
         *self.synced.get_mut() = true;
         Ok(())
     }
 
-    /// Gives the output mode, owner and attributes of the file that it will replace, if there is
-    /// one.
-    fn take_over_attributes(&self) -> io::Result<()> {
+    /// Copies the mode, owner and attributes from the file that the output will replace, if any.
+    fn copy_attributes(&self) -> io::Result<()> {
         if self.replace == Replace::Allow
             && let Ok(old) = fs::symlink_metadata(&self.path)
             && old.is_file()
         {
-            let given = give_attributes(&self.path, &self.file);
-            // The mode comes last, because it also limits the ACL if the group could not be
-            // changed.
-            return given.and(Owner::of(&old).give(&self.file));
+            let attributes_result = give_attributes(&self.path, &self.file);
+            // Set the owner and mode last, even after an error. If the group cannot be changed, the
+            // mode must also restrict the ACL that was just copied.
+            let owner_result = Owner::of(&old).give(&self.file);
+            return attributes_result.and(owner_result);
         }
         Ok(())
     }
@@ -354,34 +382,43 @@ impl AtomicFile {
     ///
     /// # Errors
     ///
-    /// If anything failed, now or before. The output is then removed, except after
+    /// If the commit or an earlier write failed. The output is then removed, except after
     /// [`PublishError::SyncDirectory`] or [`Self::leave_unfinished`].
     pub fn commit(self) -> Result<Vec<PublishWarning>, PublishError> {
         self.commit_watched(|_| Ok(()))
     }
 
-    /// As [`commit`](Self::commit), but calls `before` before each step. If `before` fails, the
-    /// step is not taken and counts as failed.
+    /// Like [`commit`](Self::commit), but calls the callback `before` ahead of each step. If the
+    /// callback fails, the step is skipped and fails with that error.
     #[doc(hidden)]
     pub fn commit_watched(
         mut self,
         mut before: impl FnMut(PublishStep) -> io::Result<()>,
     ) -> Result<Vec<PublishWarning>, PublishError> {
         let path = self.path.clone();
-        self.require_complete()?;
+        self.require_no_failure()?;
         before(PublishStep::Sync).map_err(PublishError::syncing(&path))?;
         self.sync()?;
-        if let Place::Staged { dir, tmp, stays } = &mut self.place {
+
+        if let Target::Staged {
+            dir,
+            tmp,
+            keep_on_drop,
+        } = &mut self.target
+        {
+            // Another process may have removed or replaced the temporary file.
             if let Some(tmp) = tmp.take_if(|tmp| !is_name_of(tmp, &self.file)) {
                 return Err(PublishError::Lost { path, tmp });
             }
             before(PublishStep::Rename)
                 .and_then(|()| unfinished::publish(&self.file, tmp.as_deref(), &path, self.replace))
                 .map_err(|source| PublishError::renaming(&path, source))?;
-            *stays = true;
+            *keep_on_drop = true;
+
             let synced = before(PublishStep::SyncDirectory).and_then(|()| dir.sync_all());
             match is_synced(synced) {
                 Ok(true) => {}
+                // The file system cannot sync directories.
                 Ok(false) => self.warnings.push(PublishWarning::Directory { path }),
                 Err(source) => return Err(PublishError::SyncDirectory { path, source }),
             }
@@ -405,8 +442,11 @@ impl Write for AtomicFile {
 
 impl Drop for AtomicFile {
     fn drop(&mut self) {
-        if let Place::Staged { tmp, stays, .. } = &self.place
-            && let Some(tmp) = tmp.as_ref().filter(|_| !stays)
+        if let Target::Staged {
+            tmp, keep_on_drop, ..
+        } = &self.target
+            && !keep_on_drop
+            && let Some(tmp) = tmp
         {
             unfinished::remove(tmp, &self.file);
         }
@@ -419,14 +459,14 @@ mod tests {
     use std::os::fd::OwnedFd;
 
     use super::*;
-    use crate::publish::early_sync::STRIDE;
+    use crate::publish::early_sync::SYNC_INTERVAL_BYTES;
 
     /// The kernel reports a failed write to the disk only once, so the final sync would succeed.
     #[test]
     fn commit_fails_after_a_failed_early_sync() -> Result<(), Box<dyn Error>> {
-        let stride = usize::try_from(STRIDE)?;
+        let interval = usize::try_from(SYNC_INTERVAL_BYTES)?;
         // The error surfaces in the commit, or in the write that starts the next early sync.
-        for later_bytes in [1, stride] {
+        for later_bytes in [1, interval] {
             let dir = tempfile::tempdir()?;
             let path = dir.path().join("output");
             let mut output = AtomicFile::create(&path, Replace::Refuse)?;
@@ -434,7 +474,7 @@ mod tests {
             // A pipe cannot be synced.
             let (_reader, writer) = io::pipe()?;
             let pipe = File::from(OwnedFd::from(writer));
-            output.early_sync.count(&pipe, stride)?;
+            output.early_sync.record_write(&pipe, interval)?;
 
             let appended = output.append(&vec![0; later_bytes]);
             let committed = output.commit();

@@ -8,8 +8,8 @@ use super::error::PublishError;
 use crate::filesystem::{Owner, if_exists, parent, rename_new, sync_dir};
 use crate::progress::Progress;
 
-/// A step that makes an output durable or visible. For a file or directory the steps have this
-/// order; a set of files takes some of them several times.
+/// A step that makes an output durable or visible. A single file or directory goes through the
+/// steps in this order. A set of files repeats some of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PublishStep {
     /// The written bytes are synced.
@@ -31,8 +31,8 @@ pub fn publish_dir(tmp: &Path, path: &Path) -> Result<(), PublishError> {
     publish_dir_watched(tmp, path, |_| Ok(()))
 }
 
-/// As [`publish_dir`], but calls `before` before each step. If `before` fails, the step is not
-/// taken and counts as failed.
+/// Like [`publish_dir`], but calls the callback `before` ahead of each step. If the callback fails,
+/// the step is skipped and fails with that error.
 #[expect(clippy::missing_errors_doc, reason = "they are those of `publish_dir`")]
 pub fn publish_dir_watched(
     tmp: &Path,
@@ -53,18 +53,19 @@ pub fn publish_dir_watched(
         })
 }
 
-/// The number of files whose owner is changed before the first of them is synced. One sync then
-/// writes all these changes. They are all open at the same time.
-const SYNCED_AT_ONCE: usize = 16;
+/// The number of files that [`move_files`] has open at once. It changes the owner of a whole batch
+/// before syncing any file, so that the first sync writes all these changes.
+const FILES_PER_BATCH: usize = 16;
 
 /// Moves the files `names` durably from the directory `from` to the directory `to`, which must be
-/// on the same file system. The files get `owner`; returns `false` if this user may not change
-/// that.
+/// on the same file system, and sets their owner to `owner`.
+///
+/// Returns `false` if this user was not permitted to set the owner. The files are moved anyway.
 ///
 /// # Errors
 ///
-/// If a file cannot be moved, or its name is taken. The error names it, and the files before it
-/// have moved.
+/// If a file cannot be moved, or already exists in `to`. The error names that file. Files that were
+/// already moved stay in `to`.
 pub fn move_files(
     from: &Path,
     to: &Path,
@@ -72,19 +73,20 @@ pub fn move_files(
     owner: Owner,
     progress: &Progress,
 ) -> io::Result<bool> {
-    let mut is_given = true;
-    for names in names.chunks(SYNCED_AT_ONCE) {
+    let mut all_owners_set = true;
+    for batch in names.chunks(FILES_PER_BATCH) {
         let mut files = Vec::new();
-        for name in names {
+        for name in batch {
             progress.check()?;
-            let mut open = || -> io::Result<File> {
+            let mut open_and_set_owner = || -> io::Result<File> {
                 let file = File::open(from.join(name))?;
-                is_given &= owner.give_if_permitted(&file)?;
+                all_owners_set &= owner.give_if_permitted(&file)?;
                 Ok(file)
             };
-            files.push(open().map_err(add_name(name))?);
+            files.push(open_and_set_owner().map_err(add_name(name))?);
         }
-        for (name, file) in names.iter().zip(files) {
+
+        for (name, file) in batch.iter().zip(files) {
             let path = to.join(name);
             let sync_and_move = || -> io::Result<()> {
                 file.sync_all()?;
@@ -96,7 +98,9 @@ pub fn move_files(
             sync_and_move().map_err(add_name(name))?;
         }
     }
-    sync_dir(to).map(|()| is_given)
+
+    sync_dir(to)?;
+    Ok(all_owners_set)
 }
 
 /// Adds the name of the file to the message of an error.

@@ -1,13 +1,15 @@
-//! The unfinished file of an output, until it gets its final name.
+//! Manages the temporary file that holds an output until it is complete. In this module, `path` is
+//! the output's final path, and `tmp` is its temporary path.
 //!
-//! If possible the file has no name (`O_TMPFILE`), so that a killed run leaves nothing. When it is
-//! complete, it is linked to its final path. A link cannot replace an existing file, but a rename
-//! can; then the file is first linked to a hidden name, `.<name>.<inode>-<random>.tmp`, and
-//! renamed.
+//! If possible, the file is anonymous (`O_TMPFILE`), so that a killed run leaves nothing behind.
+//! The complete file is linked to its final path. A link cannot replace an existing file, so if
+//! replacing is allowed, the file is first linked to a hidden name, `.<name>.<inode>-<random>.tmp`,
+//! and then renamed.
 //!
-//! If the file system has no files without a name, the file has a hidden name from the beginning. A
-//! killed run leaves it, and the next run with the same output removes it. The inode number in the
-//! name, and a lock that every living run holds, make sure that only such a leftover is removed.
+//! If the file system does not support anonymous files, the file has a hidden name from the start.
+//! If the run is killed, the file remains as a *leftover*, which the next run with the same output
+//! removes. A file counts as a leftover only if its name contains its own inode number, and no
+//! running process has locked it.
 //!
 //! The caller may also choose a fixed name, which is used only if it is free or belongs to a
 //! leftover.
@@ -30,38 +32,45 @@ use crate::os;
 
 /// The number of attempts, if other processes take the same name or remove the file at the same
 /// moment.
-const ROUNDS: u32 = 8;
+const MAX_ATTEMPTS: u32 = 8;
 
-/// Creates the unfinished file of `path` in `dir`, the directory of `path`. Returns its name, if it
-/// has one.
+/// Stands in a hidden name for an inode number that is not known.
+const UNKNOWN_INODE: u64 = 0;
+
+/// Creates the unfinished file for `path` in `dir`, the directory of `path`. Returns the file and,
+/// unless it is anonymous, its temporary path.
 pub(super) fn create(path: &Path, dir: &File) -> io::Result<(File, Option<PathBuf>)> {
     // An append-only directory accepts the file, but allows neither renaming nor removing it.
+    // The added `.` makes the check follow a symlink to the directory.
     if is_immutable(&parent(path).join(".")) {
         return Err(Errno::PERM.into());
     }
     if let Some(file) = os::anonymous_file(dir, OFlags::empty())?
         && can_link(path, dir)
     {
-        // Some file systems have no locks. Leftovers then remain, because nothing removes a file
-        // without locking it.
+        // Some file systems have no locks. The file is still safe there, because other runs remove
+        // a leftover only if they can lock it.
         let _ = try_lock(&file);
         return Ok((file, None));
     }
-    hidden(path).map(|(file, tmp)| (file, Some(tmp)))
+    create_hidden(path).map(|(file, tmp)| (file, Some(tmp)))
 }
 
 /// Creates the unfinished file with a hidden name.
-fn hidden(path: &Path) -> io::Result<(File, PathBuf)> {
-    let (file, first) = with_hidden_name(path, 0, |tmp| File::create_new(tmp))?;
+fn create_hidden(path: &Path) -> io::Result<(File, PathBuf)> {
+    let (file, initial_tmp) = with_hidden_name(path, UNKNOWN_INODE, |tmp| File::create_new(tmp))?;
     let _ = try_lock(&file);
-    // The inode number is known only now. If the rename fails, a leftover of this file is never
-    // removed.
+
+    // The inode number is known only now, so rename the file to include it.
     let inode = file.metadata()?.ino();
-    let named = with_hidden_name(path, inode, |tmp| rename_new(&first, tmp));
-    Ok((file, named.map_or(first, |((), tmp)| tmp)))
+    match with_hidden_name(path, inode, |tmp| rename_new(&initial_tmp, tmp)) {
+        Ok(((), tmp)) => Ok((file, tmp)),
+        // The initial name works too, but no later run will recognize it as a leftover.
+        Err(_) => Ok((file, initial_tmp)),
+    }
 }
 
-/// Gives `file`, whose name is `tmp` if it has one, the name `path`.
+/// Gives `file` its final name `path`. `tmp` is `None` if the file is anonymous.
 pub(super) fn publish(
     file: &File,
     tmp: Option<&Path>,
@@ -90,12 +99,12 @@ pub fn unnamed_file(dir: &Path) -> io::Result<File> {
     if let Some(file) = os::anonymous_file(&File::open(dir)?, OFlags::empty())? {
         return Ok(file);
     }
-    let (file, tmp) = hidden(&dir.join("unnamed"))?;
+    let (file, tmp) = create_hidden(&dir.join("unnamed"))?;
     remove(&tmp, &file);
     Ok(file)
 }
 
-/// Removes `tmp` if it is still `file`. If this fails, the next run removes it.
+/// Removes `tmp` if it still names `file`. If this fails, the next run removes it.
 pub(super) fn remove(tmp: &Path, file: &File) {
     if is_name_of(tmp, file) {
         let _ = fs::remove_file(tmp);
@@ -105,36 +114,39 @@ pub(super) fn remove(tmp: &Path, file: &File) {
 /// Whether the file system and the security policy allow linking an anonymous file into `dir`, the
 /// directory of `path`. Finding that out when the output is complete would waste the run.
 ///
-/// The test creates no name, which a kill would leave behind: a file opened with `O_EXCL` can never
-/// be linked, but Linux reports that, as `ENOENT`, only after all permission checks.
+/// The check must not create a name, because a killed run would leave it behind. So it tries to
+/// link a file that was opened with `O_EXCL`, which can never be linked. Linux reports that as
+/// `ENOENT` only after all permission checks have passed, so `ENOENT` means that linking is
+/// allowed.
 fn can_link(path: &Path, dir: &File) -> bool {
     let Ok(Some(probe)) = os::anonymous_file(dir, OFlags::EXCL) else {
         return false;
     };
-    match with_hidden_name(path, 0, |tmp| os::link_anonymous(&probe, tmp)) {
+    match with_hidden_name(path, UNKNOWN_INODE, |tmp| os::link_anonymous(&probe, tmp)) {
         // An emulated kernel may ignore `O_EXCL`.
         Ok(((), tmp)) => fs::remove_file(tmp).is_ok(),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     }
 }
 
-/// Calls `make` with hidden names for `path` until one is free. `inode` is the inode number of the
-/// file, or 0 if it is not known yet.
+/// Calls `make` with random hidden names for `path` until one is free. Returns the result of `make`
+/// and that name. `inode` is the inode number of the file, or [`UNKNOWN_INODE`].
 fn with_hidden_name<T>(
     path: &Path,
     inode: u64,
     mut make: impl FnMut(&Path) -> io::Result<T>,
 ) -> io::Result<(T, PathBuf)> {
-    let mut round = 0;
+    let mut attempt = 0;
     loop {
-        round += 1;
-        let random = RandomState::new().hash_one(round);
+        attempt += 1;
+        let random = RandomState::new().hash_one(attempt);
         let mut name = hidden_prefix(path);
         name.push(format!("{inode:x}-{random:016x}.tmp"));
         let tmp = path.with_file_name(name);
         match make(&tmp) {
             Ok(made) => return Ok((made, tmp)),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && round < ROUNDS => {}
+            Err(error)
+                if error.kind() == io::ErrorKind::AlreadyExists && attempt < MAX_ATTEMPTS => {}
             Err(error) => return Err(error),
         }
     }
@@ -144,17 +156,17 @@ fn with_hidden_name<T>(
 fn hidden_prefix(path: &Path) -> OsString {
     /// The maximum number of bytes that are taken from the name of `path`. A file name has at
     /// most 255.
-    const KEPT: usize = 200;
+    const MAX_NAME_BYTES: usize = 200;
 
     let name = path.file_name().unwrap_or_default().as_bytes();
-    let kept = name.get(..KEPT).unwrap_or(name);
+    let truncated_name = name.get(..MAX_NAME_BYTES).unwrap_or(name);
     let mut prefix = OsString::from(".");
-    prefix.push(OsStr::from_bytes(kept));
+    prefix.push(OsStr::from_bytes(truncated_name));
     prefix.push(".");
     prefix
 }
 
-/// Removes the hidden files that killed runs with the output `path` left, as far as possible.
+/// Removes the leftovers of killed runs that were writing `path`. Errors are ignored.
 pub(super) fn remove_leftovers(path: &Path) {
     let prefix = hidden_prefix(path);
     let Ok(entries) = fs::read_dir(parent(path)) else {
@@ -162,7 +174,9 @@ pub(super) fn remove_leftovers(path: &Path) {
     };
     for entry in entries.flatten() {
         if let Some(inode) = inode_in_name(&entry.file_name(), &prefix)
-            && entry.metadata().is_ok_and(|found| found.ino() == inode)
+            && entry
+                .metadata()
+                .is_ok_and(|metadata| metadata.ino() == inode)
         {
             let _ = remove_leftover(path, &entry.path());
         }
@@ -182,32 +196,38 @@ fn inode_in_name(name: &OsStr, prefix: &OsStr) -> Option<u64> {
 
 /// Creates and locks an unfinished file with the fixed name `tmp`. Replaces a leftover.
 pub(super) fn create_named(path: &Path, tmp: &Path) -> Result<File, PublishError> {
-    let fail = PublishError::creating(path);
-    for _ in 0..ROUNDS {
+    let io_error = PublishError::creating(path);
+    for _ in 0..MAX_ATTEMPTS {
         match File::create_new(tmp) {
-            // Before the file was locked here, another run may have taken it for a leftover.
-            Ok(file) if !try_lock(&file).map_err(&fail)? => break,
-            Ok(file) if is_name_of(tmp, &file) => {
-                inherit_owner(&file, parent(tmp));
-                return Ok(file);
+            Ok(file) => {
+                // Until the file is locked, another run can mistake it for a leftover, and lock
+                // or remove it.
+                if !try_lock(&file).map_err(&io_error)? {
+                    return Err(PublishError::busy(path, tmp));
+                }
+                if is_name_of(tmp, &file) {
+                    inherit_owner(&file, parent(tmp));
+                    return Ok(file);
+                }
             }
-            Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 remove_leftover(path, tmp)?;
             }
-            Err(source) => return Err(fail(source)),
+            Err(source) => return Err(io_error(source)),
         }
     }
     Err(PublishError::busy(path, tmp))
 }
 
-/// As [`create_named`], but continues a leftover.
+/// Opens and locks the leftover at `tmp`, or creates the file if there is no leftover.
 pub(super) fn resume_named(path: &Path, tmp: &Path) -> Result<File, PublishError> {
-    let leftover = open_leftover(path, tmp, Purpose::Resume)?;
-    leftover.map_or_else(|| create_named(path, tmp), Ok)
+    match open_leftover(path, tmp, Purpose::Resume)? {
+        Some(leftover) => Ok(leftover),
+        None => create_named(path, tmp),
+    }
 }
 
-/// Removes a leftover. It is not overwritten instead, because an earlier sync of this file may have
+/// Removes a leftover. Overwriting the file would be unsafe, because an earlier sync of it may have
 /// failed.
 fn remove_leftover(path: &Path, tmp: &Path) -> Result<(), PublishError> {
     // While this holds the lock, no other run removes or renames the file.
@@ -217,6 +237,7 @@ fn remove_leftover(path: &Path, tmp: &Path) -> Result<(), PublishError> {
     Ok(())
 }
 
+/// Why a leftover is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Resume,
@@ -225,38 +246,40 @@ enum Purpose {
 
 /// Opens and locks a leftover; `None` if there is none.
 ///
-/// It is opened for writing, since NFS can lock no other file. To remove a file that this user may
-/// not write to, opening it for reading is enough.
+/// The file is opened for writing, because NFS requires that for an exclusive lock. If that fails
+/// and the file is only to be removed, it is opened read-only.
 fn open_leftover(path: &Path, tmp: &Path, purpose: Purpose) -> Result<Option<File>, PublishError> {
-    let fail = PublishError::io("replace", tmp);
+    let io_error = PublishError::io("replace", tmp);
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-    let open = |write| {
-        let mut options = OpenOptions::new();
-        options.read(true).write(write).custom_flags(flags);
-        options.open(tmp)
-    };
-    let opened = match open(true) {
-        Err(_) if purpose == Purpose::Remove => open(false),
+    let mut options = OpenOptions::new();
+    options.read(true).custom_flags(flags);
+    let opened = match options.write(true).open(tmp) {
+        Err(_) if purpose == Purpose::Remove => options.write(false).open(tmp),
         opened => opened,
     };
+
     let file = match if_exists(opened) {
         Ok(None) => return Ok(None),
         Err(_) if fs::symlink_metadata(tmp).is_ok_and(|meta| !meta.is_file()) => {
             return Err(PublishError::occupied(path, tmp));
         }
-        Err(source) => return Err(fail(source)),
+        Err(source) => return Err(io_error(source)),
         Ok(Some(file)) => file,
     };
-    if !file.metadata().map_err(&fail)?.is_file() {
+    if !file.metadata().map_err(&io_error)?.is_file() {
         return Err(PublishError::occupied(path, tmp));
     }
-    if !try_lock(&file).map_err(&fail)? {
+    if !try_lock(&file).map_err(&io_error)? {
         return Err(PublishError::busy(path, tmp));
     }
-    // Another run may just have removed it.
-    Ok(is_name_of(tmp, &file).then_some(file))
+    if !is_name_of(tmp, &file) {
+        // Another run removed the file before this run locked it.
+        return Ok(None);
+    }
+    Ok(Some(file))
 }
 
+/// Locks `file` exclusively. Returns `false` if another run holds the lock.
 pub(super) fn try_lock(file: &File) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => Ok(true),
@@ -283,9 +306,10 @@ mod tests {
     }
 
     #[test]
-    fn a_leftover_is_locked_by_a_descriptor_open_for_writing_as_nfs_demands() {
+    fn leftover_is_opened_for_writing_so_that_nfs_can_lock_it() {
         let dir = tempfile::tempdir().expect("a directory for the test");
-        let (path, tmp) = (dir.path().join("out.bin"), dir.path().join("out.bin.tmp"));
+        let path = dir.path().join("out.bin");
+        let tmp = dir.path().join("out.bin.tmp");
         fs::write(&tmp, "half").expect("written");
         for purpose in [Purpose::Resume, Purpose::Remove] {
             let leftover = open_leftover(&path, &tmp, purpose).expect("nobody holds it");
@@ -295,17 +319,19 @@ mod tests {
     }
 
     #[test]
-    fn without_nameless_files_a_hidden_name_serves_and_is_cleaned_up() {
+    fn hidden_file_is_published_or_cleaned_up() {
         let dir = tempfile::tempdir().expect("a directory for the test");
         let long = "x".repeat(255);
         for name in ["out.bin", long.as_str()] {
             let path = dir.path().join(name);
-            let (file, tmp) = hidden(&path).expect("it can be made");
+            let (file, tmp) = create_hidden(&path).expect("it can be made");
             let names = names_in(dir.path());
             assert!(names.len() == 1 && names[0].starts_with('.'), "{names:?}");
-            // The run is alive, so nothing is removed.
+
+            // The file is still locked, so it is not a leftover.
             remove_leftovers(&path);
             assert!(is_name_of(&tmp, &file));
+
             let publish = |replace| publish(&file, Some(&tmp), &path, replace);
             fs::write(&path, "old").expect("write");
             let refused = publish(Replace::Refuse).map_err(|error| error.kind());
@@ -314,13 +340,13 @@ mod tests {
             assert_eq!(names_in(dir.path()), [name]);
             fs::remove_file(&path).expect("remove");
 
-            // A run that was killed.
-            drop(hidden(&path).expect("it can be made"));
+            // Closing the file releases the lock, as if the run had been killed.
+            drop(create_hidden(&path).expect("it can be made"));
             assert_eq!(names_in(dir.path()).len(), 1);
             remove_leftovers(&path);
             assert!(names_in(dir.path()).is_empty());
 
-            let (file, tmp) = hidden(&path).expect("it can be made");
+            let (file, tmp) = create_hidden(&path).expect("it can be made");
             remove(&tmp, &file);
             assert!(names_in(dir.path()).is_empty());
         }
