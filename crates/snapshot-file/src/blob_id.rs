@@ -1,5 +1,5 @@
-//! Computes the Walrus blob ID of a file. `snapshot-trust` encodes; this module gives it the file,
-//! threads and temporary space.
+//! Computes the Walrus blob ID of a file. The crate `snapshot-trust` does the erasure coding. This
+//! module provides it with the file, threads and temporary space.
 
 use std::fs::File;
 use std::num::NonZeroUsize;
@@ -18,8 +18,9 @@ use crate::summary::SnapshotSummary;
 
 /// Encodes `file` as Walrus does for a network of `shards` shards. The result has the blob ID.
 ///
-/// Memory does not grow with the file. A temporary file in the directory `scratch` takes half as
-/// many bytes as `file`. `progress` advances in bytes of `file`.
+/// Memory use does not grow with the file, because the encoder spills to a temporary file in the
+/// directory `scratch`. That file is half as large as `file`. `progress` advances in bytes of
+/// `file`.
 ///
 /// # Errors
 ///
@@ -36,9 +37,10 @@ pub fn encode_blob(
         Ok(metadata) => Ok(metadata.len()),
         Err(source) => Err(EncodeError::Read { offset: 0, source }),
     };
-    let before = length()?;
-    progress.begin(before);
+    let initial_length = length()?;
+    progress.begin(initial_length);
     let spill = tempfile::tempfile_in(scratch).map_err(EncodeError::Spill)?;
+
     let on_threads = |work: &(dyn Fn() + Sync)| {
         thread::scope(|scope| {
             for _ in 1..threads.get() {
@@ -57,9 +59,14 @@ pub fn encode_blob(
     let encoder = BlobEncoder::new(shards)
         .on_threads(&on_threads)
         .with_progress(&advance);
-    let metadata = encoder.encode(&Disk(file), before, &Disk(&spill))?;
-    // The encoder sees that bytes change, but not that there are more of them.
-    if length()? != before {
+    let metadata = encoder.encode(
+        &RandomAccessFile(file),
+        initial_length,
+        &RandomAccessFile(&spill),
+    )?;
+
+    // The encoder detects changed bytes, but not appended bytes.
+    if length()? != initial_length {
         return Err(EncodeError::Changed);
     }
     Ok(metadata)
@@ -87,15 +94,15 @@ pub fn statement_versioned(
 }
 
 /// A file that the encoder reads and writes at offsets.
-struct Disk<'a>(&'a File);
+struct RandomAccessFile<'a>(&'a File);
 
-impl ReadAt for Disk<'_> {
+impl ReadAt for RandomAccessFile<'_> {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.0.read_exact_at(buffer, offset)
     }
 }
 
-impl Spill for Disk<'_> {
+impl Spill for RandomAccessFile<'_> {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.0.write_all_at(bytes, offset)
     }

@@ -1,8 +1,8 @@
 //! The file `BOUNDARY` in a node's checkpoint, which says at which epoch boundary the checkpoint
 //! was taken (`docs/lifecycle.md`, "Modes"). The node's hook writes it, and RocksDB ignores it.
 //!
-//! The tables do not show the boundary, because the event cursor in the database is not
-//! deterministic there.
+//! The file is needed because the database's own event cursor does not identify the boundary: that
+//! cursor can lag behind, by a different amount on each node.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -24,7 +24,7 @@ use crate::filesystem::if_exists;
 pub struct BoundaryRecord {
     /// The epoch that begins.
     pub epoch: Epoch,
-    /// The event that begins it.
+    /// The event that begins the epoch.
     pub event_id: EventId,
     /// The index of that event.
     pub event_index: u64,
@@ -52,12 +52,12 @@ impl BoundaryRecord {
     /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record;
     /// [`io::ErrorKind::Unsupported`] if it has a format version or a field of newer software.
     pub fn read_versioned(checkpoint: &Path) -> io::Result<Option<(Self, FormatVersion)>> {
-        let Some(found) = read_record::<Value>(&checkpoint.join(Self::FILE))? else {
+        let Some(content) = read_record::<Value>(&checkpoint.join(Self::FILE))? else {
             return Ok(None);
         };
-        require_not_newer(&found)?;
+        require_not_newer(&content)?;
 
-        let stored = Stored::deserialize(&found)
+        let stored = Stored::deserialize(&content)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let version = stored.format_version.unwrap_or_default();
         Ok(Some((stored.record, version)))
@@ -67,7 +67,7 @@ impl BoundaryRecord {
     ///
     /// # Errors
     ///
-    /// None: the serializer cannot fail for these fields.
+    /// Never fails, because all fields can be serialized.
     pub fn encode_versioned(&self, version: FormatVersion) -> io::Result<Vec<u8>> {
         Ok(serde_json::to_vec(&Stored {
             record: *self,
@@ -104,26 +104,35 @@ impl BoundaryRecord {
     }
 }
 
-/// Fails if the content `found` of a `BOUNDARY` file has an unknown format version or field. Either
-/// may change which rows the snapshot of the checkpoint has.
-fn require_not_newer(found: &Value) -> io::Result<()> {
-    // The version comes first, because a newer one may change the other fields.
-    if let Some(number) = found["format_version"].as_u64()
+/// Fails if the `content` of a `BOUNDARY` file has an unknown format version or field. Neither can
+/// be ignored, because it may change which rows belong in the checkpoint's snapshot.
+fn require_not_newer(content: &Value) -> io::Result<()> {
+    // Check the version first, because a newer version may have other fields.
+    if let Some(number) = content["format_version"].as_u64()
         && is_newer_version(number)
     {
-        return Err(newer(format_args!("format version {number}")));
+        return Err(newer_software_error(format_args!(
+            "format version {number}"
+        )));
     }
 
-    let mut known = json!({
+    // Only the names of these fields matter, not their values.
+    let required_fields = json!({
         "epoch": null,
         "event_id": { "tx_digest": null, "event_seq": null },
         "event_index": null,
     });
-    // An unknown field in place of a required one is a corrupt name.
-    let has_required_fields = extra_field(&known, found).is_none();
-    known["format_version"] = Value::Null;
-    if has_required_fields && let Some(name) = extra_field(found, &known) {
-        return Err(newer(format_args!("field {name:?}")));
+    let lacks_required_field = extra_field(&required_fields, content).is_some();
+    if lacks_required_field {
+        // The file is corrupt rather than newer: an unknown field may be the missing field with a
+        // damaged name. Deserialization reports the error.
+        return Ok(());
+    }
+
+    let mut known_fields = required_fields;
+    known_fields["format_version"] = Value::Null;
+    if let Some(name) = extra_field(content, &known_fields) {
+        return Err(newer_software_error(format_args!("field {name:?}")));
     }
     Ok(())
 }
@@ -142,7 +151,7 @@ fn extra_field<'a>(value: &'a Value, other: &Value) -> Option<&'a str> {
     })
 }
 
-fn newer(unknown: fmt::Arguments<'_>) -> io::Error {
+fn newer_software_error(unknown: fmt::Arguments<'_>) -> io::Error {
     let message = format!("it has the unknown {unknown}, so newer software wrote it");
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
@@ -152,13 +161,14 @@ pub(crate) fn read_record<T: DeserializeOwned>(path: &Path) -> io::Result<Option
     /// The maximum length in bytes that is read. A record has about 150.
     const MAX_LEN: u64 = 4096;
 
-    let Some(found) = if_exists(fs::metadata(path))? else {
+    let Some(metadata) = if_exists(fs::metadata(path))? else {
         return Ok(None);
     };
     // Opening a FIFO blocks until somebody writes to it.
-    if !found.is_file() {
+    if !metadata.is_file() {
         return Err(io::ErrorKind::InvalidData.into());
     }
+
     let mut text = Vec::new();
     File::open(path)?.take(MAX_LEN).read_to_end(&mut text)?;
     serde_json::from_slice(&text)
@@ -168,7 +178,8 @@ pub(crate) fn read_record<T: DeserializeOwned>(path: &Path) -> io::Result<Option
 
 impl fmt::Display for BoundaryRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (epoch, index) = (self.epoch, self.event_index);
+        let epoch = self.epoch;
+        let index = self.event_index;
         write!(f, "epoch {epoch}, event {index}, {}", self.event_id)
     }
 }

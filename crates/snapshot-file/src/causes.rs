@@ -1,5 +1,5 @@
-//! Prints errors with their causes. No message of this project repeats that of its cause, so a
-//! message alone may lack the reason.
+//! Formats errors together with their causes. In this project, an error's message never includes
+//! the message of its cause, so printing only the outermost error may omit the reason.
 
 use std::error::Error;
 use std::iter;

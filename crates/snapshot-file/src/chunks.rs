@@ -1,12 +1,15 @@
-//! Splits a snapshot into chunk files, which appear all together or not at all, and joins them
-//! again.
+//! Splits a snapshot into *chunks*, which are files of a limited size, and joins them again.
+//!
+//! Each chunk has the sealed framing and a part of the rows. Its header has its index and the
+//! number of chunks. Chunks are written as temporary files, and then *appear* under their final
+//! names, either all together or not at all.
 //!
 //! [`snapshot_format`] decides where a snapshot is split, and whether files are chunks of the same
-//! one.
+//! snapshot.
 
 #![expect(missing_docs, reason = "names and messages say what most fields are")]
 
-use std::fs::{self, Metadata};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -45,7 +48,7 @@ pub enum ChunkFileError {
         path: PathBuf,
         source: ReadBackError,
     },
-    /// A file was replaced while the chunks were read, which may now be those of two snapshots.
+    /// A file was replaced while the chunks were read, so they may belong to two snapshots.
     #[error("{} was replaced while the chunks were read; run again", path.display())]
     Replaced { path: PathBuf },
     #[error("no chunk is given")]
@@ -53,7 +56,8 @@ pub enum ChunkFileError {
 }
 
 impl ChunkFileError {
-    /// Whether the files could be read, and are invalid or not the expected chunks.
+    /// Whether the files are known to be corrupt or to be the wrong chunks. An I/O error, for
+    /// example, shows neither.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         match self {
@@ -83,30 +87,35 @@ pub struct ChunkOptions {
     pub read_back: bool,
 }
 
-/// Writes the entries of a snapshot to chunk files, which appear together when this is
-/// [finished](Self::finish_versioned). If it is dropped before, no chunk appears, and existing
-/// ones stay.
+/// Writes the rows of a snapshot to chunk files, which appear together when the writer is
+/// [finished](Self::finish_versioned). If the writer is dropped before that, no chunk appears, and
+/// existing chunks stay.
 pub struct ChunkWriter {
     header: SealedHeader,
     version: FormatVersion,
     options: ChunkOptions,
+    /// Decides at which row the next chunk begins.
     plan: ChunkPlan,
+    /// The expected number of chunks.
     count: u32,
+    /// The path that the snapshot would have as a single file.
     whole: PathBuf,
-    /// Publishes the chunks, if there are several.
+    /// Makes the chunks appear together. `None` if there is only one chunk.
     set: Option<FileSet>,
-    /// The only chunk, once it is complete.
-    only: Option<AtomicFile>,
-    /// The chunk that entries go to.
+    /// The completed file, if there is only one chunk.
+    single_file: Option<AtomicFile>,
+    /// The encoder of the current chunk. `None` after that chunk has ended.
     encoder: Option<ChunkEncoder<OutputFile>>,
-    written: Vec<Versioned<ChunkFile>>,
+    completed_chunks: Vec<Versioned<ChunkFile>>,
     /// Hashes the rows of all chunks as they are read back.
-    read_rows: ContentHasher,
+    read_back_hasher: ContentHasher,
 }
 
+/// Encodes rows, computes their content digest, and writes the bytes to `W`.
 type ChunkEncoder<W> = Encoder<WriteSink<ContentWriter<W>>>;
 
-/// The existing chunks of a snapshot at `whole`, except those of a set of `count` chunks. Empty if
+/// Lists the chunk files that remain from splitting the snapshot into a number of chunks other than
+/// `count`. `whole` is the path that the snapshot would have as a single file. The list is empty if
 /// the directory cannot be read.
 #[must_use]
 pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
@@ -114,7 +123,7 @@ pub fn chunks_beside(whole: &Path, count: u32) -> Vec<PathBuf> {
         return Vec::new();
     };
     let mut found: Vec<PathBuf> = entries
-        .flatten()
+        .filter_map(Result::ok)
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
         .filter_map(|entry| entry.file_name().into_string().ok())
         .filter(|name| chunk_of(whole, name).is_some_and(|chunk| chunk.count != count))
@@ -141,7 +150,12 @@ impl ChunkWriter {
     ) -> Result<Self, ChunkFileError> {
         let plan =
             ChunkPlan::new_versioned(header, version, options.limit).map_err(chunk_error(whole))?;
-        let set = (count > 1).then(|| begin_set(whole, count, options.replace));
+        let set = if count > 1 {
+            Some(begin_set(whole, count, options.replace).map_err(OutputError::from)?)
+        } else {
+            None
+        };
+
         let mut writer = Self {
             header: *header,
             version,
@@ -149,17 +163,17 @@ impl ChunkWriter {
             plan,
             count,
             whole: whole.to_path_buf(),
-            set: set.transpose().map_err(OutputError::from)?,
-            only: None,
+            set,
+            single_file: None,
             encoder: None,
-            written: Vec::new(),
-            read_rows: ContentHasher::new(),
+            completed_chunks: Vec::new(),
+            read_back_hasher: ContentHasher::new(),
         };
-        writer.begin()?;
+        writer.begin_chunk()?;
         Ok(writer)
     }
 
-    /// Writes the next entry.
+    /// Writes the next entry, which is a row of one of the three blob info tables.
     ///
     /// # Errors
     ///
@@ -172,21 +186,26 @@ impl ChunkWriter {
     ///
     /// # Errors
     ///
-    /// As [`Self::entry`], or if the version is 1.
+    /// If the mark does not fit into a chunk, a file cannot be written, or the format version is 1,
+    /// which has no marks.
     pub fn mark(&mut self, mark: &InvalidBlob) -> Result<(), ChunkFileError> {
         self.row(&RawRow::from(mark))
     }
 
-    /// Writes the next row of any section.
+    /// Writes the next row, which can be an entry or a mark.
     ///
     /// # Errors
     ///
-    /// As [`Self::entry`], or if the version does not have the row's section.
+    /// If the row does not fit into a chunk, a file cannot be written, or the format version has no
+    /// section for such rows.
     pub fn row(&mut self, row: &RawRow<'_>) -> Result<(), ChunkFileError> {
-        let begins_chunk = self.plan.admit(row.value().len());
-        if begins_chunk.map_err(chunk_error(&self.whole))? {
-            self.end()?;
-            self.begin()?;
+        let begins_chunk = self
+            .plan
+            .admit(row.value().len())
+            .map_err(chunk_error(&self.whole))?;
+        if begins_chunk {
+            self.end_chunk()?;
+            self.begin_chunk()?;
         }
         if let Some(encoder) = &mut self.encoder {
             encoder.row(row).map_err(encode_error)?;
@@ -198,13 +217,13 @@ impl ChunkWriter {
     /// chunks; `None` if they are not read back. No chunk has appeared yet.
     #[doc(hidden)]
     pub fn end_rows(&mut self) -> Result<Option<ContentDigest>, ChunkFileError> {
-        self.end()?;
-        let content = self.read_rows.digest_in(self.version);
+        self.end_chunk()?;
+        let content = self.read_back_hasher.digest_in(self.version);
         Ok(self.options.read_back.then_some(content))
     }
 
-    /// Ends the last chunk, and renames all of them into place. Also returns the number of marks in
-    /// each chunk.
+    /// Ends the last chunk, and renames all chunks into place. Returns the chunks in order, each
+    /// with its number of marks, and any warnings.
     ///
     /// # Errors
     ///
@@ -212,66 +231,78 @@ impl ChunkWriter {
     pub fn finish_versioned(
         mut self,
     ) -> Result<(Vec<Versioned<ChunkFile>>, Vec<PublishWarning>), ChunkFileError> {
-        self.end()?;
+        self.end_chunk()?;
         if self.plan.chunks() != self.count {
-            let (expected, got) = (self.count, self.plan.chunks());
-            let missing = ChunkError::Missing { expected, got };
+            let missing = ChunkError::Missing {
+                expected: self.count,
+                got: self.plan.chunks(),
+            };
             return Err(chunk_error(&self.whole)(missing));
         }
-        let warnings = match (self.set, self.only) {
+
+        let warnings = match (self.set, self.single_file) {
             (Some(set), _) => set.publish(),
             (None, Some(file)) => file.commit(),
             (None, None) => Ok(Vec::new()),
         };
-        Ok((self.written, warnings.map_err(OutputError::from)?))
+        Ok((self.completed_chunks, warnings.map_err(OutputError::from)?))
     }
 
-    /// The header of the chunk after the written ones.
-    fn next_header(&self) -> SealedHeader {
-        let (index, count) = (self.written.len() as u32, self.count);
-        let chunk = ChunkPosition { index, count };
+    /// The header of the first chunk that is not yet complete.
+    fn current_header(&self) -> SealedHeader {
+        let chunk = ChunkPosition {
+            index: self.completed_chunks.len() as u32,
+            count: self.count,
+        };
         SealedHeader {
             chunk,
             ..self.header
         }
     }
 
-    fn begin(&mut self) -> Result<(), OutputError> {
-        let header = self.next_header();
+    fn begin_chunk(&mut self) -> Result<(), OutputError> {
+        let header = self.current_header();
         let path = chunk_path(&self.whole, header.chunk);
         let file = match &self.set {
             None => AtomicFile::create(&path, self.options.replace)?,
             Some(set) => set.file(&path)?,
         };
         let file = OutputFile::over(file, is_named_compressed(&path))?;
-        let sink = WriteSink(ContentWriter::new(file, true));
-        self.encoder =
-            Some(Encoder::sealed_versioned(sink, &header, self.version).map_err(encode_error)?);
+        self.encoder = Some(new_encoder(file, &header, self.version)?);
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), ChunkFileError> {
+    /// Completes the current chunk, if there is one. The chunk does not appear yet.
+    fn end_chunk(&mut self) -> Result<(), ChunkFileError> {
         let Some(encoder) = self.encoder.take() else {
             return Ok(());
         };
-        let header = self.next_header();
-        let (file, summary) = finish(encoder, header)?;
+        let header = self.current_header();
+        let (file, summary) = finish_encoder(encoder, header)?;
         let mut file = file.finish().map_err(OutputError::from)?;
         let written = file.written();
         let path = chunk_path(&self.whole, header.chunk);
+
+        // A pipe or a device cannot be read back.
         if self.options.read_back && file.is_file() {
-            let (progress, rows) = (&Progress::new(), &self.read_rows);
-            let read = read_back_folding(&mut file, &summary, progress, rows, ContentHasher::item);
-            self.read_rows = read.map_err(|source| {
-                let path = path.clone();
-                ChunkFileError::ReadBack { path, source }
+            self.read_back_hasher = read_back_folding(
+                &mut file,
+                &summary,
+                &Progress::new(),
+                &self.read_back_hasher,
+                ContentHasher::item,
+            )
+            .map_err(|source| ChunkFileError::ReadBack {
+                path: path.clone(),
+                source,
             })?;
         }
+
         match &mut self.set {
-            None => self.only = Some(file),
+            None => self.single_file = Some(file),
             Some(set) => set.add(file).map_err(OutputError::from)?,
         }
-        self.written.push(summary.map(|summary| ChunkFile {
+        self.completed_chunks.push(summary.map(|summary| ChunkFile {
             path,
             summary,
             written,
@@ -281,7 +312,7 @@ impl ChunkWriter {
 }
 
 /// Begins a set of `count` chunk files. If files may be replaced, the set replaces all existing
-/// chunks of the snapshot, even if these were more.
+/// chunks of the snapshot, even if it was split into a different number of chunks.
 fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, PublishError> {
     if replace == Replace::Refuse {
         let mut paths = (0..count).map(|index| chunk_path(whole, ChunkPosition { index, count }));
@@ -289,6 +320,7 @@ fn begin_set(whole: &Path, count: u32, replace: Replace) -> Result<FileSet, Publ
             return Err(PublishError::Exists { path });
         }
     }
+
     let mut set = FileSet::begin(whole, replace)?;
     if replace == Replace::Allow {
         for path in chunks_beside(whole, count) {
@@ -316,9 +348,10 @@ pub fn join_versioned(
         &mut dyn FnMut(Item<'_>),
     ) -> Result<Versioned<SnapshotSummary>, VerifyError>,
 ) -> Result<Versioned<SnapshotSummary>, ChunkFileError> {
-    // A set of chunks may be replaced while it is read. If each path leads to the same file before
-    // the first is opened and after the last is read, all chunks are of one set.
-    let before: Vec<_> = files.iter().map(|path| identity(path)).collect();
+    // Another process may replace the chunks while they are read. To detect that, check at the end
+    // that each path still leads to the same file.
+    let ids_before: Vec<_> = files.iter().map(|path| regular_file_id(path)).collect();
+
     let chunks = sorted_chunks(files)?;
     let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else {
         return Err(ChunkFileError::NoChunk);
@@ -326,31 +359,34 @@ pub fn join_versioned(
     let Header::Sealed(header) = first.header_of_whole() else {
         return Err(chunk_error(first.path)(ChunkError::Counted));
     };
-    let sink = WriteSink(ContentWriter::new(out, true));
-    let mut encoder =
-        Encoder::sealed_versioned(sink, &header, first.version).map_err(encode_error)?;
+
+    let mut encoder = new_encoder(out, &header, first.version)?;
+    // `set` checks that the chunks belong together, and that none is missing.
     let mut set = ChunkSet::new();
-    for SortedChunk { path, .. } in &chunks {
-        let mut joining = FallibleCallback::of_items(|item: Item<'_>| {
+    for InputChunk { path, .. } in &chunks {
+        // The callback of `decode` cannot fail, so this wrapper saves an error until `finish`.
+        let mut copy_rows = FallibleCallback::of_items(|item: Item<'_>| {
             set.admit_item(&item).map_err(chunk_error(path))?;
             if let Some(row) = item.row() {
                 encoder.row(&row).map_err(encode_error)?;
             }
             Ok::<_, ChunkFileError>(())
         });
-        let got = decode(path, &mut |item| joining.item(item))?.version;
-        joining.finish()?;
-        // A `decode` that passes on no version must not turn version 2 into a snapshot without
-        // marks.
+        let got = decode(path, &mut |item| copy_rows.item(item))?.version;
+        copy_rows.finish()?;
+
+        // A `decode` that knows only version 1 passes on neither the version nor the marks. Without
+        // this check, a snapshot of version 2 would silently lose its marks.
         if got != first.version {
             let expected = first.version;
             return Err(chunk_error(path)(ChunkError::Version { expected, got }));
         }
     }
     let header = set.end().map_err(chunk_error(last.path))?;
-    let (mut out, summary) = finish(encoder, header)?;
-    for (path, before) in files.iter().zip(before) {
-        if identity(path) != before {
+    let (mut out, summary) = finish_encoder(encoder, header)?;
+
+    for (path, id_before) in files.iter().zip(ids_before) {
+        if regular_file_id(path) != id_before {
             return Err(ChunkFileError::Replaced { path: path.clone() });
         }
     }
@@ -358,14 +394,25 @@ pub fn join_versioned(
     Ok(summary)
 }
 
-/// The file that a path leads to; `None` if it does not exist or is not a file.
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    let found = fs::metadata(path).ok().filter(Metadata::is_file);
-    found.as_ref().map(file_id)
+/// The device and inode of the file at `path`; `None` if there is no regular file.
+fn regular_file_id(path: &Path) -> Option<(u64, u64)> {
+    let metadata = fs::metadata(path).ok()?;
+    metadata.is_file().then(|| file_id(&metadata))
 }
 
-/// Ends a snapshot with this header. Returns the writer below, and the summary.
-fn finish<W: Write>(
+fn new_encoder<W: Write>(
+    out: W,
+    header: &SealedHeader,
+    version: FormatVersion,
+) -> Result<ChunkEncoder<W>, OutputError> {
+    let computes_content_digest = true;
+    let sink = WriteSink(ContentWriter::new(out, computes_content_digest));
+    Encoder::sealed_versioned(sink, header, version).map_err(encode_error)
+}
+
+/// Writes the end of a chunk or snapshot. Returns the underlying writer, and a summary of what was
+/// written.
+fn finish_encoder<W: Write>(
     encoder: ChunkEncoder<W>,
     header: SealedHeader,
 ) -> Result<(W, Versioned<SnapshotSummary>), OutputError> {
@@ -373,7 +420,10 @@ fn finish<W: Write>(
     let mut summary = encoded
         .borrowed()
         .map(|encoded| SnapshotSummary::encoded(Header::Sealed(header), None, encoded));
-    let (out, content) = encoded.base.sink.0.finish();
+
+    // The summary still lacks the content digest, which is known only once its writer has finished.
+    let WriteSink(content_writer) = encoded.base.sink;
+    let (out, content) = content_writer.finish();
     summary.base.content = content;
     Ok((out, summary))
 }
@@ -391,13 +441,13 @@ pub fn header(files: &[PathBuf]) -> Result<Header, ChunkFileError> {
 }
 
 /// A chunk file and its header.
-struct SortedChunk<'a> {
+struct InputChunk<'a> {
     path: &'a Path,
     header: Header,
     version: FormatVersion,
 }
 
-impl SortedChunk<'_> {
+impl InputChunk<'_> {
     /// The header of the whole snapshot.
     fn header_of_whole(&self) -> Header {
         match self.header {
@@ -410,11 +460,12 @@ impl SortedChunk<'_> {
     }
 }
 
-fn sorted_chunks(files: &[PathBuf]) -> Result<Vec<SortedChunk<'_>>, VerifyError> {
+/// Reads the header of each file, and sorts the files by chunk index.
+fn sorted_chunks(files: &[PathBuf]) -> Result<Vec<InputChunk<'_>>, VerifyError> {
     let mut chunks = Vec::new();
     for path in files {
         let reader = SnapshotReader::open(path)?;
-        chunks.push(SortedChunk {
+        chunks.push(InputChunk {
             path,
             header: *reader.header(),
             version: reader.version(),

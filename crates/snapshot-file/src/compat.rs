@@ -1,5 +1,10 @@
-//! Deprecated names that released programs use. Each is an adapter to a current function, for a
-//! caller that knows only format version 1. They are hidden from the documentation.
+//! Deprecated functions, which remain so that programs written for earlier releases still compile.
+//! Each adapts a current function for a caller that knows only format version 1. They are hidden
+//! from the documentation.
+//!
+//! The current functions wrap their results in [`Versioned`], whose field `base` is the result that
+//! these callers expect. They also decode a file into [`Item`]s, whereas these callers expect only
+//! [`Event`]s, the items that version 1 has. These are not events of the chain.
 
 #![expect(clippy::disallowed_methods, reason = "callers know only version 1")]
 
@@ -23,7 +28,7 @@ use crate::verify::{
 };
 
 impl SnapshotReader {
-    /// As [`Self::decode_versioned`], for version 1 only.
+    /// Like [`Self::decode_versioned`], but for version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `decode_versioned`, which supports every format version"]
     pub fn decode(
@@ -32,17 +37,16 @@ impl SnapshotReader {
         progress: &Progress,
         mut on_event: impl FnMut(Event<'_>) -> ControlFlow<()>,
     ) -> Result<SnapshotSummary, VerifyError> {
-        let on_item = |item: Item<'_>| {
-            item.event()
-                .map_or(ControlFlow::Continue(()), &mut on_event)
+        let on_item = |item: Item<'_>| match item.event() {
+            Some(event) => on_event(event),
+            None => ControlFlow::Continue(()),
         };
-        Ok(self
-            .decode_with(decoder(), hashing, progress, on_item)?
-            .base)
+        let summary = self.decode_with(v1_decoder(), hashing, progress, on_item)?;
+        Ok(summary.base)
     }
 }
 
-/// As [`verify_file_versioned`](crate::verify_file_versioned), for version 1 only.
+/// Like [`verify_file_versioned`](crate::verify_file_versioned), but for version 1 only.
 #[doc(hidden)]
 #[deprecated = "use `verify_file_versioned`, which supports every format version"]
 #[expect(deprecated, reason = "it calls another adapter")]
@@ -50,7 +54,7 @@ pub fn verify_file(path: &Path, progress: &Progress) -> Result<SnapshotSummary, 
     decode_file(path, Hashing::File, progress, |_| {})
 }
 
-/// As [`decode_file_versioned`](crate::decode_file_versioned), for version 1 only.
+/// Like [`decode_file_versioned`](crate::decode_file_versioned), but for version 1 only.
 #[doc(hidden)]
 #[deprecated = "use `decode_file_versioned`, which supports every format version"]
 pub fn decode_file(
@@ -59,10 +63,11 @@ pub fn decode_file(
     progress: &Progress,
     on_event: impl FnMut(Event<'_>),
 ) -> Result<SnapshotSummary, VerifyError> {
-    Ok(decode_file_with(decoder(), path, hashing, progress, events(on_event))?.base)
+    let on_item = only_events(on_event);
+    Ok(decode_file_with(v1_decoder(), path, hashing, progress, on_item)?.base)
 }
 
-/// As [`decode_versioned`](crate::decode_versioned), for version 1 only.
+/// Like [`decode_versioned`](crate::decode_versioned), but for version 1 only.
 #[doc(hidden)]
 #[deprecated = "use `decode_versioned`, which supports every format version"]
 pub fn decode(
@@ -71,14 +76,15 @@ pub fn decode(
     progress: &Progress,
     on_event: impl FnMut(Event<'_>),
 ) -> Result<SnapshotSummary, ReadError> {
-    Ok(decode_reader(decoder(), reader, hashing, progress, events(on_event))?.base)
+    let on_item = only_events(on_event);
+    Ok(decode_reader(v1_decoder(), reader, hashing, progress, on_item)?.base)
 }
 
-fn decoder() -> VersionedDecoder {
+fn v1_decoder() -> VersionedDecoder {
     VersionedDecoder::new().up_to(FormatVersion::V1)
 }
 
-fn events(mut on_event: impl FnMut(Event<'_>)) -> impl FnMut(Item<'_>) {
+fn only_events(mut on_event: impl FnMut(Event<'_>)) -> impl FnMut(Item<'_>) {
     move |item| {
         if let Some(event) = item.event() {
             on_event(event);
@@ -86,7 +92,7 @@ fn events(mut on_event: impl FnMut(Event<'_>)) -> impl FnMut(Item<'_>) {
     }
 }
 
-/// As [`statement_versioned`], for a snapshot of version 1.
+/// Like [`statement_versioned`], but for a snapshot of version 1.
 #[cfg(feature = "blob-id")]
 #[doc(hidden)]
 #[deprecated = "use `statement_versioned`, which supports every format version"]
@@ -100,14 +106,14 @@ pub fn statement(
 }
 
 impl BoundaryRecord {
-    /// As [`Self::read_versioned`], without the format version.
+    /// Like [`Self::read_versioned`], but without the format version.
     #[doc(hidden)]
     #[deprecated = "use `read_versioned`, which supports every format version"]
     pub fn read(checkpoint: &Path) -> io::Result<Option<Self>> {
         Ok(Self::read_versioned(checkpoint)?.map(|(record, _)| record))
     }
 
-    /// As [`Self::encode_versioned`], for format version 1 only.
+    /// Like [`Self::encode_versioned`], but for format version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `encode_versioned`, which supports every format version"]
     pub fn encode(&self) -> io::Result<Vec<u8>> {
@@ -115,7 +121,7 @@ impl BoundaryRecord {
     }
 }
 
-/// Chunk files that have appeared, in order.
+/// The chunk files that a [`ChunkWriter`] has written, in order.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct WrittenChunks {
@@ -124,7 +130,7 @@ pub struct WrittenChunks {
 }
 
 impl ChunkWriter {
-    /// As [`Self::new_versioned`], for format version 1 only.
+    /// Like [`Self::new_versioned`], but for format version 1 only.
     #[doc(hidden)]
     #[deprecated = "use `new_versioned`, which supports every format version"]
     pub fn new(
@@ -136,7 +142,7 @@ impl ChunkWriter {
         Self::new_versioned(header, FormatVersion::V1, count, whole, options)
     }
 
-    /// As [`Self::finish_versioned`], without the numbers of marks.
+    /// Like [`Self::finish_versioned`], but without the numbers of marks.
     #[doc(hidden)]
     #[deprecated = "use `finish_versioned`, which supports every format version"]
     pub fn finish(self) -> Result<WrittenChunks, ChunkFileError> {
@@ -146,8 +152,8 @@ impl ChunkWriter {
     }
 }
 
-/// As [`join_versioned`], for format version 1 only. `progress` advances in bytes, and starts over
-/// with each file.
+/// Like [`join_versioned`], but for format version 1 only. `progress` advances in bytes, and starts
+/// over with each file.
 #[doc(hidden)]
 #[deprecated = "use `join_versioned`, which supports every format version"]
 #[expect(deprecated, reason = "it calls other adapters")]
@@ -161,7 +167,7 @@ pub fn join(
     })
 }
 
-/// As [`join_versioned`], for format version 1 only.
+/// Like [`join_versioned`], but for format version 1 only.
 #[doc(hidden)]
 #[deprecated = "use `join_versioned`, which supports every format version"]
 pub fn join_with(

@@ -1,7 +1,7 @@
 //! Reads and writes files compressed with Zstandard. Compressed input is recognised by its first
 //! bytes; output is compressed if its name ends in `.zst`.
 //!
-//! Digests and sizes of snapshots are those of the uncompressed bytes.
+//! A snapshot's digests and size always refer to its uncompressed bytes.
 
 use std::fs::File;
 use std::io::{self, BufReader, Chain, Cursor, Read, Write};
@@ -15,18 +15,20 @@ use crate::sink::PAGE;
 /// The extension of compressed files, without the dot.
 pub const EXTENSION: &str = "zst";
 
-/// The base-2 logarithm of the largest accepted window, 8 MiB, which is enough for all levels up
-/// to 19. The decompressor allocates the window that the input claims.
+/// The base-2 logarithm of the largest accepted Zstandard window, 8 MiB, which is enough for all
+/// compression levels up to 19. The limit bounds memory use, because the decompressor allocates a
+/// window of whatever size the input declares.
 pub const MAX_WINDOW_LOG: u32 = 23;
 
-/// The number of first bytes that show whether input is compressed.
+/// The number of leading bytes that show whether input is compressed.
 const MAGIC_LEN: usize = 4;
 
 /// The magic number of compressed data.
-const FRAME: u32 = 0xfd2f_b528;
+const FRAME_MAGIC: u32 = 0xfd2f_b528;
 
-/// The magic numbers of skippable frames. Files of parallel compressors begin with one.
-const SKIPPABLE: std::ops::RangeInclusive<u32> = 0x184d_2a50..=0x184d_2a5f;
+/// The magic numbers of skippable frames, which hold only metadata. Parallel compressors begin
+/// their files with such a frame.
+const SKIPPABLE_MAGICS: std::ops::RangeInclusive<u32> = 0x184d_2a50..=0x184d_2a5f;
 
 /// Why input could not be decompressed. `offset` is the number of bytes that were decompressed
 /// before the error.
@@ -50,8 +52,8 @@ pub enum ZstdError {
 }
 
 impl ZstdError {
-    /// Whether the input is damaged. Otherwise, it only needs more memory than [`MAX_WINDOW_LOG`]
-    /// permits.
+    /// Whether the input is known to be corrupt or truncated. Otherwise, it only needs more memory
+    /// than [`MAX_WINDOW_LOG`] permits.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         !matches!(self, Self::Window { .. })
@@ -70,12 +72,12 @@ impl ZstdError {
 
 /// Reads input that may be compressed, and returns uncompressed bytes. An [`io::Error`] of the
 /// decompressor contains a [`ZstdError`].
-pub struct Transport<R: Read>(Form<R>);
+pub struct Transport<R: Read>(Input<R>);
 
-/// The bytes that were read to recognise compressed input, and the rest.
+/// The bytes that were read to recognise compressed input, followed by the rest of the input.
 type WholeInput<R> = Chain<Cursor<Vec<u8>>, R>;
 
-enum Form<R: Read> {
+enum Input<R: Read> {
     Plain(WholeInput<R>),
     Zstd {
         decoder: Box<read::Decoder<'static, BufReader<CompressedInput<WholeInput<R>>>>>,
@@ -101,39 +103,48 @@ impl<R: Read> Transport<R> {
     ///
     /// If there is no memory for a decompressor.
     pub fn new(mut reader: R) -> io::Result<Self> {
-        // These reads take whole pages, so that later ones of a file are aligned.
+        // Read a whole page instead of only the magic number, so that later reads of a file are
+        // page-aligned.
         let mut page = [0; PAGE];
         let mut beginning = Vec::new();
         while beginning.len() < MAGIC_LEN {
             match reader.read(&mut page) {
-                Ok(read @ 1..) => beginning.extend(page.iter().take(read)),
+                Ok(0) => break,
+                Ok(len) => beginning.extend(page.iter().take(len)),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                _ => break,
+                Err(_) => break,
             }
         }
+
         let compressed = is_compressed(&beginning);
         let reader = Cursor::new(beginning).chain(reader);
         if !compressed {
-            return Ok(Self(Form::Plain(reader)));
+            return Ok(Self(Input::Plain(reader)));
         }
         let mut decoder = Box::new(read::Decoder::new(CompressedInput(reader))?);
         decoder.window_log_max(MAX_WINDOW_LOG)?;
-        Ok(Self(Form::Zstd { decoder, offset: 0 }))
+        Ok(Self(Input::Zstd { decoder, offset: 0 }))
     }
 
     /// Whether the input is compressed.
     #[must_use]
     pub const fn is_compressed(&self) -> bool {
-        matches!(self.0, Form::Zstd { .. })
+        matches!(self.0, Input::Zstd { .. })
     }
 }
 
 impl Transport<File> {
+    /// The underlying file.
     pub(crate) fn source(&self) -> &File {
-        let (_, file) = match &self.0 {
-            Form::Plain(reader) => reader.get_ref(),
-            Form::Zstd { decoder, .. } => decoder.get_ref().get_ref().0.get_ref(),
+        let whole_input = match &self.0 {
+            Input::Plain(whole_input) => whole_input,
+            Input::Zstd { decoder, .. } => {
+                let buffered = decoder.get_ref();
+                let CompressedInput(whole_input) = buffered.get_ref();
+                whole_input
+            }
         };
+        let (_beginning, file) = whole_input.get_ref();
         file
     }
 }
@@ -141,8 +152,8 @@ impl Transport<File> {
 impl<R: Read> Read for Transport<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match &mut self.0 {
-            Form::Plain(reader) => reader.read(buffer),
-            Form::Zstd { decoder, offset } => match decoder.read(buffer) {
+            Input::Plain(reader) => reader.read(buffer),
+            Input::Zstd { decoder, offset } => match decoder.read(buffer) {
                 Ok(read) => {
                     *offset += read as u64;
                     Ok(read)
@@ -162,12 +173,12 @@ impl<R: Read> Read for Transport<R> {
 fn is_compressed(beginning: &[u8]) -> bool {
     beginning.first_chunk().is_some_and(|magic| {
         let magic = u32::from_le_bytes(*magic);
-        magic == FRAME || SKIPPABLE.contains(&magic)
+        magic == FRAME_MAGIC || SKIPPABLE_MAGICS.contains(&magic)
     })
 }
 
-/// Reads compressed input, and wraps its errors in [`InputError`], which tells them from errors of
-/// the decompressor.
+/// Reads compressed input, and wraps read errors in [`InputError`], so that they can be
+/// distinguished from errors of the decompressor.
 struct CompressedInput<R>(R);
 
 #[derive(Debug, thiserror::Error)]
@@ -181,10 +192,11 @@ impl<R: Read> Read for CompressedInput<R> {
     }
 }
 
-/// An [`AtomicFile`] that is compressed if its name ends in `.zst`.
-pub struct OutputFile(Written);
+/// An output file that is compressed if its name ends in `.zst`. It wraps an [`AtomicFile`], so it
+/// gets its final name only when it is committed.
+pub struct OutputFile(Output);
 
-enum Written {
+enum Output {
     Plain(AtomicFile),
     Zstd(Box<write::Encoder<'static, AtomicFile>>),
 }
@@ -194,58 +206,60 @@ impl OutputFile {
     ///
     /// # Errors
     ///
-    /// Those of [`AtomicFile::create`], or if there is no memory for a compressor.
+    /// If [`AtomicFile::create`] fails, or there is no memory for a compressor.
     pub fn create(path: &Path, replace: Replace) -> Result<Self, PublishError> {
         let file = AtomicFile::create(path, replace)?;
         Self::over(file, is_named_compressed(path))
     }
 
-    /// Writes to `file`, compressed or not.
+    /// Wraps `file`. The output is compressed if `compressed` is set, whatever the file's name.
     ///
     /// # Errors
     ///
     /// If there is no memory for a compressor.
     pub fn over(file: AtomicFile, compressed: bool) -> Result<Self, PublishError> {
         if !compressed {
-            return Ok(Self(Written::Plain(file)));
+            return Ok(Self(Output::Plain(file)));
         }
+
         let path = file.path().to_path_buf();
-        let fail = PublishError::io("compress", &path);
+        let to_publish_error = PublishError::io("compress", &path);
         let encoder = write::Encoder::new(file, zstd::DEFAULT_COMPRESSION_LEVEL);
-        let mut encoder = encoder.map_err(&fail)?;
-        encoder.include_checksum(true).map_err(fail)?;
-        Ok(Self(Written::Zstd(Box::new(encoder))))
+        let mut encoder = encoder.map_err(&to_publish_error)?;
+        encoder.include_checksum(true).map_err(to_publish_error)?;
+        Ok(Self(Output::Zstd(Box::new(encoder))))
     }
 
-    /// Another descriptor of the unfinished file; `None` if the file is compressed, or is not a
-    /// regular file.
+    /// Duplicates the descriptor of the unfinished file, so that the caller can read it back.
+    /// Returns `None` if the file is compressed, or is not a regular file.
     ///
     /// # Errors
     ///
-    /// If the system grants no further descriptor.
+    /// If the descriptor cannot be duplicated.
     pub fn uncompressed(&self) -> Result<Option<File>, PublishError> {
         match &self.0 {
-            Written::Plain(file) if file.is_file() => {
+            Output::Plain(file) if file.is_file() => {
                 let descriptor = file.file().try_clone();
-                let fail = PublishError::io("read back", file.path());
-                descriptor.map(Some).map_err(fail)
+                let to_publish_error = PublishError::io("read back", file.path());
+                descriptor.map(Some).map_err(to_publish_error)
             }
             _ => Ok(None),
         }
     }
 
-    /// Ends the compression, and returns the complete file, which has not appeared yet.
+    /// Ends the compression, and returns the complete file, which is not yet committed.
     ///
     /// # Errors
     ///
     /// If the last bytes cannot be written.
     pub fn finish(self) -> Result<AtomicFile, PublishError> {
         match self.0 {
-            Written::Plain(file) => Ok(file),
-            // An I/O error of an `AtomicFile` contains its `PublishError`.
-            Written::Zstd(encoder) => encoder.finish().map_err(|error| {
-                let fail = PublishError::io("compress", Path::new("the output"));
-                error.downcast().unwrap_or_else(fail)
+            Output::Plain(file) => Ok(file),
+            // If the `AtomicFile` failed, the I/O error wraps a `PublishError`, so unwrap that. Any
+            // other error comes from the compressor.
+            Output::Zstd(encoder) => encoder.finish().map_err(|error| {
+                let to_publish_error = PublishError::io("compress", Path::new("the output"));
+                error.downcast().unwrap_or_else(to_publish_error)
             }),
         }
     }
@@ -254,7 +268,7 @@ impl OutputFile {
     ///
     /// # Errors
     ///
-    /// As [`AtomicFile::commit`].
+    /// If the last bytes cannot be written, or [`AtomicFile::commit`] fails.
     pub fn commit(self) -> Result<Vec<PublishWarning>, PublishError> {
         self.finish()?.commit()
     }
@@ -263,8 +277,8 @@ impl OutputFile {
 impl Write for OutputFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.0 {
-            Written::Plain(file) => file.write(bytes),
-            Written::Zstd(encoder) => encoder.write(bytes),
+            Output::Plain(file) => file.write(bytes),
+            Output::Zstd(encoder) => encoder.write(bytes),
         }
     }
 
@@ -278,11 +292,10 @@ impl Write for OutputFile {
 #[must_use]
 pub fn is_named_compressed(path: &Path) -> bool {
     path.extension()
-        .is_some_and(|end| end.eq_ignore_ascii_case(EXTENSION))
+        .is_some_and(|extension| extension.eq_ignore_ascii_case(EXTENSION))
 }
 
-/// A compression that is neither read nor written. It is recognised only so that a message can name
-/// it.
+/// An unsupported compression format. It is recognised only so that a message can name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say what the variants are")]
@@ -295,14 +308,14 @@ pub enum Foreign {
 }
 
 impl Foreign {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 5] = [Self::Gzip, Self::Bzip2, Self::Xz, Self::Lz4, Self::Zip];
 
     /// The compression whose files begin with these four bytes.
     #[must_use]
     pub fn of_magic(magic: [u8; 4]) -> Option<Self> {
         match magic {
-            // The third byte is its only method, deflate.
+            // The third byte is the compression method, which is always deflate.
             [0x1f, 0x8b, 0x08, _] => Some(Self::Gzip),
             [b'B', b'Z', b'h', _] => Some(Self::Bzip2),
             [0xfd, b'7', b'z', b'X'] => Some(Self::Xz),

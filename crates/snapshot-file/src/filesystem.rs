@@ -1,5 +1,5 @@
 //! Operations on existing files and directories that the standard library lacks: exchanging names,
-//! syncing directories, mount points, links, places for temporary files.
+//! syncing directories, mount points, symlinks, places for temporary files.
 //! [`publish`](crate::publish) makes new files.
 
 use std::fs::{File, Metadata, OpenOptions};
@@ -20,7 +20,8 @@ pub use crate::owner::{create_dir_like_parent, create_dirs, inherit_owner};
 ///
 /// # Errors
 ///
-/// If it is not, or this cannot be found out. [`is_lasting`] tells which.
+/// If `path` is not such a directory, or the check itself fails. [`is_lasting`] returns `true` for
+/// the first kind of error.
 pub fn require_writable_dir(path: &Path) -> io::Result<()> {
     if !path.metadata()?.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
@@ -28,9 +29,12 @@ pub fn require_writable_dir(path: &Path) -> io::Result<()> {
     Ok(access(path, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
-/// Tries `make` in one directory for temporary files after the other, and returns what it made and
-/// where. The directory that the environment names can be missing, full, or read-only in a
-/// container. `others` are tried last.
+/// Calls `make` with one directory after another until it succeeds, and returns its result and that
+/// directory.
+///
+/// The order is the system's temporary directory, `/var/tmp`, the current directory, and then
+/// `others`. The fallbacks are needed because the system's directory can be missing, full, or
+/// read-only in a container.
 ///
 /// # Errors
 ///
@@ -40,19 +44,19 @@ pub fn in_temporary_dir<T>(
     others: impl IntoIterator<Item = PathBuf>,
     make: impl Fn(&Path) -> io::Result<T>,
 ) -> io::Result<(T, PathBuf)> {
-    let mut failed = Vec::new();
+    let mut failures = Vec::new();
     let usual = [env::temp_dir(), "/var/tmp".into(), ".".into()];
     for dir in usual.into_iter().chain(others) {
         match make(&dir) {
             Ok(made) => return Ok((made, dir)),
-            Err(error) => failed.push(format!("{}: {error}", dir.display())),
+            Err(error) => failures.push(format!("{}: {error}", dir.display())),
         }
     }
-    Err(io::Error::other(failed.join("; ")))
+    Err(io::Error::other(failures.join("; ")))
 }
 
-/// Whether an error will come again until the path or its permissions change, unlike that of a disk
-/// that is full or does not respond.
+/// Whether `error` will recur until the path or its permissions change. In contrast, a full or
+/// unresponsive disk may recover.
 #[must_use]
 pub fn is_lasting(error: &io::Error) -> bool {
     matches!(
@@ -66,21 +70,23 @@ pub fn is_lasting(error: &io::Error) -> bool {
     )
 }
 
-/// Makes the names in the directory `path` durable, if its file system can do that.
+/// Makes the entries of the directory `path` durable, if its file system can sync directories.
 ///
 /// # Errors
 ///
-/// If the names may be lost. A second attempt could succeed without making them durable.
+/// If the sync fails, so that a crash may lose entries. Do not retry: a second sync could succeed
+/// without making them durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     is_synced(File::open(path)?.sync_all()).map(drop)
 }
 
-/// Whether a sync of a directory succeeded. It is no error if the file system cannot sync
-/// directories, because nothing can be done about it.
-pub(crate) fn is_synced(synced: io::Result<()>) -> io::Result<bool> {
-    match synced {
-        Err(error) if !is_unsupported(&error) => Err(error),
-        synced => Ok(synced.is_ok()),
+/// Interprets the result of syncing a directory. Returns `false` instead of an error if the file
+/// system cannot sync directories, because nothing can be done about that.
+pub(crate) fn is_synced(sync_result: io::Result<()>) -> io::Result<bool> {
+    match sync_result {
+        Ok(()) => Ok(true),
+        Err(error) if is_unsupported(&error) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
@@ -92,8 +98,8 @@ pub(crate) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Opens the directory of `path`, to sync it later. Doing this before anything is written finds a
-/// missing permission or descriptor early.
+/// Opens the parent directory of `path`, to sync it later. Call this before writing anything, to
+/// fail early if a permission is missing or the process is out of file descriptors.
 pub(crate) fn open_parent(path: &Path) -> io::Result<File> {
     let flags = OFlags::DIRECTORY.bits().cast_signed();
     OpenOptions::new()
@@ -102,11 +108,12 @@ pub(crate) fn open_parent(path: &Path) -> io::Result<File> {
         .open(parent(path))
 }
 
-/// Exchanges the names of two directories by one system call.
+/// Atomically exchanges the names of two directories.
 ///
 /// # Errors
 ///
-/// If one is missing, or the file system cannot do that, which [`is_unsupported`] tells.
+/// If a directory is missing, or the file system cannot exchange names. [`is_unsupported`]
+/// recognizes the second case.
 pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     let flags = RenameFlags::EXCHANGE;
     Ok(rustix::fs::renameat_with(CWD, one, CWD, other, flags)?)
@@ -128,14 +135,15 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// As [`rename_new`], for file systems that have no such operation, like NFS and FUSE.
+/// The fallback of [`rename_new`] for file systems without `RENAME_NOREPLACE`, like NFS and FUSE.
 ///
 /// A file gets its new name by a hard link, which never replaces anything. For directories, and if
-/// the file system has no hard links, this looks whether `to` exists and then renames. A file, or
-/// an empty directory, that another process creates in between is replaced.
+/// the file system has no hard links, this checks that `to` does not exist and then renames. That
+/// is not atomic: if another process creates a file or an empty directory at `to` in between, the
+/// rename replaces it.
 fn rename_in_steps(from: &Path, to: &Path) -> io::Result<()> {
     if fs::hard_link(from, to).is_ok() {
-        // If the old name remains, the next run removes it.
+        // The file is in place, so ignore a failure. The next run removes leftover temporary files.
         let _ = fs::remove_file(from);
         return Ok(());
     }
@@ -145,7 +153,7 @@ fn rename_in_steps(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// The directory that `path` is in.
+/// The directory that contains `path`: `.` for a bare file name, and the root for the root.
 #[must_use]
 pub fn parent(path: &Path) -> &Path {
     match path.parent() {
@@ -155,7 +163,8 @@ pub fn parent(path: &Path) -> &Path {
     }
 }
 
-/// Whether `path` is a device, pipe or socket, which is written directly.
+/// Whether `path` is a device, pipe or socket. Output goes directly to such a path, instead of
+/// through a temporary file.
 ///
 /// # Errors
 ///
@@ -171,9 +180,12 @@ pub fn is_same_file(one: &Path, other: &Path) -> bool {
     is_same(fs::metadata(one), fs::metadata(other))
 }
 
-/// Whether both results are of the same file.
+/// Whether both metadata lookups succeeded and describe the same file.
 pub(crate) fn is_same(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
-    one.is_ok_and(|one| other.is_ok_and(|other| os::is_same_file(&one, &other)))
+    match (one, other) {
+        (Ok(one), Ok(other)) => os::is_same_file(&one, &other),
+        _ => false,
+    }
 }
 
 /// Device and inode, which identify a file under all its names.
@@ -181,7 +193,8 @@ pub(crate) fn file_id(file: &Metadata) -> (u64, u64) {
     (file.dev(), file.ino())
 }
 
-/// The directory of the file that `path` leads to, which need not exist, without links.
+/// Follows `path` if it is a symlink, and returns the canonical path of the directory that contains
+/// the target. The target itself need not exist.
 ///
 /// # Errors
 ///
@@ -190,41 +203,43 @@ pub fn real_directory(path: &Path) -> io::Result<PathBuf> {
     parent(&end_of_links(path)?).canonicalize()
 }
 
-/// The maximum number of links that the kernel follows.
-const LINKS: usize = 40;
+/// The maximum number of symlinks that the kernel follows.
+const MAX_SYMLINKS: usize = 40;
 
-/// Whether `path` names a file descriptor, as `/dev/fd/5` does, or a file in the directory behind
-/// one, as `/dev/fd/5/file` does. The descriptor need not be open.
+/// Whether `path` names a file descriptor, as `/dev/fd/5` does, or a file below a directory's
+/// descriptor, as `/dev/fd/5/file` does. The descriptor need not be open.
 pub(crate) fn leads_through_descriptor(path: &Path) -> bool {
-    links(path).any(|path| {
-        os::is_process_directory(parent(&path)) || path.ancestors().skip(2).any(is_descriptors)
+    symlink_chain(path).any(|step| {
+        let is_descriptor = os::is_process_directory(parent(&step));
+        let mut dirs_above_parent = step.ancestors().skip(2);
+        is_descriptor || dirs_above_parent.any(is_descriptor_dir)
     })
 }
 
-/// Follows the links that `path` names. The result is no link, and need not exist.
+/// Follows symlinks from `path` to their final target, which need not exist.
 pub(crate) fn end_of_links(path: &Path) -> io::Result<PathBuf> {
-    match links(path).enumerate().last() {
-        Some((LINKS, _)) | None => Err(Errno::LOOP.into()),
-        Some((_, end)) => Ok(end),
+    match symlink_chain(path).enumerate().last() {
+        Some((links_followed, target)) if links_followed < MAX_SYMLINKS => Ok(target),
+        _ => Err(Errno::LOOP.into()),
     }
 }
 
-/// `path` and the targets of its links, one after the other.
-fn links(path: &Path) -> impl Iterator<Item = PathBuf> {
+/// Yields `path`, then its target if it is a symlink, then the target's target, and so on.
+fn symlink_chain(path: &Path) -> impl Iterator<Item = PathBuf> {
     let next = |path: &PathBuf| {
         let target = fs::read_link(path).ok()?;
         Some(parent(path).join(target))
     };
-    std::iter::successors(Some(path.to_path_buf()), next).take(LINKS + 1)
+    std::iter::successors(Some(path.to_path_buf()), next).take(MAX_SYMLINKS + 1)
 }
 
 /// Whether `dir` is the directory of a process's open descriptors.
-fn is_descriptors(dir: &Path) -> bool {
+fn is_descriptor_dir(dir: &Path) -> bool {
     os::is_process_directory(dir) && fs::canonicalize(dir).is_ok_and(|dir| dir.ends_with("fd"))
 }
 
-/// Removes the directory `path` with its content, without following links. Removes nothing if there
-/// is a mount point in it, because the files there may also be in use under another path.
+/// Removes the directory `path` with its content, without following symlinks. Removes nothing if
+/// there is a mount point in it, because the files there may also be in use under another path.
 ///
 /// # Errors
 ///
@@ -238,14 +253,13 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 ///
-/// If there is one, or this cannot be found out.
+/// If there is a mount point, or the directory tree cannot be read.
 pub fn require_no_mounts(path: &Path) -> io::Result<()> {
-    mount_point(path)?.map_or(Ok(()), |mounted| {
-        Err(io::Error::new(
-            io::ErrorKind::ResourceBusy,
-            format!("{} is a mount point; unmount it first", mounted.display()),
-        ))
-    })
+    if let Some(mounted) = mount_point(path)? {
+        let message = format!("{} is a mount point; unmount it first", mounted.display());
+        return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
+    }
+    Ok(())
 }
 
 /// Finds a mount point among `path` and everything in it.
@@ -267,8 +281,7 @@ pub fn mount_point(path: &Path) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// Whether a file system is mounted at the directory `path`, which cannot be renamed then. A bind
-/// mount may have the same device as its surroundings, so comparing devices is not enough.
+/// Whether a file system is mounted at the directory `path`. Such a directory cannot be renamed.
 ///
 /// # Errors
 ///
@@ -277,11 +290,13 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     if let Some(is_root) = os::is_mount_root(path)? {
         return Ok(is_root);
     }
+    // The kernel does not report mount points, so compare devices. This is only a fallback, because
+    // a bind mount may have the same device as its parent.
     Ok(fs::symlink_metadata(path)?.dev() != fs::metadata(parent(path))?.dev())
 }
 
-/// Whether `path` has an attribute that forbids to link, rename or remove it (`chattr +i` or `+a`).
-/// `false` if the file system does not report attributes.
+/// Whether `path` has an attribute that forbids linking, renaming or removing it (`chattr +i` or
+/// `+a`). `false` if the file system does not report attributes.
 #[must_use]
 pub fn is_immutable(path: &Path) -> bool {
     os::is_immutable(path)
@@ -292,10 +307,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rename_in_steps_replaces_nothing() {
+    fn rename_in_steps_replaces_nothing() {
         let dir = tempfile::tempdir().expect("a directory for the test");
         let path = |name: &str| dir.path().join(name);
-        let rename = |from, to| rename_in_steps(&path(from), &path(to)).map_err(|it| it.kind());
+        let rename =
+            |from, to| rename_in_steps(&path(from), &path(to)).map_err(|error| error.kind());
         fs::write(path("a"), "a").expect("write");
         fs::write(path("b"), "b").expect("write");
         assert_eq!(rename("a", "b"), Err(io::ErrorKind::AlreadyExists));

@@ -1,8 +1,8 @@
-//! Snapshot files: written whole and durable, read, verified, compressed, split and joined. No
-//! database.
+//! Reads, verifies, compresses, splits and joins snapshot files, and writes them atomically and
+//! durably. This crate does not open databases.
 //!
-//! [`snapshot_format`] defines the bytes of a snapshot. This program verifies a file of any version
-//! and framing, compressed or not, and prints its rows and its content digest.
+//! [`snapshot_format`] defines the bytes of a snapshot. The following example verifies a file of
+//! any version and framing, compressed or not, and prints its rows and its content digest.
 //!
 //! ```
 //! use std::error::Error;
@@ -34,9 +34,10 @@
 //! The [suffix `_versioned`](snapshot_format#names) means that a function supports every format
 //! version.
 //!
-//! [`publish`] makes files appear, [`compression`] reads and writes `.zst`, [`chunks`] splits and
-//! joins snapshots. With the feature `blob-id`, `encode_blob` computes the blob ID that a file has
-//! on Walrus, and `statement_versioned` builds what a node signs about it.
+//! [`publish`] creates files atomically, [`compression`] reads and writes `.zst`, and [`chunks`]
+//! splits and joins snapshots. With the feature `blob-id`, `encode_blob` computes the blob ID that
+//! a file has on Walrus, and `statement_versioned` builds the statement that a node signs about the
+//! file.
 
 mod backup;
 #[cfg(feature = "blob-id")]

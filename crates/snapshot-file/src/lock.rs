@@ -3,6 +3,10 @@
 //! RocksDB holds a POSIX record lock on the file `LOCK` as long as a database is open for writing.
 //! [`holder`] only asks the kernel about that lock, so it also works for a read-only file system or
 //! another user's database. [`hold`] takes the lock.
+//!
+//! POSIX record locks have two pitfalls. The kernel does not report a process's own locks to it.
+//! And closing *any* descriptor of a file releases all locks that the process has on that file. So
+//! this module must never open a lock file that this process has already locked.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -19,7 +23,7 @@ use crate::filesystem::{Owner, file_id, if_exists, is_same};
 use crate::os;
 
 /// How long [`holder`] waits for the kernel to release the lock of a killed process.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Who holds a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +39,7 @@ pub enum LockState {
     },
 }
 
-/// Why it is unknown who holds a database.
+/// A failure to check or take the lock of a database.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot check the lock {path}, so a node may be running; make the file readable, or copy the \
@@ -63,14 +67,14 @@ fn lock_error(path: &Path) -> impl Fn(io::Error) -> LockError {
     }
 }
 
-/// Device and inode of the lock files that this process holds by [`HeldLock`]. They must not be
-/// opened again: closing any descriptor of a file releases all locks that the process has on it.
-static HELD: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
+/// The device and inode of each file that this process has locked through a [`HeldLock`].
+static HELD_FILES: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
 
-/// Takes the lock of the RocksDB database in `db_dir`. If another process has it, the inner error
-/// is the ID of that process, if known.
+/// Takes the lock of the RocksDB database in `db_dir`. Returns `Ok(Err(pid))` if the lock is
+/// already held, where `pid` is the holder's process ID, if known.
 ///
-/// This creates no file. [`holder`] reports a lock that this process holds in this way as free.
+/// If there is no lock file, this succeeds without creating one. While this process has the
+/// [`HeldLock`], its own calls of [`holder`] return [`LockState::Free`].
 ///
 /// # Errors
 ///
@@ -82,25 +86,29 @@ pub fn hold(db_dir: &Path) -> Result<Result<HeldLock, Option<u32>>, LockError> {
         LockState::Absent => return Ok(Ok(HeldLock { file: None })),
         LockState::Held { pid } => return Ok(Err(pid)),
     }
-    let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let mut held_files = HELD_FILES.lock().unwrap_or_else(PoisonError::into_inner);
     let inode = file_id(&fs::metadata(&path).map_err(lock_error(&path))?);
-    if held.contains(&inode) {
+    if held_files.contains(&inode) {
         return Ok(Err(Some(std::process::id())));
     }
-    let file = OpenOptions::new().write(true).open(&path);
-    let file = file.map_err(lock_error(&path))?;
+
+    let file = OpenOptions::new()
+        .write(true)
+        .open(&path)
+        .map_err(lock_error(&path))?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
-        // Another process took the lock after `holder` asked for it.
+        // Another process took the lock after `holder` found it free.
         Err(Errno::AGAIN | Errno::ACCESS) => return Ok(Err(None)),
         Err(errno) => return Err(lock_error(&path)(errno.into())),
     }
-    held.push(inode);
-    let file = Some(file);
-    Ok(Ok(HeldLock { file }))
+    held_files.push(inode);
+    Ok(Ok(HeldLock { file: Some(file) }))
 }
 
-/// Creates the lock file in `db_dir`, so that the node can open it, unless the file exists.
+/// Creates the lock file in `db_dir`, unless it exists. The file gets an owner and a mode that let
+/// the node open it, even if root calls this function.
 ///
 /// # Errors
 ///
@@ -108,32 +116,37 @@ pub fn hold(db_dir: &Path) -> Result<Result<HeldLock, Option<u32>>, LockError> {
 #[doc(hidden)]
 pub fn create(db_dir: &Path) -> io::Result<()> {
     let path = db_dir.join("LOCK");
-    let dir = fs::metadata(db_dir)?;
-    let current = fs::metadata(db_dir.join("CURRENT"));
-    let owner = Owner::of_lock(&dir, current.as_ref().unwrap_or(&dir));
-    let give = |file: &File| match owner.give_if_permitted(file) {
-        // Such a file system gives all files the same owner and mode.
+    let dir_metadata = fs::metadata(db_dir)?;
+    // RocksDB's file `CURRENT` serves as a sample of the owner and mode of the database's files.
+    let current_metadata = fs::metadata(db_dir.join("CURRENT"));
+    let file_metadata = current_metadata.as_ref().unwrap_or(&dir_metadata);
+    let owner = Owner::of_lock(&dir_metadata, file_metadata);
+    let set_owner = |file: &File| match owner.give_if_permitted(file) {
+        // A file system that does not support the change gives all files the same owner and mode.
         Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
-        given => given.map(drop),
+        result => result.map(drop),
     };
 
-    // The file gets its name last. Otherwise a kill could leave a lock that only root can open.
+    // Create the file without a name, set its owner, and only then link it. Otherwise a killed
+    // process could leave a lock file that only root can open.
     if let Some(file) = os::anonymous_file(&File::open(db_dir)?, OFlags::empty())? {
-        give(&file)?;
+        set_owner(&file)?;
         if os::link_anonymous(&file, &path).is_ok() {
             return Ok(());
         }
     }
+
+    // The file system does not support anonymous files, or the link failed.
     match File::create_new(&path) {
-        Ok(file) => give(&file),
+        Ok(file) => set_owner(&file),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(error),
     }
 }
 
 impl HeldLock {
-    /// Whether the database in `db_dir` is still the locked one, so that nobody has opened it for
-    /// writing. If there was no lock file, there must still be none.
+    /// Whether this lock still protects the database in `db_dir`, which means that the lock file
+    /// has not been removed or replaced. If there was no lock file, there must still be none.
     #[must_use]
     pub fn is_held(&self, db_dir: &Path) -> bool {
         let path = db_dir.join("LOCK");
@@ -146,53 +159,63 @@ impl HeldLock {
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        if let Some(Ok(held)) = self.file.as_ref().map(File::metadata) {
-            let mut all = HELD.lock().unwrap_or_else(PoisonError::into_inner);
-            all.retain(|inode| *inode != file_id(&held));
+        if let Some(file) = &self.file
+            && let Ok(metadata) = file.metadata()
+        {
+            let mut held_files = HELD_FILES.lock().unwrap_or_else(PoisonError::into_inner);
+            held_files.retain(|inode| *inode != file_id(&metadata));
         }
     }
 }
 
 /// Finds out who holds the RocksDB database in `db_dir`.
 ///
-/// The kernel does not report a lock of the calling process, and would release it when this
-/// function closes the file. So this first looks for the file among this process's files. If
-/// the holder was killed, this waits some seconds for its end.
+/// A database that this process has open counts as held, but a lock that this process took with
+/// [`hold`] counts as free. If the holder was killed, this waits a few seconds for it to exit.
 ///
 /// # Errors
 ///
 /// [`LockError`] if the directory does not exist or the lock file cannot be read.
 pub fn holder(db_dir: &Path) -> Result<LockState, LockError> {
     let path = db_dir.join("LOCK");
-    // This is locked to the end: a second thread would take the file that is opened here for that
-    // of an open database.
-    let held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(lock) = if_exists(fs::metadata(&path)).map_err(lock_error(&path))? else {
+    // Hold the mutex until this function returns. Otherwise a second thread could see the
+    // descriptor that is opened below, and conclude that this process has the database open.
+    let held_files = HELD_FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    let Some(metadata) = if_exists(fs::metadata(&path)).map_err(lock_error(&path))? else {
+        // A missing lock file is normal, but a missing directory is an error.
         fs::metadata(db_dir).map_err(lock_error(db_dir))?;
         return Ok(LockState::Absent);
     };
-    if held.contains(&file_id(&lock)) {
+
+    // Rule out this process's own locks first, because opening and closing the file releases them.
+    if held_files.contains(&file_id(&metadata)) {
         return Ok(LockState::Free);
     }
-    if is_open_in_this_process(&lock) {
+    if is_open_in_this_process(&metadata) {
         let pid = Some(std::process::id());
         return Ok(LockState::Held { pid });
     }
+
     // Opening a FIFO would block without this flag.
     let mut options = OpenOptions::new();
     options.custom_flags(OFlags::NONBLOCK.bits().cast_signed());
     let file = options.read(true).open(&path).map_err(lock_error(&path))?;
-    let patience = Instant::now() + PATIENCE;
+    query_lock(&file).map_err(lock_error(&path))
+}
+
+/// Asks the kernel which other process has locked `file`. Retries while that process is dying.
+fn query_lock(file: &File) -> io::Result<LockState> {
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     loop {
-        let lock = fcntl_getlk(&file, &Flock::from(FlockType::WriteLock));
-        let Some(lock) = lock.map_err(|errno| lock_error(&path)(errno.into()))? else {
+        let Some(lock) = fcntl_getlk(file, &Flock::from(FlockType::WriteLock))? else {
             return Ok(LockState::Free);
         };
         // The kernel returns 0 or -1 for a process without an ID in this container.
         let pid = lock
             .pid
             .and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok());
-        if !pid.is_some_and(os::is_dying) || Instant::now() >= patience {
+        let is_dying = pid.is_some_and(os::is_dying);
+        if !is_dying || Instant::now() >= deadline {
             return Ok(LockState::Held { pid });
         }
         #[expect(
@@ -205,7 +228,10 @@ pub fn holder(db_dir: &Path) -> Result<LockState, LockError> {
 
 /// Whether this process has the file open; `false` if the system does not list open files.
 fn is_open_in_this_process(file: &fs::Metadata) -> bool {
-    let descriptors = fs::read_dir(os::DESCRIPTORS).into_iter().flatten();
-    let mut open = descriptors.filter_map(|entry| fs::metadata(entry.ok()?.path()).ok());
-    open.any(|open| os::is_same_file(&open, file))
+    let Ok(descriptors) = fs::read_dir(os::DESCRIPTORS) else {
+        return false;
+    };
+    descriptors
+        .filter_map(|entry| fs::metadata(entry.ok()?.path()).ok())
+        .any(|open_file| os::is_same_file(&open_file, file))
 }

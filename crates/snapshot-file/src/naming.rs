@@ -1,17 +1,17 @@
-//! The names of checkpoints, snapshots and attestations (`docs/lifecycle.md`, "Names"). Nothing
-//! here accesses a file.
+//! Builds and parses the names of *artifacts*: the checkpoints, snapshots and attestations that are
+//! made for an epoch boundary (`docs/lifecycle.md`, "Names"). Nothing here accesses a file.
 
 use std::path::{Path, PathBuf};
 
 use snapshot_format::{ChunkPosition, Epoch};
 
-/// The name of a file or directory that the hook or `create` makes. Their directory may contain
-/// other files too.
+/// The name of a file or directory that the hook or `blob-snapshot create` makes. A directory of
+/// artifacts may also contain files with other names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ArtifactName {
     /// The kind of artifact.
     pub kind: ArtifactKind,
-    /// The epoch that begins at its boundary.
+    /// The epoch that begins at the artifact's boundary.
     pub epoch: Epoch,
     /// Whether the artifact is still being made. The name then ends in `.tmp`.
     pub unfinished: bool,
@@ -32,6 +32,7 @@ impl ArtifactKind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Checkpoint, Self::Snapshot, Self::Attestation];
 
+    /// The parts of the name before and after the epoch.
     const fn affixes(self) -> (&'static str, &'static str) {
         match self {
             Self::Checkpoint => ("checkpoint_epoch_", ""),
@@ -58,14 +59,19 @@ impl ArtifactName {
     /// Parses a file name; `None` if it is not exactly such a name.
     #[must_use]
     pub fn parse(file_name: &str) -> Option<Self> {
-        let stem = file_name.strip_suffix(UNFINISHED_SUFFIX);
-        let (name, unfinished) = (stem.unwrap_or(file_name), stem.is_some());
+        let unfinished = file_name.ends_with(UNFINISHED_SUFFIX);
+        let name = file_name
+            .strip_suffix(UNFINISHED_SUFFIX)
+            .unwrap_or(file_name);
         ArtifactKind::ALL.into_iter().find_map(|kind| {
             let (prefix, suffix) = kind.affixes();
             let digits = name.strip_prefix(prefix)?.strip_suffix(suffix)?;
             let epoch: Epoch = digits.parse().ok()?;
             // Leading zeros would give two names for one epoch.
-            (epoch.to_string() == digits).then_some(Self {
+            if epoch.to_string() != digits {
+                return None;
+            }
+            Some(Self {
                 kind,
                 epoch,
                 unfinished,
@@ -74,9 +80,11 @@ impl ArtifactName {
     }
 }
 
-/// The path of a chunk, derived from the path `whole` of a snapshot in one file:
-/// `.chunk-<index>-of-<count>` comes before the extensions. The index has leading zeros, so that
-/// names sort like chunks. A whole snapshot keeps its path.
+/// The path of a chunk, which is one file of a split snapshot. `whole` is the path that the
+/// snapshot would have as a single file, and is returned unchanged if there is only one chunk.
+///
+/// For example, `a.bin.zst` becomes `a.chunk-03-of-12.bin.zst`. The index has leading zeros, so
+/// that the names sort in the order of the chunks.
 #[must_use]
 pub fn chunk_path(whole: &Path, chunk: ChunkPosition) -> PathBuf {
     if chunk.is_whole() {
@@ -89,15 +97,15 @@ pub fn chunk_path(whole: &Path, chunk: ChunkPosition) -> PathBuf {
     })
 }
 
-/// The path of the list of invalid blobs that goes with a snapshot: that of the snapshot, with the
-/// extension `invalid-blobs` instead of `bin`.
+/// The path of the list of invalid blobs that goes with a snapshot. For example, `a.bin` and
+/// `a.bin.zst` both give `a.invalid-blobs`.
 #[must_use]
 pub fn invalid_blobs_path(snapshot: &Path) -> PathBuf {
     renamed(snapshot, |stem, _| format!("{stem}.invalid-blobs"))
 }
 
-/// The chunk whose path, derived from `whole` by [`chunk_path`], has this file name; `None` if
-/// there is none.
+/// The inverse of [`chunk_path`]: parses the index and count in `file_name`. Returns `None` if that
+/// is not the name of a chunk of the snapshot `whole`.
 #[must_use]
 pub fn chunk_of(whole: &Path, file_name: &str) -> Option<ChunkPosition> {
     let (_, numbers) = file_name.rsplit_once(".chunk-")?;
@@ -107,23 +115,28 @@ pub fn chunk_of(whole: &Path, file_name: &str) -> Option<ChunkPosition> {
         index: index.parse().ok()?,
         count: count.parse().ok()?,
     };
-    let is_chunk = chunk.index < chunk.count && !chunk.is_whole();
-    (is_chunk && chunk_path(whole, chunk).file_name()? == file_name).then_some(chunk)
+    if chunk.index >= chunk.count || chunk.is_whole() {
+        return None;
+    }
+
+    // Rebuilding the name checks its stem, extensions and leading zeros.
+    let is_exact_name = chunk_path(whole, chunk).file_name()? == file_name;
+    is_exact_name.then_some(chunk)
 }
 
-/// The path of a snapshot with another file name. `rename` gets the old name without its extensions
-/// `.bin` and `.zst`, in upper or lower case, and these extensions.
+/// Replaces the file name in `snapshot` with `rename(stem, extensions)`. Only `.bin`, `.zst` and
+/// `.bin.zst` count as extensions, in upper or lower case.
 fn renamed(snapshot: &Path, rename: impl FnOnce(&str, &str) -> String) -> PathBuf {
     let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
-    let mut len = name.len();
+    let mut stem_len = name.len();
     for extension in [".zst", ".bin"] {
-        let start = len.saturating_sub(extension.len());
-        let end = name.get(start..len).unwrap_or_default();
-        if end.eq_ignore_ascii_case(extension) {
-            len = start;
+        let start = stem_len.saturating_sub(extension.len());
+        let suffix = name.get(start..stem_len).unwrap_or_default();
+        if suffix.eq_ignore_ascii_case(extension) {
+            stem_len = start;
         }
     }
-    let (stem, extensions) = name.split_at(len);
+    let (stem, extensions) = name.split_at(stem_len);
     snapshot.with_file_name(rename(stem, extensions))
 }
 

@@ -36,7 +36,7 @@ pub struct Progress {
     is_cancelled: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
-/// The error of a cancelled job. It is the cause of an [`io::Error`].
+/// The error of a cancelled job. [`Progress::check`] wraps it in an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
 #[error("it was cancelled")]
 pub struct Cancelled;
@@ -46,8 +46,10 @@ impl Cancelled {
     #[must_use]
     pub fn is_cause_of(error: &(dyn Error + 'static)) -> bool {
         chain(error).any(|error| {
-            let cause = error.downcast_ref().and_then(io::Error::get_ref);
-            matches!(cause, Some(cause) if cause.is::<Self>())
+            let Some(io_error) = error.downcast_ref::<io::Error>() else {
+                return false;
+            };
+            matches!(io_error.get_ref(), Some(inner) if inner.is::<Self>())
         })
     }
 }
@@ -65,8 +67,8 @@ impl Progress {
         }
     }
 
-    /// As [`new`](Self::new), for a job that ends early if `is_cancelled` returns `true`. All
-    /// threads of the job call it often.
+    /// Like [`new`](Self::new), but the job ends early if `is_cancelled` returns `true`. All
+    /// threads of the job call `is_cancelled` often.
     #[must_use]
     pub fn cancelled_when(is_cancelled: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
@@ -79,7 +81,7 @@ impl Progress {
     ///
     /// # Errors
     ///
-    /// [`Cancelled`].
+    /// An [`io::Error`] that wraps [`Cancelled`].
     pub fn check(&self) -> io::Result<()> {
         match &self.is_cancelled {
             Some(is_cancelled) if is_cancelled() => Err(io::Error::other(Cancelled)),

@@ -1,9 +1,10 @@
 //! The file `TABLES_ORIGIN` in a database, which records the restore that installed its tables.
 //! RocksDB ignores it.
 //!
-//! The record must appear together with the tables, but only one rename is atomic. So a restore
-//! writes the record and the next `CURRENT` into its working directory. The record is valid from
-//! the moment that `CURRENT` leaves that directory, and is then moved into the database.
+//! A restore switches to the new tables by renaming RocksDB's file `CURRENT` into the database. The
+//! record must take effect at the same moment, but two files cannot be renamed atomically. So the
+//! restore first writes both files into its working directory. The record counts as valid as soon
+//! as `CURRENT` has left that directory. The restore then moves the record into the database too.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -15,8 +16,8 @@ use snapshot_format::{ContentDigest, Digest, Epoch};
 use crate::boundary::read_record;
 use crate::filesystem::if_exists;
 
-/// The restore that installed the tables of a database. Snapshots that the node wrote before it do
-/// not describe them.
+/// Describes the restore that installed the tables of a database. Snapshots that the node wrote
+/// before the restore do not describe these tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestoreRecord {
@@ -38,8 +39,8 @@ pub struct RestoreRecord {
     pub time: SystemTime,
     /// The chain's epoch at that time, if it was known.
     pub chain_epoch: Option<Epoch>,
-    /// Whether marks of invalid blobs may be missing, because neither the snapshot, a list nor the
-    /// database had them all.
+    /// Whether marks of invalid blobs may be missing, because the restore found no complete set of
+    /// marks in the snapshot, in a list of invalid blobs, or in the existing database.
     #[serde(default)]
     pub lacks_marks: bool,
     /// Whether the restore left the node without a snapshot of `epoch`. The node may write one when
@@ -52,7 +53,8 @@ impl RestoreRecord {
     /// The name of the file.
     pub const FILE: &str = "TABLES_ORIGIN";
 
-    /// The name of the restored snapshot, which the commands keep among the node's snapshots.
+    /// The file name under which a copy of the restored snapshot is saved in the node's snapshot
+    /// directory.
     #[doc(hidden)]
     pub const SNAPSHOT: &str = "RESTORED_SNAPSHOT";
 
@@ -60,8 +62,9 @@ impl RestoreRecord {
     #[doc(hidden)]
     pub const WORKING: &str = ".blob-snapshot-restore";
 
-    /// The file in the working directory that lists the node's snapshots which the restore renames.
-    /// Each line has a file name, a tab and the new name.
+    /// The name of a log of renames, in the working directory. Just before the switch, a restore
+    /// renames the node's stale snapshots to set them aside. Each line of the log has an old file
+    /// name, a tab and the new name.
     #[doc(hidden)]
     pub const RENAMES: &str = "renames";
 
@@ -80,8 +83,8 @@ impl RestoreRecord {
         }
     }
 
-    /// Whether a snapshot of `epoch` that was `written` at that time comes from the tables before
-    /// the restore.
+    /// Whether the restore has made a snapshot obsolete, because the snapshot was taken from the
+    /// replaced tables. `epoch` is the snapshot's epoch, and `written` is when it was written.
     ///
     /// The result is only as reliable as the clock. [`Self::precedes`] needs no clock.
     #[must_use]
@@ -89,10 +92,11 @@ impl RestoreRecord {
         epoch < self.epoch || written < self.time
     }
 
-    /// Whether the node wrote its snapshot of `epoch` after the restore.
+    /// Whether the restore happened before the node wrote its snapshot of `epoch`.
     ///
-    /// A restore renames the node's snapshots of its own epoch and of later ones, except for a file
-    /// that equals the restored snapshot. So the epoch alone gives the answer.
+    /// A restore sets aside the node's snapshots of the restored epoch and of later epochs, so any
+    /// such snapshot that exists now is newer than the restore. The exception is a file that equals
+    /// the restored snapshot: that file stays, and `awaits_snapshot` is then false.
     #[must_use]
     pub fn precedes(&self, epoch: Epoch) -> bool {
         epoch > self.epoch || (epoch == self.epoch && self.awaits_snapshot)
@@ -105,11 +109,12 @@ impl RestoreRecord {
     /// If the file cannot be read; [`io::ErrorKind::InvalidData`] if it is not a record.
     pub fn read(db: &Path) -> io::Result<Option<Self>> {
         let unmoved = match Self::unmoved(db) {
-            // Only the user of a killed restore may be able to read its working directory.
+            // A killed restore may have left a working directory that only its owner can read.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
-            unmoved => unmoved?,
+            result => result?,
         };
-        read_record(&unmoved.unwrap_or_else(|| db.join(Self::FILE)))
+        let path = unmoved.unwrap_or_else(|| db.join(Self::FILE));
+        read_record(&path)
     }
 
     /// Reads a copy of a record; `None` if the `file` does not exist.
@@ -118,20 +123,27 @@ impl RestoreRecord {
         read_record(file)
     }
 
-    /// The path of a valid record that is still in the working directory.
+    /// The path of the record in the working directory, if a restore has switched the tables but
+    /// has not yet moved the record into the database.
     #[doc(hidden)]
     pub fn unmoved(db: &Path) -> io::Result<Option<PathBuf>> {
         let working = db.join(Self::WORKING);
-        let has = |name| if_exists(fs::metadata(working.join(name))).map(|it| it.is_some());
-        Ok((has(Self::FILE)? && !has("CURRENT")?).then(|| working.join(Self::FILE)))
+        let record = working.join(Self::FILE);
+        if !exists(&record)? {
+            return Ok(None);
+        }
+        let has_switched = !exists(&working.join("CURRENT"))?;
+        Ok(has_switched.then_some(record))
     }
 
-    /// The old and the new names of the snapshots that a restore of `db` has begun to rename, if it
-    /// has not switched the tables. Those snapshots still describe the database.
+    /// Returns the `(old, new)` file names in [`Self::RENAMES`], if a restore of `db` has not
+    /// reached the switch, for example because it was killed. The renamed snapshots then still
+    /// describe the database.
     #[doc(hidden)]
     pub fn premature_renames(db: &Path) -> io::Result<Vec<(String, String)>> {
         let working = db.join(Self::WORKING);
-        if if_exists(fs::metadata(working.join("CURRENT")))?.is_none() {
+        let is_switch_pending = exists(&working.join("CURRENT"))?;
+        if !is_switch_pending {
             return Ok(Vec::new());
         }
 
@@ -152,4 +164,8 @@ impl RestoreRecord {
     pub fn encode(&self) -> io::Result<Vec<u8>> {
         Ok(serde_json::to_vec(self)?)
     }
+}
+
+fn exists(path: &Path) -> io::Result<bool> {
+    Ok(if_exists(fs::metadata(path))?.is_some())
 }
