@@ -1,11 +1,12 @@
-//! The logs that a repair has left, whose gaps the operator has accepted.
+//! Remembers that the operator has accepted the gaps (lost writes) in a repaired WAL.
 //!
 //! A repaired WAL still lacks the writes that were lost, until the node has started and flushed it.
-//! That must not be reported again, but new damage must be. So the repair records the size of each
-//! log in its manifest, and gaps are accepted only while all logs have exactly these sizes.
+//! These gaps must not be reported again, but new damage must be. So the repair records the size of
+//! each log in RocksDB's manifest, and gaps are accepted only while all logs have these exact
+//! sizes.
 //!
-//! The record takes effect with the manifest. RocksDB skips it, and omits it from the manifest that
-//! it writes when the node starts (ADR 0008).
+//! The record takes effect when the repair switches to that manifest. RocksDB skips the record, and
+//! omits it from the new manifest that it writes when the node starts (ADR 0008).
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ struct LogSize {
 }
 
 impl LogSizes {
-    /// An empty log is left out, because a node that fails to start adds one.
+    /// Adds a log. An empty log is ignored, because a node that fails to start adds one.
     pub(crate) fn insert(&mut self, number: u64, bytes: u64, batches: u64) {
         if bytes > 0 {
             self.0.insert(number, LogSize { bytes, batches });
@@ -33,16 +34,16 @@ impl LogSizes {
         self.0.range(first..).eq(other.0.range(first..))
     }
 
-    /// The first log from number `first` on that has fewer batches in `present`.
-    pub(crate) fn find_shortened(&self, present: &Self, first: u64) -> Option<u64> {
+    /// The first log from number `first` on that has fewer batches in `current` than in `self`.
+    pub(crate) fn find_shortened(&self, current: &Self, first: u64) -> Option<u64> {
         let (number, _) = self.0.range(first..).find(|(number, size)| {
-            let batches = present.0.get(number).map_or(0, |size| size.batches);
+            let batches = current.0.get(number).map_or(0, |size| size.batches);
             batches < size.batches
         })?;
         Some(*number)
     }
 
-    /// As [`Self::matches`], for logs whose batches were not counted.
+    /// Like [`Self::matches`], but compares only the lengths in bytes.
     pub(crate) fn matches_lengths(&self, other: &Self, first: u64) -> bool {
         self.lengths(first).eq(other.lengths(first))
     }

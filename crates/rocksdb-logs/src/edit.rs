@@ -1,5 +1,6 @@
-//! One record of the manifest: which files a change of the database added and removed
-//! (`VersionEdit::DecodeFrom`).
+//! Decodes one record of RocksDB's manifest, an *edit*, which lists the files that one change of
+//! the database added and removed. A record is a sequence of fields, each after a numeric tag
+//! (RocksDB's `VersionEdit::DecodeFrom`).
 //!
 //! An [`Edit`] keeps only the fields that decide which files belong to the database. Other fields
 //! are skipped.
@@ -30,8 +31,8 @@ pub(crate) mod tag {
     pub(super) const IN_ATOMIC_GROUP: u32 = 300;
     pub(super) const BLOB_FILE_ADDITION: u32 = 400;
     pub(super) const BLOB_FILE_GARBAGE: u32 = 401;
-    // These four tags of older versions have the bit, but their fields have no length by which to
-    // skip them.
+    // The four `OLD_` tags have the `SAFE_TO_IGNORE` bit, but their fields have no length prefix,
+    // so they cannot be skipped.
     pub(super) const OLD_BLOB_FILE_ADDITION: u32 = SAFE_TO_IGNORE + 2;
     pub(super) const OLD_BLOB_FILE_GARBAGE: u32 = SAFE_TO_IGNORE + 3;
     pub(super) const OLD_WAL_ADDITION: u32 = SAFE_TO_IGNORE + 4;
@@ -39,7 +40,7 @@ pub(crate) mod tag {
     pub(super) const WAL_ADDITION: u32 = SAFE_TO_IGNORE + 7;
     pub(super) const WAL_DELETION: u32 = SAFE_TO_IGNORE + 8;
     /// This project's own tag, for [`LogSizes`](super::LogSizes). RocksDB numbers its tags upwards
-    /// from the bit, so this number is far above them.
+    /// from `SAFE_TO_IGNORE`, so this number is far above them.
     pub(crate) const ACCEPTED_LOGS: u32 = SAFE_TO_IGNORE | 0x0b10_0000;
 
     // The tags inside the fields of a new table file, a write-ahead log and a blob file.
@@ -63,7 +64,8 @@ pub struct LiveFile {
     pub path_id: u32,
     /// Its length in bytes.
     pub size: u64,
-    /// The blob file with the lowest number that it refers to.
+    /// The lowest number of a blob file that it refers to. RocksDB stores large values in blob
+    /// files.
     pub oldest_blob_file: Option<u64>,
 }
 
@@ -79,35 +81,45 @@ pub(crate) struct Edit {
     pub(crate) log_number: Option<u64>,
     pub(crate) min_log_number: Option<u64>,
     pub(crate) next_file_number: Option<u64>,
-    /// The numbers of the table files that were deleted, and added.
-    pub(crate) deleted: Vec<u64>,
-    pub(crate) added: Vec<(u64, LiveFile)>,
-    /// The sequence numbers of new table files that hold a single one.
-    pub(crate) lone_operations: Vec<u64>,
+    /// The numbers of the deleted table files.
+    pub(crate) deleted_tables: Vec<u64>,
+    /// The new table files, each with its number.
+    pub(crate) added_tables: Vec<(u64, LiveFile)>,
+    /// The sequence number of each new table file whose entries all share one sequence number. Such
+    /// a file may have been ingested, which bypasses the WAL.
+    pub(crate) ingested_sequences: Vec<u64>,
     /// The largest sequence number in a new table file.
-    pub(crate) last_sequence: u64,
+    pub(crate) max_added_sequence: u64,
     /// The largest sequence number that any table file of the database ever had.
-    pub(crate) last_in_tables: Option<u64>,
+    pub(crate) max_table_sequence: Option<u64>,
     /// The numbers of new blob files, each with the total length of its blobs in bytes.
     pub(crate) added_blobs: Vec<(u64, u64)>,
     /// The numbers of blob files, each with the bytes of its blobs that became garbage.
-    pub(crate) garbage: Vec<(u64, u64)>,
+    pub(crate) blob_garbage: Vec<(u64, u64)>,
     /// The numbers of new write-ahead logs, each with its synced size if that is known.
     pub(crate) added_logs: Vec<(u64, Option<u64>)>,
     /// Logs below this number are no longer tracked.
-    pub(crate) deleted_logs: Option<u64>,
-    /// The logs that a repair has left.
+    pub(crate) deleted_logs_below: Option<u64>,
+    /// The sizes of the logs after a repair that gave up some of their writes.
     pub(crate) accepted_logs: Option<LogSizes>,
     /// If the edit belongs to an atomic group: how many edits of the group follow.
-    pub(crate) remaining: Option<u32>,
+    pub(crate) remaining_in_group: Option<u32>,
 }
 
 /// Why a record could not be decoded.
 pub(crate) enum EditError {
     /// The tag is unknown, and its field has no length by which to skip it.
     UnknownTag(u32),
-    /// The record ends within the field of this tag, or within the tag itself (0).
+    /// The record ends within the field of this tag. The value is 0 if the tag itself is truncated.
     Malformed(u32),
+}
+
+/// The result of [`Edit::read_field`].
+enum FieldOutcome {
+    /// The field was decoded or skipped.
+    Consumed,
+    /// The field cannot be decoded, and has no length by which to skip it.
+    Unknown,
 }
 
 impl Edit {
@@ -116,70 +128,74 @@ impl Edit {
         let mut edit = Self::default();
         while !fields.0.is_empty() {
             let tag = fields.u32().ok_or(EditError::Malformed(0))?;
-            let is_known = edit.field(tag, &mut fields);
-            if !is_known.ok_or(EditError::Malformed(tag))? {
-                return Err(EditError::UnknownTag(tag));
+            match edit.read_field(tag, &mut fields) {
+                Some(FieldOutcome::Consumed) => {}
+                Some(FieldOutcome::Unknown) => return Err(EditError::UnknownTag(tag)),
+                None => return Err(EditError::Malformed(tag)),
             }
         }
         Ok(edit)
     }
 
-    /// Reads or skips the field of `tag`. Returns `Some(false)` if neither is possible, as the
-    /// length of the field is unknown, and `None` if the record ends within the field.
-    fn field(&mut self, tag: u32, fields: &mut Fields<'_>) -> Option<bool> {
+    /// Reads or skips the field of `tag`. Returns `None` if the record ends within the field.
+    fn read_field(&mut self, tag: u32, fields: &mut Fields<'_>) -> Option<FieldOutcome> {
         match tag {
             tag::DELETED_FILE => {
-                fields.u32()?;
-                self.deleted.push(fields.u64()?);
+                let _level = fields.u32()?;
+                self.deleted_tables.push(fields.u64()?);
             }
             tag::NEW_FILE | tag::NEW_FILE_2 | tag::NEW_FILE_3 | tag::NEW_FILE_4 => {
-                self.new_file(tag, fields)?;
+                self.read_added_table(tag, fields)?;
             }
             tag::COLUMN_FAMILY => self.column_family = fields.u32()?,
             tag::COLUMN_FAMILY_ADD => self.adds_column_family = Some(fields.slice()?.to_vec()),
             tag::COLUMN_FAMILY_DROP => self.drops_column_family = true,
             tag::COMPARATOR => self.comparator = Some(fields.slice()?.to_vec()),
-            tag::IN_ATOMIC_GROUP => self.remaining = Some(fields.u32()?),
+            tag::IN_ATOMIC_GROUP => self.remaining_in_group = Some(fields.u32()?),
             tag::COMPACT_CURSOR => {
-                fields.u32()?;
-                fields.slice()?;
+                let _level = fields.u32()?;
+                let _key = fields.slice()?;
             }
             tag::MAX_COLUMN_FAMILY => {
-                fields.u32()?;
+                let _max_id = fields.u32()?;
             }
             tag::LOG_NUMBER => self.log_number = Some(fields.u64()?),
             tag::MIN_LOG_NUMBER_TO_KEEP => self.min_log_number = Some(fields.u64()?),
-            tag::LAST_SEQUENCE => self.last_in_tables = Some(fields.u64()?),
+            tag::LAST_SEQUENCE => self.max_table_sequence = Some(fields.u64()?),
             tag::NEXT_FILE_NUMBER => self.next_file_number = Some(fields.u64()?),
             tag::PREV_LOG_NUMBER => {
-                fields.u64()?;
+                let _previous_log = fields.u64()?;
             }
             tag::BLOB_FILE_ADDITION | tag::OLD_BLOB_FILE_ADDITION => {
-                let (number, _blobs) = (fields.u64()?, fields.u64()?);
-                self.added_blobs.push((number, fields.u64()?));
-                fields.slice()?;
-                fields.slice()?;
-                fields.custom(tag::BLOB_END, |_, _| Some(()))?;
+                let number = fields.u64()?;
+                let _blob_count = fields.u64()?;
+                let bytes = fields.u64()?;
+                self.added_blobs.push((number, bytes));
+                let _checksum_method = fields.slice()?;
+                let _checksum = fields.slice()?;
+                fields.skip_subfields(tag::BLOB_END)?;
             }
             tag::BLOB_FILE_GARBAGE | tag::OLD_BLOB_FILE_GARBAGE => {
-                let (number, _blobs) = (fields.u64()?, fields.u64()?);
-                self.garbage.push((number, fields.u64()?));
-                fields.custom(tag::BLOB_END, |_, _| Some(()))?;
+                let number = fields.u64()?;
+                let _blob_count = fields.u64()?;
+                let bytes = fields.u64()?;
+                self.blob_garbage.push((number, bytes));
+                fields.skip_subfields(tag::BLOB_END)?;
             }
-            tag::WAL_ADDITION => self.log_added(&mut Fields(fields.slice()?))?,
-            tag::WAL_DELETION => self.deleted_logs = Some(Fields(fields.slice()?).u64()?),
+            tag::WAL_ADDITION => self.read_added_log(&mut Fields(fields.slice()?))?,
+            tag::WAL_DELETION => self.deleted_logs_below = Some(Fields(fields.slice()?).u64()?),
             tag::ACCEPTED_LOGS => self.accepted_logs = LogSizes::decode(fields.slice()?),
-            // Tags whose fields have a length replaced these two, so there is no decoder for them.
-            tag::OLD_WAL_ADDITION | tag::OLD_WAL_DELETION => return Some(false),
-            _ if tag & tag::SAFE_TO_IGNORE == 0 => return Some(false),
+            // These are not decoded: RocksDB replaced them with `WAL_ADDITION` and `WAL_DELETION`.
+            tag::OLD_WAL_ADDITION | tag::OLD_WAL_DELETION => return Some(FieldOutcome::Unknown),
+            _ if tag & tag::SAFE_TO_IGNORE == 0 => return Some(FieldOutcome::Unknown),
             _ => {
-                fields.slice()?;
+                let _unknown_field = fields.slice()?;
             }
         }
-        Some(true)
+        Some(FieldOutcome::Consumed)
     }
 
-    fn new_file(&mut self, tag: u32, fields: &mut Fields<'_>) -> Option<()> {
+    fn read_added_table(&mut self, tag: u32, fields: &mut Fields<'_>) -> Option<()> {
         let mut file = LiveFile {
             level: fields.u32()?,
             ..LiveFile::default()
@@ -189,16 +205,21 @@ impl Edit {
             file.path_id = fields.u32()?;
         }
         file.size = fields.u64()?;
-        fields.slice()?;
-        fields.slice()?;
+        let _smallest_key = fields.slice()?;
+        let _largest_key = fields.slice()?;
+
         if tag != tag::NEW_FILE {
-            let (first, last) = (fields.u64()?, fields.u64()?);
-            self.lone_operations.extend((first == last).then_some(last));
-            self.last_sequence = self.last_sequence.max(last);
+            let smallest_sequence = fields.u64()?;
+            let largest_sequence = fields.u64()?;
+            if smallest_sequence == largest_sequence {
+                self.ingested_sequences.push(largest_sequence);
+            }
+            self.max_added_sequence = self.max_added_sequence.max(largest_sequence);
         }
+
         if tag == tag::NEW_FILE_4 {
-            fields.custom(tag::FILE_END, |field, value| {
-                match field {
+            fields.read_subfields(tag::FILE_END, |subtag, value| {
+                match subtag {
                     tag::FILE_PATH_ID => file.path_id = u32::from(*value.first()?),
                     tag::FILE_OLDEST_BLOB_FILE => {
                         file.oldest_blob_file = Some(Fields(value).u64()?);
@@ -212,20 +233,23 @@ impl Edit {
                 Some(())
             })?;
         }
-        self.added.push((number, file));
+        self.added_tables.push((number, file));
         Some(())
     }
 
-    fn log_added(&mut self, fields: &mut Fields<'_>) -> Option<()> {
+    fn read_added_log(&mut self, fields: &mut Fields<'_>) -> Option<()> {
         let number = fields.u64()?;
-        let mut field = fields.u32()?;
+        let mut subtag = fields.u32()?;
         let mut synced = None;
-        if field == tag::WAL_SYNCED_SIZE {
+        if subtag == tag::WAL_SYNCED_SIZE {
             synced = Some(fields.u64()?);
-            field = fields.u32()?;
+            subtag = fields.u32()?;
         }
         self.added_logs.push((number, synced));
-        (field == tag::WAL_END).then_some(())
+        if subtag != tag::WAL_END {
+            return None;
+        }
+        Some(())
     }
 }
 
@@ -240,7 +264,8 @@ impl<'a> Fields<'a> {
         for shift in (0..u64::BITS).step_by(7) {
             let byte = self.0.split_off_first()?;
             let bits = u64::from(byte & 0x7f);
-            if bits << shift >> shift != bits {
+            let overflows = (bits << shift) >> shift != bits;
+            if overflows {
                 return None;
             }
             value |= bits << shift;
@@ -255,24 +280,28 @@ impl<'a> Fields<'a> {
         u32::try_from(self.u64()?).ok()
     }
 
-    /// Bytes preceded by their number.
+    /// A length-prefixed byte string.
     fn slice(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.u32()?).ok()?;
         self.0.split_off(..length)
     }
 
-    /// Tags and slices, up to the tag `end`.
-    fn custom(
+    fn skip_subfields(&mut self, end_tag: u32) -> Option<()> {
+        self.read_subfields(end_tag, |_, _| Some(()))
+    }
+
+    /// Reads pairs of a tag and a byte string up to `end_tag`, and passes them to `on_subfield`.
+    fn read_subfields(
         &mut self,
-        end: u32,
-        mut each: impl FnMut(u32, &'a [u8]) -> Option<()>,
+        end_tag: u32,
+        mut on_subfield: impl FnMut(u32, &'a [u8]) -> Option<()>,
     ) -> Option<()> {
         loop {
             let tag = self.u32()?;
-            if tag == end {
+            if tag == end_tag {
                 return Some(());
             }
-            each(tag, self.slice()?)?;
+            on_subfield(tag, self.slice()?)?;
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What can be wrong with a log file, and where. The remedy is left to the caller, who knows
-//! whether the database is a copy.
+//! The errors for corrupt or missing RocksDB log files. They suggest no repair, because only the
+//! caller knows whether the database is a copy.
 //!
 //! Only types and their messages live here; the rules that produce them are in the sibling modules.
 
@@ -36,7 +36,7 @@ pub enum WalError {
     },
 
     /// Everything before the last record of the last log is intact: a writer was killed there, or
-    /// the copy was cut.
+    /// a copy of the file was truncated.
     #[error("{path} ends within its last record, which starts at byte {offset}: {fault}")]
     TornTail {
         path: PathBuf,
@@ -44,7 +44,8 @@ pub enum WalError {
         fault: Fault,
     },
 
-    /// The file `witness` shows that the database was opened for writing: no checkpoint has it.
+    /// The database has no log, although it was opened for writing. `witness` names the evidence: a
+    /// file, such as `IDENTITY`, that no checkpoint has.
     #[error(
         "{dir} has no .log file, although the file {witness} shows that a node has written to it: \
          its last writes are missing"
@@ -70,8 +71,8 @@ pub enum WalError {
         got: u64,
     },
 
-    /// Write batches are missing between two files, inside one, or between the last one and a table
-    /// file.
+    /// Write batches are missing between two logs or inside a log, or the logs end before a write
+    /// that was flushed to a table file.
     #[error(
         "writes are missing: {path} continues at byte {offset} with sequence number {got}, but the \
          next sequence number after {previous} is {expected}"
@@ -171,7 +172,7 @@ impl WalError {
     }
 }
 
-/// That `path` cannot be read.
+/// Returns a function for `map_err` that adds `path` to an I/O error.
 pub(crate) fn io_error(path: &Path) -> impl Fn(io::Error) -> WalError + '_ {
     |source| WalError::Io {
         path: path.to_path_buf(),
@@ -181,6 +182,9 @@ pub(crate) fn io_error(path: &Path) -> impl Fn(io::Error) -> WalError + '_ {
 
 /// What is wrong with a record of a log file. Lengths are in bytes, and without the record's
 /// header.
+///
+/// A log file consists of 32 KiB blocks, which may end with padding. A record that does not fit
+/// into its block is split into fragments.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(
@@ -193,21 +197,22 @@ pub enum Fault {
     TruncatedHeader { got: usize },
     #[error("the file ends after {got} of a record's {expected} bytes")]
     TruncatedPayload { expected: usize, got: usize },
-    /// The record claims to be longer than the file, which holds intact records behind its header.
+    /// The record claims to be longer than the file, which holds intact records after its header.
     #[error(
         "a record claims {expected} bytes, but the {got} remaining bytes contain an intact record"
     )]
     WrongLength { expected: usize, got: usize },
     #[error("a record of {length} bytes where its block has room for {room}")]
     LengthPastBlock { length: usize, room: usize },
-    /// The checksum covers type, log number and payload. Both values are unmasked.
+    /// The checksum covers type, log number and payload. Both values are plain CRCs, without the
+    /// mask that RocksDB applies when it stores them.
     #[error("checksum mismatch, expected {expected:08x}, got {got:08x}")]
     Checksum { expected: u32, got: u32 },
-    /// The header is all zero, and the file goes on behind it: a hole.
+    /// The header is all zero, and the file continues after it: a hole.
     #[error("zeroes instead of a record")]
     Zeroed,
-    /// The checksum of the last record does not match, and what follows was there before it:
-    /// zeroes, or the rest of the older file that this one was recycled from.
+    /// The checksum of the last record does not match, and only old contents of the file follow:
+    /// zeroes, or the rest of an older log whose file RocksDB has recycled (reused).
     #[error("the last record was only partly written")]
     Overwritten,
     #[error("the padding of a block is not zero")]
@@ -235,7 +240,7 @@ pub enum Fault {
     ShortBatch { expected: usize, got: u64 },
     #[error("sequence number {got}, beyond RocksDB's 56 bits")]
     SequenceTooLarge { got: u64 },
-    /// `tag` is 0 if the tag itself does not end.
+    /// `tag` is 0 if the tag itself is truncated.
     #[error("a version edit whose field {tag} is truncated")]
     VersionEdit { tag: u32 },
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fmt, fs, io};
 
-use crate::batch::{BatchFilter, HEAD, Keep, Undecodable};
+use crate::batch::{BATCH_HEADER_LEN, BatchFilter, Keep, Undecodable};
 use crate::files::log_name;
 use crate::manifest::Manifest;
 use crate::physical::append_record;
@@ -42,9 +42,13 @@ impl Extract {
     }
 
     /// Ends the log `number` with an incomplete record, because the original is corrupt there.
-    /// RocksDB then still rejects a column family that has SST files from after the corruption.
+    /// RocksDB then notices the corruption in the extract too, and rejects a column family whose
+    /// SST files have later writes.
     pub(crate) fn end_with_torn_record(&mut self, number: u64) {
-        self.append(number, &[0; HEAD]).pop();
+        let empty_batch = [0; BATCH_HEADER_LEN];
+        let log = self.append(number, &empty_batch);
+        // Without its last byte, the record is incomplete.
+        log.pop();
     }
 
     /// Appends `record` to the log `number`, and returns that log.
@@ -60,9 +64,10 @@ impl Extract {
 /// Builds an [`Extract`] from the records of the logs, in order.
 pub(crate) struct Extractor<'a> {
     manifest: &'a Manifest,
+    /// The wanted column families, by name.
     families: &'a [(&'a str, Keep)],
-    /// The number of the present log.
-    log: u64,
+    /// The number of the log that is being read.
+    log_number: u64,
     /// The IDs of the wanted column families that may have unflushed writes in that log.
     wanted: BTreeMap<u32, Keep>,
     batch: BatchFilter,
@@ -72,22 +77,27 @@ pub(crate) struct Extractor<'a> {
 
 impl<'a> Extractor<'a> {
     pub(crate) fn new(manifest: &'a Manifest, families: &'a [(&'a str, Keep)]) -> Self {
+        let extract = if families.is_empty() {
+            None
+        } else {
+            Some(Extract::default())
+        };
         Self {
             manifest,
             families,
-            log: 0,
+            log_number: 0,
             wanted: BTreeMap::new(),
             batch: BatchFilter::new(),
-            extract: (!families.is_empty()).then(Extract::default),
+            extract,
         }
     }
 
     pub(crate) fn start_log(&mut self, number: u64) {
-        self.log = number;
+        self.log_number = number;
         self.wanted.clear();
         for (id, family) in &self.manifest.families {
             let wanted = self.families.iter().find(|(name, _)| *name == family.name);
-            // The family's writes in earlier logs are flushed, so RocksDB would skip them.
+            // Writes in logs before `family.log_number` are flushed, so RocksDB would skip them.
             if let Some((_, keep)) = wanted
                 && family.log_number <= number
             {
@@ -103,7 +113,7 @@ impl<'a> Extractor<'a> {
         }
     }
 
-    /// Whether all records so far were decoded.
+    /// Whether an extract is wanted, and all records so far were decoded.
     pub(crate) const fn has_extract(&self) -> bool {
         self.extract.is_some()
     }
@@ -134,7 +144,7 @@ impl<'a> Extractor<'a> {
         if fragment.is_last
             && let Some(batch) = self.batch.finish()?
         {
-            extract.append(self.log, batch);
+            extract.append(self.log_number, batch);
         }
         Ok(())
     }

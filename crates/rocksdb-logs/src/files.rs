@@ -1,5 +1,8 @@
-//! The files of a database directory: which are there, and which logs RocksDB's info log
-//! mentions.
+//! Lists and opens the files of a database directory, and searches RocksDB's info logs.
+//!
+//! An *info log* is the text file `LOG`, in which RocksDB describes what it does. Each process that
+//! tries to open the database for writing renames it to `LOG.old.<time>`, and starts a new one. So
+//! the info logs show which write-ahead logs existed, and how each process ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -9,20 +12,32 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{WalError, io_error};
 
-/// Finds a file which shows that the database in the directory `dir` was opened for writing: no
-/// checkpoint has it. `LOCK` is named only if there is no other, because a restore also locks
-/// databases that it does not open.
+/// Text in the first line of an info log, which RocksDB writes before it creates `IDENTITY`.
+const STARTED_MESSAGE: &str = "RocksDB version";
+/// Text that RocksDB logs once it has opened the database (`DBImpl::Open`).
+const OPENED_MESSAGE: &str = "DB pointer";
+/// Text in the last line that RocksDB logs when it closes the database (`DBImpl::CloseHelper`).
+const CLOSED_MESSAGE: &str = "Shutdown complete";
+
+/// Returns the name of a file which shows that the database in `dir` was opened for writing. A new
+/// checkpoint has no such file.
+///
+/// `LOCK` is returned only if there is no other evidence, because a restore also locks databases
+/// that it does not open.
 #[must_use]
 pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
-    let has = |name| !matches!(dir.join(name).try_exists(), Ok(false));
-    if has("IDENTITY") {
+    let may_exist = |name| !matches!(dir.join(name).try_exists(), Ok(false));
+    if may_exist("IDENTITY") {
         return Some("IDENTITY");
     }
     // A node that finds the database locked writes an info log too, but changes nothing else.
-    if has("LOG") && !matches!(last_run(dir), LastRun::Failed) {
+    if may_exist("LOG") && !matches!(last_run(dir), LastRun::Failed) {
         return Some("LOG");
     }
-    has("LOCK").then_some("LOCK")
+    if may_exist("LOCK") {
+        return Some("LOCK");
+    }
+    None
 }
 
 /// Whether the database in `dir` is a checkpoint or a backup that no node has opened.
@@ -38,21 +53,24 @@ pub fn is_checkpoint(dir: &Path) -> bool {
 #[must_use]
 pub fn has_only_failed_starts(dir: &Path) -> bool {
     let lacks_identity = matches!(dir.join("IDENTITY").try_exists(), Ok(false));
-    // An empty info log shows nothing: it may have been emptied.
+    // A missing `OPENED_MESSAGE` is not enough, because someone may have emptied the info log.
+    // Either the start of an info log must be present, or `IDENTITY` must not have been created.
     let mut shows_start = false;
     for name in info_log_names(dir).iter().rev() {
-        let Some((true, lines)) = info_log_lines(&dir.join(name)) else {
+        let Some(info_log) = InfoLog::open(&dir.join(name)) else {
             return false;
         };
-        for line in lines {
+        if !info_log.is_read_from_start {
+            return false;
+        }
+        for line in info_log.lines() {
             let Ok(line) = line else {
                 return false;
             };
-            if line.contains("DB pointer") {
+            if line.contains(OPENED_MESSAGE) {
                 return false;
             }
-            // A node writes this first line before it creates `IDENTITY`.
-            shows_start |= lacks_identity || line.contains("RocksDB version");
+            shows_start |= lacks_identity || line.contains(STARTED_MESSAGE);
         }
     }
     shows_start
@@ -63,18 +81,24 @@ pub fn has_only_failed_starts(dir: &Path) -> bool {
 #[must_use]
 pub fn reported_logs(dir: &Path) -> BTreeSet<u64> {
     // From `DBImpl::RecoverLogFiles` and `FlushJob::WriteLevel0Table`.
-    let words = ["Recovering log #", " with next log file: "];
-    numbers_in_info_log(&dir.join("LOG"), &words)
+    let prefixes = ["Recovering log #", " with next log file: "];
+    numbers_in_info_log(&dir.join("LOG"), &prefixes)
 }
 
-/// The sequence numbers that ingested table files took, according to RocksDB's info logs since the
-/// database was created. RocksDB keeps older info logs as `LOG.old.*`.
+/// The sequence numbers of ingested table files, which bypass the WAL, according to all info logs.
 pub(crate) fn ingestions_in_info_logs(dir: &Path) -> BTreeSet<u64> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let info_logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("LOG"));
     // From `ExternalSstFileIngestionJob::UpdateStats`.
-    let numbers = info_logs.map(|entry| numbers_in_info_log(&entry.path(), &["(global_seqno="]));
-    numbers.flatten().collect()
+    let prefixes = ["(global_seqno="];
+    let mut sequences = BTreeSet::new();
+    let Ok(entries) = fs::read_dir(dir) else {
+        return sequences;
+    };
+    for entry in entries.filter_map(Result::ok) {
+        if entry.file_name().to_string_lossy().starts_with("LOG") {
+            sequences.extend(numbers_in_info_log(&entry.path(), &prefixes));
+        }
+    }
+    sequences
 }
 
 /// Whether the process that last had the database in the directory `dir` open was killed.
@@ -92,85 +116,111 @@ enum LastRun {
     Unknown,
 }
 
-/// Reads RocksDB's info logs in `dir`. An info log tells of the opening (`DBImpl::Open`), and ends
-/// with the closing (`DBImpl::CloseHelper`).
+/// Reads the info logs in `dir`, newest first, until one shows how the last run ended.
 fn last_run(dir: &Path) -> LastRun {
     let info_logs = info_log_names(dir);
     // An older info log says nothing about a later run, so no info log may be skipped.
     if info_logs.last().is_none_or(|newest| newest != "LOG") {
         return LastRun::Unknown;
     }
+
     for name in info_logs.into_iter().rev() {
-        let Some((is_whole, lines)) = info_log_lines(&dir.join(name)) else {
+        let Some(info_log) = InfoLog::open(&dir.join(name)) else {
             return LastRun::Unknown;
         };
-        let (mut was_open, mut is_closed) = (!is_whole, false);
-        for line in lines {
+        // If the start of a long info log is skipped, assume that it has `OPENED_MESSAGE`.
+        let mut was_open = !info_log.is_read_from_start;
+        let mut ends_with_close = false;
+        for line in info_log.lines() {
             let Ok(line) = line else {
                 return LastRun::Unknown;
             };
-            was_open |= line.contains("DB pointer");
-            is_closed = line.contains("Shutdown complete");
+            was_open |= line.contains(OPENED_MESSAGE);
+            ends_with_close = line.contains(CLOSED_MESSAGE);
         }
-        // A process that failed to open the database closes it, too, so that the one before
-        // decides.
-        if !is_closed {
+
+        if !ends_with_close {
             return LastRun::Killed;
         }
         if was_open {
             return LastRun::Closed;
         }
+        // This process shut down after it failed to open the database, so look at the previous one.
     }
     LastRun::Failed
 }
 
 /// The names of RocksDB's info logs in `dir`, the oldest first.
 fn info_log_names(dir: &Path) -> Vec<String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let mut info_logs: Vec<_> = names.filter(|name| name.starts_with("LOG")).collect();
-    // Each process renames the info log `LOG` of the one before to `LOG.old.` and the time.
-    info_logs.sort_by_key(|name| (name == "LOG", name.clone()));
-    info_logs
+    let Ok(entries) = fs::read_dir(dir) else {
+        return Vec::new();
+    };
+    let mut names: Vec<_> = entries
+        .filter_map(Result::ok)
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .filter(|name| name.starts_with("LOG"))
+        .collect();
+    // The names `LOG.old.<time>` sort by time. `LOG` is the newest, so it goes last.
+    names.sort_by_key(|name| (name == "LOG", name.clone()));
+    names
 }
 
-/// The last lines of an info log, and whether these are all; `None` if it cannot be opened. An info
-/// log lacks what a killed process had not written yet.
-fn info_log_lines(
-    info_log: &Path,
-) -> Option<(bool, impl Iterator<Item = io::Result<String>> + use<>)> {
-    /// Enough for the last hours of a node with a thousand column families, which are reported on
-    /// every ten minutes.
-    const BYTES: i64 = 32 << 20;
-
-    let mut file = File::open(info_log).ok()?;
-    // If the file is shorter, seeking fails and the file is read from its start.
-    let is_whole = file.seek(SeekFrom::End(-BYTES)).is_err();
-    let lines = BufReader::new(file).split(b'\n');
-    let lines = lines.map(|line| Ok(String::from_utf8_lossy(&line?).into_owned()));
-    Some((is_whole, lines))
+/// An open info log. If its process was killed, the last lines may be missing.
+struct InfoLog {
+    file: File,
+    /// `false` if the file is so long that only its end is read.
+    is_read_from_start: bool,
 }
 
-/// The numbers that follow one of `words` in an info log. RocksDB 8.10 and 11.8 use the same words.
-fn numbers_in_info_log(info_log: &Path, words: &[&str]) -> BTreeSet<u64> {
-    let lines = info_log_lines(info_log).map(|(_, lines)| lines.map_while(Result::ok));
-    let numbers = lines.into_iter().flatten().filter_map(|line| {
-        let (_, rest) = words.iter().find_map(|words| line.split_once(words))?;
-        let end = rest.find(|it: char| !it.is_ascii_digit());
-        rest[..end.unwrap_or(rest.len())].parse().ok()
-    });
-    numbers.collect()
+impl InfoLog {
+    /// How much to read from the end of the file. This covers the last hours of a node with a
+    /// thousand column families, whose statistics RocksDB logs every ten minutes.
+    const MAX_BYTES: i64 = 32 << 20;
+
+    fn open(path: &Path) -> Option<Self> {
+        let mut file = File::open(path).ok()?;
+        // If the file is shorter, seeking fails and the file is read from its start.
+        let is_read_from_start = file.seek(SeekFrom::End(-Self::MAX_BYTES)).is_err();
+        Some(Self {
+            file,
+            is_read_from_start,
+        })
+    }
+
+    fn lines(self) -> impl Iterator<Item = io::Result<String>> {
+        BufReader::new(self.file)
+            .split(b'\n')
+            .map(|line| Ok(String::from_utf8_lossy(&line?).into_owned()))
+    }
+}
+
+/// The numbers that follow one of the `prefixes` in the info log at `path`. The prefixes in this
+/// module are the same in RocksDB 8.10 and 11.8.
+fn numbers_in_info_log(path: &Path, prefixes: &[&str]) -> BTreeSet<u64> {
+    let Some(info_log) = InfoLog::open(path) else {
+        return BTreeSet::new();
+    };
+    info_log
+        .lines()
+        .map_while(Result::ok)
+        .filter_map(|line| number_after_prefix(&line, prefixes))
+        .collect()
+}
+
+fn number_after_prefix(line: &str, prefixes: &[&str]) -> Option<u64> {
+    let (_, rest) = prefixes.iter().find_map(|prefix| line.split_once(prefix))?;
+    let digit_count = rest.bytes().take_while(u8::is_ascii_digit).count();
+    rest[..digit_count].parse().ok()
 }
 
 /// The write-ahead logs in `dir`, in the order of their numbers.
 pub(crate) fn wal_files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, WalError> {
     let mut files = BTreeMap::new();
     for (digits, path) in numbered_files(dir, ".log")? {
-        let Some(number) = number(&digits) else {
-            // RocksDB takes the number from this name, and then opens the file that has that number
-            // in six digits.
-            let digits = digits.parse::<u64>().map(|number| format!("{number:06}"));
-            let expected = digits.unwrap_or_else(|_| "six digits".to_owned()) + ".log";
+        let Some(number) = parse_file_number(&digits) else {
+            // RocksDB would take `4.log` for log 4, but then try to open `000004.log`.
+            let padded = digits.parse::<u64>().map(|number| format!("{number:06}"));
+            let expected = padded.unwrap_or_else(|_| "six digits".to_owned()) + ".log";
             return Err(WalError::FileName { path, expected });
         };
         files.insert(number, path);
@@ -178,7 +228,7 @@ pub(crate) fn wal_files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, WalError> 
     Ok(files)
 }
 
-/// The files in `dir` that are called by digits and `extension`, with the digits.
+/// Lists the files in `dir` that are named `<digits><extension>`, as pairs of digits and path.
 pub(crate) fn numbered_files(
     dir: &Path,
     extension: &str,
@@ -186,15 +236,19 @@ pub(crate) fn numbered_files(
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).map_err(io_error(dir))? {
         let name = entry.map_err(io_error(dir))?.file_name();
-        let digits = name.to_str().and_then(|name| name.strip_suffix(extension));
-        let digits = digits.filter(|it| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit()));
-        files.extend(digits.map(|digits| (digits.to_owned(), dir.join(&name))));
+        let Some(stem) = name.to_str().and_then(|name| name.strip_suffix(extension)) else {
+            continue;
+        };
+        if !stem.is_empty() && stem.bytes().all(|byte| byte.is_ascii_digit()) {
+            files.push((stem.to_owned(), dir.join(&name)));
+        }
     }
     Ok(files)
 }
 
-/// The number of a file whose name RocksDB gave it.
-pub(crate) fn number(digits: &str) -> Option<u64> {
+/// Parses the number in a file name. Accepts only the form that RocksDB writes, which is padded
+/// with zeroes to six digits.
+pub(crate) fn parse_file_number(digits: &str) -> Option<u64> {
     let number = digits.parse::<u64>().ok()?;
     (format!("{number:06}") == digits).then_some(number)
 }

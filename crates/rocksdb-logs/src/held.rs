@@ -1,10 +1,16 @@
 //! Holds the files of a running node's database open, so that they can be read as of one moment.
 //!
-//! The node archives logs and deletes SST files all the time, but an open file stays readable. The
-//! node creates a file before the manifest names it, and removes it only after the manifest has
-//! given it up. So the directory is listed before and after the manifest's length is taken. A file
-//! that this part of the manifest needs is missed only if it was created during the first listing,
-//! and removed during the second.
+//! The node archives logs and deletes SST files all the time, but an open file stays readable.
+//! RocksDB's manifest lists the files of the database and only grows, so its length identifies a
+//! moment. The steps are:
+//!
+//! 1. List the directory, and open the files.
+//! 2. Open the manifest, and note its length.
+//! 3. List the directory again, and open the new files.
+//!
+//! The node creates a file before adding it to the manifest, and deletes a file only after removing
+//! it from the manifest. So a needed file is missed only if it was created during step 1 and
+//! deleted during step 3.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +21,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use crate::error::{WalError, io_error};
-use crate::files::{OpenFile, number, reported_logs, wal_files};
+use crate::files::{OpenFile, parse_file_number, reported_logs, wal_files};
 use crate::manifest::{Family, Manifest, current_manifest, read_manifest, read_manifest_log};
 use crate::rewrite::copy_manifest_untracked;
 use crate::wal::Wal;
@@ -41,43 +47,49 @@ impl HeldFiles {
     /// race with the node, the next call does not return the same error.
     pub fn open(dir: &Path, families: &[&str]) -> Result<Self, WalError> {
         let is_wanted = |family: &&Family| families.contains(&family.name.as_str());
-        // WAL files that the info log mentions now exist before the directory is listed.
-        let mentioned = reported_logs(dir);
+        // Read RocksDB's info log first. Otherwise it could mention a log that was created after
+        // the listings, and that log would seem to be missing.
+        let mentioned_logs = reported_logs(dir);
         // This rejects a log with an invalid name, which the listings would skip.
         wal_files(dir)?;
+
         // A node has too many files of slivers to open them all.
-        let earlier = read_manifest(dir)?;
-        let others = earlier
+        let earlier_manifest = read_manifest(dir)?;
+        let unwanted_families = earlier_manifest
             .families
             .values()
             .filter(|family| !is_wanted(family));
-        let mut found = Found {
-            skipped: others.flat_map(file_numbers).collect(),
-            ..Found::default()
+        let mut opened = OpenedFiles {
+            skipped: unwanted_families.flat_map(file_numbers).collect(),
+            ..OpenedFiles::default()
         };
 
-        found.open_new_files(dir)?;
-        let active_log = found.logs.keys().next_back().copied().unwrap_or(0);
+        opened.open_new_files(dir)?;
+        let active_log = opened.logs.keys().next_back().copied().unwrap_or(0);
         let manifest_path = current_manifest(dir)?;
         let manifest_file = OpenFile::open(&manifest_path)?;
-        found.open_new_files(dir)?;
+        opened.open_new_files(dir)?;
 
-        // The logs' lengths are taken after the manifest's, so they reach its last flush.
-        let mut wal = Wal::of_open_logs(dir, found.logs)?;
+        // This notes the logs' lengths. It comes after the manifest's length, so that the logs
+        // include every write that the manifest records as flushed.
+        let mut wal = Wal::of_open_logs(dir, opened.logs)?;
         let source = manifest_file.reader();
         let manifest = read_manifest_log(&manifest_path, source)?;
-        wal.require(&manifest, &mentioned)?;
-        // Later logs are not needed, and a listing can miss one that is created while it runs.
-        wal.drop_logs_after(active_log.max(manifest.max_log_number()));
+        wal.require_complete(&manifest, &mentioned_logs)?;
+
+        // A listing can miss a log that is created while it runs, so there may be a gap among the
+        // newest logs. Ignore the logs that are not needed.
+        let last_needed_log = active_log.max(manifest.max_log_number());
+        wal.drop_logs_after(last_needed_log);
 
         let wanted = manifest.families.values().filter(is_wanted);
         let needed: BTreeSet<u64> = wanted.flat_map(file_numbers).collect();
-        found.tables.retain(|number, _| needed.contains(number));
+        opened.tables.retain(|number, _| needed.contains(number));
         Ok(Self {
             manifest,
             manifest_file,
             wal,
-            tables: found.tables.into_values().collect(),
+            tables: opened.tables.into_values().collect(),
         })
     }
 
@@ -134,21 +146,23 @@ fn file_numbers(family: &Family) -> impl Iterator<Item = u64> {
 
 /// The files that were opened so far, by number.
 #[derive(Default)]
-struct Found {
+struct OpenedFiles {
     logs: BTreeMap<u64, (PathBuf, File)>,
     tables: BTreeMap<u64, (PathBuf, File)>,
     /// The files of other column families.
     skipped: BTreeSet<u64>,
 }
 
-impl Found {
+impl OpenedFiles {
     /// Lists `dir`, and opens each log, SST file and blob file that is not open or skipped.
     fn open_new_files(&mut self, dir: &Path) -> Result<(), WalError> {
         for entry in fs::read_dir(dir).map_err(io_error(dir))? {
             let name = entry.map_err(io_error(dir))?.file_name();
-            let parts = name.to_str().and_then(|name| name.split_once('.'));
-            let (digits, extension) = parts.unwrap_or_default();
-            let Some(number) = number(digits) else {
+            let Some((digits, extension)) = name.to_str().and_then(|name| name.split_once('.'))
+            else {
+                continue;
+            };
+            let Some(number) = parse_file_number(digits) else {
                 continue;
             };
             let files = match extension {
@@ -162,7 +176,9 @@ impl Found {
 
             let path = dir.join(name);
             match File::open(&path) {
-                Ok(file) => _ = slot.insert((path, file)),
+                Ok(file) => {
+                    slot.insert((path, file));
+                }
                 // The manifest decides later whether the file was needed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(source) => return Err(WalError::Io { path, source }),

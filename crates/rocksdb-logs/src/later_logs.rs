@@ -1,8 +1,8 @@
-//! Reads the logs after a corrupt log, to find what a repair can keep of them.
+//! Reads the write-ahead logs after a corrupt log, to find which of their writes a repair can keep.
 //!
-//! RocksDB drops all writes after a corrupt record, but it replays the logs after a gap. So a
-//! repair that truncates the corrupt log can keep the later logs, each up to its own first corrupt
-//! record.
+//! RocksDB drops all writes after a corrupt record, but it keeps replaying if writes are merely
+//! missing. So a repair that truncates the corrupt log can keep the later logs, each up to its own
+//! first corrupt record.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -17,8 +17,9 @@ use crate::logs::WalVerifier;
 pub enum LaterLogs {
     /// They are not read, as a node would not replay them.
     Discard,
-    /// They are read and kept if possible. This needs an extract, because RocksDB cannot read them
-    /// before the corrupt log is truncated.
+    /// They are read and kept if possible. Their writes must then be copied to an extract (a
+    /// filtered copy of the WAL), because RocksDB cannot read the original logs before the corrupt
+    /// log is truncated.
     Keep,
 }
 
@@ -35,7 +36,8 @@ pub(crate) struct LaterLogReader {
     parts: BTreeMap<u64, ValidPart>,
     /// The sequence number of the last write so far.
     last_sequence: Option<u64>,
-    /// Whether a log repeats sequence numbers. Such logs are from different histories.
+    /// Whether a log repeats sequence numbers. The logs are then from different databases or points
+    /// in time.
     has_overlap: bool,
 }
 
@@ -59,24 +61,28 @@ impl LaterLogReader {
     ) -> Result<(), WalError> {
         let mut part = ValidPart::default();
         // The start of a record whose last fragment was not read.
-        let mut unfinished = None;
+        let mut unfinished_start = None;
         let mut verifier = WalVerifier::new();
         extractor.start_log(number);
-        let read = verifier.read(path, number, source, |fragment| {
-            unfinished = (!fragment.is_last).then_some(fragment.record.offset);
+        let result = verifier.read(path, number, source, |fragment| {
+            unfinished_start = fragment.unfinished_record_start();
             part.batches += u64::from(fragment.is_last);
             extractor.push(fragment);
         });
-        match read {
+
+        match result {
             Ok(()) => {}
-            Err(WalError::Damaged { offset, .. }) => part.end = Some(unfinished.unwrap_or(offset)),
+            Err(WalError::Damaged { offset, .. }) => {
+                // If the damage is in a later fragment of a record, the whole record is dropped.
+                part.end = Some(unfinished_start.unwrap_or(offset));
+            }
             Err(error) => return Err(error),
         }
         self.parts.insert(number, part);
 
         let summary = &verifier.summary;
-        if let (Some(first), Some(last)) = (summary.first_sequence, self.last_sequence) {
-            self.has_overlap |= first <= last;
+        if let (Some(first), Some(previous_last)) = (summary.first_sequence, self.last_sequence) {
+            self.has_overlap |= first <= previous_last;
         }
         self.has_overlap |= matches!(verifier.gap, Some(WalError::SequenceOverlap { .. }));
         self.last_sequence = self.last_sequence.max(summary.last_sequence);

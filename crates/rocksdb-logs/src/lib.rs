@@ -3,16 +3,18 @@
 //! RocksDB overlooks some damage, even when it is told to recover with absolute consistency. A
 //! table then lacks rows, and no error says so:
 //!
-//! - a flipped bit can turn the type of a record into one for recycled files, which ends the file
-//!   before its checksum is compared;
+//! - a flipped bit in a record's type can make the record look like a leftover in a recycled
+//!   (reused) file, so RocksDB stops reading there without comparing the checksum;
 //! - zeroed records are skipped;
 //! - sequence numbers are not compared, so missing blocks and missing files go unnoticed.
 //!
-//! These files are therefore read here before RocksDB opens the database. What RocksDB recovers
-//! completely is accepted here, too; the comments name the functions of RocksDB that decide it.
-//! Nothing here links RocksDB, and only [`cut_torn_tail`] and the functions that append to a
-//! manifest, such as [`drop_column_families`], change a database. Verifying needs one block of
-//! 32 KiB for write-ahead logs, and one record for the manifest.
+//! This crate therefore reads these files before RocksDB opens the database. It accepts the files
+//! that RocksDB recovers completely. Names in parentheses, such as (`DBImpl::Open`), refer to the
+//! RocksDB code that a rule follows.
+//!
+//! The crate does not link RocksDB. Only [`cut_torn_tail`] and the functions that append to a
+//! manifest, such as [`drop_column_families`], change a database. Verifying holds one 32 KiB block
+//! of a write-ahead log in memory, or one record of the manifest.
 //!
 //! ```
 //! use std::error::Error;
@@ -32,20 +34,21 @@
 //! }
 //! ```
 //!
-//! The same pass can extract the writes of some column families (`extract.rs`), also from the files
-//! of a running node (`held.rs`). For a repair, it continues after a corrupt log (`later_logs.rs`).
-//! The gaps that a repair leaves are not reported again (`accepted.rs`).
+//! While it verifies the logs, the crate can extract the writes of some column families
+//! (`extract.rs`), even from the files of a running node (`held.rs`). For a repair, it can continue
+//! after a corrupt log (`later_logs.rs`). Writes that a repair has given up are not reported as
+//! missing again (`accepted.rs`).
 //!
-//! Not detected are:
+//! The crate does not detect:
 //!
-//! - the loss of the last writes, unless a later flush, the manifest or RocksDB's info log
-//!   mentions them;
-//! - an emptied first log, if the manifest is younger and tables have later writes: a process that
-//!   is killed before its first write leaves the same;
+//! - the loss of the last writes, unless a later flush, the manifest or RocksDB's info log (the
+//!   text file `LOG`) mentions them;
+//! - an emptied first log, if the manifest is newer than that log and table files have later
+//!   writes, because a process that is killed before its first write leaves the same files;
 //! - the loss of whole records at the end of the manifest, unless table files are missing or
 //!   unknown to it ([`compare_table_files`]);
-//! - a block lost from the inside of one record of more than 64 KiB: its operations do not decode
-//!   when RocksDB replays them.
+//! - a block lost from the inside of one record of more than 64 KiB, although RocksDB then fails to
+//!   decode the record's operations.
 
 mod accepted;
 mod batch;

@@ -1,8 +1,12 @@
-//! What the manifest of a database says of its files: which tables, blob files and write-ahead logs
-//! there have to be.
+//! Reads RocksDB's manifest, to learn which table files, blob files and write-ahead logs a database
+//! must have.
 //!
-//! A manifest that was cut between two records is a valid manifest of an earlier moment. Only the
-//! table files that were added later give it away: it does not know them.
+//! The manifest is a log of *edits*, each of which adds or removes files. RocksDB numbers all its
+//! files, including the manifest, from one counter, so a higher number means a newer file.
+//!
+//! A manifest that was truncated between two records is a valid manifest of an earlier moment. The
+//! only sign of the truncation is that the directory has table files which the manifest does not
+//! list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -12,17 +16,16 @@ use std::path::{Path, PathBuf};
 use crate::accepted::LogSizes;
 use crate::edit::{Edit, EditError, LiveFile};
 use crate::error::{Fault, WalError, io_error};
-use crate::files::{number, numbered_files};
+use crate::files::{numbered_files, parse_file_number};
 use crate::physical::Log;
-use crate::records::read_log;
+use crate::records::{Contents, WHOLE_RECORD, read_log};
 
 /// The column family that every database has, and its ID.
 const DEFAULT_NAME: &str = "default";
 const DEFAULT_FAMILY: u32 = 0;
 
-/// Bytes of a blob file before its first blob and behind its last (`BlobLogHeader`,
-/// `BlobLogFooter`).
-const BLOB_FRAME: u64 = 30 + 32;
+/// The length of a blob file's header and footer (`BlobLogHeader`, `BlobLogFooter`).
+const BLOB_FILE_OVERHEAD: u64 = 30 + 32;
 
 /// What the manifest of a database says of its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,7 +33,7 @@ const BLOB_FRAME: u64 = 30 + 32;
 pub struct Manifest {
     /// The file that `CURRENT` names.
     pub path: PathBuf,
-    /// Its number. Files with a higher one were made after it was begun.
+    /// The manifest's file number. Files with a higher number were created after the manifest.
     pub number: u64,
     /// The column families by their ID.
     pub families: BTreeMap<u32, Family>,
@@ -39,19 +42,21 @@ pub struct Manifest {
     /// The logs that must be there and their synced sizes, if the database keeps track of them.
     pub tracked_logs: BTreeMap<u64, Option<u64>>,
     has_next_file_number: bool,
-    /// The first logs that column families needed before their last flush.
-    former_logs: BTreeSet<u64>,
-    /// The largest sequence number that a flush wrote into a table file. The logs had it before.
+    /// The earlier values of each [`Family::log_number`], which flushes have replaced.
+    past_log_numbers: BTreeSet<u64>,
+    /// The largest sequence number that a flush wrote into a table file. The logs must reach this
+    /// number, because a write is logged before it is flushed.
     pub(crate) flushed: Flushed,
-    /// The largest sequence number in any table file at the last flush.
-    pub(crate) last_in_tables: Option<u64>,
+    /// The largest sequence number in any table file, flushed or ingested, at the last flush.
+    pub(crate) max_table_sequence: Option<u64>,
     /// The table files of all column families, also those that were deleted or whose family was
     /// dropped.
     known_tables: BTreeSet<u64>,
-    /// The sequence numbers of table files that held a single one when they were added, as ingested
-    /// files do.
-    pub(crate) lone_operations: BTreeSet<u64>,
-    /// The logs that the repair which wrote this manifest has left, if they may have gaps.
+    /// The sequence number of each table file whose entries all share one sequence number. Such a
+    /// file may have been ingested, which bypasses the WAL.
+    pub(crate) ingested_sequences: BTreeSet<u64>,
+    /// The sizes of the logs after a repair that gave up some of their writes. Gaps are accepted
+    /// while the logs have these sizes.
     pub(crate) accepted_logs: Option<LogSizes>,
 }
 
@@ -59,7 +64,7 @@ pub struct Manifest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Flushed {
     pub(crate) sequence: u64,
-    /// Where the manifest says so, in bytes from its start.
+    /// The offset of the manifest record that adds the table file.
     pub(crate) offset: u64,
 }
 
@@ -124,112 +129,137 @@ impl Manifest {
         self.min_log_number.max(numbers.min().unwrap_or(0))
     }
 
-    /// The numbers of logs that must be there if the newest one is `newest`.
+    /// The numbers of the logs that must exist, if `newest_log` is the newest log in the directory.
     ///
-    /// A number above the manifest's own is that of a log made while the manifest was in use. A
-    /// lower one may stand for a later log: the first after a recovery gets the next free number,
-    /// and then the new manifest gets its own (`DBImpl::Open`). RocksDB removes a log once the
-    /// manifest has a higher [`Self::min_log_number`], and not before
-    /// (`DBImpl::FindObsoleteFiles`), so former numbers count, too.
-    pub(crate) fn needed_logs(&self, newest: u64) -> BTreeSet<u64> {
-        // A restore creates column families in a working copy, with numbers above those of the
-        // database's own logs.
-        let has_log = |it: &&Family| !it.is_new || it.log_number <= newest;
-        let families = self.families.values().filter(has_log);
-        let numbers = families.map(|family| family.log_number);
-        let numbers = numbers.chain(self.former_logs.range(..=newest).copied());
-        let mut numbers: BTreeSet<u64> = numbers.chain([self.min_log_number]).collect();
+    /// A number above [`Self::number`] is exact: that log was created while this manifest was in
+    /// use. A lower number is only a lower bound, and any log from there up to [`Self::number`]
+    /// satisfies it. That is because after a recovery, RocksDB gives its new log the next free
+    /// number, and then numbers the new manifest (`DBImpl::Open`).
+    pub(crate) fn needed_logs(&self, newest_log: u64) -> BTreeSet<u64> {
+        let mut numbers = BTreeSet::from([self.min_log_number]);
+        for family in self.families.values() {
+            // A restore creates column families in a working copy of the database. They refer to a
+            // log of that copy, whose number is above all logs of the database itself.
+            let is_from_restore = family.is_new && family.log_number > newest_log;
+            if !is_from_restore {
+                numbers.insert(family.log_number);
+            }
+        }
+        // A log outlives a flush: RocksDB removes it only once `min_log_number` is higher
+        // (`DBImpl::FindObsoleteFiles`).
+        numbers.extend(self.past_log_numbers.range(..=newest_log));
+
         // A database that was never written to has the log number 0, and no such log.
-        numbers.split_off(&self.first_log().max(1))
+        let first_needed = self.first_log().max(1);
+        numbers.retain(|number| *number >= first_needed);
+        numbers
     }
 
-    /// Whether one process began both the log `number` and a later one. The log then has a record,
-    /// because RocksDB begins no other before that (`DBImpl::SwitchMemtable`).
-    ///
-    /// Only the first log of a process can be older than the manifest. RocksDB needs such a log
-    /// only if it has a record, unless there are older logs (`avoid_flush_during_recovery`):
-    /// `is_first` says that there are none.
-    pub(crate) fn is_followed(&self, number: u64, is_first: bool) -> bool {
-        let later = self.max_log_number();
-        later > self.number && number < later && (number > self.number || is_first)
+    /// Whether the manifest shows that the log `number` had a record. `is_first` says that it is
+    /// the first log that RocksDB replays.
+    pub(crate) fn log_must_have_record(&self, number: u64, is_first: bool) -> bool {
+        // A process switches to a new log only if its current log has a record
+        // (`DBImpl::SwitchMemtable`). A log that is newer than the manifest shows such a switch.
+        let max_log = self.max_log_number();
+        let has_switched_to_later_log = max_log > self.number && max_log > number;
+
+        // The first log of a process is older than the manifest. RocksDB may still need that log
+        // although it is empty, but only if it needs older logs too
+        // (`avoid_flush_during_recovery`).
+        let may_be_unused = number <= self.number && !is_first;
+        has_switched_to_later_log && !may_be_unused
     }
 
-    fn apply(&mut self, edit: Edit, offset: u64) {
+    /// Applies the `edit`, which takes effect at `offset` in the manifest.
+    fn apply(&mut self, mut edit: Edit, offset: u64) {
         self.has_next_file_number |= edit.next_file_number.is_some();
         self.min_log_number = self.min_log_number.max(edit.min_log_number.unwrap_or(0));
-        for (number, synced) in edit.added_logs {
-            let known = self.tracked_logs.entry(number).or_default();
-            *known = synced.max(*known);
+        for &(number, synced_size) in &edit.added_logs {
+            let tracked_size = self.tracked_logs.entry(number).or_default();
+            *tracked_size = synced_size.max(*tracked_size);
         }
-        if let Some(number) = edit.deleted_logs {
+        if let Some(number) = edit.deleted_logs_below {
             self.tracked_logs = self.tracked_logs.split_off(&number);
         }
-        if edit.accepted_logs.is_some() {
-            self.accepted_logs = edit.accepted_logs;
+        if let Some(sizes) = edit.accepted_logs.take() {
+            self.accepted_logs = Some(sizes);
         }
+
         if edit.drops_column_family {
             self.families.remove(&edit.column_family);
             return;
         }
-        self.lone_operations.extend(edit.lone_operations);
-        let added = edit.added.iter().map(|(number, _)| number);
-        self.known_tables.extend(added);
+        self.ingested_sequences.extend(&edit.ingested_sequences);
+        let added_numbers = edit.added_tables.iter().map(|(number, _)| number);
+        self.known_tables.extend(added_numbers);
+
+        // Take sequence numbers only from flushes, which are the edits that change a log number.
+        // Another edit may add an ingested file, whose sequence number is in no log.
         let family = self.families.entry(edit.column_family).or_default();
-        // Only flushes change the log number. An ingested file has a sequence number that is in no
-        // log.
-        let flushed = edit.log_number.and(edit.last_in_tables);
-        self.last_in_tables = self.last_in_tables.max(flushed);
-        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        if edit.column_family == DEFAULT_FAMILY {
-            DEFAULT_NAME.clone_into(&mut family.name);
-        }
-        if let Some(number) = edit.log_number {
-            // The flush added tables with the rows of all logs before this one.
-            if family.log_number > 0 {
-                self.former_logs.insert(family.log_number);
-                let sequence = edit.last_sequence;
+        if edit.log_number.is_some() {
+            self.max_table_sequence = self.max_table_sequence.max(edit.max_table_sequence);
+            let replaces_log_number = family.log_number > 0;
+            if replaces_log_number {
+                self.past_log_numbers.insert(family.log_number);
+                let sequence = edit.max_added_sequence;
                 self.flushed = self.flushed.max(Flushed { sequence, offset });
             }
-            family.log_number = family.log_number.max(number);
-            family.is_new = edit.adds_column_family.is_some();
         }
-        if let Some(name) = edit.adds_column_family {
-            family.name = text(name);
-        }
-        if let Some(comparator) = edit.comparator {
-            family.comparator = text(comparator);
-        }
-        // In this order: a file that moves to another level is deleted and added in one edit.
-        for number in &edit.deleted {
-            family.tables.remove(number);
-        }
-        family.tables.extend(edit.added);
-        for (number, bytes) in edit.added_blobs {
-            family.blobs.insert(number, BlobFile { bytes, garbage: 0 });
-        }
-        for (number, more) in edit.garbage {
-            if let Some(file) = family.blobs.get_mut(&number) {
-                file.garbage = file.garbage.saturating_add(more);
-            }
-        }
+        family.apply(edit);
     }
 }
 
 impl Family {
-    /// The numbers of its blob files that hold a value.
+    /// The numbers of its blob files that still hold a live value.
     pub fn blob_files(&self) -> impl Iterator<Item = u64> + '_ {
         self.blob_sizes().map(|(number, _)| number)
     }
 
-    /// The numbers and lengths in bytes of its blob files that hold a value.
+    /// The numbers and lengths in bytes of its blob files that still hold a live value.
     pub fn blob_sizes(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
-        let tables = self.tables.values();
-        let oldest = tables.filter_map(|table| table.oldest_blob_file).min();
-        let oldest = oldest.unwrap_or(u64::MAX);
+        let oldest_referenced = self
+            .tables
+            .values()
+            .filter_map(|table| table.oldest_blob_file)
+            .min()
+            .unwrap_or(u64::MAX);
         self.blobs
             .iter()
-            .filter(move |(number, file)| **number >= oldest && file.garbage < file.bytes)
-            .map(|(number, file)| (*number, file.bytes.saturating_add(BLOB_FRAME)))
+            .filter(move |(number, _)| **number >= oldest_referenced)
+            .filter(|(_, file)| file.garbage < file.bytes)
+            .map(|(number, file)| (*number, file.bytes.saturating_add(BLOB_FILE_OVERHEAD)))
+    }
+
+    /// Applies an `edit` of this column family.
+    fn apply(&mut self, edit: Edit) {
+        if edit.column_family == DEFAULT_FAMILY {
+            DEFAULT_NAME.clone_into(&mut self.name);
+        }
+        if let Some(number) = edit.log_number {
+            self.log_number = self.log_number.max(number);
+            self.is_new = edit.adds_column_family.is_some();
+        }
+        if let Some(name) = edit.adds_column_family {
+            self.name = String::from_utf8_lossy(&name).into_owned();
+        }
+        if let Some(comparator) = edit.comparator {
+            self.comparator = String::from_utf8_lossy(&comparator).into_owned();
+        }
+
+        // Delete first: a file that moves to another level is deleted and added in one edit.
+        for number in &edit.deleted_tables {
+            self.tables.remove(number);
+        }
+        self.tables.extend(edit.added_tables);
+
+        for (number, bytes) in edit.added_blobs {
+            self.blobs.insert(number, BlobFile { bytes, garbage: 0 });
+        }
+        for (number, bytes) in edit.blob_garbage {
+            if let Some(file) = self.blobs.get_mut(&number) {
+                file.garbage = file.garbage.saturating_add(bytes);
+            }
+        }
     }
 }
 
@@ -249,7 +279,7 @@ pub fn read_manifest(dir: &Path) -> Result<Manifest, WalError> {
 ///
 /// # Errors
 ///
-/// As [`read_manifest`].
+/// If the manifest is corrupt, cannot be read, or has a field of a newer RocksDB.
 pub fn read_manifest_log<R: Read>(path: &Path, source: R) -> Result<Manifest, WalError> {
     let log = Log::manifest(path);
     let name = path.file_name().and_then(|name| name.to_str());
@@ -259,9 +289,10 @@ pub fn read_manifest_log<R: Read>(path: &Path, source: R) -> Result<Manifest, Wa
         number: number.unwrap_or(0),
         ..Manifest::default()
     };
-    // The edits of an atomic group until its last one is read. RocksDB drops an incomplete group.
+
+    // The edits of an atomic group wait here for its last edit: RocksDB drops an incomplete group.
     let mut group = Vec::new();
-    read_log(log, source, usize::MAX, |record, bytes| {
+    read_log(log, source, WHOLE_RECORD, |record, bytes| {
         let edit = Edit::decode(bytes).map_err(|error| match error {
             EditError::UnknownTag(tag) => WalError::UnknownField {
                 path: path.to_path_buf(),
@@ -269,7 +300,7 @@ pub fn read_manifest_log<R: Read>(path: &Path, source: R) -> Result<Manifest, Wa
             },
             EditError::Malformed(tag) => log.damaged(record.offset, Fault::VersionEdit { tag }),
         })?;
-        match edit.remaining {
+        match edit.remaining_in_group {
             None => manifest.apply(edit, record.offset),
             Some(remaining) => {
                 group.push(edit);
@@ -299,7 +330,7 @@ pub struct ManifestSummary {
 ///
 /// # Errors
 ///
-/// [`WalError`] if `CURRENT` does not name a manifest, if the manifest is not whole or holds no
+/// [`WalError`] if `CURRENT` does not name a manifest, if the manifest is corrupt or holds no
 /// record, or if either cannot be read.
 pub fn verify_manifest(dir: &Path) -> Result<ManifestSummary, WalError> {
     let path = current_manifest(dir)?;
@@ -311,10 +342,11 @@ pub fn verify_manifest(dir: &Path) -> Result<ManifestSummary, WalError> {
 ///
 /// # Errors
 ///
-/// [`WalError`] if the manifest is not whole, holds no record, or cannot be read.
+/// [`WalError`] if the manifest is corrupt, holds no record, or cannot be read.
 pub fn verify_manifest_log<R: Read>(path: &Path, source: R) -> Result<ManifestSummary, WalError> {
-    let contents = read_log(Log::manifest(path), source, 0, |_, _| Ok(()))?;
-    let (path, bytes, records) = (path.to_path_buf(), contents.bytes, contents.records);
+    // The records are only checked and counted, so none of their bytes are collected.
+    let Contents { bytes, records, .. } = read_log(Log::manifest(path), source, 0, |_, _| Ok(()))?;
+    let path = path.to_path_buf();
     if records == 0 {
         return Err(WalError::EmptyManifest { path });
     }
@@ -335,16 +367,18 @@ pub(crate) fn current_manifest(dir: &Path) -> Result<PathBuf, WalError> {
     File::open(&path)
         .and_then(|file| file.take(LIMIT).read_to_end(&mut bytes))
         .map_err(io_error(&path))?;
+
     let text = String::from_utf8_lossy(&bytes);
-    let name = text.strip_suffix('\n');
-    let name = name.filter(|name| name.strip_prefix("MANIFEST-").and_then(number).is_some());
-    match name {
-        Some(name) => Ok(dir.join(name)),
-        None => Err(WalError::Current {
-            path,
-            got: text.into_owned(),
-        }),
+    if let Some(name) = text.strip_suffix('\n')
+        && let Some(digits) = name.strip_prefix("MANIFEST-")
+        && parse_file_number(digits).is_some()
+    {
+        return Ok(dir.join(name));
     }
+    Err(WalError::Current {
+        path,
+        got: text.into_owned(),
+    })
 }
 
 /// How the table files of a directory compare with its manifest.
@@ -371,9 +405,13 @@ pub enum TableFiles {
 pub fn compare_table_files(dir: &Path) -> Result<TableFiles, WalError> {
     // The files are listed before the manifest is read: one that a running node adds in between
     // must not seem unknown.
-    let files = numbered_files(dir, ".sst")?.into_iter();
-    let files = files.filter_map(|(digits, path)| Some((number(&digits)?, path)));
-    let mut files: BTreeMap<u64, PathBuf> = files.collect();
+    let mut files = BTreeMap::new();
+    for (digits, path) in numbered_files(dir, ".sst")? {
+        if let Some(number) = parse_file_number(&digits) {
+            files.insert(number, path);
+        }
+    }
+
     match read_manifest(dir) {
         Ok(manifest) => {
             files.retain(|number, _| !manifest.known_tables.contains(number));

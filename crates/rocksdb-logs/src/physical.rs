@@ -1,25 +1,50 @@
-//! The outer layer of the log format: 32 KiB blocks of checksummed physical records.
+//! Reads and writes the physical records of a RocksDB log file, which is a WAL or a manifest.
 //!
-//! This file knows block borders, headers, checksums and record types, and where the records of a
-//! file end. One block is in memory. `records` joins the fragments of a record.
+//! The file consists of 32 KiB blocks. A logical record, such as a write batch, is split into
+//! fragments where it crosses the end of a block, and `records.rs` joins them. Each fragment is
+//! stored as a *physical record*:
+//!
+//! ```text
+//! checksum (4 bytes) | payload length (2) | type (1) | log number (4, optional) | payload
+//! ```
+//!
+//! RocksDB can *recycle* the file of an old WAL, by overwriting it from the start. The headers are
+//! then *numbered*: the log number distinguishes this log's *own* records from the leftovers of the
+//! old log.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::path::Path;
 
+use crate::batch::BatchHeader;
 use crate::error::{Fault, LogKind, WalError, io_error};
 
 /// Records never cross the border of a block of this many bytes.
-pub(crate) const BLOCK: usize = 32 * 1024;
+pub(crate) const BLOCK_SIZE: usize = 32 * 1024;
 /// The kernel appends to a file in pages of this many bytes (`generic_perform_write`).
-pub(crate) const PAGE: u64 = 4096;
-/// Checksum 4, length 2, type 1.
-const HEADER: usize = 7;
-/// The log number that follows the header in the record types for recycled files.
-const NUMBER: usize = 4;
-/// RocksDB stores checksums rotated and shifted by this, because checksums of data that contains
-/// checksums are weak.
+pub(crate) const PAGE_SIZE: u64 = 4096;
+/// The length of a header without a log number.
+const HEADER_LEN: usize = 7;
+/// The offset of the type in a header. The checksum covers the record from here on.
+const TYPE_OFFSET: usize = 6;
+/// The length of the log number in a numbered header.
+const LOG_NUMBER_LEN: usize = 4;
+/// RocksDB *masks* a stored checksum: it rotates the bits and adds this value, because checksums of
+/// data that contains checksums are weak.
 const MASK_DELTA: u32 = 0xa282_ead8;
+
+// The record types (RocksDB's `log::RecordType`).
+const FULL: u8 = 1;
+const FIRST: u8 = 2;
+const MIDDLE: u8 = 3;
+const LAST: u8 = 4;
+const NUMBERED_FULL: u8 = 5;
+const NUMBERED_FIRST: u8 = 6;
+const NUMBERED_MIDDLE: u8 = 7;
+const NUMBERED_LAST: u8 = 8;
+const SET_COMPRESSION: u8 = 9;
+const TIMESTAMP_SIZE: u8 = 10;
+const NUMBERED_TIMESTAMP_SIZE: u8 = 11;
 /// Types with this bit may be skipped by a reader that does not know them.
 const SAFE_TO_IGNORE: u8 = 0x80;
 
@@ -65,14 +90,14 @@ pub(crate) enum Role {
 }
 
 /// An intact physical record.
-pub(crate) struct Physical<'a> {
+pub(crate) struct PhysicalRecord<'a> {
     pub(crate) role: Role,
     /// Offset of its header from the start of the file, in bytes.
     pub(crate) offset: u64,
     pub(crate) payload: &'a [u8],
 }
 
-/// What a file holds behind its last record. RocksDB passes over both.
+/// Harmless bytes after the last record of a file, which RocksDB ignores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tail {
     /// Space that was reserved and never written.
@@ -81,25 +106,25 @@ pub(crate) enum Tail {
     OlderLog,
 }
 
-/// Reads the physical records of one file.
+/// Reads the physical records of one file, with one block in memory.
 pub(crate) struct PhysicalReader<'a, R> {
     source: R,
     log: Log<'a>,
     /// The low 32 bits of the file's number, which numbered headers repeat.
     number: u32,
-    /// The current block, shorter than [`BLOCK`] at the end of the file.
+    /// The current block, shorter than [`BLOCK_SIZE`] at the end of the file.
     block: Vec<u8>,
     /// Where the current block starts in the file.
-    start: u64,
+    block_start: u64,
     /// Where the next record starts in the block.
-    at: usize,
+    position: usize,
     /// Whether headers carry the number of the file, as those of recycled files do; known from the
     /// first record on.
     numbered: Option<bool>,
     /// The sequence number after the last write batch that has begun, in a WAL.
     next_sequence: Option<u64>,
     /// Where the last record ended, in bytes from the start of the file.
-    pub(crate) end: u64,
+    pub(crate) records_end: u64,
     /// What follows the last record.
     pub(crate) tail: Option<Tail>,
 }
@@ -110,75 +135,92 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
             source,
             log,
             number: log.number as u32,
-            block: Vec::with_capacity(BLOCK),
-            start: 0,
-            // Nothing is left of the block before the first one.
-            at: BLOCK,
+            block: Vec::with_capacity(BLOCK_SIZE),
+            block_start: 0,
+            // Start at the end of an imaginary block, so that the first read loads a block.
+            position: BLOCK_SIZE,
             numbered: None,
             next_sequence: None,
-            end: 0,
+            records_end: 0,
             tail: None,
         }
     }
 
-    /// Returns the next record, or `None` behind the last one.
-    pub(crate) fn next(&mut self) -> Result<Option<Physical<'_>>, WalError> {
+    /// Returns the next record, or `None` after the last one.
+    pub(crate) fn next(&mut self) -> Result<Option<PhysicalRecord<'_>>, WalError> {
         if self.tail.is_some() || !self.seek_record()? {
             return Ok(None);
         }
-        let offset = self.start + self.at as u64;
-        let record = match parse(self.rest(), BLOCK - self.at) {
-            Ok(record) if record.number.is_none_or(|number| number == self.number) => record,
-            Ok(PhysicalRecord { number, .. }) => {
-                // A recycled file that has no record of its own yet begins with one of the older
-                // file.
-                self.numbered.get_or_insert(true);
-                let (expected, got) = (self.number, number.unwrap_or_default());
-                let fault = Fault::ForeignRecord { expected, got };
-                return self.end_at(offset, fault).map(|()| None);
+
+        let offset = self.block_start + self.position as u64;
+        let header = match parse(self.rest(), BLOCK_SIZE - self.position) {
+            Ok(header) => header,
+            Err(fault) => {
+                self.accept_tail_or_fail(offset, fault)?;
+                return Ok(None);
             }
-            Err(fault) => return self.end_at(offset, fault).map(|()| None),
         };
-        let got = record.type_byte;
-        let Some(role) = role(got, self.log.kind) else {
+        if let Some(got) = header.number
+            && got != self.number
+        {
+            // A recycled file that has no record of its own yet begins with a leftover record.
+            self.numbered.get_or_insert(true);
+            let expected = self.number;
+            self.accept_tail_or_fail(offset, Fault::ForeignRecord { expected, got })?;
+            return Ok(None);
+        }
+
+        let Some(role) = role(header.type_byte, self.log.kind) else {
+            let got = header.type_byte;
             return Err(self.log.damaged(offset, Fault::UnknownType { got }));
         };
+        // A compression record has no log number, even in a recycled file.
         if role != Role::Compression {
-            let numbered = record.number.is_some();
-            if *self.numbered.get_or_insert(numbered) != numbered {
+            let is_record_numbered = header.number.is_some();
+            let is_file_numbered = *self.numbered.get_or_insert(is_record_numbered);
+            if is_record_numbered != is_file_numbered {
                 return Err(self.log.damaged(offset, Fault::MixedHeaders));
             }
         }
-        let begin = self.at + record.lengths.header;
-        self.at = begin + record.lengths.payload;
-        self.end = self.start + self.at as u64;
-        let payload = self.block.get(begin..self.at).unwrap_or_default();
+
+        let payload_start = self.position + header.lengths.header;
+        self.position = payload_start + header.lengths.payload;
+        self.records_end = self.block_start + self.position as u64;
+        let payload = self
+            .block
+            .get(payload_start..self.position)
+            .unwrap_or_default();
         if matches!(role, Role::Full | Role::First) {
             self.next_sequence = sequences_of(payload).map(|batch| batch.end);
         }
-        Ok(Some(Physical {
+        Ok(Some(PhysicalRecord {
             role,
             offset,
             payload,
         }))
     }
 
+    fn is_recycled(&self) -> bool {
+        self.numbered == Some(true)
+    }
+
     /// The bytes of the block that have not been read.
     fn rest(&self) -> &[u8] {
-        self.block.get(self.at..).unwrap_or_default()
+        self.block.get(self.position..).unwrap_or_default()
     }
 
     /// Skips the padding at the end of a block. Returns `false` at the end of the file.
     fn seek_record(&mut self) -> Result<bool, WalError> {
-        let header = if self.numbered == Some(true) {
-            HEADER + NUMBER
+        let header_length = if self.is_recycled() {
+            HEADER_LEN + LOG_NUMBER_LEN
         } else {
-            HEADER
+            HEADER_LEN
         };
-        while BLOCK - self.at < header {
+        while BLOCK_SIZE - self.position < header_length {
             if self.rest().iter().any(|byte| *byte != 0) {
-                let offset = self.start + self.at as u64;
-                return self.end_at(offset, Fault::Padding).map(|()| false);
+                let offset = self.block_start + self.position as u64;
+                self.accept_tail_or_fail(offset, Fault::Padding)?;
+                return Ok(false);
             }
             self.next_block()?;
         }
@@ -186,12 +228,12 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
     }
 
     fn next_block(&mut self) -> Result<(), WalError> {
-        self.start += self.block.len() as u64;
-        self.at = 0;
+        self.block_start += self.block.len() as u64;
+        self.position = 0;
         // `read_to_end` would need several system calls for a block.
-        self.block.resize(BLOCK, 0);
+        self.block.resize(BLOCK_SIZE, 0);
         let mut filled = 0;
-        while filled < BLOCK {
+        while filled < BLOCK_SIZE {
             match self.source.read(&mut self.block[filled..]) {
                 Ok(0) => break,
                 Ok(length) => filled += length,
@@ -203,60 +245,75 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         Ok(())
     }
 
-    /// Called if no record of this file can be read at `offset`, the reader's position. If only a
-    /// [`Tail`] follows, the records of the file end here. Otherwise the file is damaged, by
-    /// `fault` or by a more precise one.
-    ///
-    /// RocksDB ends a recycled file at any foreign log number, before it compares the checksum.
-    /// Here the file ends only if this is no damaged record of its own, and no intact one follows.
-    fn end_at(&mut self, offset: u64, fault: Fault) -> Result<(), WalError> {
-        let is_recycled = self.numbered == Some(true);
-        let here = self.rest().to_vec();
-        let Lengths { header, payload } = Lengths::of(&here);
-        let claimed = header + payload;
-        let mut found = self.read_remainder()?;
-        let is_truncated = matches!(fault, Fault::TruncatedPayload { .. });
-        if found.has_record && is_truncated && self.log.kind == LogKind::Wal {
-            // A user's blob can contain log records, so an intact one alone shows no corruption.
-            found.has_record =
-                self.ends_after_complete_write(offset, &here) || self.has_next_batch(&here);
+    /// Decides what it means that `fault` prevents reading a record at `offset`, the reader's
+    /// position. Returns `Ok` if the rest of the file is a harmless [`Tail`]. Otherwise the file is
+    /// corrupt, and the error has `fault` or a more precise fault.
+    fn accept_tail_or_fail(&mut self, offset: u64, fault: Fault) -> Result<(), WalError> {
+        let is_wal = self.log.kind == LogKind::Wal;
+        // The unreadable record, and the rest of its block.
+        let unreadable = self.rest().to_vec();
+        let remainder = self.read_remainder()?;
+
+        // Only zeroes remain. A few zeroes could be the start of a truncated record, but they are
+        // accepted, because a truncation just before them could not be detected either.
+        if remainder.trailing_zeroes == remainder.length {
+            // RocksDB drops bytes that are too few for a header (`log::Reader::ReadMore`), so they
+            // do not count as the tail of a manifest.
+            if is_wal || remainder.length >= HEADER_LEN {
+                self.tail = Some(Tail::Zeroes);
+            }
+            return Ok(());
         }
 
-        let fault = match fault {
-            // Zeroes shorter than a header are no damage either. They could begin a record that was
-            // cut, but a cut right behind the last record would not show at all. RocksDB drops them
-            // (`log::Reader::ReadMore`), so they are no tail of a manifest.
-            _ if found.zeroes == found.length => {
-                let is_seen = found.length >= HEADER || self.log.kind == LogKind::Wal;
-                self.tail = is_seen.then_some(Tail::Zeroes);
-                return Ok(());
+        // If the log continues after the unreadable record, that record is corrupt.
+        let mut log_continues = remainder.has_own_record;
+        if let Fault::TruncatedPayload { expected, got } = fault {
+            if log_continues && is_wal {
+                // The truncated payload may be a user's blob that contains log records. So an
+                // intact record within it is not enough evidence.
+                log_continues = self.ends_after_complete_write(offset, &unreadable)
+                    || self.has_next_batch(&unreadable);
             }
-            Fault::TruncatedPayload { expected, got }
-                if found.has_record || is_whole_when_resized(&here) =>
-            {
-                Fault::WrongLength { expected, got }
+            if log_continues || has_wrong_length_or_type(&unreadable) {
+                let fault = Fault::WrongLength { expected, got };
+                return Err(self.log.damaged(offset, fault));
             }
-            fault if found.has_record => fault,
-            fault
-                if is_recycled
-                    && (fault == Fault::Padding || !is_damaged_own(&here, self.number)) =>
-            {
-                self.tail = Some(Tail::OlderLog);
-                return Ok(());
-            }
-            // The last record was written in part, over zeroes or over the older file. In a
-            // manifest this is damage: RocksDB does not read past a checksum that does not match.
-            Fault::Checksum { .. }
-                if self.log.kind == LogKind::Wal
-                    && claimed < found.length
-                    && (is_recycled || found.zeroes > found.length - claimed)
-                    && !is_whole_when_resized(&here) =>
-            {
-                Fault::Overwritten
-            }
-            fault => fault,
-        };
+        }
+        if log_continues {
+            return Err(self.log.damaged(offset, fault));
+        }
+
+        // RocksDB ends a recycled file at any other log number, before it compares the checksum.
+        // This reader first rules out that the bytes are a damaged record of this log.
+        let is_leftover = self.is_recycled()
+            && (fault == Fault::Padding || !is_damaged_own_record(&unreadable, self.number));
+        if is_leftover {
+            self.tail = Some(Tail::OlderLog);
+            return Ok(());
+        }
+
+        // In a manifest, a wrong checksum is always corruption: RocksDB does not read past it.
+        if is_wal
+            && matches!(fault, Fault::Checksum { .. })
+            && self.is_partly_written(&unreadable, &remainder)
+        {
+            return Err(self.log.damaged(offset, Fault::Overwritten));
+        }
         Err(self.log.damaged(offset, fault))
+    }
+
+    /// Whether the last record, at the start of `rest`, has a wrong checksum because only a part of
+    /// it was written over the old contents of the file: zeroes, or an older log.
+    fn is_partly_written(&self, rest: &[u8], remainder: &Remainder) -> bool {
+        let Lengths { header, payload } = Lengths::of(rest);
+        let bytes_after_record = remainder.length.saturating_sub(header + payload);
+        if bytes_after_record == 0 {
+            return false;
+        }
+
+        let zeroes_start_within_record = remainder.trailing_zeroes > bytes_after_record;
+        let may_end_with_old_contents = self.is_recycled() || zeroes_start_within_record;
+        may_end_with_old_contents && !has_wrong_length_or_type(rest)
     }
 
     /// Reads on to the end of the file, or to the end of the block with the next intact record of
@@ -265,35 +322,35 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         let mut remainder = Remainder::default();
         loop {
             let rest = self.rest();
-            // No record can be read at the very first byte.
-            let mut offsets = usize::from(remainder.length == 0)..rest.len();
-            remainder.has_record =
-                offsets.any(|at| self.is_own(rest.get(at..).unwrap_or_default()));
+            // Skip the very first byte, where reading a record has already failed.
+            let search_from = if remainder.length == 0 { 1 } else { 0 };
+            remainder.has_own_record =
+                (search_from..rest.len()).any(|start| self.starts_with_own_record(&rest[start..]));
             remainder.length += rest.len();
-            remainder.zeroes = match rest.iter().rposition(|byte| *byte != 0) {
-                Some(last) => rest.len() - last - 1,
-                None => remainder.zeroes + rest.len(),
+            remainder.trailing_zeroes = match rest.iter().rposition(|byte| *byte != 0) {
+                Some(last_nonzero) => rest.len() - last_nonzero - 1,
+                None => remainder.trailing_zeroes + rest.len(),
             };
             self.next_block()?;
-            if self.block.is_empty() || remainder.has_record {
+            if self.block.is_empty() || remainder.has_own_record {
                 return Ok(remainder);
             }
         }
     }
 
     /// Whether the file, whose bytes from `offset` on are `rest`, ends with an intact record.
-    ///
-    /// An unfinished write ends with a page. A record that ends there may be a part of its payload.
     fn ends_after_complete_write(&self, offset: u64, rest: &[u8]) -> bool {
         let file_length = offset + rest.len() as u64;
-        if file_length.is_multiple_of(PAGE) {
+        // An interrupted write ends at a page boundary. An intact record that ends there may be
+        // just a part of that write's payload.
+        if file_length.is_multiple_of(PAGE_SIZE) {
             return false;
         }
 
         (1..rest.len()).any(|start| {
             let last = &rest[start..];
             let Lengths { header, payload } = Lengths::of(last);
-            header + payload == last.len() && self.is_own(last)
+            header + payload == last.len() && self.starts_with_own_record(last)
         })
     }
 
@@ -304,46 +361,48 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
             let record = &rest[start..];
             sequences_of(record.get(Lengths::of(record).header..)?)
         };
-        // The unreadable record may still show its own numbers.
-        let own = batch_at(0).filter(|own| self.next_sequence.is_none_or(|next| next == own.start));
-        let Some(next) = own.map(|own| own.end).or(self.next_sequence) else {
-            return false;
+        // The unreadable record may still have an intact batch header. Use its sequence numbers,
+        // unless they contradict the previous batch.
+        let next_sequence = match (batch_at(0), self.next_sequence) {
+            (Some(unreadable), None) => unreadable.end,
+            (Some(unreadable), Some(expected)) if unreadable.start == expected => unreadable.end,
+            (_, Some(expected)) => expected,
+            (None, None) => return false,
         };
 
         (1..rest.len()).any(|start| {
-            // Each operation in between has at least one byte.
-            let possible = next..=next.saturating_add(start as u64);
-            batch_at(start).is_some_and(|batch| possible.contains(&batch.start))
-                && self.is_own(&rest[start..])
+            // The bytes before `start` can hide at most one operation each.
+            let plausible = next_sequence..=next_sequence.saturating_add(start as u64);
+            batch_at(start).is_some_and(|batch| plausible.contains(&batch.start))
+                && self.starts_with_own_record(&rest[start..])
         })
     }
 
     /// Whether `rest` begins with an intact record of this file.
-    fn is_own(&self, rest: &[u8]) -> bool {
-        let is_recycled = self.numbered == Some(true);
+    fn starts_with_own_record(&self, rest: &[u8]) -> bool {
+        let is_recycled = self.is_recycled();
         // Comparing a few bytes first avoids most checksums.
         let may_be_own = if is_recycled {
             number_of(rest) == Some(self.number)
         } else {
-            matches!(rest.get(HEADER - 1), Some(1..=4))
+            matches!(rest.get(TYPE_OFFSET), Some(&(FULL..=LAST)))
         };
         may_be_own
-            && parse(rest, rest.len()).is_ok_and(|record| record.number.is_some() == is_recycled)
+            && parse(rest, rest.len()).is_ok_and(|header| header.number.is_some() == is_recycled)
     }
 }
 
-/// The bytes behind the last readable record.
+/// The bytes after the last readable record.
 #[derive(Default)]
 struct Remainder {
     length: usize,
-    /// How many of the bytes, at their end, are zero.
-    zeroes: usize,
+    trailing_zeroes: usize,
     /// Whether an intact record of the file is among them.
-    has_record: bool,
+    has_own_record: bool,
 }
 
-/// A record whose checksum matches.
-struct PhysicalRecord {
+/// The header of a record whose checksum matches.
+struct Header {
     type_byte: u8,
     number: Option<u32>,
     lengths: Lengths,
@@ -357,29 +416,33 @@ struct Lengths {
 }
 
 impl Lengths {
+    /// Reads the header at the start of `rest`. A truncated header counts as an empty record.
     fn of(rest: &[u8]) -> Self {
-        let [l0, l1, type_byte] = match rest.first_chunk::<HEADER>() {
-            Some([_, _, _, _, end @ ..]) => *end,
-            None => [0; 3],
+        let header = rest.first_chunk().copied().unwrap_or([0; HEADER_LEN]);
+        let [.., length_low, length_high, type_byte] = header;
+        let number_length = if is_numbered(type_byte) {
+            LOG_NUMBER_LEN
+        } else {
+            0
         };
-        let number = if is_numbered(type_byte) { NUMBER } else { 0 };
         Self {
-            header: HEADER + number,
-            payload: u16::from_le_bytes([l0, l1]).into(),
+            header: HEADER_LEN + number_length,
+            payload: u16::from_le_bytes([length_low, length_high]).into(),
         }
     }
 }
 
-/// Parses the record at the start of `rest`. The block has `room` bytes left, and `rest` fewer if
-/// the file ends in it.
-fn parse(rest: &[u8], room: usize) -> Result<PhysicalRecord, Fault> {
+/// Parses the record at the start of `rest`, and verifies its checksum. `room` is the distance to
+/// the end of the block. `rest` is shorter than `room` if the file ends within the block.
+fn parse(rest: &[u8], room: usize) -> Result<Header, Fault> {
     let truncated_header = Fault::TruncatedHeader { got: rest.len() };
-    let (Some(expected), Some(type_byte)) = (checksum_of(rest), rest.get(HEADER - 1)) else {
+    let (Some(expected), Some(type_byte)) = (checksum_of(rest), rest.get(TYPE_OFFSET)) else {
         return Err(truncated_header);
     };
-    if rest.iter().take(HEADER).all(|byte| *byte == 0) {
+    if rest.iter().take(HEADER_LEN).all(|byte| *byte == 0) {
         return Err(Fault::Zeroed);
     }
+
     let lengths = Lengths::of(rest);
     let Lengths { header, payload } = lengths;
     let room = room.saturating_sub(header);
@@ -390,19 +453,25 @@ fn parse(rest: &[u8], room: usize) -> Result<PhysicalRecord, Fault> {
     let Some(body) = rest.get(header..) else {
         return Err(truncated_header);
     };
-    let Some(checked) = rest.get(HEADER - 1..header + payload) else {
+    let Some(checksummed) = rest.get(TYPE_OFFSET..header + payload) else {
         return Err(Fault::TruncatedPayload {
             expected: payload,
             got: body.len(),
         });
     };
-    let got = crc32c::crc32c(checked);
+
+    let got = crc32c::crc32c(checksummed);
     if got != expected {
         return Err(Fault::Checksum { expected, got });
     }
-    Ok(PhysicalRecord {
+    let number = if is_numbered(*type_byte) {
+        number_of(rest)
+    } else {
+        None
+    };
+    Ok(Header {
         type_byte: *type_byte,
-        number: number_of(rest).filter(|_| header > HEADER),
+        number,
         lengths,
     })
 }
@@ -415,18 +484,21 @@ pub(crate) fn append_record(
 ) -> io::Result<()> {
     let mut is_first = true;
     while is_first || !record.is_empty() {
-        let room = BLOCK - (*length % BLOCK as u64) as usize;
-        if room < HEADER {
-            out.write_all(&[0; HEADER][..room])?;
+        let room = BLOCK_SIZE - (*length % BLOCK_SIZE as u64) as usize;
+        if room < HEADER_LEN {
+            // No header fits, so pad the block with zeroes.
+            out.write_all(&[0; HEADER_LEN][..room])?;
             *length += room as u64;
             continue;
         }
-        let (payload, rest) = record.split_at(record.len().min(room - HEADER));
-        let type_byte = match (is_first, rest.is_empty()) {
-            (true, true) => 1,
-            (true, false) => 2,
-            (false, false) => 3,
-            (false, true) => 4,
+
+        let (payload, rest) = record.split_at(record.len().min(room - HEADER_LEN));
+        let is_last = rest.is_empty();
+        let type_byte = match (is_first, is_last) {
+            (true, true) => FULL,
+            (true, false) => FIRST,
+            (false, false) => MIDDLE,
+            (false, true) => LAST,
         };
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&[type_byte]), payload);
         let checksum = checksum
@@ -435,54 +507,63 @@ pub(crate) fn append_record(
             .to_le_bytes();
         let size = (payload.len() as u16).to_le_bytes();
         out.write_all(&[&checksum[..], &size, &[type_byte], payload].concat())?;
-        *length += (HEADER + payload.len()) as u64;
-        (record, is_first) = (rest, false);
+
+        *length += (HEADER_LEN + payload.len()) as u64;
+        record = rest;
+        is_first = false;
     }
     Ok(())
 }
 
-/// The sequence numbers of the write batch that `payload` begins.
+/// The sequence numbers of the write batch at the start of `payload`.
 fn sequences_of(payload: &[u8]) -> Option<Range<u64>> {
-    let (first, rest) = payload.split_first_chunk()?;
-    let first = u64::from_le_bytes(*first);
-    let count = u32::from_le_bytes(*rest.first_chunk()?);
-    Some(first..first.saturating_add(count.into()))
+    let BatchHeader { sequence, count } = BatchHeader::parse(payload)?;
+    Some(sequence..sequence.saturating_add(count))
 }
 
 /// The log number in the header of a record that has one.
 fn number_of(rest: &[u8]) -> Option<u32> {
-    let number = rest.get(HEADER..)?.first_chunk::<NUMBER>()?;
+    let number = rest.get(HEADER_LEN..)?.first_chunk::<LOG_NUMBER_LEN>()?;
     Some(u32::from_le_bytes(*number))
 }
 
-/// Whether `rest`, which begins with no intact record, began with one of the log `number` before it
-/// was cut or a byte of it changed.
-fn is_damaged_own(rest: &[u8], number: u32) -> bool {
+/// Whether the unreadable record at the start of `rest` is a truncated or corrupt record of the log
+/// `number`, rather than a leftover of an older log.
+fn is_damaged_own_record(rest: &[u8], number: u32) -> bool {
     let Lengths { header, payload } = Lengths::of(rest);
     let Some(payload) = rest.get(header..header + payload) else {
         return number_of(rest).is_none_or(|got| got == number);
     };
-    let checksum = crc32c::crc32c(rest.get(HEADER - 1..HEADER).unwrap_or_default());
+    if number_of(rest) == Some(number) {
+        return true;
+    }
+
+    // If only the log number is corrupt, the checksum matches with the right number in its place.
+    let checksum = crc32c::crc32c(rest.get(TYPE_OFFSET..HEADER_LEN).unwrap_or_default());
     let checksum = crc32c::crc32c_append(checksum, &number.to_le_bytes());
-    number_of(rest) == Some(number)
-        || checksum_of(rest) == Some(crc32c::crc32c_append(checksum, payload))
+    checksum_of(rest) == Some(crc32c::crc32c_append(checksum, payload))
 }
 
-/// Whether the checksum matches the record if that has another length or type than its header
-/// claims.
-fn is_whole_when_resized(rest: &[u8]) -> bool {
-    let Some((claimed, payload)) = rest.get(HEADER - 1..).and_then(<[u8]>::split_first) else {
+/// Whether the unreadable record at the start of `rest` is intact except for the length or type in
+/// its header. Tries every length and fragment type, to find one for which the checksum matches.
+fn has_wrong_length_or_type(rest: &[u8]) -> bool {
+    let Some([stored_type, body @ ..]) = rest.get(TYPE_OFFSET..) else {
         return false;
     };
-    [*claimed, 1, 2, 3, 4].into_iter().any(|type_byte| {
+    let stored_checksum = checksum_of(rest);
+    for type_byte in [*stored_type, FULL, FIRST, MIDDLE, LAST] {
         let mut checksum = crc32c::crc32c(&[type_byte]);
-        let mut longer = payload.chunks(1);
-        checksum_of(rest) == Some(checksum)
-            || longer.any(|byte| {
-                checksum = crc32c::crc32c_append(checksum, byte);
-                checksum_of(rest) == Some(checksum)
-            })
-    })
+        if stored_checksum == Some(checksum) {
+            return true;
+        }
+        for &byte in body {
+            checksum = crc32c::crc32c_append(checksum, &[byte]);
+            if stored_checksum == Some(checksum) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// The checksum in a record's header, unmasked.
@@ -493,18 +574,23 @@ fn checksum_of(rest: &[u8]) -> Option<u32> {
 
 /// Whether the header of a record of this type is followed by a log number.
 const fn is_numbered(type_byte: u8) -> bool {
-    matches!(type_byte, 5..=8) || (type_byte >= 10 && type_byte & 1 == 1)
+    match type_byte {
+        NUMBERED_FULL..=NUMBERED_LAST => true,
+        // From here on, types come in pairs, of which the odd type is numbered.
+        TIMESTAMP_SIZE.. => type_byte & 1 == 1,
+        _ => false,
+    }
 }
 
 /// The role of a record type, or `None` if a file of this kind cannot have such records.
 fn role(type_byte: u8, kind: LogKind) -> Option<Role> {
     match (type_byte, kind) {
-        (1, _) | (5, LogKind::Wal) => Some(Role::Full),
-        (2, _) | (6, LogKind::Wal) => Some(Role::First),
-        (3, _) | (7, LogKind::Wal) => Some(Role::Middle),
-        (4, _) | (8, LogKind::Wal) => Some(Role::Last),
-        (9, LogKind::Wal) => Some(Role::Compression),
-        (10 | 11, LogKind::Wal) => Some(Role::Metadata),
+        (FULL, _) | (NUMBERED_FULL, LogKind::Wal) => Some(Role::Full),
+        (FIRST, _) | (NUMBERED_FIRST, LogKind::Wal) => Some(Role::First),
+        (MIDDLE, _) | (NUMBERED_MIDDLE, LogKind::Wal) => Some(Role::Middle),
+        (LAST, _) | (NUMBERED_LAST, LogKind::Wal) => Some(Role::Last),
+        (SET_COMPRESSION, LogKind::Wal) => Some(Role::Compression),
+        (TIMESTAMP_SIZE | NUMBERED_TIMESTAMP_SIZE, LogKind::Wal) => Some(Role::Metadata),
         (other, LogKind::Wal) if other & SAFE_TO_IGNORE != 0 => Some(Role::Metadata),
         _ => None,
     }

@@ -1,11 +1,16 @@
-//! The inner layer of the log format: logical records, whole or made up of fragments.
+//! Reads the logical records of a RocksDB log file: write batches in a WAL, or edits in a manifest.
 //!
-//! The meaning of a record's bytes is the caller's business.
+//! RocksDB splits a *logical record* into *fragments* where it crosses the end of a block. Each
+//! fragment is stored as a *physical record*, with a header and a checksum, which `physical.rs`
+//! reads. This module checks that the fragments fit together, and does not interpret their bytes.
 
 use std::io::Read;
 
 use crate::error::{Fault, LogKind, WalError};
 use crate::physical::{Log, PhysicalReader, Role, Tail};
+
+/// The `max_bytes` with which [`read_log`] passes on all bytes of each record.
+pub(crate) const WHOLE_RECORD: usize = usize::MAX;
 
 /// A logical record, or the part of it that was read.
 #[derive(Clone, Copy)]
@@ -27,13 +32,22 @@ pub(crate) struct Fragment<'a> {
 }
 
 impl Fragment<'_> {
-    /// Adds this fragment to `head`, which has the first `keep` bytes of the record.
-    pub(crate) fn collect(&self, head: &mut Vec<u8>, keep: usize) {
+    /// Adds this fragment to `prefix`, which collects the first `max_bytes` bytes of the record.
+    pub(crate) fn collect_prefix(&self, prefix: &mut Vec<u8>, max_bytes: usize) {
         if self.is_first {
-            head.clear();
+            prefix.clear();
         }
-        let length = self.payload.len().min(keep - head.len());
-        head.extend_from_slice(&self.payload[..length]);
+        let length = self.payload.len().min(max_bytes - prefix.len());
+        prefix.extend_from_slice(&self.payload[..length]);
+    }
+
+    /// The offset of the record, if more of its fragments must follow.
+    pub(crate) const fn unfinished_record_start(&self) -> Option<u64> {
+        if self.is_last {
+            None
+        } else {
+            Some(self.record.offset)
+        }
     }
 }
 
@@ -44,39 +58,42 @@ pub(crate) struct Contents {
     pub(crate) bytes: u64,
     pub(crate) records: u64,
     pub(crate) compressed: bool,
+    /// The kind of unused bytes after the last record, if there are any.
     pub(crate) tail: Option<Tail>,
 }
 
-/// Reads a log file to its end and passes each logical record to `each`, with its first `keep`
-/// bytes. Compressed records are only counted.
+/// Reads a log file to its end and passes each logical record to `on_record`, with its first
+/// `max_bytes` bytes. Compressed records are only counted.
 pub(crate) fn read_log<R: Read>(
     log: Log<'_>,
     source: R,
-    keep: usize,
-    mut each: impl FnMut(LogicalRecord, &[u8]) -> Result<(), WalError>,
+    max_bytes: usize,
+    mut on_record: impl FnMut(LogicalRecord, &[u8]) -> Result<(), WalError>,
 ) -> Result<Contents, WalError> {
-    let mut head = Vec::new();
+    let mut prefix = Vec::new();
     read_fragments(log, source, |fragment| {
-        fragment.collect(&mut head, keep);
+        fragment.collect_prefix(&mut prefix, max_bytes);
         if fragment.is_last && !fragment.is_compressed {
-            each(fragment.record, &head)?;
+            on_record(fragment.record, &prefix)?;
         }
         Ok(())
     })
 }
 
-/// Reads a log file to its end and passes each fragment of a record to `each`.
+/// Reads a log file to its end and passes each fragment of a record to `on_fragment`.
 ///
 /// An incomplete record at the end of a manifest is ignored, because its change was never made.
-/// RocksDB does the same, unless zeroes follow the fragments (`VersionSet::Recover`).
+/// But if zeroes follow its fragments, the manifest is corrupt. RocksDB has the same rules
+/// (`VersionSet::Recover`).
 pub(crate) fn read_fragments<R: Read>(
     log: Log<'_>,
     source: R,
-    mut each: impl FnMut(&Fragment<'_>) -> Result<(), WalError>,
+    mut on_fragment: impl FnMut(&Fragment<'_>) -> Result<(), WalError>,
 ) -> Result<Contents, WalError> {
     let is_manifest = log.kind == LogKind::Manifest;
     let mut reader = PhysicalReader::new(source, log);
     let mut contents = Contents::default();
+    // The record whose last fragment has not been read yet.
     let mut incomplete: Option<LogicalRecord> = None;
     loop {
         let physical = match reader.next() {
@@ -85,6 +102,7 @@ pub(crate) fn read_fragments<R: Read>(
             Err(WalError::Damaged { fault, .. }) if is_manifest && fault.is_end_of_file() => break,
             Err(error) => return Err(error),
         };
+
         let fault = match (physical.role, incomplete) {
             (Role::Middle | Role::Last, None) => Some(Fault::OrphanFragment),
             (Role::Middle | Role::Last, Some(_)) => None,
@@ -110,7 +128,7 @@ pub(crate) fn read_fragments<R: Read>(
         });
         record.length += physical.payload.len() as u64;
         let is_last = matches!(physical.role, Role::Full | Role::Last);
-        each(&Fragment {
+        on_fragment(&Fragment {
             record,
             payload: physical.payload,
             is_first: matches!(physical.role, Role::Full | Role::First),
@@ -123,11 +141,14 @@ pub(crate) fn read_fragments<R: Read>(
             incomplete = Some(record);
         }
     }
-    (contents.bytes, contents.tail) = (reader.end, reader.tail);
-    match incomplete {
-        Some(LogicalRecord { offset, .. }) if !is_manifest || contents.tail.is_some() => {
-            Err(log.damaged(contents.bytes, Fault::Unfinished { started: offset }))
-        }
-        _ => Ok(contents),
+    contents.bytes = reader.records_end;
+    contents.tail = reader.tail;
+
+    let may_end_within_record = is_manifest && contents.tail.is_none();
+    if let Some(LogicalRecord { offset, .. }) = incomplete
+        && !may_end_within_record
+    {
+        return Err(log.damaged(contents.bytes, Fault::Unfinished { started: offset }));
     }
+    Ok(contents)
 }

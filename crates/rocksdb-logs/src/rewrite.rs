@@ -1,8 +1,9 @@
 //! Writes manifest records, to rename and drop column families, to drop table files, and to change
 //! what is recorded about the logs.
 //!
-//! RocksDB cannot rename a column family, and rewrites the options of all column families each time
-//! it drops one. Use these functions only on a private copy of a database.
+//! These functions bypass RocksDB, which cannot rename a column family, and which rewrites the
+//! options of all column families each time it drops one. Use them only on a private copy of a
+//! database.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,7 +15,7 @@ use crate::batch::append_varint;
 use crate::edit::{Edit, tag};
 use crate::manifest::{Manifest, current_manifest};
 use crate::physical::{Log, append_record};
-use crate::records::read_log;
+use crate::records::{WHOLE_RECORD, read_log};
 
 /// Copies the manifest `from` to the new file `to`, and renames the column families whose IDs are
 /// in `names`.
@@ -32,7 +33,8 @@ pub fn copy_manifest_renaming(
         if edit.adds_column_family.is_some()
             && let Some(name) = names.get(&edit.column_family)
         {
-            // Of two fields with the same tag, the last one counts (`VersionEdit::DecodeFrom`).
+            // Appending the new name is enough: if two fields have the same tag, RocksDB uses the
+            // last one (`VersionEdit::DecodeFrom`).
             record.extend(varints(&[tag::COLUMN_FAMILY_ADD, name.len() as u32]));
             record.extend(name.as_bytes());
         }
@@ -41,14 +43,19 @@ pub fn copy_manifest_renaming(
 }
 
 /// Copies the manifest `from`, which is read from `source`, to the new file `to`. The copy does not
-/// track the sizes of logs, so RocksDB accepts an extract in their place.
+/// track the sizes of logs, so RocksDB accepts shorter, filtered copies of the logs (an extract).
 ///
 /// # Errors
 ///
-/// As [`copy_manifest_renaming`].
+/// If `source` is corrupt or cannot be read, or `to` exists or cannot be written.
 pub fn copy_manifest_untracked(from: &Path, source: impl Read, to: &Path) -> io::Result<()> {
     copy_manifest(from, source, to, |edit, record| {
-        edit.added_logs.is_empty().then(|| record.to_vec())
+        let tracks_logs = !edit.added_logs.is_empty();
+        if tracks_logs {
+            None
+        } else {
+            Some(record.to_vec())
+        }
     })
 }
 
@@ -61,19 +68,22 @@ fn copy_manifest(
 ) -> io::Result<()> {
     let mut out = BufWriter::new(File::create_new(to)?);
     let mut length = 0;
-    let mut written = Ok(());
-    let read = read_log(Log::manifest(from), source, usize::MAX, |_, record| {
+    // The callback can only return a `WalError`, so the first write error is saved here.
+    let mut write_result = Ok(());
+    let read_result = read_log(Log::manifest(from), source, WHOLE_RECORD, |_, record| {
         // A record that cannot be decoded is copied as it is, for RocksDB to report.
         let edit = Edit::decode(record).unwrap_or_default();
-        if written.is_ok()
+        if write_result.is_ok()
             && let Some(record) = change(&edit, record)
         {
-            written = append_record(&mut out, &mut length, &record);
+            write_result = append_record(&mut out, &mut length, &record);
         }
         Ok(())
     });
-    read.map_err(io::Error::other)?;
-    written.and_then(|()| out.flush())
+
+    read_result.map_err(io::Error::other)?;
+    write_result?;
+    out.flush()
 }
 
 /// Drops the column families with these `ids` from the database in `dir`, which RocksDB has just
@@ -89,12 +99,12 @@ pub fn drop_column_families(dir: &Path, ids: impl IntoIterator<Item = u32>) -> i
     append_to_manifest(dir, records)
 }
 
-/// Drops the table files that `is_dropped` selects by their number from the column families `names`
-/// of the database in `dir`, which has this `manifest`. The manifest is not synced.
+/// Drops table files from the column families called `names`. `is_dropped` selects the files by
+/// number. `manifest` must be the manifest of the database in `dir`, and its file is not synced.
 ///
 /// # Errors
 ///
-/// As [`drop_column_families`].
+/// If the manifest cannot be found or written.
 pub fn drop_tables(
     dir: &Path,
     manifest: &Manifest,
@@ -119,12 +129,13 @@ pub fn drop_tables(
     append_to_manifest(dir, records)
 }
 
-/// Records in the manifest of the database in `dir` that gaps are accepted while its logs have
-/// these `sizes`. The manifest is not synced.
+/// Records in the manifest of the database in `dir` that the operator has accepted the loss of
+/// writes from its logs. The record applies only while the logs have these `sizes`. The manifest is
+/// not synced.
 ///
 /// # Errors
 ///
-/// As [`drop_column_families`].
+/// If the manifest cannot be found or written.
 pub fn accept_logs(dir: &Path, sizes: &LogSizes) -> io::Result<()> {
     let field = sizes.encode();
     let mut record = varints(&[tag::ACCEPTED_LOGS]);

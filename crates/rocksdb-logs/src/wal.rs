@@ -1,4 +1,11 @@
-//! The write-ahead logs of one database: whether one is missing, and one pass over all of them.
+//! Checks that a database has all its write-ahead logs, and scans their contents.
+//!
+//! A scan reads each log once. It finds corrupt records, and *gaps*: writes that are missing
+//! between valid records. It also computes where a repair must truncate the logs, and can build an
+//! *extract*: a copy of the logs with only the writes of some column families.
+//!
+//! A repair that leaves a gap records the sizes of the logs in the manifest. The gap is then
+//! *accepted*, and is not reported while the logs have those sizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -40,7 +47,7 @@ impl LogFile {
         }
     }
 
-    /// Calls `read` with the contents of the log, and reports each piece to `on_read`.
+    /// Calls `read` with the contents of the log, and `on_read` with the length of each read.
     fn read_with(
         &self,
         on_read: &dyn Fn(u64) -> io::Result<()>,
@@ -59,7 +66,7 @@ impl LogFile {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Scan {
-    /// The contents of the logs, or their first fault, as from [`verify_wals`].
+    /// A summary of the logs, or their first fault. [`verify_wals`] returns the same.
     pub verified: Result<WalSummary, WalError>,
     /// The writes that are dropped because a record is corrupt or incomplete.
     pub loss: Option<Loss>,
@@ -124,7 +131,8 @@ impl Wal {
         files: BTreeMap<u64, (PathBuf, File)>,
     ) -> Result<Self, WalError> {
         let mut logs = BTreeMap::new();
-        // The newest log comes first. Once it has a record, all older logs are complete.
+        // Note the length of the newest log first. Once a log has a record, all older logs are
+        // complete, so this order leaves no gap between the logs.
         for (number, (path, file)) in files.into_iter().rev() {
             let open = Some(OpenFile::new(file).map_err(io_error(&path))?);
             logs.insert(number, LogFile { path, open });
@@ -150,7 +158,8 @@ impl Wal {
     }
 
     /// Reads the logs once: verifies them as [`verify_wals`] does, and extracts the writes of the
-    /// column `families`. Calls `on_read` with the length of each piece, and ends if that fails.
+    /// column `families`. Calls `on_read` with the length of each read, and stops if that call
+    /// fails.
     ///
     /// # Errors
     ///
@@ -164,11 +173,11 @@ impl Wal {
         self.scan_with(manifest, families, LaterLogs::Discard, on_read)
     }
 
-    /// As [`Self::scan`], with a choice of what happens to the logs after a corrupt log.
+    /// Like [`Self::scan`], but with a choice of what happens to the logs after a corrupt log.
     ///
     /// # Errors
     ///
-    /// As [`Self::scan`].
+    /// Only [`WalError::Io`]. Faults of the logs are in [`Scan::verified`].
     pub fn scan_with(
         &self,
         manifest: &Manifest,
@@ -185,14 +194,16 @@ impl Wal {
             batches: BTreeMap::new(),
         };
         let mut logs = self.logs.range(manifest.first_log()..);
-        let read = logs.try_for_each(|(number, log)| {
+        let result = logs.try_for_each(|(number, log)| {
             log.read_with(on_read, |source| pass.read_log(*number, &log.path, source))
         });
-        let mut read = match read {
+        let mut result = match result {
+            Ok(()) => pass.finish(),
             Err(error @ WalError::Io { .. }) => return Err(error),
-            read => read.and_then(|()| pass.finish()),
+            Err(damage) => Err(damage),
         };
 
+        // Determine which parts of the logs a repair would keep, and which it would lose.
         let mut parts = pass.valid_parts();
         if let Some(corrupt) = pass.corrupt
             && later_logs == LaterLogs::Keep
@@ -200,7 +211,7 @@ impl Wal {
             parts.extend(self.read_later_logs(&mut pass, corrupt, on_read)?);
         }
         let remaining = self.sizes_of(&parts)?;
-        let is_torn_tail = matches!(read, Err(WalError::TornTail { .. }));
+        let is_torn_tail = matches!(result, Err(WalError::TornTail { .. }));
         let loss = pass
             .corrupt
             .map(|corrupt| self.loss(corrupt.log, &parts, is_torn_tail));
@@ -209,33 +220,33 @@ impl Wal {
         if let (Some(extract), Some(corrupt)) = (&mut extract, pass.corrupt)
             && later_logs == LaterLogs::Discard
         {
+            // RocksDB must notice the corruption in the extract, as it would in the original log.
             extract.end_with_torn_record(corrupt.log);
         }
 
         if let Some(accepted) = &manifest.accepted_logs {
-            let first = manifest.first_log();
-            if accepted.matches(&remaining, first) {
+            let first_log = manifest.first_log();
+            if accepted.matches(&remaining, first_log) {
+                // The logs are unchanged since a repair, so ignore their gaps. `result` can hold a
+                // gap too, if the logs end before the last flushed write.
                 pass.verifier.gap = None;
-                // `Pass::finish` reports a gap between the last log and the table files in this
-                // way.
-                if let Err(WalError::SequenceGap { .. }) = read {
-                    read = Ok(());
+                if let Err(WalError::SequenceGap { .. }) = result {
+                    result = Ok(());
                 }
-            } else if read.is_ok()
-                && let Some(number) = accepted.find_shortened(&remaining, first)
+            } else if result.is_ok()
+                && let Some(number) = accepted.find_shortened(&remaining, first_log)
             {
-                // This is the new damage. An accepted gap before it would be misleading.
-                pass.verifier.gap = Some(WalError::MissingLog {
-                    path: self.dir.join(log_name(number)),
-                    manifest: manifest.path.clone(),
-                });
+                // This log has lost writes since the repair. Report that instead of an earlier,
+                // accepted gap.
+                pass.verifier.gap = Some(self.missing_log(number, &manifest.path));
             }
         }
 
-        // The pass continues after a gap, as RocksDB does, so a gap precedes any other fault.
+        // The pass continues after a gap, as RocksDB does, but stops at other faults. So if there
+        // is a gap, it is the first fault.
         let verified = match pass.verifier.gap.take() {
             Some(gap) => Err(gap),
-            None => read.map(|()| pass.verifier.finish()),
+            None => result.map(|()| pass.verifier.finish()),
         };
         Ok(Scan {
             verified,
@@ -318,38 +329,50 @@ impl Wal {
         })
     }
 
-    /// Whether the logs have the lengths with which a repair has left them.
+    /// Whether the logs have the lengths that a repair recorded in the `manifest`.
     fn has_accepted_lengths(&self, manifest: &Manifest) -> Result<bool, WalError> {
         let Some(accepted) = &manifest.accepted_logs else {
             return Ok(false);
         };
-        let mut present = LogSizes::default();
+        let mut current = LogSizes::default();
         for (number, log) in &self.logs {
-            present.insert(*number, log.length()?, 0);
+            // Only lengths are compared, so the number of batches does not matter.
+            current.insert(*number, log.length()?, 0);
         }
-        Ok(accepted.matches_lengths(&present, manifest.first_log()))
+        Ok(accepted.matches_lengths(&current, manifest.first_log()))
     }
 
-    /// As [`require_logs`]. `mentioned` has the logs that RocksDB's info log mentions.
-    pub(crate) fn require(
+    /// Fails if a log is missing that the `manifest` needs, or that is among the `mentioned_logs`
+    /// of RocksDB's info log, the text file `LOG`.
+    pub(crate) fn require_complete(
         &self,
         manifest: &Manifest,
-        mentioned: &BTreeSet<u64>,
+        mentioned_logs: &BTreeSet<u64>,
     ) -> Result<(), WalError> {
         if self.has_accepted_lengths(manifest)? {
             return Ok(());
         }
 
-        let dir = &self.dir;
-        let missing = |number, witness: &Path| WalError::MissingLog {
-            path: dir.join(log_name(number)),
-            manifest: witness.to_path_buf(),
-        };
-        for (number, synced) in &manifest.tracked_logs {
+        self.require_tracked_logs(manifest)?;
+        self.require_needed_logs(manifest)?;
+        for number in mentioned_logs.range(manifest.first_log()..) {
+            if !self.logs.contains_key(number) {
+                return Err(self.missing_log(*number, &self.dir.join("LOG")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a log whose synced size the `manifest` records is missing or shorter.
+    fn require_tracked_logs(&self, manifest: &Manifest) -> Result<(), WalError> {
+        for (number, synced_size) in &manifest.tracked_logs {
             // A log that was never synced may be gone after a crash (`WalSet::CheckWals`).
-            let Some(expected) = *synced else { continue };
-            let log = self.logs.get(number);
-            let log = log.ok_or_else(|| missing(*number, &manifest.path))?;
+            let Some(expected) = *synced_size else {
+                continue;
+            };
+            let Some(log) = self.logs.get(number) else {
+                return Err(self.missing_log(*number, &manifest.path));
+            };
             let got = log.length()?;
             if got < expected {
                 return Err(WalError::ShortLog {
@@ -360,46 +383,66 @@ impl Wal {
                 });
             }
         }
+        Ok(())
+    }
 
-        let newest = self.logs.keys().next_back().copied();
-        let mut needed = manifest.needed_logs(newest.unwrap_or(0));
-        let shows_writes = |name: &&str| *name != "LOCK" && !has_only_failed_starts(dir);
-        match opened_for_writing(dir).filter(shows_writes) {
-            Some(witness) if newest.is_none() => {
-                let dir = dir.clone();
-                return Err(WalError::NoLog { dir, witness });
+    /// Fails if a log is missing that RocksDB must replay according to the `manifest`.
+    fn require_needed_logs(&self, manifest: &Manifest) -> Result<(), WalError> {
+        let newest_log = self.logs.keys().next_back().copied();
+        let mut needed = manifest.needed_logs(newest_log.unwrap_or(0));
+        if let Some(evidence) = evidence_of_writes(&self.dir) {
+            if self.logs.is_empty() {
+                return Err(WalError::NoLog {
+                    dir: self.dir.clone(),
+                    witness: evidence,
+                });
             }
-            Some(_) => {}
-            // A checkpoint omits empty logs (`WalManager::GetSortedWalsOfType`), such as the last.
-            None => {
-                needed = needed.split_off(&(manifest.number + 1));
-                needed.pop_last();
-            }
-        }
-        // A number below the manifest's own may stand for a later log: see `needed_logs`.
-        let is_missing = |number: &u64| {
-            let mut numbers = self.logs.range(*number..=manifest.number.max(*number));
-            numbers.next().is_none()
-        };
-        if let Some(number) = needed.into_iter().find(is_missing) {
-            return Err(missing(number, &manifest.path));
+        } else {
+            // This is a checkpoint, which omits empty logs (`WalManager::GetSortedWalsOfType`). The
+            // last log may have been empty, and so may a log that is older than the manifest.
+            needed = needed.split_off(&(manifest.number + 1));
+            needed.pop_last();
         }
 
-        let mut mentioned = mentioned.range(manifest.first_log()..);
-        match mentioned.find(|number| !self.logs.contains_key(number)) {
-            Some(number) => Err(missing(*number, &dir.join("LOG"))),
-            None => Ok(()),
+        for number in needed {
+            // A number below the manifest's file number is only a lower bound: any log between the
+            // two numbers satisfies it. `Manifest::needed_logs` says why.
+            let candidates = number..=manifest.number.max(number);
+            if self.logs.range(candidates).next().is_none() {
+                return Err(self.missing_log(number, &manifest.path));
+            }
+        }
+        Ok(())
+    }
+
+    /// The error for the missing log `number`, which the file `mentioned_in` refers to.
+    fn missing_log(&self, number: u64, mentioned_in: &Path) -> WalError {
+        WalError::MissingLog {
+            path: self.dir.join(log_name(number)),
+            manifest: mentioned_in.to_path_buf(),
         }
     }
 }
 
-/// The state of a pass between two logs.
+/// The name of a file which shows that a node has written to the database in `dir`.
+fn evidence_of_writes(dir: &Path) -> Option<&'static str> {
+    let name = opened_for_writing(dir)?;
+    // A restore creates `LOCK` even in a database that it does not open.
+    if name == "LOCK" || has_only_failed_starts(dir) {
+        return None;
+    }
+    Some(name)
+}
+
+/// The state that a scan carries from one log to the next.
 struct Pass<'a> {
     manifest: &'a Manifest,
     verifier: WalVerifier,
     extractor: Extractor<'a>,
+    /// The path of the first log that was read.
     first_path: Option<PathBuf>,
-    /// The last corrupt record. It is harmless if a later log continues the record before it.
+    /// The last corrupt record. It is harmless if a later log starts with the next sequence number:
+    /// RocksDB then recovered up to this record, and continued in that log.
     corrupt: Option<Position>,
     /// The number of valid batches in each log that was read.
     batches: BTreeMap<u64, u64>,
@@ -418,67 +461,77 @@ impl Pass<'_> {
 
         let before = self.verifier.summary.clone();
         // The start of a record whose last fragment was not read.
-        let mut unfinished = None;
+        let mut unfinished_start = None;
         let batches = self.batches.entry(number).or_default();
         self.extractor.start_log(number);
-        let read = self.verifier.read(path, number, source, |fragment| {
-            unfinished = (!fragment.is_last).then_some(fragment.record.offset);
+        let result = self.verifier.read(path, number, source, |fragment| {
+            unfinished_start = fragment.unfinished_record_start();
             *batches += u64::from(fragment.is_last);
             self.extractor.push(fragment);
         });
+
+        // If this log proves the earlier damage harmless, the verifier clears that damage and
+        // counts it in `uneven_ends`.
         let verifier = &mut self.verifier;
-        if verifier.summary.uneven_ends > before.uneven_ends && verifier.damage.is_none() {
-            // This log continues the record before the corrupt record.
+        let is_damage_resolved =
+            verifier.summary.uneven_ends > before.uneven_ends && verifier.pending_damage.is_none();
+        if is_damage_resolved {
             self.corrupt = None;
         }
 
         let is_empty = verifier.summary.batches == before.batches;
-        match read {
+        match result {
+            // Defer the error, because a later log may prove the damage harmless.
             Err(error @ WalError::Damaged { offset, .. }) if self.corrupt.is_none() => {
                 self.corrupt = Some(Position {
                     log: number,
-                    offset: unfinished.unwrap_or(offset),
+                    offset: unfinished_start.unwrap_or(offset),
                 });
-                verifier.damage = Some(error);
+                verifier.pending_damage = Some(error);
             }
-            Ok(()) if is_empty && manifest.is_followed(number, is_first) => {
-                if let Some(damage) = verifier.damage.take() {
+            // The log was emptied.
+            Ok(()) if is_empty && manifest.log_must_have_record(number, is_first) => {
+                if let Some(damage) = verifier.pending_damage.take() {
                     return Err(damage);
                 }
                 verifier.gap.get_or_insert_with(|| missing(path));
             }
-            read => read?,
+            Ok(()) => {}
+            Err(error) => return Err(error),
         }
 
-        // If the first batch of all does not continue the tables, the first log had those between.
-        if !is_first
-            && before.batches == 0
-            && let Some(last) = manifest.last_in_tables
-            && let Some(first) = verifier.summary.first_sequence
-            && first > last + 1
+        // If all earlier logs are empty, this log must continue where the table files end.
+        // Otherwise the first log has lost the writes in between.
+        let follows_empty_logs = !is_first && before.batches == 0;
+        if follows_empty_logs
+            && let Some(max_table_sequence) = manifest.max_table_sequence
+            && let Some(first_in_logs) = verifier.summary.first_sequence
+            && first_in_logs > max_table_sequence + 1
         {
             verifier.gap.get_or_insert_with(|| missing(first_path));
         }
         Ok(())
     }
 
-    /// The logs up to the corrupt record, if there is one.
+    /// The valid part of each log, by number. Logs after a corrupt record are omitted.
     fn valid_parts(&self) -> BTreeMap<u64, ValidPart> {
         let mut parts = BTreeMap::new();
         for (&number, &batches) in &self.batches {
-            let corrupt = self.corrupt.filter(|corrupt| corrupt.log == number);
-            let end = corrupt.map(|corrupt| corrupt.offset);
-            parts.insert(number, ValidPart { batches, end });
-            if corrupt.is_some() {
+            if let Some(corrupt) = self.corrupt
+                && corrupt.log == number
+            {
+                let end = Some(corrupt.offset);
+                parts.insert(number, ValidPart { batches, end });
                 break;
             }
+            parts.insert(number, ValidPart { batches, end: None });
         }
         parts
     }
 
     /// Checks the end of the last log.
     fn finish(&mut self) -> Result<(), WalError> {
-        match self.verifier.damage.take() {
+        match self.verifier.pending_damage.take() {
             None => self.verifier.require_flushed(self.manifest),
             Some(WalError::Damaged {
                 path,
@@ -512,34 +565,39 @@ impl<R: Read> Read for Observed<'_, R> {
 /// Verifies the write-ahead logs of the database directory `dir` that RocksDB replays. Logs below
 /// the smallest number that the manifest needs are ignored.
 ///
-/// Every file must be whole, and every batch must begin with the sequence number behind the batch
-/// before it, in the same file or an earlier one. The logs must reach the last write that a flush
-/// put into a table file, and none may have been emptied. Files may end in zeroes, or with the rest
-/// of the older file they were recycled from. Damage is accepted if the next log begins with the
-/// number that is missing: the database was recovered up to there and then written to again
+/// The rules are:
+///
+/// - Every record is intact. A file may end with zeroes, or with the rest of an older log whose
+///   file RocksDB has reused.
+/// - Every batch continues the sequence numbers of the previous batch, even across files.
+/// - The logs reach the last write that was flushed to a table file, and no log was emptied.
+///
+/// A corrupt record is tolerated if the next log continues the sequence numbers of the last valid
+/// batch: the database was recovered up to there and then written to again
 /// (`DBImpl::RecoverLogFiles`). A directory without logs, such as a checkpoint, passes with an
 /// empty summary.
 ///
 /// # Errors
 ///
-/// [`WalError`] for the first byte, in the order of the file numbers, that breaks this, or if the
-/// directory or a file cannot be read.
+/// [`WalError`] for the first violation of these rules, or if the directory or a file cannot be
+/// read.
 pub fn verify_wals(dir: &Path) -> Result<WalSummary, WalError> {
     scan_directory(dir)?.verified
 }
 
 fn scan_directory(dir: &Path) -> Result<Scan, WalError> {
-    // A manifest that cannot be read is reported by `read_manifest`.
+    // Without a readable manifest, all logs are scanned. Callers check the manifest separately.
     let manifest = read_manifest(dir).unwrap_or_default();
-    Wal::list(dir)?.scan(&manifest, &[], &|_| Ok(()))
+    let ignore_progress = |_| Ok(());
+    Wal::list(dir)?.scan(&manifest, &[], &ignore_progress)
 }
 
-/// Cuts an incomplete last record off the last log in the directory `dir`, a copy of a database's,
-/// so that all logs are whole. Other damage stays.
+/// Removes an incomplete last record (a *torn tail*) from the last log in `dir`, which must be a
+/// copy of a database. Other damage stays.
 ///
 /// # Errors
 ///
-/// If a file cannot be read or cut.
+/// If a file cannot be read or truncated.
 pub fn cut_torn_tail(dir: &Path) -> Result<(), WalError> {
     let scan = match scan_directory(dir) {
         Ok(scan) => scan,
@@ -563,7 +621,8 @@ pub fn cut_torn_tail(dir: &Path) -> Result<(), WalError> {
 ///
 /// [`WalError`] with what is missing, or if the directory cannot be read.
 pub fn require_logs(dir: &Path, manifest: &Manifest) -> Result<(), WalError> {
-    // WAL files that the info log mentions now exist before the directory is listed.
-    let mentioned = reported_logs(dir);
-    Wal::list(dir)?.require(manifest, &mentioned)
+    // Read the info log first. Otherwise it could mention a log that was created after the listing,
+    // and that log would seem to be missing.
+    let mentioned_logs = reported_logs(dir);
+    Wal::list(dir)?.require_complete(manifest, &mentioned_logs)
 }
