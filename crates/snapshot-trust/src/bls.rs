@@ -1,5 +1,8 @@
-//! The BLS12-381 signatures of storage nodes: public keys in G1, signatures in G2, the basic
-//! scheme.
+//! Creates and verifies the signatures of storage nodes, and parses their key files.
+//!
+//! A node signs with its *protocol key*, using the basic scheme of the BLS signature standard on
+//! the curve BLS12-381. Public keys are points of the curve's group G1, and signatures are points
+//! of the group G2.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -11,11 +14,15 @@ use zeroize::Zeroizing;
 
 use crate::bytes::{PublicKey, Signature, Signer};
 
-/// The domain separation tag of the basic scheme. The tag of Ethereum ends with `_POP_` instead.
+/// The domain separation tag of the basic scheme, which is hashed with every message.
 const DST: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";
 
-/// Messages are hashed to the curve, not encoded, as `_RO_` in the tag says.
-const HASH: bool = true;
+/// Makes `blst` map messages to points with `hash_to_curve` rather than `encode_to_curve`, as the
+/// `_RO_` in [`DST`] requires.
+const HASH_TO_CURVE: bool = true;
+
+/// The prefix that `blst` adds to each message. The basic scheme has none.
+const NO_AUGMENTATION: &[u8] = &[];
 
 /// Why a signature or key is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +41,7 @@ pub enum SignatureError {
 }
 
 impl PublicKey {
-    /// Checks that the key is a point of the group other than that at infinity.
+    /// Checks that the key is a point of the group, and not the point at infinity.
     ///
     /// # Errors
     ///
@@ -53,13 +60,18 @@ impl PublicKey {
     pub fn verify(&self, message: &[u8], signature: &Signature) -> Result<(), SignatureError> {
         let key = min_pk::PublicKey::uncompress(self.as_bytes())
             .map_err(|_| SignatureError::PublicKey)?;
-        let signature = min_pk::Signature::sig_validate(signature.as_bytes(), true)
+        let reject_infinity = true;
+        let signature = min_pk::Signature::sig_validate(signature.as_bytes(), reject_infinity)
             .map_err(|_| SignatureError::Signature)?;
         let key: &blst_p1_affine = (&key).into();
         let signature: &blst_p2_affine = (&signature).into();
-        // The function of `blst` for a single signature would start a pool of threads.
-        let mut pairing = Pairing::new(HASH, DST);
-        let result = pairing.aggregate(key, false, signature, false, message, &[]);
+
+        // The caller has validated the key, and the signature was validated above.
+        let validate = false;
+        // Use a `Pairing` directly, because `min_pk::Signature::verify` would start a thread pool.
+        let mut pairing = Pairing::new(HASH_TO_CURVE, DST);
+        let result =
+            pairing.aggregate(key, validate, signature, validate, message, NO_AUGMENTATION);
         pairing.commit();
         if result == BLST_ERROR::BLST_SUCCESS && pairing.finalverify(None) {
             Ok(())
@@ -93,10 +105,12 @@ pub enum KeyFileError {
 
 impl SecretKey {
     const LEN: usize = 32;
+    const SCHEME_BLS12_381: u8 = 4;
 
-    /// Reads the contents of a key file: base64 of 0x04 and the number, big-endian.
+    /// Parses the contents of a key file. The file has 33 bytes in base64: the signature scheme,
+    /// which is 4 for BLS12-381, and then the secret as a big-endian number.
     ///
-    /// The caller wipes `contents`.
+    /// The caller is responsible for wiping `contents` from memory.
     ///
     /// # Errors
     ///
@@ -109,16 +123,18 @@ impl SecretKey {
         if decoded != Ok(bytes.len()) {
             return Err(KeyFileError::Format);
         }
-        let [scheme, number @ ..] = &*bytes;
-        let other = |scheme| Err(KeyFileError::Scheme { scheme });
-        match scheme {
-            4 => {}
-            0 => return other("Ed25519"),
-            1 => return other("Secp256k1"),
-            2 => return other("Secp256r1"),
+
+        let [scheme, secret @ ..] = &*bytes;
+        let wrong_scheme = |scheme| Err(KeyFileError::Scheme { scheme });
+        match *scheme {
+            Self::SCHEME_BLS12_381 => {}
+            0 => return wrong_scheme("Ed25519"),
+            1 => return wrong_scheme("Secp256k1"),
+            2 => return wrong_scheme("Secp256r1"),
             _ => return Err(KeyFileError::Format),
         }
-        let key = min_pk::SecretKey::from_bytes(number).map_err(|_| KeyFileError::Range)?;
+
+        let key = min_pk::SecretKey::from_bytes(secret).map_err(|_| KeyFileError::Range)?;
         let public_key = PublicKey::new(key.sk_to_pk().compress());
         Ok(Self { key, public_key })
     }
@@ -132,7 +148,9 @@ impl Signer for SecretKey {
     }
 
     fn sign(&self, message: &[u8]) -> Result<Signature, Infallible> {
-        Ok(Signature::new(self.key.sign(message, DST, &[]).compress()))
+        Ok(Signature::new(
+            self.key.sign(message, DST, NO_AUGMENTATION).compress(),
+        ))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Keys, signatures and hashes as plain bytes, and their text form in documents. Nothing is signed
-//! or verified here.
+//! Keys, signatures and hashes as plain bytes, and their text form in JSON. Nothing is signed or
+//! verified here.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,8 +10,9 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::ParseIdError;
 
-/// The error for `text` that should have been `expected`. It quotes the beginning of the text.
-pub(crate) fn unexpected(text: &str, expected: &'static str) -> ParseIdError {
+/// Returns the error for `text` that cannot be parsed. `expected` describes valid input. The error
+/// quotes only the beginning of the text.
+pub(crate) fn parse_error(text: &str, expected: &'static str) -> ParseIdError {
     const MAX_CHARS: usize = 100;
     ParseIdError {
         input: text.chars().take(MAX_CHARS).collect(),
@@ -19,7 +20,7 @@ pub(crate) fn unexpected(text: &str, expected: &'static str) -> ParseIdError {
     }
 }
 
-/// Joins `fields`, which have `LEN` bytes together.
+/// Concatenates `fields` into an array. Panics unless their lengths add up to `LEN`.
 pub(crate) fn join<const LEN: usize>(fields: &[&[u8]]) -> [u8; LEN] {
     let bytes = fields.concat();
     bytes
@@ -30,10 +31,12 @@ pub(crate) fn join<const LEN: usize>(fields: &[&[u8]]) -> [u8; LEN] {
 /// Hashes the joined `fields` with BLAKE2b-256, as Sui and Walrus do to derive IDs.
 pub(crate) fn hash(fields: &[&[u8]]) -> [u8; 32] {
     let mut params = blake2b_simd::Params::new();
-    join(&[params.hash_length(32).hash(&fields.concat()).as_bytes()])
+    let digest = params.hash_length(32).hash(&fields.concat());
+    join(&[digest.as_bytes()])
 }
 
-/// Declares a type of `$len` bytes that `$encode` prints and `$decode` parses.
+/// Declares a type of `$len` bytes that `$encode` prints and `$decode` parses. `$expected`
+/// describes valid input in parse errors.
 macro_rules! byte_string {
     ($(#[$doc:meta])* $name:ident, $len:literal, $encode:expr, $decode:expr, $expected:literal) => {
         $(#[$doc])*
@@ -77,7 +80,7 @@ macro_rules! byte_string {
                 bytes
                     .and_then(|bytes| bytes.try_into().ok())
                     .map(Self)
-                    .ok_or_else(|| unexpected(text, $expected))
+                    .ok_or_else(|| parse_error(text, $expected))
             }
         }
 
@@ -111,16 +114,18 @@ byte_string! {
 }
 
 byte_string! {
-    /// The root of the tree over all symbols of an encoded blob, printed as 64 hex digits.
+    /// The root of the Merkle tree over an erasure-coded blob, from which the blob ID is derived.
+    /// It is printed as 64 hex digits.
     RootHash, 32, hex::encode, hex::decode,
     "a root hash: expected 64 hex digits"
 }
 
-/// A key that makes the signatures of a storage node. A node implements this trait for the protocol
-/// key that it has loaded already, so that the key need not leave its process.
+/// Signs messages with a storage node's signing key, which Walrus calls the *protocol key*. A node
+/// implements this trait for the key that it has already loaded, so that the key need not leave its
+/// process.
 ///
-/// Signatures are BLS12-381 with public keys in G1, the basic scheme: domain separation tag
-/// `BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_`.
+/// Signatures must use the basic BLS scheme on BLS12-381, with public keys in G1 and the domain
+/// separation tag `BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_`.
 pub trait Signer {
     /// The error if signing fails; [`Infallible`](std::convert::Infallible) for a key in memory.
     type Error;

@@ -1,5 +1,8 @@
-//! Signed statements: attestations of one key, and certificates of several. `judge.rs` decides what
-//! a certificate proves.
+//! The JSON documents with which nodes vouch for a snapshot or a list of invalid blobs.
+//!
+//! A *statement* identifies the file by its network, epoch and hashes. An *attestation* is a
+//! statement with one signature, and a *certificate* is a statement with any number of signatures.
+//! `judge.rs` decides whether those signatures are valid and sufficient.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,8 +12,8 @@ use crate::bytes::{PublicKey, Signature, Signer};
 use crate::document::{self, DocumentError};
 use crate::statement::{InvalidBlobsStatement, Statement};
 
-/// A statement with the signature of one key. [`Certificate::from_json`] also reads the document of
-/// an attestation.
+/// A statement with the signature of one key. To read an attestation from JSON, use
+/// [`Certificate::from_json`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
@@ -41,11 +44,11 @@ impl Attestation {
         document::write(self)
     }
 
-    /// Checks the signature. A [`Committee`](crate::Committee) tells whose key it is.
+    /// Checks the signature, but not whether the key belongs to a [`Committee`](crate::Committee).
     ///
     /// # Errors
     ///
-    /// If the signature is not that of the key and statement.
+    /// If the key is invalid, or the signature does not match the key and the statement.
     #[cfg(feature = "bls")]
     pub fn verify(&self) -> Result<(), SignatureError> {
         self.public_key.validate()?;
@@ -88,7 +91,7 @@ impl CertificateError {
     }
 }
 
-/// Declares a type of certificates for statements of type `$statement`.
+/// Declares a certificate type for statements of type `$statement`.
 macro_rules! certificate {
     ($(#[$doc:meta])* $name:ident, $statement:ty) => {
         $(#[$doc])*
@@ -99,7 +102,7 @@ macro_rules! certificate {
         }
 
         impl $name {
-            /// Makes a certificate of signatures in any order.
+            /// Creates a certificate. The `signatures` may be in any order.
             ///
             /// # Errors
             ///
@@ -109,13 +112,12 @@ macro_rules! certificate {
                 mut signatures: Vec<KeyedSignature>,
             ) -> Result<Self, CertificateError> {
                 signatures.sort_unstable();
-                let mut pairs = signatures.iter().zip(signatures.iter().skip(1));
-                match pairs.find(|(a, b)| a.public_key == b.public_key) {
-                    Some((KeyedSignature { public_key, .. }, _)) => Err(CertificateError::KeyTwice {
-                        public_key: *public_key,
-                    }),
-                    None => Ok(Self { statement, signatures }),
+                for (first, next) in signatures.iter().zip(signatures.iter().skip(1)) {
+                    if first.public_key == next.public_key {
+                        return Err(CertificateError::KeyTwice { public_key: first.public_key });
+                    }
                 }
+                Ok(Self { statement, signatures })
             }
 
             /// The certificate in JSON (`docs/trust.md`, "Documents").
@@ -153,7 +155,8 @@ impl Certificate {
     ///
     /// # Errors
     ///
-    /// If the document is neither, the statement contradicts itself, or a key occurs twice.
+    /// If the document is neither a certificate nor an attestation, the statement's blob ID
+    /// contradicts its other fields, or a key occurs twice.
     pub fn from_json(document: &[u8]) -> Result<Self, CertificateError> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
@@ -199,9 +202,11 @@ certificate! {
 }
 
 impl InvalidBlobsCertificate {
-    /// Signs `statement`. The certificate has one signature;
-    /// [`judge_invalid_blobs`](crate::judge_invalid_blobs) merges it with those of other nodes. The
-    /// signer vouches for the list: a restored node ignores the blobs in it.
+    /// Signs `statement`, and returns a certificate with that one signature.
+    /// [`judge_invalid_blobs`](crate::judge_invalid_blobs) merges the certificates of several
+    /// nodes.
+    ///
+    /// Verify the list before signing, because a restored node ignores the blobs in it.
     ///
     /// # Errors
     ///

@@ -1,16 +1,24 @@
-//! The objects on Sui in which Walrus certifies snapshots: their IDs and their BCS layouts
-//! (`docs/chain.md`).
+//! Decodes the objects on Sui in which Walrus certifies snapshots, and derives their IDs.
+//!
+//! Each Walrus network has one [`System`] object. It keeps its state in *dynamic fields*, which are
+//! child objects that Sui identifies by their parent and a typed key. This module decodes two of
+//! them: [`InnerState`] and [`SnapshotState`]. Objects are serialized in BCS, Sui's binary format.
+//! `docs/chain.md` lists their layouts.
 
 use snapshot_format::{BlobId, Epoch, ObjectId};
 
 use crate::blob::ShardCount;
 use crate::bytes::hash;
 
-/// The module that defines the key of the snapshot state.
+/// The module of the Walrus contract that defines [`KEY_TYPE`].
 pub const KEY_MODULE: &str = "system";
 
-/// The type of the key of the snapshot state. A contract without this type has no snapshots.
+/// The key type of the dynamic field that holds the [`SnapshotState`]. A contract without this type
+/// has no snapshots.
 pub const KEY_TYPE: &str = "SnapshotStateKey";
+
+/// The serialized key of the dynamic field that holds the [`SnapshotState`].
+const SNAPSHOT_STATE_KEY: [u8; 1] = [0];
 
 /// An object does not have the layout that this version knows, or its network has not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,7 +46,7 @@ pub struct System {
     pub id: ObjectId,
     /// The version of the contract.
     pub version: u64,
-    /// The current package of the contract.
+    /// The package that contains the contract's current code. Each upgrade creates a new package.
     pub package_id: ObjectId,
 }
 
@@ -49,12 +57,12 @@ impl System {
     ///
     /// If the layout is unknown, or the contents belong to another object.
     pub fn decode(id: ObjectId, contents: &[u8]) -> Result<Self, LayoutError> {
-        let mut reader = BcsReader::of("system object", id, contents)?;
+        let mut reader = BcsReader::new("system object", id, contents)?;
         let version = u64::from_le_bytes(reader.array()?);
         let package_id = ObjectId::new(reader.array()?);
-        // An option has the layout of a vector. This one names the package of a pending upgrade.
-        reader.vector(BcsReader::array::<32>)?;
-        reader.end()?;
+        // BCS encodes an `Option` as a vector of at most one element.
+        let _pending_upgrade_package = reader.vector(BcsReader::array::<32>)?;
+        reader.expect_end()?;
         Ok(Self {
             id,
             version,
@@ -82,12 +90,16 @@ impl System {
         }
         // The type has no type parameters.
         tag.push(0);
-        self.field_id(&[0], &tag)
+        self.field_id(&SNAPSHOT_STATE_KEY, &tag)
     }
 
+    /// Derives the ID of a dynamic field as Sui does. `type_tag` is the serialized type of `key`.
     fn field_id(&self, key: &[u8], type_tag: &[u8]) -> ObjectId {
-        let (parent, length) = (self.id.as_bytes(), (key.len() as u64).to_le_bytes());
-        ObjectId::new(hash(&[&[0xf0], parent, &length, key, type_tag]))
+        const CHILD_OBJECT_PREFIX: &[u8] = &[0xf0];
+        let parent = self.id.as_bytes();
+        let key_length = (key.len() as u64).to_le_bytes();
+        let id = hash(&[CHILD_OBJECT_PREFIX, parent, &key_length, key, type_tag]);
+        ObjectId::new(id)
     }
 }
 
@@ -104,19 +116,22 @@ pub struct InnerState {
 }
 
 impl InnerState {
-    /// Decodes the start of the field [`System::inner_state_id`].
+    /// Decodes the `contents` of the object [`System::inner_state_id`]. Only its leading fields are
+    /// read.
     ///
     /// # Errors
     ///
     /// If the layout is unknown, or the contents belong to another object.
     pub fn decode(system: &System, contents: &[u8]) -> Result<Self, LayoutError> {
-        let mut reader = BcsReader::of("system state", system.inner_state_id(), contents)?;
+        let mut reader = BcsReader::new("system state", system.inner_state_id(), contents)?;
         reader.expect(system.version.to_le_bytes(), "wrong key")?;
+
+        // The committee comes first. A member's weight is its number of shards.
         let weights = reader.vector(|reader| {
             reader.expect([96], "a public key does not have 96 bytes")?;
-            reader.array::<96>()?;
+            let _public_key = reader.array::<96>()?;
             let weight = u16::from_le_bytes(reader.array()?);
-            reader.array::<32>()?;
+            let _node_id = reader.array::<32>()?;
             Ok(u64::from(weight))
         })?;
         let shards = u16::from_le_bytes(reader.array()?);
@@ -133,21 +148,23 @@ impl InnerState {
             epoch,
             shards: ShardCount::new(shards)
                 .map_err(|_| reader.error("unsupported number of shards"))?,
-            // No proof depends on this, so a changed contract must not prevent a recovery.
-            event_epochs: accounting_length(&mut reader).ok(),
+            // No proof depends on this number. Ignore errors, so that a change to this part of the
+            // contract does not prevent a recovery.
+            event_epochs: read_event_epochs(&mut reader).ok(),
         })
     }
 }
 
-/// Reads from the committee's epoch to the ring `future_accounting`, which has an entry for each
+/// Reads [`InnerState::event_epochs`] from the fields that follow the committee's epoch. The number
+/// is the length of the contract's ring buffer `future_accounting`, which has an entry for each
 /// epoch for which storage can be bought.
-fn accounting_length(reader: &mut BcsReader<'_>) -> Result<u32, LayoutError> {
+fn read_event_epochs(reader: &mut BcsReader<'_>) -> Result<u32, LayoutError> {
     let _aggregate_key = reader.vector(BcsReader::array::<1>)?;
     let _capacities_and_prices = reader.array::<32>()?;
-    let index = u32::from_le_bytes(reader.array()?);
+    let current_index = u32::from_le_bytes(reader.array()?);
     let length = u32::from_le_bytes(reader.array()?);
     let entries = reader.vector(BcsReader::array::<20>)?;
-    if index >= length || entries.len() != length as usize {
+    if current_index >= length || entries.len() != length as usize {
         return Err(reader.error("the accounting ring contradicts its length"));
     }
     Ok(length)
@@ -180,15 +197,15 @@ pub struct SnapshotState {
 }
 
 impl SnapshotState {
-    /// Decodes the field with the ID `id`, which is [`System::snapshot_state_id`], to its last
-    /// byte.
+    /// Decodes the entire `contents` of the object `id`, which comes from
+    /// [`System::snapshot_state_id`].
     ///
     /// # Errors
     ///
     /// If the layout is unknown, or the contents belong to another object.
     pub fn decode(id: ObjectId, contents: &[u8]) -> Result<Self, LayoutError> {
-        let mut reader = BcsReader::of("snapshot state", id, contents)?;
-        reader.expect([0], "wrong key")?;
+        let mut reader = BcsReader::new("snapshot state", id, contents)?;
+        reader.expect(SNAPSHOT_STATE_KEY, "wrong key")?;
         let state = Self {
             certified: reader.vector(|reader| {
                 Ok(CertifiedSnapshot {
@@ -206,7 +223,7 @@ impl SnapshotState {
             })?,
             voters: reader.vector(|reader| reader.array().map(ObjectId::new))?,
         };
-        reader.end()?;
+        reader.expect_end()?;
         if !state.certified.is_sorted_by(|a, b| a.epoch < b.epoch) {
             return Err(reader.error("the epochs do not increase"));
         }
@@ -222,16 +239,17 @@ impl SnapshotState {
     }
 }
 
-/// Reads BCS from the front of an object's contents. The `bcs` crate cannot stop before the end, as
-/// [`InnerState`] must.
+/// Reads BCS values from an object's contents, one at a time. The `bcs` crate is not used because
+/// it rejects trailing bytes, and [`InnerState`] decodes only the start of its object.
 struct BcsReader<'a> {
+    /// The name of the object in error messages.
     object: &'static str,
     rest: &'a [u8],
 }
 
 impl<'a> BcsReader<'a> {
-    /// Every object begins with its own ID.
-    fn of(object: &'static str, id: ObjectId, contents: &'a [u8]) -> Result<Self, LayoutError> {
+    /// Starts reading an object, and checks that it begins with its ID, as every object does.
+    fn new(object: &'static str, id: ObjectId, contents: &'a [u8]) -> Result<Self, LayoutError> {
         let mut reader = Self {
             object,
             rest: contents,
@@ -262,36 +280,44 @@ impl<'a> BcsReader<'a> {
         expected: [u8; N],
         reason: &'static str,
     ) -> Result<(), LayoutError> {
-        (self.array()? == expected)
-            .then_some(())
-            .ok_or(self.error(reason))
+        if self.array()? != expected {
+            return Err(self.error(reason));
+        }
+        Ok(())
     }
 
-    /// Reads a ULEB128 length and the elements. The vector grows only by elements that the input
-    /// really has.
+    /// Reads a vector: its length, and then its elements. No memory is reserved in advance, so a
+    /// corrupt length cannot cause a large allocation.
     fn vector<T>(
         &mut self,
-        mut element: impl FnMut(&mut Self) -> Result<T, LayoutError>,
+        mut read_element: impl FnMut(&mut Self) -> Result<T, LayoutError>,
     ) -> Result<Vec<T>, LayoutError> {
+        let length = self.vector_length()?;
+        (0..length).map(|_| read_element(self)).collect()
+    }
+
+    /// Reads a length of up to three bytes in ULEB128. Each byte holds seven bits of the number,
+    /// and has its high bit set if another byte follows.
+    fn vector_length(&mut self) -> Result<u32, LayoutError> {
         let mut length = 0;
         for shift in [0, 7, 14] {
             let [byte] = self.array()?;
-            // BCS allows only the shortest encoding, so these bytes are not a length.
+            // BCS allows only the shortest encoding, which has no trailing zero byte.
             if byte == 0 && shift > 0 {
                 return Err(self.error("the length of a vector is padded"));
             }
             length |= u32::from(byte & 0x7f) << shift;
             if byte < 0x80 {
-                return (0..length).map(|_| element(self)).collect();
+                return Ok(length);
             }
         }
         Err(self.error("a vector is too long"))
     }
 
-    fn end(&self) -> Result<(), LayoutError> {
-        self.rest
-            .is_empty()
-            .then_some(())
-            .ok_or(self.error("bytes follow its end"))
+    fn expect_end(&self) -> Result<(), LayoutError> {
+        if !self.rest.is_empty() {
+            return Err(self.error("bytes follow its end"));
+        }
+        Ok(())
     }
 }

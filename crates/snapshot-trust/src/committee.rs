@@ -1,5 +1,8 @@
-//! Committees: the keys whose signatures count, with their weights, and how much weight proves a
-//! statement. No committee is built in; the operator supplies one.
+//! Defines whose signatures on a snapshot count, and how many are needed.
+//!
+//! A [`Committee`] lists public keys, each with a *weight*: the number of shards that its node
+//! holds. A signed statement about a snapshot is proven if the weights of its signers reach a
+//! [`Threshold`]. No committee is built in; the operator supplies one.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +46,7 @@ pub enum CommitteeError {
     Weightless { name: String },
     #[error("the weights of the members add up to {got}, but `n_shards` is {expected}")]
     Sum { expected: u16, got: u64 },
-    /// Never returned: members that share a key are merged.
+    /// Never returned, because [`Committee::new`] merges members that share a key.
     #[error(
         "`{}` and `{}` have the same key {public_key}",
         names.0.escape_debug(),
@@ -54,17 +57,21 @@ pub enum CommitteeError {
         names: (String, String),
     },
     /// The key of a member is invalid: either anybody could sign for it, or nobody.
-    #[error("the key of `{}`, {public_key}, is not a valid BLS12-381 public \
-        key", name.escape_debug())]
+    #[error(
+        "the key of `{}`, {public_key}, is not a valid BLS12-381 public key",
+        name.escape_debug()
+    )]
     InvalidKey { name: String, public_key: PublicKey },
-    #[error("`{}` has shard {shard}, which is out of range or also assigned to another \
-        node", name.escape_debug())]
+    #[error(
+        "`{}` has shard {shard}, which is out of range or also assigned to another node",
+        name.escape_debug()
+    )]
     Shard { name: String, shard: u16 },
 }
 
 impl Committee {
-    /// Makes a committee of members in any order, whose weights add up to `n_shards`. Members that
-    /// share a key become one member with the sum of their weights.
+    /// Creates a committee. The `members` may be in any order, and their weights must add up to
+    /// `n_shards`. Members that share a key become one member with the sum of their weights.
     ///
     /// With the feature `bls`, this also checks that all keys are valid.
     ///
@@ -88,6 +95,8 @@ impl Committee {
                 got: sum,
             });
         }
+
+        // Merge the members that share a key.
         members.sort_by_key(|member| member.public_key);
         members.dedup_by(|next, first| {
             let is_shared = next.public_key == first.public_key;
@@ -97,10 +106,16 @@ impl Committee {
             }
             is_shared
         });
+
         #[cfg(feature = "bls")]
-        if let Some(member) = members.iter().find(|it| it.public_key.validate().is_err()) {
-            let (name, public_key) = (member.name.clone(), member.public_key);
-            return Err(CommitteeError::InvalidKey { name, public_key });
+        if let Some(member) = members
+            .iter()
+            .find(|member| member.public_key.validate().is_err())
+        {
+            return Err(CommitteeError::InvalidKey {
+                name: member.name.clone(),
+                public_key: member.public_key,
+            });
         }
         Ok(Self {
             network,
@@ -114,7 +129,7 @@ impl Committee {
     ///
     /// # Errors
     ///
-    /// If the document is something else, or as [`Self::new`].
+    /// If the document is not a committee, or [`Self::new`] rejects its members.
     pub fn from_json(document: &[u8]) -> Result<Self, CommitteeError> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
@@ -140,19 +155,20 @@ impl Committee {
     ///
     /// # Errors
     ///
-    /// If the document is something else, if two nodes have the same shard, or as [`Self::new`].
+    /// If the document is not that command's output, a shard is out of range or assigned twice, or
+    /// [`Self::new`] rejects the members.
     pub fn from_walrus_info(
         document: &[u8],
         network: Network,
         epoch: Epoch,
     ) -> Result<Self, CommitteeError> {
         let info: Info = document::read(document, "the JSON output of `walrus info committee`")?;
-        let mut seen = BTreeSet::new();
+        let mut assigned_shards = BTreeSet::new();
         let mut members = Vec::new();
         for node in info.current_storage_nodes {
             let mut weight = 0;
             for shard in node.shard_ids {
-                if shard >= info.n_shards || !seen.insert(shard) {
+                if shard >= info.n_shards || !assigned_shards.insert(shard) {
                     let name = node.name;
                     return Err(CommitteeError::Shard { name, shard });
                 }
@@ -221,19 +237,20 @@ struct Node {
     shard_ids: Vec<u16>,
 }
 
-/// The number of shards, out of those of the whole committee, whose nodes must have signed.
+/// The total weight that the signers of a statement must have to prove it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Threshold {
     /// More than two thirds, as Walrus itself demands: 667 of 1000. A third may be faulty.
     #[default]
     Quorum,
-    /// A number of your own, for a group of people who know each other. It must be more than a
-    /// third, so that at least one signer is honest if at most a third are dishonest.
+    /// A custom weight, for a group of people who know each other. It must be more than a third of
+    /// the committee's weight, so that at least one signer is honest if at most a third are
+    /// dishonest.
     AtLeast(u16),
 }
 
-/// A threshold that proves nothing, because dishonest members alone could reach it, or that nobody
-/// can reach.
+/// A threshold is so low that dishonest members alone could reach it, or is higher than the weight
+/// of the whole committee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a threshold of {got} out of {total} is not valid: expected {lowest} to {total}, because a \
@@ -254,11 +271,13 @@ impl Threshold {
     ///
     /// If the threshold is not more than a third of `total`, or exceeds it.
     pub fn weight(self, total: u16) -> Result<u16, ThresholdError> {
-        // The lowest weight w with 3w >= total + 1.
+        // The lowest weight that is more than a third of the total.
         let lowest = total / 3 + 1;
         match self {
-            // All but the (total - 1) / 3 shards that may be faulty.
-            Self::Quorum => Ok(total - total.saturating_sub(1) / 3),
+            Self::Quorum => {
+                let max_faulty = total.saturating_sub(1) / 3;
+                Ok(total - max_faulty)
+            }
             Self::AtLeast(got) if (lowest..=total).contains(&got) => Ok(got),
             Self::AtLeast(got) => Err(ThresholdError { got, lowest, total }),
         }

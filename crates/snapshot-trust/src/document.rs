@@ -1,4 +1,4 @@
-//! Reads and writes JSON documents, up to a maximum length.
+//! Reads and writes this crate's JSON documents, such as certificates and committees.
 
 use std::borrow::Cow;
 
@@ -28,14 +28,14 @@ pub enum DocumentError {
     },
 }
 
-/// Whether `error` is about the name of a field or of a variant, which newer software may have
-/// added. serde tells this only in its message.
+/// Whether `error` reports an unknown field or variant, which newer software may have added. serde
+/// has no error code for this, so the message is matched.
 pub(crate) fn is_unknown_name(error: &serde_json::Error) -> bool {
     let message = error.to_string();
     message.starts_with("unknown field") || message.starts_with("unknown variant")
 }
 
-/// Writes a document in a readable form.
+/// Serializes a document as indented JSON with a final newline.
 pub(crate) fn write(document: &impl Serialize) -> Vec<u8> {
     let mut text =
         serde_json::to_vec_pretty(document).expect("documents are made of fields and text");
@@ -59,16 +59,19 @@ pub(crate) fn read<T: DeserializeOwned>(
 /// before the text, and PowerShell writes UTF-16. Bytes that are not text stay as they are.
 #[must_use]
 pub fn plain_text(document: &[u8]) -> Cow<'_, [u8]> {
-    let (units, unit): (_, fn([u8; 2]) -> u16) = match document {
+    let (utf16_bytes, to_code_unit): (_, fn([u8; 2]) -> u16) = match document {
+        // The byte order marks of UTF-8, UTF-16LE and UTF-16BE.
         [0xef, 0xbb, 0xbf, text @ ..] => return text.into(),
         [0xff, 0xfe, text @ ..] => (text, u16::from_le_bytes),
         [0xfe, 0xff, text @ ..] => (text, u16::from_be_bytes),
         _ => return document.into(),
     };
-    let (units, rest) = units.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();
+
+    let (byte_pairs, odd_byte) = utf16_bytes.as_chunks();
+    let code_units = byte_pairs.iter().copied().map(to_code_unit);
+    let text: Result<String, _> = char::decode_utf16(code_units).collect();
     match text {
-        Ok(text) if rest.is_empty() => text.into_bytes().into(),
+        Ok(text) if odd_byte.is_empty() => text.into_bytes().into(),
         _ => document.into(),
     }
 }

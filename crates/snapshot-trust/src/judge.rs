@@ -1,4 +1,9 @@
-//! Counts the shards behind signatures, and decides what they prove.
+//! Decides whether enough nodes have signed a snapshot or a list of invalid blobs.
+//!
+//! The *inputs* are certificates. Each has a *statement*, which identifies a file by its epoch and
+//! hashes, and signatures of that statement. Each committee member has a *weight*, which is its
+//! number of shards. A statement is proven if the weights of its signers reach a threshold, no
+//! member's signature is invalid, and no input has a conflicting statement.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,7 +26,7 @@ pub struct Support {
     pub signed: Vec<Member>,
     /// The number of shards of these members.
     pub weight: u16,
-    /// The wrong signatures under the keys of members.
+    /// The signatures that name a member's key, but fail verification.
     pub bad: Vec<BadSignature>,
     /// Keys that do not belong to the committee. They have no weight, so their signatures are not
     /// checked.
@@ -40,7 +45,7 @@ pub struct BadSignature {
     pub input: usize,
 }
 
-/// The result of [`judge`]: the weight behind a statement, and the weight that proves it.
+/// The result of [`judge`]: who signed a statement, and how much weight is needed to prove it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tally {
@@ -48,13 +53,13 @@ pub struct Tally {
     pub support: Support,
     /// The members that did not sign, those with the most shards first.
     pub missing: Vec<Member>,
-    /// The weight that proves the statement.
+    /// The weight that is needed to prove the statement.
     pub needed: u16,
     /// The weight of the whole committee.
     pub total: u16,
 }
 
-/// The result of [`judge_invalid_blobs`].
+/// The result of [`judge_invalid_blobs`]. [`Tally`] and [`Support`] describe the fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are those of `Tally` and `Support`")]
@@ -70,12 +75,12 @@ pub struct InvalidBlobsTally {
     signatures: Vec<KeyedSignature>,
 }
 
-/// Different statements about the same snapshot, of which at most one is true. Some signers lie or
-/// have other tables, and a majority does not show which ones.
+/// Conflicting statements about the same snapshot, of which at most one is true. Some signers are
+/// lying or have different tables, and they are not necessarily the minority.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub struct Alarm {
-    /// Two or more statements with their signers, the one with the most shards behind it first.
+    /// Two or more statements with their signers, in descending order of weight.
     pub sides: Vec<Support>,
 }
 
@@ -88,8 +93,8 @@ pub enum JudgeError {
     NoInput,
     #[error(transparent)]
     Threshold(#[from] ThresholdError),
-    /// An input has another network, epoch or number of shards than the committee, or another
-    /// framing than the first input.
+    /// The input with the index `input` differs from the committee in its network, epoch or number
+    /// of shards, or from the first input in its framing.
     #[error("the statement does not match: {difference}")]
     Unfit {
         input: usize,
@@ -100,37 +105,39 @@ pub enum JudgeError {
     /// A member's signature is wrong, so the input was forged or damaged.
     #[error("invalid signature from {}", names(.0.support.bad.iter().map(|bad| &bad.member)))]
     BadSignatures(Box<Tally>),
-    #[error("{}", too_few(.0.support.weight, .0.needed, .0.total, &.0.missing))]
+    #[error("{}", describe_no_quorum(.0.support.weight, .0.needed, .0.total, &.0.missing))]
     NoQuorum(Box<Tally>),
     /// There are two or more lists of invalid blobs for one epoch, of which at most one is right.
-    /// The one with the most shards behind it comes first.
+    /// They are in descending order of weight.
     #[error(
         "there are {} different lists of invalid blobs for one epoch: {}",
         .0.len(),
-        sides(.0.iter().map(|list| (list.statement.invalid_blobs.to_string(), &*list.signed)))
+        describe_lists(.0)
     )]
     InvalidBlobsAlarm(Vec<InvalidBlobsTally>),
     /// A signature of a list of invalid blobs is wrong, or the signers have too few shards.
     #[error("{}", if .0.bad.is_empty() {
-        too_few(.0.weight, .0.needed, .0.total, &.0.missing)
+        describe_no_quorum(.0.weight, .0.needed, .0.total, &.0.missing)
     } else {
         format!("invalid signature from {}", names(.0.bad.iter().map(|bad| &bad.member)))
     })]
     InvalidBlobsUnproven(Box<InvalidBlobsTally>),
 }
 
-/// Adds up the signatures of all inputs by the shards of `committee`.
+/// Verifies the signatures of all `inputs`, and checks that the weight of the signers in
+/// `committee` reaches `threshold`.
 ///
-/// With [`Threshold::Quorum`] the committee must have the number of shards that the statement
-/// names. With another threshold it may be any group of people, whose weights are votes.
+/// With [`Threshold::Quorum`], the committee must have the number of shards that the statement
+/// names. With another threshold, the committee may be any group of people, and a weight is simply
+/// a number of votes.
 ///
 /// Each signature of a member is checked once, which takes about a millisecond. Signatures under
 /// other keys are not checked, so that a long list of them does not make the count slow.
 ///
 /// # Errors
 ///
-/// Unless enough members signed one statement, all signatures of members are right, and no input
-/// contradicts the statement.
+/// If the signers have too little weight, a member's signature is invalid, or the inputs do not
+/// match each other or the committee.
 pub fn judge(
     committee: &Committee,
     threshold: Threshold,
@@ -138,13 +145,14 @@ pub fn judge(
 ) -> Result<Tally, JudgeError> {
     let total = committee.n_shards();
     let needed = threshold.weight(total)?;
-    let first = inputs.first().ok_or(JudgeError::NoInput)?.statement();
-    let counted = count_signers(committee, inputs, |input, certificate| {
+    let first_statement = inputs.first().ok_or(JudgeError::NoInput)?.statement();
+
+    let signers_by_statement = count_signers(committee, inputs, |input, certificate| {
         let statement = certificate.statement();
-        check_boundary(committee, input, statement.network, statement.epoch)?;
+        check_network_and_epoch(committee, input, statement.network, statement.epoch)?;
         Ok((statement.to_bytes(), certificate.signatures()))
     })?;
-    let support = |(certificate, signers): (&Certificate, Signers)| Support {
+    let to_support = |(certificate, signers): (&Certificate, Signers)| Support {
         statement: *certificate.statement(),
         signed: signers.signed,
         weight: signers.weight,
@@ -152,27 +160,35 @@ pub fn judge(
         unknown: signers.unknown,
         signatures: signers.signatures,
     };
-    let mut sides = Vec::from_iter(counted.into_iter().map(support));
-    // Contradictions come before every other error: a forger could otherwise hide one behind a
-    // harmless error.
+    let mut sides: Vec<_> = signers_by_statement.into_iter().map(to_support).collect();
+
+    // Report conflicts before the errors below, or a forger could hide a conflict behind a harmless
+    // error. Statements with different framings describe different files, and do not conflict.
     for framing in [Framing::Sealed, Framing::Counted] {
-        let is_same = |side: &Support| side.statement.framing == framing;
-        if sides.iter().filter(|side| is_same(side)).count() > 1 {
-            sides.retain(is_same);
+        let has_framing = |side: &Support| side.statement.framing == framing;
+        if sides.iter().filter(|side| has_framing(side)).count() > 1 {
+            sides.retain(has_framing);
             return Err(JudgeError::Alarm(Box::new(Alarm { sides })));
         }
     }
+
     for (input, certificate) in inputs.iter().enumerate() {
         let statement = certificate.statement();
-        check_field(input, "framing", &first.framing, &statement.framing)?;
+        check_field(
+            input,
+            "framing",
+            &first_statement.framing,
+            &statement.framing,
+        )?;
         if threshold == Threshold::Quorum {
             check_field(input, "n_shards", &total, &statement.n_shards)?;
         }
     }
-    // All inputs have one framing now, and without an alarm also one statement.
+
+    // The inputs have the same framing and do not conflict, so there is exactly one statement.
     let support = sides.pop().ok_or(JudgeError::NoInput)?;
     let tally = Tally {
-        missing: missing(committee, &support.signed),
+        missing: missing_members(committee, &support.signed),
         support,
         needed,
         total,
@@ -186,11 +202,12 @@ pub fn judge(
     }
 }
 
-/// As [`judge`], for certificates of a list of invalid blobs.
+/// Like [`judge`], but for certificates of a list of invalid blobs.
 ///
 /// # Errors
 ///
-/// As [`judge`].
+/// If the signers have too little weight, a member's signature is invalid, or the inputs do not
+/// match each other or the committee.
 pub fn judge_invalid_blobs(
     committee: &Committee,
     threshold: Threshold,
@@ -198,23 +215,26 @@ pub fn judge_invalid_blobs(
 ) -> Result<InvalidBlobsTally, JudgeError> {
     let total = committee.n_shards();
     let needed = threshold.weight(total)?;
-    let counted = count_signers(committee, inputs, |input, certificate| {
+
+    let signers_by_statement = count_signers(committee, inputs, |input, certificate| {
         let statement = certificate.statement();
-        check_boundary(committee, input, statement.network, statement.epoch)?;
+        check_network_and_epoch(committee, input, statement.network, statement.epoch)?;
         Ok((statement.to_bytes(), certificate.signatures()))
     })?;
-    let tally = |(certificate, signers): (&InvalidBlobsCertificate, Signers)| InvalidBlobsTally {
-        statement: *certificate.statement(),
-        missing: missing(committee, &signers.signed),
-        signed: signers.signed,
-        weight: signers.weight,
-        bad: signers.bad,
-        unknown: signers.unknown,
-        needed,
-        total,
-        signatures: signers.signatures,
-    };
-    let mut tallies = Vec::from_iter(counted.into_iter().map(tally));
+    let to_tally =
+        |(certificate, signers): (&InvalidBlobsCertificate, Signers)| InvalidBlobsTally {
+            statement: *certificate.statement(),
+            missing: missing_members(committee, &signers.signed),
+            signed: signers.signed,
+            weight: signers.weight,
+            bad: signers.bad,
+            unknown: signers.unknown,
+            needed,
+            total,
+            signatures: signers.signatures,
+        };
+    let mut tallies: Vec<_> = signers_by_statement.into_iter().map(to_tally).collect();
+
     if tallies.len() > 1 {
         return Err(JudgeError::InvalidBlobsAlarm(tallies));
     }
@@ -227,7 +247,7 @@ pub fn judge_invalid_blobs(
 }
 
 /// Checks that a statement is about the network and epoch of the committee.
-fn check_boundary(
+fn check_network_and_epoch(
     committee: &Committee,
     input: usize,
     network: Network,
@@ -254,7 +274,7 @@ fn check_field<T: PartialEq + fmt::Display>(
     Err(JudgeError::Unfit { input, difference })
 }
 
-/// The signers of one statement.
+/// The signers of one statement of either kind. [`Support`] describes the fields.
 #[derive(Default)]
 struct Signers {
     signed: Vec<Member>,
@@ -264,42 +284,47 @@ struct Signers {
     signatures: Vec<KeyedSignature>,
 }
 
-/// Counts the signers of each different statement, the one with the most shards behind it first.
-/// `signed` gives the signed bytes and the signatures of the input with an index, or refuses it
-/// before any signature is checked. Each result comes with the first certificate that has its
-/// statement.
+/// Groups `certificates` by statement, and verifies the signatures of each group. Returns the first
+/// certificate and the signers of each group, in descending order of weight.
+///
+/// `unpack` takes an index and the certificate at that index, and returns the signed message and
+/// the signatures. If it fails for any certificate, no signature is verified.
 fn count_signers<'a, C, const LEN: usize>(
     committee: &Committee,
     certificates: &'a [C],
-    signed: impl Fn(usize, &'a C) -> Result<([u8; LEN], &'a [KeyedSignature]), JudgeError>,
+    unpack: impl Fn(usize, &'a C) -> Result<([u8; LEN], &'a [KeyedSignature]), JudgeError>,
 ) -> Result<Vec<(&'a C, Signers)>, JudgeError> {
-    let mut statements = BTreeMap::new();
+    let mut groups = BTreeMap::new();
     for (input, certificate) in certificates.iter().enumerate() {
-        let (message, signatures) = signed(input, certificate)?;
-        let (_, inputs) = statements
+        let (message, signatures) = unpack(input, certificate)?;
+        let (_first_certificate, input_by_signature) = groups
             .entry(message)
             .or_insert_with(|| (certificate, BTreeMap::new()));
         for signature in signatures {
-            inputs.entry(*signature).or_insert(input);
+            input_by_signature.entry(*signature).or_insert(input);
         }
     }
-    let mut counted = Vec::new();
-    for (message, (first, inputs)) in statements {
-        counted.push((first, Signers::count(committee, &message, inputs)));
+
+    let mut results = Vec::new();
+    for (message, (first_certificate, input_by_signature)) in groups {
+        let signers = Signers::verify(committee, &message, input_by_signature);
+        results.push((first_certificate, signers));
     }
-    counted.sort_by_key(|(_, signers)| Reverse(signers.weight));
-    Ok(counted)
+    results.sort_by_key(|(_, signers)| Reverse(signers.weight));
+    Ok(results)
 }
 
 impl Signers {
-    /// Checks signatures of `message`, sorted by key, each with the index of its input.
-    fn count(
+    /// Verifies the signatures of `message`, and adds up the weights of the signers.
+    /// `input_by_signature` maps each signature to the index of the first input that has it.
+    fn verify(
         committee: &Committee,
         message: &[u8],
-        signatures: BTreeMap<KeyedSignature, usize>,
+        input_by_signature: BTreeMap<KeyedSignature, usize>,
     ) -> Self {
         let mut signers = Self::default();
-        for (signature, input) in signatures {
+        // The map is sorted by public key, so comparing with `last()` detects a repeated key.
+        for (signature, input) in input_by_signature {
             let key = signature.public_key;
             let Some(member) = committee.member(&key) else {
                 if signers.unknown.last() != Some(&key) {
@@ -321,7 +346,7 @@ impl Signers {
 }
 
 /// The members that did not sign, those with the most shards first.
-fn missing(committee: &Committee, signed: &[Member]) -> Vec<Member> {
+fn missing_members(committee: &Committee, signed: &[Member]) -> Vec<Member> {
     let mut missing = committee.members().to_vec();
     missing.retain(|member| !signed.contains(member));
     missing.sort_by_key(|member| Reverse(member.weight));
@@ -333,7 +358,8 @@ impl InvalidBlobsTally {
         self.weight >= self.needed && self.bad.is_empty()
     }
 
-    /// As [`Tally::certificate`].
+    /// Merges the valid signatures of members into one certificate. Returns `None` if the statement
+    /// is not proven.
     #[must_use]
     pub fn certificate(&self) -> Option<InvalidBlobsCertificate> {
         if !self.is_proven() {
@@ -344,8 +370,8 @@ impl InvalidBlobsTally {
 }
 
 impl Tally {
-    /// Merges all inputs into one certificate with the right signatures of members only. `None` if
-    /// it would prove nothing.
+    /// Merges the valid signatures of members into one certificate. Returns `None` if the statement
+    /// is not proven.
     #[must_use]
     pub fn certificate(&self) -> Option<Certificate> {
         let support = &self.support;
@@ -360,12 +386,16 @@ impl Alarm {
     /// The members that signed more than one of the statements, which no honest node does.
     #[must_use]
     pub fn signed_several(&self) -> Vec<&Member> {
-        let mut sides: BTreeMap<PublicKey, (&Member, usize)> = BTreeMap::new();
+        let mut counts: BTreeMap<PublicKey, (&Member, usize)> = BTreeMap::new();
         for member in self.sides.iter().flat_map(|side| &side.signed) {
-            sides.entry(member.public_key).or_insert((member, 0)).1 += 1;
+            let (_, count) = counts.entry(member.public_key).or_insert((member, 0));
+            *count += 1;
         }
-        let several = sides.into_values().filter(|(_, sides)| *sides > 1);
-        several.map(|(member, _)| member).collect()
+        counts
+            .into_values()
+            .filter(|(_, count)| *count > 1)
+            .map(|(member, _)| member)
+            .collect()
     }
 }
 
@@ -378,25 +408,33 @@ impl fmt::Display for Alarm {
         }
         let blob_ids = self.sides.iter().map(|side| {
             let blob_id = side.statement.blob_id();
-            (format!("blob ID {blob_id}"), &*side.signed)
+            (format!("blob ID {blob_id}"), side.signed.as_slice())
         });
-        write!(f, ": {}", sides(blob_ids))
+        write!(f, ": {}", describe_sides(blob_ids))
     }
 }
 
 /// How many entries of a list a message shows.
-const SHOWN: usize = 10;
+const MAX_SHOWN: usize = 10;
 
-/// Names contradicting claims, each with its signers.
-fn sides<'a>(sides: impl Iterator<Item = (String, &'a [Member])>) -> String {
-    let sides = sides.take(SHOWN);
+/// Describes conflicting statements. Each item has a statement's label and its signers.
+fn describe_sides<'a>(sides: impl Iterator<Item = (String, &'a [Member])>) -> String {
+    let sides = sides.take(MAX_SHOWN);
     let texts: Vec<String> = sides
-        .map(|(claim, signed)| format!("{claim} is signed by {}", names(signed.iter())))
+        .map(|(label, signed)| format!("{label} is signed by {}", names(signed.iter())))
         .collect();
     texts.join("; ")
 }
 
-fn too_few(weight: u16, needed: u16, total: u16, missing: &[Member]) -> String {
+/// Describes conflicting lists of invalid blobs by their digests and signers.
+fn describe_lists(tallies: &[InvalidBlobsTally]) -> String {
+    describe_sides(tallies.iter().map(|tally| {
+        let digest = tally.statement.invalid_blobs;
+        (digest.to_string(), tally.signed.as_slice())
+    }))
+}
+
+fn describe_no_quorum(weight: u16, needed: u16, total: u16, missing: &[Member]) -> String {
     let missing = names(missing.iter());
     format!(
         "no quorum: {weight} of {total} shards signed, {needed} required; missing signatures: \
@@ -406,9 +444,9 @@ fn too_few(weight: u16, needed: u16, total: u16, missing: &[Member]) -> String {
 
 /// Names the first members of a list, each with the number of its shards.
 fn names<'a>(members: impl ExactSizeIterator<Item = &'a Member>) -> String {
-    let more = members.len().saturating_sub(SHOWN);
+    let more = members.len().saturating_sub(MAX_SHOWN);
     let names: Vec<String> = members
-        .take(SHOWN)
+        .take(MAX_SHOWN)
         .map(|Member { name, weight, .. }| format!("{} ({weight})", name.escape_debug()))
         .collect();
     match (names.len(), more) {

@@ -9,8 +9,9 @@
 //! `bls`, which is on by default. Without it, the crate only reads and writes documents and
 //! computes blob IDs.
 //!
-//! A node signs in its own process, with a [`Signer`] for the key that it has loaded. [`SecretKey`]
-//! reads a key file:
+//! A running node implements [`Signer`] for the key that it has already loaded. Other programs can
+//! read the node's key file into a [`SecretKey`]. This example signs a statement, which gives an
+//! [`Attestation`], and then verifies it:
 //!
 //! ```
 //! # #[cfg(feature = "bls")] {

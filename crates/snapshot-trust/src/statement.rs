@@ -1,6 +1,8 @@
-//! The statements that a storage node signs about a snapshot file and a list of invalid blobs:
-//! their fields, the signed bytes (`docs/trust.md`, "The signed bytes" and "Lists of invalid
-//! blobs") and their form in JSON.
+//! A *statement* is the message that a storage node signs to vouch for a snapshot file or a list of
+//! invalid blobs. It identifies the file by its network, epoch and hashes.
+//!
+//! A statement has two forms: the bytes that are signed, and the JSON that is stored next to the
+//! signatures. `docs/trust.md` specifies both.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,19 +14,20 @@ use snapshot_format::{
 };
 
 use crate::blob::{EncodingType, ShardCount, blob_id_of};
-use crate::bytes::{self, RootHash, unexpected};
+use crate::bytes::{self, RootHash, parse_error};
 
-/// The first signed bytes: type 0, version 0, and an application ID that Walrus does not use, so
-/// that no node or contract mistakes a statement for a message of Walrus.
+/// The prefix of a signed [`Statement`], which declares the purpose of the message: type 0, version
+/// 0, and an application ID. Walrus does not use this ID, so no node or contract can mistake a
+/// statement for a Walrus message.
 const INTENT: [u8; 3] = [0, 0, 0xb1];
 
-/// As [`INTENT`], for a list of invalid blobs: its type is 1.
-const INTENT_OF_LIST: [u8; 3] = [1, 0, 0xb1];
+/// The prefix of a signed [`InvalidBlobsStatement`]. It is like [`INTENT`], but has type 1.
+const INVALID_BLOBS_INTENT: [u8; 3] = [1, 0, 0xb1];
 
-/// A Walrus network: the ID of its system object on Sui.
+/// A Walrus network, identified by its *system object*: the object that holds its state on Sui.
 ///
-/// Parses from `mainnet`, `testnet` or an object ID, and prints like that. Documents always have
-/// the object ID: each time Testnet is set up anew, `testnet` stands for another system object.
+/// The text form is `mainnet`, `testnet` or an object ID. JSON is always written with the object
+/// ID, because `testnet` stands for a different system object each time Testnet is set up anew.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network(ObjectId);
 
@@ -81,7 +84,10 @@ impl FromStr for Network {
             object, 0x and 64 hex digits";
         match Self::NAMED.iter().find(|(name, _)| *name == text) {
             Some((_, network)) => Ok(*network),
-            None => text.parse().map(Self).or(Err(unexpected(text, EXPECTED))),
+            None => text
+                .parse()
+                .map(Self)
+                .map_err(|_| parse_error(text, EXPECTED)),
         }
     }
 }
@@ -166,7 +172,7 @@ impl Statement {
         if intent != INTENT {
             return Err(StatementError::Purpose { got: intent });
         }
-        // The fields are read in the order in which they stand here.
+        // Each `take` consumes bytes, so the fields must be in the same order as in `to_bytes`.
         let document = Document {
             epoch: Epoch(u32::from_le_bytes(take(&mut rest))),
             network: Network::new(ObjectId::new(take(&mut rest))),
@@ -189,7 +195,7 @@ impl Statement {
         document.try_into()
     }
 
-    /// The fields in which the statement `got` differs from this one, which is expected.
+    /// Compares `got` with the expected statement `self`, and returns the fields that differ.
     #[must_use]
     pub fn differences(&self, got: &Self) -> Vec<Difference> {
         let pairs = self.fields().into_iter().zip(got.fields());
@@ -203,7 +209,7 @@ impl Statement {
             .collect()
     }
 
-    /// The names and values of all fields, as documents have them.
+    /// The JSON name of each field, and its value as text.
     fn fields(&self) -> [(&'static str, String); 10] {
         [
             ("network", self.network.to_string()),
@@ -232,7 +238,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> [u8; N] {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Difference {
-    /// The name of the field in documents.
+    /// The name of the field in JSON.
     pub field: &'static str,
     pub expected: String,
     pub got: String,
@@ -240,7 +246,11 @@ pub struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (field, expected, got) = (self.field, &self.expected, &self.got);
+        let Self {
+            field,
+            expected,
+            got,
+        } = self;
         write!(f, "`{field}` is {got}, expected {expected}")
     }
 }
@@ -263,7 +273,7 @@ pub enum StatementError {
     BlobId { expected: BlobId, got: BlobId },
 }
 
-/// All fields that are signed, in the order of the JSON form.
+/// The JSON form of a [`Statement`], which also has the derived blob ID.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
@@ -316,11 +326,12 @@ impl TryFrom<Document> for Statement {
             let got = statement.n_shards;
             return Err(StatementError::Shards { got });
         }
-        let (expected, got) = (statement.blob_id(), document.blob_id);
-        match expected == got {
-            true => Ok(statement),
-            false => Err(StatementError::BlobId { expected, got }),
+        let expected = statement.blob_id();
+        let got = document.blob_id;
+        if got != expected {
+            return Err(StatementError::BlobId { expected, got });
         }
+        Ok(statement)
     }
 }
 
@@ -340,7 +351,7 @@ impl InvalidBlobsStatement {
     /// The length of the signed bytes.
     pub const LEN: usize = 71;
 
-    /// The true statement about `list`.
+    /// Creates the statement that describes `list`.
     #[must_use]
     pub fn of(network: Network, list: &InvalidBlobs) -> Self {
         Self {
@@ -354,7 +365,7 @@ impl InvalidBlobsStatement {
     #[must_use]
     pub fn to_bytes(&self) -> [u8; Self::LEN] {
         bytes::join(&[
-            &INTENT_OF_LIST,
+            &INVALID_BLOBS_INTENT,
             &self.epoch.0.to_le_bytes(),
             self.network.system_object().as_bytes(),
             &self.invalid_blobs.0,

@@ -1,9 +1,16 @@
 //! Computes the metadata of a blob in two passes, in memory that does not grow with the blob.
 //!
-//! The first pass encodes the rows of the message matrix, and writes the recovery symbols to
-//! temporary space. The second pass encodes the columns, a stripe of them at a time, and hashes
-//! every symbol of the expanded matrix. The columns of a stripe form a subtree of each row's hash
-//! tree, so only the root of that subtree is kept for each row.
+//! The blob is cut into *symbols*, chunks of equal length, which fill the *message matrix* row by
+//! row. Erasure coding appends *recovery symbols* to each row and then to each column, until there
+//! is one row and one column for each shard. The metadata has the root of a Merkle tree over each
+//! of these rows and columns.
+//!
+//! The first pass encodes the rows, and writes their recovery symbols to temporary space. The
+//! second pass encodes the columns and hashes every symbol. It works on one *stripe*, a group of
+//! adjacent columns, at a time. The columns of a stripe form a subtree of each row's Merkle tree,
+//! so only the root of that subtree is kept for each row.
+//!
+//! Both passes process long symbols in *pieces*, which are byte ranges within a symbol.
 
 use std::io;
 use std::ops::Range;
@@ -14,17 +21,17 @@ use super::hash::{self, Hash, SymbolEncoder, SymbolHasher};
 use super::matrix::{EncodeError, Matrix, ReadAt, Shape, ShardCount, Spill};
 use super::metadata::{BlobMetadata, PairHashes};
 
-/// The size of a tile, the part of a stripe that a thread reads into memory at once, in bytes.
-const TILE: usize = 2 << 20;
+/// The size of a *tile*: the columns of a stripe that a thread reads into memory at once.
+const TILE_BYTES: usize = 2 << 20;
 
-/// A function of the caller that calls a closure on any number of threads, and returns when all
+/// A caller-supplied function that calls a closure on any number of threads, and returns when all
 /// these calls have returned.
 type Threads<'a> = &'a dyn Fn(&(dyn Fn() + Sync));
 
 /// Computes the metadata of blobs, and so their IDs.
 ///
-/// Memory does not grow with the blob: it takes less than 30 MiB with two threads, and a [`Spill`]
-/// of half the blob's length.
+/// Memory use does not grow with the blob, and is less than 30 MiB with two threads. The encoder
+/// also needs temporary space, a [`Spill`], of half the blob's length.
 ///
 /// ```
 /// use std::sync::Mutex;
@@ -92,105 +99,129 @@ impl<'a> BlobEncoder<'a> {
         spill: &dyn Spill,
     ) -> Result<BlobMetadata, EncodeError> {
         let shape = Shape::new(self.shards, length)?;
-        let stripes = self.stripes(Matrix {
+        let checksum = AtomicU64::new(0);
+        let matrix = Matrix {
             shape,
             blob,
             spill,
-            checksum: &AtomicU64::new(0),
-        })?;
-        Ok(BlobMetadata::new(shape, pairs(self.shards, &stripes)))
+            checksum: &checksum,
+        };
+        // The first pass hashes no Merkle trees, so it counts as only a quarter of the progress.
+        let first_pass_bytes = length / 4;
+
+        self.encode_rows(matrix, first_pass_bytes)?;
+        let first_pass_checksum = checksum.swap(0, Ordering::Relaxed);
+        let stripes = self.hash_stripes(matrix, length - first_pass_bytes)?;
+
+        // `matrix` adds all bytes that it reads from the blob to `checksum`, and each pass reads
+        // the whole blob once.
+        if checksum.load(Ordering::Relaxed) != first_pass_checksum {
+            return Err(EncodeError::Changed);
+        }
+        Ok(BlobMetadata::new(shape, pair_hashes(self.shards, &stripes)))
     }
 
-    /// Runs both passes, and returns the hashes of all stripes.
-    fn stripes(&self, matrix: Matrix<'_>) -> Result<Vec<Stripe>, EncodeError> {
-        let Shape { shards, length, .. } = matrix.shape;
-        let progress = self.progress;
-        // Reports part `index` of `bytes` that are divided into `count` equal parts.
-        let advance = |bytes: u64, index: usize, count: usize| {
-            let until = |index: usize| (u128::from(bytes) * index as u128 / count as u128) as u64;
-            progress(until(index + 1) - until(index)).map_err(EncodeError::Ended)
-        };
-        // The first pass is a quarter of the work, since it hashes nothing.
-        let first_pass = length / 4;
-
+    /// Runs the first pass, and reports a total of `progress_bytes` as progress.
+    fn encode_rows(&self, matrix: Matrix<'_>, progress_bytes: u64) -> Result<(), EncodeError> {
+        let row_count = self.shards.rows();
         run_jobs(
             self.threads,
-            shards.rows(),
+            row_count,
             || RowPass {
                 matrix,
-                encoder: SymbolEncoder::rows(matrix.shape),
+                encoder: SymbolEncoder::for_rows(matrix.shape),
                 originals: Vec::new(),
                 recovery: Vec::new(),
             },
             |pass, row| {
-                pass.spill(row)?;
-                advance(first_pass, row, shards.rows())
+                pass.encode_row(row)?;
+                let bytes = job_share(progress_bytes, row, row_count);
+                (self.progress)(bytes).map_err(EncodeError::Ended)
             },
         )?;
+        Ok(())
+    }
 
-        let checksum = matrix.checksum.swap(0, Ordering::Relaxed);
-        // A stripe has a power of two columns, so that it is a subtree, and at most the square root
-        // of the number of shards, so that threads share the stripes and few hashes are kept.
-        let width = 1 << shards.count().isqrt().ilog2();
-        let stripes = run_jobs(
+    /// Runs the second pass, and reports a total of `progress_bytes` as progress.
+    fn hash_stripes(
+        &self,
+        matrix: Matrix<'_>,
+        progress_bytes: u64,
+    ) -> Result<Vec<StripeHashes>, EncodeError> {
+        let shape = matrix.shape;
+        let column_count = self.shards.count();
+        // The width must be a power of two for a stripe to form a subtree. A width near the square
+        // root gives enough stripes to share among threads, yet few subtree roots to keep.
+        let stripe_width = 1 << column_count.isqrt().ilog2();
+        let stripe_count = column_count.div_ceil(stripe_width);
+
+        run_jobs(
             self.threads,
-            shards.count().div_ceil(width),
+            stripe_count,
             || ColumnPass {
                 matrix,
-                hasher: SymbolHasher::new(matrix.shape, SymbolEncoder::columns(matrix.shape)),
+                hasher: SymbolHasher::new(shape, SymbolEncoder::for_columns(shape)),
                 symbols: Vec::new(),
             },
             |pass, index| {
-                let start = index * width;
-                let stripe = pass.hash(start..shards.count().min(start + width), width)?;
-                advance(length - first_pass, index, shards.count().div_ceil(width))?;
-                Ok(stripe)
+                let start = index * stripe_width;
+                let end = column_count.min(start + stripe_width);
+                let hashes = pass.hash_stripe(start..end, stripe_width)?;
+                let bytes = job_share(progress_bytes, index, stripe_count);
+                (self.progress)(bytes).map_err(EncodeError::Ended)?;
+                Ok(hashes)
             },
-        )?;
-        if matrix.checksum.load(Ordering::Relaxed) != checksum {
-            return Err(EncodeError::Changed);
-        }
-        Ok(stripes)
+        )
     }
 }
 
+/// Divides `total` evenly among `job_count` jobs, and returns the share of job `index`. The shares
+/// add up to exactly `total`.
+fn job_share(total: u64, index: usize, job_count: usize) -> u64 {
+    let sum_before = |job: usize| (u128::from(total) * job as u128 / job_count as u128) as u64;
+    sum_before(index + 1) - sum_before(index)
+}
+
 /// Runs jobs `0..count`, and returns their results in order, or the error of the first job that
-/// failed. `state` makes a state for each thread, which its jobs share.
+/// failed. Each thread calls `new_state` once, and passes that state to all of its jobs.
 fn run_jobs<S, T: Send + Sync>(
     threads: Threads<'_>,
     count: usize,
-    state: impl Fn() -> S + Sync,
+    new_state: impl Fn() -> S + Sync,
     job: impl Fn(&mut S, usize) -> Result<T, EncodeError> + Sync,
 ) -> Result<Vec<T>, EncodeError> {
     let results: Vec<OnceLock<Result<T, EncodeError>>> =
         (0..count).map(|_| OnceLock::new()).collect();
-    let next = AtomicUsize::new(0);
+    let next_job = AtomicUsize::new(0);
     let work = || {
-        let mut own_state = None;
+        let mut thread_state = None;
         loop {
-            let index = next.fetch_add(1, Ordering::Relaxed);
+            let index = next_job.fetch_add(1, Ordering::Relaxed);
             let Some(slot) = results.get(index) else {
                 return;
             };
-            let result = job(own_state.get_or_insert_with(&state), index);
+            let result = job(thread_state.get_or_insert_with(&new_state), index);
             if result.is_err() {
-                next.store(count, Ordering::Relaxed);
+                // Keep all threads from starting further jobs.
+                next_job.store(count, Ordering::Relaxed);
             }
             // The slot is free, since each index goes to one thread only.
             _ = slot.set(result);
         }
     };
+
     threads(&work);
-    // `threads` may never have called the closure.
+    // Run the jobs here if `threads` never called `work`. Otherwise, this returns at once.
     work();
+
     // After an error, later jobs may not have run, but `collect` stops at the error.
     let results = results.into_iter().filter_map(OnceLock::into_inner);
     results.collect()
 }
 
-/// Joins the hashes of all stripes to those of whole rows and columns. Pair i has row i, and the
-/// i-th column from the right.
-fn pairs(shards: ShardCount, stripes: &[Stripe]) -> Vec<PairHashes> {
+/// Combines the hashes of all stripes into one pair of Merkle roots for each shard. Pair `i` has
+/// the roots of row `i` and of the `i`-th column from the right.
+fn pair_hashes(shards: ShardCount, stripes: &[StripeHashes]) -> Vec<PairHashes> {
     let mut subtrees = Vec::with_capacity(shards.count() * stripes.len());
     for row in 0..shards.count() {
         subtrees.extend(stripes.iter().filter_map(|stripe| stripe.rows.get(row)));
@@ -212,7 +243,7 @@ struct RowPass<'a> {
 
 impl RowPass<'_> {
     /// Writes the recovery symbols of `row` to temporary space.
-    fn spill(&mut self, row: usize) -> Result<(), EncodeError> {
+    fn encode_row(&mut self, row: usize) -> Result<(), EncodeError> {
         let columns = self.matrix.shape.shards.columns();
         for piece in self.matrix.shape.pieces() {
             self.originals.resize(columns * piece.len(), 0);
@@ -225,7 +256,7 @@ impl RowPass<'_> {
             for symbol in encoded.recovery_iter() {
                 self.recovery.extend_from_slice(symbol);
             }
-            self.matrix.spill(row, &piece, &self.recovery)?;
+            self.matrix.write_recovery(row, &piece, &self.recovery)?;
         }
         Ok(())
     }
@@ -235,11 +266,12 @@ impl RowPass<'_> {
 struct ColumnPass<'a> {
     matrix: Matrix<'a>,
     hasher: SymbolHasher,
+    /// One piece of each symbol of the current tile, row by row.
     symbols: Vec<u8>,
 }
 
 /// The hashes of one stripe of columns.
-struct Stripe {
+struct StripeHashes {
     /// For each row, the root of its subtree in this stripe.
     rows: Vec<Hash>,
     /// For each column, the root of its tree.
@@ -248,49 +280,71 @@ struct Stripe {
 
 impl ColumnPass<'_> {
     /// Hashes the stripe `columns`. A full stripe has `width` columns; the last one may have fewer.
-    fn hash(&mut self, columns: Range<usize>, width: usize) -> Result<Stripe, EncodeError> {
+    fn hash_stripe(
+        &mut self,
+        columns: Range<usize>,
+        width: usize,
+    ) -> Result<StripeHashes, EncodeError> {
         let shards = self.matrix.shape.shards;
-        let mut leaves = Vec::with_capacity(columns.len());
-        for start in columns.clone().step_by(self.tile_width()) {
-            let tile = start..columns.end.min(start + self.tile_width());
-            for piece in self.matrix.shape.pieces() {
-                self.read(&tile, &piece)?;
-                for index in 0..tile.len() {
-                    let symbols = self.symbols.chunks_exact(piece.len());
-                    let column = symbols.skip(index).step_by(tile.len());
-                    leaves.extend(self.hasher.push(&piece, column));
-                }
-            }
-        }
+        let leaves_by_column = self.hash_symbols(&columns)?;
 
+        // Reorder the leaves row by row, and reduce each row to the root of its subtree.
         let mut level = Vec::with_capacity(shards.count() * columns.len());
         for row in 0..shards.count() {
-            level.extend(leaves.iter().filter_map(|column| column.get(row)));
+            level.extend(leaves_by_column.iter().filter_map(|column| column.get(row)));
         }
         // The last stripe may have fewer columns, but its subtrees need the height of the others.
-        let mut nodes = columns.len();
+        let mut nodes_per_row = columns.len();
         for _ in 0..width.ilog2() {
-            level = hash::parents(&level, nodes);
-            nodes = nodes.div_ceil(2);
+            level = hash::parents(&level, nodes_per_row);
+            nodes_per_row = nodes_per_row.div_ceil(2);
         }
-        Ok(Stripe {
+        Ok(StripeHashes {
             rows: level,
-            columns: leaves.into_iter().map(hash::root).collect(),
+            columns: leaves_by_column.into_iter().map(hash::root).collect(),
         })
     }
 
-    /// Number of columns in a tile: one if symbols are read in pieces.
-    fn tile_width(&self) -> usize {
-        let Shape { shards, symbol, .. } = self.matrix.shape;
-        match self.matrix.shape.pieces().nth(1) {
-            None => (TILE / (shards.rows() * symbol)).max(1),
-            Some(_) => 1,
+    /// Encodes `columns`, and returns the hashes of each column's symbols. These hashes are the
+    /// leaves of the Merkle trees.
+    fn hash_symbols(&mut self, columns: &Range<usize>) -> Result<Vec<Vec<Hash>>, EncodeError> {
+        let mut leaves_by_column = Vec::with_capacity(columns.len());
+        for start in columns.clone().step_by(self.tile_width()) {
+            let tile = start..columns.end.min(start + self.tile_width());
+            for piece in self.matrix.shape.pieces() {
+                self.read_tile(&tile, &piece)?;
+                for index in 0..tile.len() {
+                    let symbols = self.symbols.chunks_exact(piece.len());
+                    let column = symbols.skip(index).step_by(tile.len());
+                    // The hasher returns the column's leaves after the last piece.
+                    if let Some(leaves) = self.hasher.push(&piece, column) {
+                        leaves_by_column.push(leaves);
+                    }
+                }
+            }
         }
+        Ok(leaves_by_column)
     }
 
-    /// Reads `piece` of the symbols that `columns` have in the rows of the message matrix, row by
-    /// row. The encoder adds the symbols of the other rows.
-    fn read(&mut self, columns: &Range<usize>, piece: &Range<usize>) -> Result<(), EncodeError> {
+    /// The number of columns in a tile.
+    fn tile_width(&self) -> usize {
+        let shape = self.matrix.shape;
+        let has_several_pieces = shape.pieces().nth(1).is_some();
+        if has_several_pieces {
+            // The hasher needs all pieces of one column before it can start the next column.
+            return 1;
+        }
+        let column_bytes = shape.shards.rows() * shape.symbol_length;
+        (TILE_BYTES / column_bytes).max(1)
+    }
+
+    /// Reads `piece` of each symbol in `columns` into `self.symbols`. Only the rows of the message
+    /// matrix are read, because the hasher computes the other rows.
+    fn read_tile(
+        &mut self,
+        columns: &Range<usize>,
+        piece: &Range<usize>,
+    ) -> Result<(), EncodeError> {
         let row_length = columns.len() * piece.len();
         let rows = self.matrix.shape.shards.rows();
         self.symbols.resize(rows * row_length, 0);

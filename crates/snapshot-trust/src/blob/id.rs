@@ -1,11 +1,12 @@
-//! The last step of a blob ID: the hash of the encoding, the size and the root.
+//! Derives a blob ID from the blob's encoding type, size and root hash. The root hash is the root
+//! of the Merkle tree over the erasure-coded blob.
 
 use serde::{Deserialize, Serialize};
 use snapshot_format::BlobId;
 
 use crate::bytes::{self, RootHash};
 
-/// The code by which a blob is encoded into slivers.
+/// The erasure code by which a blob is encoded into slivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum EncodingType {
@@ -15,7 +16,7 @@ pub enum EncodingType {
 }
 
 impl EncodingType {
-    /// The number of the encoding, which the blob ID covers.
+    /// The byte that identifies this encoding. It is hashed into the blob ID.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {
@@ -27,6 +28,10 @@ impl EncodingType {
 /// The ID of a blob of `size` bytes whose encoding has the root `root_hash`.
 #[must_use]
 pub fn blob_id_of(encoding_type: EncodingType, size: u64, root_hash: &RootHash) -> BlobId {
-    let (code, size) = ([encoding_type.code()], size.to_le_bytes());
-    BlobId::new(bytes::hash(&[&code, &size, root_hash.as_bytes()]))
+    let hash = bytes::hash(&[
+        &[encoding_type.code()],
+        &size.to_le_bytes(),
+        root_hash.as_bytes(),
+    ]);
+    BlobId::new(hash)
 }

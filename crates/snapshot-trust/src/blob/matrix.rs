@@ -1,6 +1,9 @@
-//! The matrix that a blob is encoded in: its dimensions, which follow from the length of the blob
-//! and the number of shards, and its symbols. Those of the message matrix are the blob itself;
-//! those of the recovery columns to its right are in temporary space. The caller supplies both.
+//! Arranges a blob as a matrix for erasure coding, and reads and writes the cells of that matrix.
+//!
+//! The blob is cut into *symbols*, chunks of equal length, which fill the *message matrix* row by
+//! row. A Reed-Solomon code then adds *recovery columns* on the right, until there is one column
+//! for each shard. [`Shape`] computes the dimensions. [`Matrix`] reads the message matrix directly
+//! from the blob, and stores the recovery columns in temporary space, a [`Spill`].
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,15 +13,15 @@ use std::{fmt, io};
 use twox_hash::XxHash64;
 
 /// The length of the largest symbol, in bytes: even, and below 2^16.
-const MAX_SYMBOL: u64 = 65_534;
+const MAX_SYMBOL_LENGTH: u64 = 65_534;
 
-/// The length of a piece in bytes. Longer symbols are processed piece by piece, so that memory does
-/// not grow with the blob. A multiple of 64 bytes, the block of the Reed-Solomon code: pieces are
-/// then encoded like the whole symbol.
-const PIECE: usize = 4096;
+/// Symbols longer than this many bytes are processed in *pieces*, so that memory use does not grow
+/// with the blob. The length is a multiple of the Reed-Solomon code's 64-byte block, so encoding
+/// the pieces gives the same result as encoding the whole symbol.
+const PIECE_LENGTH: usize = 4096;
 
-/// The number of shards that Walrus encodes a blob for. The blob ID depends on it, but does not
-/// show it.
+/// The number of shards that Walrus encodes a blob for. The blob ID depends on this number, but the
+/// number cannot be read from the ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardCount(u16);
 
@@ -48,7 +51,8 @@ impl ShardCount {
     /// The number of shards of Mainnet and Testnet.
     pub const MAINNET: Self = Self(1000);
 
-    /// The lowest number with which a shard may be faulty; below it there is nothing to encode.
+    /// The lowest number that tolerates a faulty shard. With fewer shards, the erasure code would
+    /// add no redundancy.
     pub const MIN: u16 = 4;
 
     /// The highest number that the Reed-Solomon code supports.
@@ -58,7 +62,7 @@ impl ShardCount {
     ///
     /// # Errors
     ///
-    /// Below [`MIN`](Self::MIN) and above [`MAX`](Self::MAX).
+    /// If `count` is below [`MIN`](Self::MIN) or above [`MAX`](Self::MAX).
     pub const fn new(count: u16) -> Result<Self, UnsupportedShardCount> {
         if count < Self::MIN || count > Self::MAX {
             return Err(UnsupportedShardCount { count });
@@ -75,9 +79,10 @@ impl ShardCount {
     /// The length of the largest blob, in bytes.
     #[must_use]
     pub fn max_length(self) -> u64 {
-        (self.rows() * self.columns()) as u64 * MAX_SYMBOL
+        (self.rows() * self.columns()) as u64 * MAX_SYMBOL_LENGTH
     }
 
+    /// The number of shards as a `usize`.
     pub(super) fn count(self) -> usize {
         usize::from(self.0)
     }
@@ -87,12 +92,12 @@ impl ShardCount {
         (self.count() - 1) / 3
     }
 
-    /// Number of rows of the message matrix. This many symbols of a column determine the others.
+    /// Number of rows of the message matrix. This many symbols suffice to restore a column.
     pub(super) fn rows(self) -> usize {
         self.count() - 2 * self.faulty()
     }
 
-    /// Number of columns of the message matrix. This many symbols of a row determine the others.
+    /// Number of columns of the message matrix. This many symbols suffice to restore a row.
     pub(super) fn columns(self) -> usize {
         self.count() - self.faulty()
     }
@@ -111,7 +116,7 @@ pub(super) struct Shape {
     /// The length of the blob in bytes.
     pub(super) length: u64,
     /// The length of a symbol in bytes: even, and never 0.
-    pub(super) symbol: usize,
+    pub(super) symbol_length: usize,
 }
 
 impl Shape {
@@ -124,31 +129,31 @@ impl Shape {
                 shards,
             });
         }
-        let symbols = (shards.rows() * shards.columns()) as u64;
-        let symbol = length.max(1).div_ceil(symbols).next_multiple_of(2) as usize;
+        let symbol_count = (shards.rows() * shards.columns()) as u64;
+        let symbol_length = length.max(1).div_ceil(symbol_count).next_multiple_of(2) as usize;
         Ok(Self {
             shards,
             length,
-            symbol,
+            symbol_length,
         })
     }
 
     /// The length of a row of the message matrix, in bytes.
     pub(super) fn row_length(&self) -> u64 {
-        (self.shards.columns() * self.symbol) as u64
+        (self.shards.columns() * self.symbol_length) as u64
     }
 
     /// The pieces in which each symbol is processed, as ranges of its bytes.
     pub(super) fn pieces(&self) -> impl Iterator<Item = Range<usize>> + use<> {
-        let symbol = self.symbol;
-        (0..symbol)
-            .step_by(PIECE)
-            .map(move |start| start..symbol.min(start + PIECE))
+        let symbol_length = self.symbol_length;
+        (0..symbol_length)
+            .step_by(PIECE_LENGTH)
+            .map(move |start| start..symbol_length.min(start + PIECE_LENGTH))
     }
 
     /// Whether `piece` is the whole symbol.
     pub(super) fn is_whole(&self, piece: &Range<usize>) -> bool {
-        piece.len() == self.symbol
+        piece.len() == self.symbol_length
     }
 }
 
@@ -224,7 +229,7 @@ pub enum EncodeError {
     /// The blob cannot be read, or is shorter than its stated length.
     #[error("cannot read the blob from byte {offset}")]
     Read { offset: u64, source: io::Error },
-    /// The second pass read other bytes than the first.
+    /// The encoder reads the blob twice, and got different bytes the second time.
     #[error("the blob changed while it was read: encode it again once nothing writes to it")]
     Changed,
     #[error("cannot use the temporary space for encoding")]
@@ -240,15 +245,16 @@ pub(super) struct Matrix<'a> {
     pub(super) shape: Shape,
     pub(super) blob: &'a dyn ReadAt,
     pub(super) spill: &'a dyn Spill,
-    /// The sum of the checksums of all bytes that [`Self::read`] has read from the blob. It is the
-    /// same in both passes, although they read the blob in different orders, and so detects a blob
-    /// that changes by accident. It need not resist an attack: the hash tree covers the bytes that
-    /// the second pass reads.
+    /// The sum of the checksums of all pieces that [`Self::read`] has read from the blob.
+    ///
+    /// The encoder reads the blob twice, by rows and then by columns. A sum does not depend on that
+    /// order, so different sums mean that the blob has changed. The checksum need not resist an
+    /// attack, because the blob ID covers the bytes that are read the second time.
     pub(super) checksum: &'a AtomicU64,
 }
 
 impl Matrix<'_> {
-    /// Reads `piece` of each symbol that `row` has in `columns` into `out`.
+    /// Fills `out` with the byte range `piece` of each symbol in the given `columns` of `row`.
     pub(super) fn read(
         &self,
         row: usize,
@@ -256,22 +262,21 @@ impl Matrix<'_> {
         piece: &Range<usize>,
         out: &mut [u8],
     ) -> Result<(), EncodeError> {
+        // Columns before `split_column` come from the blob, and the others from the spill.
         let blob_columns = self.shape.shards.columns();
-        let from_blob = blob_columns.clamp(columns.start, columns.end) - columns.start;
-        let (blob, spill) = out.split_at_mut(from_blob * piece.len());
+        let split_column = blob_columns.clamp(columns.start, columns.end);
+        let blob_bytes = (split_column - columns.start) * piece.len();
+        let (blob_out, spill_out) = out.split_at_mut(blob_bytes);
+        let run_length = self.max_run_length(piece);
 
-        for (column, run) in (columns.start..).zip(blob.chunks_mut(self.contiguous(piece))) {
-            let symbol = row * blob_columns + column;
-            let offset = (symbol * self.shape.symbol + piece.start) as u64;
+        // Either one run covers all columns, or each column has its own run.
+        for (column, run) in (columns.start..).zip(blob_out.chunks_mut(run_length)) {
+            let symbol_index = row * blob_columns + column;
+            let offset = (symbol_index * self.shape.symbol_length + piece.start) as u64;
             self.read_blob(offset, run)?;
-            for (piece, index) in run.chunks(piece.len()).zip(0..) {
-                let seed = offset + index * self.shape.symbol as u64;
-                let checksum = XxHash64::oneshot(seed, piece);
-                self.checksum.fetch_add(checksum, Ordering::Relaxed);
-            }
+            self.add_to_checksum(offset, run, piece.len());
         }
-        let runs = spill.chunks_mut(self.contiguous(piece));
-        for (column, run) in (columns.start.max(blob_columns)..).zip(runs) {
+        for (column, run) in (split_column..).zip(spill_out.chunks_mut(run_length)) {
             let offset = self.spill_offset(row, column, piece);
             self.spill
                 .read_exact_at(run, offset)
@@ -280,15 +285,25 @@ impl Matrix<'_> {
         Ok(())
     }
 
-    /// Writes `piece` of each symbol that `row` has in the recovery columns.
-    pub(super) fn spill(
+    /// Adds each piece in `bytes`, which were read from the blob at `offset`, to the checksum.
+    fn add_to_checksum(&self, offset: u64, bytes: &[u8], piece_length: usize) {
+        for (index, piece_bytes) in bytes.chunks(piece_length).enumerate() {
+            let piece_offset = offset + (index * self.shape.symbol_length) as u64;
+            let checksum = XxHash64::oneshot(piece_offset, piece_bytes);
+            self.checksum.fetch_add(checksum, Ordering::Relaxed);
+        }
+    }
+
+    /// Writes to the recovery columns of `row`. `symbols` has the byte range `piece` of each
+    /// recovery symbol.
+    pub(super) fn write_recovery(
         &self,
         row: usize,
         piece: &Range<usize>,
         symbols: &[u8],
     ) -> Result<(), EncodeError> {
-        let first = self.shape.shards.columns();
-        for (column, run) in (first..).zip(symbols.chunks(self.contiguous(piece))) {
+        let first_column = self.shape.shards.columns();
+        for (column, run) in (first_column..).zip(symbols.chunks(self.max_run_length(piece))) {
             let offset = self.spill_offset(row, column, piece);
             self.spill
                 .write_all_at(run, offset)
@@ -297,9 +312,10 @@ impl Matrix<'_> {
         Ok(())
     }
 
-    /// Number of contiguous bytes to read or write at once: all if the symbols are whole, since
-    /// they follow each other in a row, and otherwise one piece.
-    fn contiguous(&self, piece: &Range<usize>) -> usize {
+    /// The maximum length of a *run*: contiguous bytes that one call can read or write. The whole
+    /// symbols of a row are adjacent, so they form a single run. Pieces of different symbols are
+    /// not adjacent, so each piece is its own run.
+    fn max_run_length(&self, piece: &Range<usize>) -> usize {
         if self.shape.is_whole(piece) {
             usize::MAX
         } else {
@@ -307,16 +323,18 @@ impl Matrix<'_> {
         }
     }
 
+    /// The offset of a piece in the spill, which holds only the recovery columns, row by row.
     fn spill_offset(&self, row: usize, column: usize, piece: &Range<usize>) -> u64 {
         let shards = self.shape.shards;
-        let symbol = row * (shards.count() - shards.columns()) + column - shards.columns();
-        (symbol * self.shape.symbol + piece.start) as u64
+        let recovery_columns = shards.count() - shards.columns();
+        let symbol_index = row * recovery_columns + (column - shards.columns());
+        (symbol_index * self.shape.symbol_length + piece.start) as u64
     }
 
-    /// Reads from the blob, which is followed by zeros.
+    /// Fills `out` from the blob at `offset`. Bytes past the end of the blob are read as zeros.
     fn read_blob(&self, offset: u64, out: &mut [u8]) -> Result<(), EncodeError> {
-        let left = self.shape.length.saturating_sub(offset);
-        let length = usize::try_from(left).map_or(out.len(), |left| left.min(out.len()));
+        let remaining = self.shape.length.saturating_sub(offset);
+        let length = remaining.min(out.len() as u64) as usize;
         let (data, padding) = out.split_at_mut(length);
         padding.fill(0);
         if data.is_empty() {
@@ -335,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_code_supports_exactly_the_permitted_numbers_of_shards() {
+    fn shard_count_limits_match_the_reed_solomon_encoder() {
         for count in 1..=u16::MAX {
             // `new` would refuse some of these numbers, which are tested here too.
             let shards = ShardCount(count);

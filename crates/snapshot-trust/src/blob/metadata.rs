@@ -1,9 +1,12 @@
-//! The metadata of a blob, from which its ID is derived, and its encoding as storage nodes serve
-//! it.
+//! The metadata of a blob, from which its ID is derived.
+//!
+//! Erasure coding expands a blob to a square matrix, with one row and one column for each shard.
+//! The metadata has the blob's length, and a hash of each row and column. Storage nodes serve it in
+//! BCS, Sui's binary format.
 
 use snapshot_format::BlobId;
 
-use super::hash::{self, Hash, Nodes};
+use super::hash::{self, Hash, NodeHasher};
 use super::id::{EncodingType, blob_id_of};
 use super::matrix::{BlobTooLarge, Shape, ShardCount, UnsupportedShardCount};
 use crate::bytes::RootHash;
@@ -16,6 +19,9 @@ const ENCODING: EncodingType = EncodingType::Rs2;
 
 /// The byte before each hash, which BCS puts before an optional value that is present.
 const PRESENT: u8 = 1;
+
+/// The serialized length of [`PairHashes`]: two hashes, each after the byte [`PRESENT`].
+const PAIR_LENGTH: usize = 2 * (1 + size_of::<Hash>());
 
 /// The hashes of one pair of slivers, which hold a row and a column of the expanded matrix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +49,8 @@ pub struct BlobMetadata {
 pub enum MetadataError {
     #[error("the metadata has {got} bytes instead of {expected}")]
     Length {
-        /// A lower bound if the bytes end before the number of shards.
+        /// The required length. It is only a lower bound if the input is truncated before the end
+        /// of the shard count, which determines the length.
         expected: usize,
         got: usize,
     },
@@ -68,9 +75,9 @@ pub enum MetadataError {
 }
 
 impl BlobMetadata {
-    /// Makes metadata of `pairs`, one for each shard.
+    /// Computes the root hash and the blob ID from `pairs`, which has one entry for each shard.
     pub(super) fn new(shape: Shape, pairs: Vec<PairHashes>) -> Self {
-        let mut leaves = Nodes::new(2 * BlobId::LEN, pairs.len());
+        let mut leaves = NodeHasher::new(2 * size_of::<Hash>(), pairs.len());
         for pair in &pairs {
             leaves.push_leaf([pair.primary, pair.secondary].as_flattened());
         }
@@ -90,14 +97,15 @@ impl BlobMetadata {
     /// If the bytes are not the metadata of this blob.
     pub fn from_bytes(bytes: &[u8], blob_id: BlobId) -> Result<Self, MetadataError> {
         let mut reader = Reader { bytes, offset: 0 };
-        let named = BlobId::new(reader.array()?);
+        let stated_id = BlobId::new(reader.array()?);
         reader.expect(VERSION)?;
         reader.expect(ENCODING.code())?;
         let length = u64::from_le_bytes(reader.array()?);
         let shards = ShardCount::new(reader.uleb128()?)?;
         let shape = Shape::new(shards, length)?;
+
         // Check the length before allocating memory for the number of shards that the bytes claim.
-        let expected = reader.offset + shards.count() * 2 * (1 + BlobId::LEN);
+        let expected = reader.offset + shards.count() * PAIR_LENGTH;
         if bytes.len() != expected {
             return Err(MetadataError::Length {
                 expected,
@@ -112,10 +120,10 @@ impl BlobMetadata {
         });
         let pairs = pairs.collect::<Result<_, MetadataError>>()?;
 
-        if named != blob_id {
+        if stated_id != blob_id {
             return Err(MetadataError::OtherBlob {
                 expected: blob_id,
-                got: named,
+                got: stated_id,
             });
         }
         let metadata = Self::new(shape, pairs);
@@ -125,7 +133,8 @@ impl BlobMetadata {
         Ok(metadata)
     }
 
-    /// The version of the metadata of `blob_id` that starts with `bytes`, if it is a later one.
+    /// Returns the version of the metadata in `bytes`, if it belongs to `blob_id` and is newer than
+    /// this crate supports. `bytes` may be just the start of the metadata.
     #[doc(hidden)]
     #[must_use]
     pub fn newer_version(bytes: &[u8], blob_id: BlobId) -> Option<u8> {
@@ -141,15 +150,12 @@ impl BlobMetadata {
         bytes.extend(self.blob_id.as_bytes());
         bytes.extend([VERSION, ENCODING.code()]);
         bytes.extend(self.shape.length.to_le_bytes());
-        let mut count = self.shape.shards.get();
-        while count >= 0x80 {
-            bytes.push(count as u8 | 0x80);
-            count >>= 7;
-        }
-        bytes.push(count as u8);
-        for hash in self.pairs.iter().flat_map(|p| [&p.primary, &p.secondary]) {
-            bytes.push(PRESENT);
-            bytes.extend(hash);
+        write_uleb128(&mut bytes, self.shape.shards.get());
+        for pair in &self.pairs {
+            for hash in [&pair.primary, &pair.secondary] {
+                bytes.push(PRESENT);
+                bytes.extend(hash);
+            }
         }
         bytes
     }
@@ -160,7 +166,7 @@ impl BlobMetadata {
         self.blob_id
     }
 
-    /// The root of the hash tree over all pairs. Registering a blob on Walrus takes this hash.
+    /// The root of the hash tree over all pairs. Registering a blob on Walrus requires this hash.
     #[must_use]
     pub fn root_hash(&self) -> &RootHash {
         &self.root_hash
@@ -189,6 +195,17 @@ impl BlobMetadata {
     }
 }
 
+/// Appends `value` in ULEB128. Each byte holds seven bits of the number, lowest bits first, and has
+/// its high bit set if another byte follows.
+fn write_uleb128(bytes: &mut Vec<u8>, mut value: u16) {
+    while value >= 0x80 {
+        bytes.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value as u8);
+}
+
+/// Reads the fields of serialized metadata in order.
 struct Reader<'a> {
     bytes: &'a [u8],
     offset: usize,
@@ -230,9 +247,9 @@ impl Reader<'_> {
             let [byte] = self.array()?;
             value |= u32::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
-                // A last byte of 0 is superfluous.
+                // BCS allows only the shortest encoding, which has no trailing zero byte.
                 if byte == 0 && shift > 0 {
-                    break;
+                    return Err(MetadataError::ShardCountEncoding);
                 }
                 return u16::try_from(value).map_err(|_| MetadataError::ShardCountEncoding);
             }
