@@ -1,7 +1,9 @@
-//! What to say if no snapshot wins among the peers. Nothing here does I/O.
+//! Builds the errors and advice for a recovery that has no snapshot to download, usually because no
+//! snapshot wins among the peers. `status` prints some of the same advice. Nothing here does I/O.
 //!
-//! Advice never weakens the proof silently. The steps that keep all peers come first. Only
-//! [`last_resort`] prints a command with fewer peers, and only for a node without tables.
+//! Leaving out a peer can produce a winner, but fewer operators then vouch for that winner. So the
+//! steps that keep all peers come first. Only [`last_resort`] suggests a command with fewer peers.
+//! It states the risk, and is only for a node without tables.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +21,16 @@ use crate::peers::{Absence, Peers};
 /// The number of epochs that are shown for each peer.
 const SHOWN_EPOCHS: usize = 3;
 
+/// Why the operator needs a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// The node still has its tables, so it can run and wait.
     Repair,
+    /// The node has no tables, so it cannot run until it is restored.
     LostDisk,
 }
 
-/// The error of a command that has no plan for this `reason`.
+/// Builds the error for a command that cannot plan a recovery for this `reason`.
 pub(super) fn error(
     reason: NoPlan,
     peers: &Peers,
@@ -70,45 +74,50 @@ fn no_winner(
     options: &PlanOptions,
     purpose: Purpose,
 ) -> CliError {
+    // Each peer's location, with its newest snapshots or the reason why it cannot be read.
     let answers = || {
         peers.answers().map(|answer| {
-            let has = match &answer.catalog {
-                Ok(catalog) => newest_snapshots(catalog),
+            let description = match &answer.catalog {
+                Ok(catalog) => describe_newest_snapshots(catalog),
                 Err(cause) => cause.clone(),
             };
-            (Escaped(&answer.location).to_string(), has)
+            (Escaped(&answer.location).to_string(), description)
         })
     };
-    let mut error = CliError::new(FailureKind::Transport, list_answers(answers()))
+    let mut error = CliError::new(FailureKind::Transport, no_winner_message(answers()))
         .advise(steps(peers, chain, options, purpose, on_unreachable(peers)).into_line());
-    // If no peer has answered, nothing was checked.
+    // The exit code for a failed check applies only if some peer gave an answer to check.
     if peers.answers().any(|answer| answer.catalog.is_ok()) {
         error = error.with_exit(Exit::CheckFailed);
     }
 
-    // A terminal sets commands apart, and the last resort must not be the only one.
-    let retry = format!(
+    // A terminal gets its own text, which groups equal answers and sets commands apart. The retry
+    // step includes its command, so that the risky last resort is not the only one to stand out.
+    let same_command = command_line::without(&[], &[]);
+    let retry_step = format!(
         "{ON_UNREADABLE} with {}",
-        command_line::quoted_command(&command_line::without(&[], &[]))
+        command_line::quoted_command(&same_command)
     );
     let groups = group_by_answer(answers()).into_iter();
     error.advice.on_terminal = Some(Box::new(TerminalText {
-        message: list_answers(groups.map(|(names, has)| (names.join(", "), has))),
-        steps: steps(peers, chain, options, purpose, retry),
+        message: no_winner_message(
+            groups.map(|(names, description)| (names.join(", "), description)),
+        ),
+        steps: steps(peers, chain, options, purpose, retry_step),
     }));
     error
 }
 
-fn list_answers(answers: impl Iterator<Item = (String, String)>) -> String {
+fn no_winner_message(answers: impl Iterator<Item = (String, String)>) -> String {
     let mut message =
         "no requested epoch has a snapshot that more than half of the peers list:".to_owned();
-    for (names, has) in answers {
-        message += &format!("\n  - {names}: {has}");
+    for (names, description) in answers {
+        message += &format!("\n  - {names}: {description}");
     }
     message
 }
 
-fn newest_snapshots(catalog: &Catalog) -> String {
+fn describe_newest_snapshots(catalog: &Catalog) -> String {
     if catalog.entries().next().is_none() {
         return "no snapshot".to_owned();
     }
@@ -117,40 +126,41 @@ fn newest_snapshots(catalog: &Catalog) -> String {
     joined(described, ", ")
 }
 
-/// What the operator can do, the safest step first. `retry` is the step if a peer cannot be read.
+/// Lists what the operator can do, with the safest step first. `retry_step` is included if a peer
+/// cannot be read.
 fn steps(
     peers: &Peers,
     chain: &ChainView,
     options: &PlanOptions,
     purpose: Purpose,
-    retry: String,
+    retry_step: String,
 ) -> RankedSteps {
-    let without_risk = |safe| RankedSteps {
+    let only_safe_steps = |safe| RankedSteps {
         safe,
         last_resort: None,
     };
     if peers.answers().all(|answer| answer.catalog.is_err()) {
         let step = "no peer can be read: correct the cause and try again, or ask their operators";
-        return without_risk(vec![step.to_owned()]);
+        return only_safe_steps(vec![step.to_owned()]);
     }
 
     let newest_listed = peers
         .epochs()
         .into_iter()
-        .rfind(|epoch| options.allow(*epoch));
+        .rfind(|epoch| options.allows_epoch(*epoch));
     if let Some(newest) = newest_listed
         && chain.expired.contains(&newest)
     {
-        return without_risk(vec![format!(
+        return only_safe_steps(vec![format!(
             "the certified snapshot of epoch {newest} has expired, so the peers' copies do not \
              count: choose a newer epoch"
         )]);
     }
 
-    // The epoch that the operator wants, as well as it is known.
-    let known = chain.epoch.max(newest_listed).max(options.min_epoch);
-    let wanted = options.epoch.or(known).unwrap_or(Epoch(0));
-    let mut steps = on_absent_peers(peers, wanted, retry);
+    // Without `--epoch`, assume that the operator wants the newest epoch that anyone mentions.
+    let newest_known = chain.epoch.max(newest_listed).max(options.min_epoch);
+    let wanted_epoch = options.epoch.or(newest_known).unwrap_or(Epoch(0));
+    let mut steps = on_absent_peers(peers, wanted_epoch, retry_step);
     match newest_listed {
         None => steps.push("no peer lists a requested epoch: choose another epoch".to_owned()),
         Some(newest) if disagree(peers, newest) => {
@@ -190,14 +200,14 @@ fn steps(
         }
         (Purpose::LostDisk, None) => {}
     }
-    without_risk(steps)
+    only_safe_steps(steps)
 }
 
-/// The step about the peers that cannot be read, on a terminal that has named them with the cause.
+/// The retry step for a terminal, where the unreadable peers have already been listed.
 pub(crate) const ON_UNREADABLE: &str =
     "first ask the operator of each unreadable peer, and try again";
 
-/// The same step in a line that must stand alone.
+/// Like [`ON_UNREADABLE`], but names the peers, for a line that must stand alone.
 pub(crate) fn on_unreachable(peers: &Peers) -> String {
     format!(
         "first try again, or ask the operator of {}, which has not answered",
@@ -205,45 +215,49 @@ pub(crate) fn on_unreachable(peers: &Peers) -> String {
     )
 }
 
-/// What to do about the peers without a vote in `epoch`. `retry` is the step if one cannot be read.
-pub(crate) fn on_absent_peers(peers: &Peers, epoch: Epoch, retry: String) -> Vec<String> {
+/// Lists what to do about the peers that have no vote in `epoch`. `retry_step` is included if a
+/// peer cannot be read.
+pub(crate) fn on_absent_peers(peers: &Peers, epoch: Epoch, retry_step: String) -> Vec<String> {
     let mut is_any_unreachable = false;
-    let mut late = Vec::new();
-    let mut others = Vec::new();
+    let mut late_peers = Vec::new();
+    let mut other_steps = Vec::new();
     for (name, absence) in peers.absent(epoch) {
         let name = Escaped(name);
         match absence {
             Absence::Unreachable => is_any_unreachable = true,
-            Absence::Late => late.push(name),
-            _ => others.push(format!("{name} {absence}: ask its operator")),
+            Absence::Late => late_peers.push(name),
+            _ => other_steps.push(format!("{name} {absence}: ask its operator")),
         }
     }
 
     let mut steps = Vec::new();
     if is_any_unreachable {
-        steps.push(retry);
+        steps.push(retry_step);
     }
-    if !late.is_empty() {
+    if !late_peers.is_empty() {
         steps.push(format!(
             "epoch {epoch} is not published yet by {}: wait, and if it is still missing two hours \
              after the boundary, ask that operator or add more peers, because a node that skipped \
              the boundary publishes nothing for an epoch",
-            joined(late, ", ")
+            joined(late_peers, ", ")
         ));
     }
-    steps.append(&mut others);
+    steps.append(&mut other_steps);
     steps
 }
 
-/// Names the format versions as a possible cause, if the peers' snapshots of `epoch` may have
-/// several. `seen` are the versions that the caller knows besides the catalogs.
+/// Names differing format versions as a possible cause of disagreement about `epoch`. The versions
+/// come from the peers' catalogs (their lists of snapshots), and from `other_versions`.
 pub(crate) fn on_versions(
     peers: &Peers,
     epoch: Epoch,
-    seen: impl IntoIterator<Item = FormatVersion>,
+    other_versions: impl IntoIterator<Item = FormatVersion>,
 ) -> Option<String> {
     let stated = peers.versions(epoch);
-    let all = stated.values().map(|(_, version)| *version).chain(seen);
+    let all = stated
+        .values()
+        .map(|(_, version)| *version)
+        .chain(other_versions);
     let versions: BTreeSet<FormatVersion> = all.collect();
     if versions.len() > 1 {
         return Some(format!(
@@ -256,17 +270,19 @@ pub(crate) fn on_versions(
 
     // A snapshot that was published by hand has no version in its catalog.
     let is_any_unstated = stated.values().count() < peers.snapshots(epoch).values().count();
-    (is_any_unstated && disagree(peers, epoch))
-        .then(|| "a peer with another format version is a possible cause".to_owned())
+    if is_any_unstated && disagree(peers, epoch) {
+        return Some("a peer with another format version is a possible cause".to_owned());
+    }
+    None
 }
 
 fn disagree(peers: &Peers, epoch: Epoch) -> bool {
-    let count = peers.snapshots(epoch);
-    let first = count.values().next();
-    count.values().any(|snapshot| Some(snapshot) != first)
+    let votes = peers.snapshots(epoch);
+    let first = votes.values().next();
+    votes.values().any(|snapshot| Some(snapshot) != first)
 }
 
-/// Why no snapshot of `epoch` wins.
+/// Lists the reasons why no snapshot of `epoch` wins.
 pub(crate) fn causes(peers: &Peers, epoch: Epoch) -> Vec<String> {
     let absent = peers.absent(epoch).into_iter();
     let mut causes: Vec<String> = absent
@@ -279,32 +295,29 @@ pub(crate) fn causes(peers: &Peers, epoch: Epoch) -> Vec<String> {
     causes
 }
 
-/// The way out for a lost disk: a blob ID that a person has confirmed. The command has that ID, so
-/// it cannot install anything else, however much later it is run.
+/// Suggests a command that leaves out the peers that seem to be gone. Returns `None` if the
+/// remaining peers have no winner either.
+///
+/// The operator must first confirm the winner's blob ID with another operator. The command contains
+/// that ID, so it cannot install another snapshot, however much later it is run.
 fn last_resort(
     peers: &Peers,
     chain: &ChainView,
     options: &PlanOptions,
     newest: Epoch,
 ) -> Option<RiskyStep> {
-    // Leaving out a late peer would trust the peers that published first.
-    let mut absent = peers.absent(newest);
-    absent.retain(|(_, absence)| *absence != Absence::Late);
-    // Without the chain, one peer's invented epoch makes all others look as if they had stopped.
-    if chain.epoch.is_none() {
-        absent.retain(|(_, absence)| *absence == Absence::Unreachable);
-    }
-    let gone: Vec<&String> = absent.iter().map(|(name, _)| name).collect();
-    let remaining = peers.only(|peer| !gone.contains(&&peer.to_string()));
+    let gone = gone_peers(peers, chain, newest);
+    let remaining = peers.only(|peer| !gone.contains(&peer.to_string()));
 
-    let planned = plan(&remaining, chain, options, |_, _| None);
-    let snapshot = planned.ok()?.expected?;
+    let unknown_version = |_: &_, _| None;
+    let remaining_plan = plan(&remaining, chain, options, unknown_version).ok()?;
+    let snapshot = remaining_plan.expected?;
     let epoch = snapshot.epoch;
     let blob_id = snapshot.blob_id;
 
-    let replaced = ["--peer", "--epoch", "--min-epoch", "--n-shards"];
-    let mut command = command_line::without(&["--json", "--replace-marks"], &replaced);
-    let mut values = format!("the blob ID {blob_id} of epoch {epoch}");
+    let replaced_options = ["--peer", "--epoch", "--min-epoch", "--n-shards"];
+    let mut command = command_line::without(&["--json", "--replace-marks"], &replaced_options);
+    let mut to_confirm = format!("the blob ID {blob_id} of epoch {epoch}");
     command += &format!(
         " --expect-blob-id={blob_id} --n-shards {} --epoch {epoch}",
         snapshot.shards
@@ -312,7 +325,7 @@ fn last_resort(
     if let Some(digest) = remaining.lists(epoch).winner()
         && !command_line::has_any(&command_line::LIST_OPTIONS)
     {
-        values += &format!(" and the digest {digest} of its list of invalid blobs");
+        to_confirm += &format!(" and the digest {digest} of its list of invalid blobs");
         command += &format!(" --expect-invalid-blobs {digest}");
     }
     command += &location_options("--peer", &remaining.named());
@@ -326,7 +339,7 @@ fn last_resort(
             if gone.len() == 1 { "is" } else { "are" },
         ),
         action: format!(
-            "confirm {values} with another operator first, and then run this command, which \
+            "confirm {to_confirm} with another operator first, and then run this command, which \
              trusts the word of only {} ({}): {}",
             counted(trusted.len() as u64, "peer"),
             Escaped(joined(&trusted, ", ")),
@@ -335,18 +348,36 @@ fn last_resort(
     })
 }
 
-/// The warning that the snapshot of `taken` is used because a newer epoch has no winner. There is
-/// none just after a boundary, while the peers are still publishing.
-pub(super) fn on_newer_epoch(peers: &Peers, options: &PlanOptions, taken: Epoch) -> Option<String> {
+/// Names the peers that have no vote in the `newest` epoch, and that the last resort may leave out.
+fn gone_peers(peers: &Peers, chain: &ChainView, newest: Epoch) -> Vec<String> {
+    let mut absent = peers.absent(newest);
+    // Late peers must still count. Otherwise, the peers that publish first would decide alone.
+    absent.retain(|(_, absence)| *absence != Absence::Late);
+
+    // Without the chain, nothing confirms that the epoch exists. One peer could have invented it,
+    // so that all other peers seem to have stopped publishing.
+    if chain.epoch.is_none() {
+        absent.retain(|(_, absence)| *absence == Absence::Unreachable);
+    }
+    absent.into_iter().map(|(name, _)| name).collect()
+}
+
+/// Returns a warning if the `chosen` epoch is used only because a newer epoch has no winner. That
+/// is normal just after a boundary, so there is no warning while the peers are still publishing.
+pub(super) fn on_newer_epoch(
+    peers: &Peers,
+    options: &PlanOptions,
+    chosen: Epoch,
+) -> Option<String> {
     let mut listed = peers.epochs().into_iter();
-    let newest = listed.rfind(|epoch| *epoch > taken && options.allow(*epoch))?;
-    let is_being_published = newest.0 - taken.0 == 1 && peers.is_winner_due(newest);
+    let newest = listed.rfind(|epoch| *epoch > chosen && options.allows_epoch(*epoch))?;
+    let is_being_published = newest.0 - chosen.0 == 1 && peers.is_winner_due(newest);
     if is_being_published || peers.snapshots(newest).winner().is_some() {
         return None;
     }
 
     Some(format!(
-        "epoch {taken} is used, because no snapshot of epoch {newest} has more than half of the \
+        "epoch {chosen} is used, because no snapshot of epoch {newest} has more than half of the \
          peers: {}; for a newer epoch, name more peers, and replace any that has retired",
         causes(peers, newest).join("; ")
     ))

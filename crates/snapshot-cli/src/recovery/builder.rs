@@ -1,7 +1,8 @@
 //! Builds the tables of a snapshot while it is downloaded.
 //!
-//! The download runs on the caller's thread, and the build on its own. A failed build cancels the
-//! download. A download that ends early makes the build fail.
+//! The download runs on the caller's thread, and the build runs on another thread. A failed build
+//! cancels the download. A download that ends early makes the build fail. If the download then
+//! falls back to an older snapshot, a new build starts.
 
 use std::io::{self, BufRead as _, Write as _};
 use std::mem;
@@ -17,38 +18,39 @@ use crate::error::{CliError, Result};
 use crate::interrupt;
 use crate::output::bytes;
 
-/// What errors call the download.
-const NAME: &str = "the downloaded snapshot";
+/// The name of the download in error messages.
+const DOWNLOAD_NAME: &str = "the downloaded snapshot";
 
 pub(super) struct Builder<Planner> {
     /// Checks a snapshot's header, and plans its restore.
-    plan: Planner,
+    planner: Planner,
     /// The build of the snapshot that was found last.
-    latest: Build,
-    /// Set if the build has failed by itself, so that the rest of the download is of no use.
+    latest_build: Build,
+    /// Set if the build has failed for another reason than an early end of the download. The rest
+    /// of the download is then useless.
     cancels_download: Arc<AtomicBool>,
 }
 
 enum Build {
     NotStarted,
-    Refused(CliError),
+    FailedToStart(CliError),
     Running {
         thread: JoinHandle<Result<Tables, RestoreError>>,
         /// The disk space for the download and the tables.
-        needed: u64,
+        needed_space: u64,
     },
 }
 
 impl<Planner: FnMut(Source, Found) -> Result<Plan>> Builder<Planner> {
-    pub(super) fn new(plan: Planner) -> Self {
+    pub(super) fn new(planner: Planner) -> Self {
         Self {
-            plan,
-            latest: Build::NotStarted,
+            planner,
+            latest_build: Build::NotStarted,
             cancels_download: Arc::default(),
         }
     }
 
-    /// The progress for the download, which a signal or a failed build cancels.
+    /// Returns a `Progress` that cancels the download after a signal or a failed build.
     pub(super) fn download_progress(&self) -> Progress {
         let cancels_download = Arc::clone(&self.cancels_download);
         Progress::cancelled_when(move || {
@@ -56,51 +58,61 @@ impl<Planner: FnMut(Source, Found) -> Result<Plan>> Builder<Planner> {
         })
     }
 
-    /// Starts to build the snapshot that was `found`, from its `verified` bytes.
+    /// Starts to build the snapshot that the download has `found`. `verified` yields the snapshot's
+    /// bytes as they arrive and pass verification.
     pub(super) fn start(&mut self, found: Found, verified: PrefixReader) {
-        // The download has abandoned any earlier snapshot. Its build holds the database's lock.
-        if let Build::Running { thread, .. } = mem::replace(&mut self.latest, Build::NotStarted) {
+        // A running build is for a snapshot that the download has abandoned. Wait for that build to
+        // end, because it holds the database's lock.
+        if let Build::Running { thread, .. } =
+            mem::replace(&mut self.latest_build, Build::NotStarted)
+        {
             drop(thread.join());
         }
 
         self.cancels_download.store(false, Ordering::Relaxed);
-        self.latest = self.spawn(found, verified).unwrap_or_else(|error| {
+        self.latest_build = self.spawn(found, verified).unwrap_or_else(|error| {
             self.cancels_download.store(true, Ordering::Relaxed);
-            Build::Refused(error)
+            Build::FailedToStart(error)
         });
     }
 
     fn spawn(&mut self, found: Found, verified: PrefixReader) -> Result<Build> {
         let (source, feeder) = Feeder::start(verified, found.size)?;
-        let plan = (self.plan)(source, found)?;
-        let needed = plan.preflight().needed + found.size;
+        let plan = (self.planner)(source, found)?;
+        let needed_space = plan.preflight().needed + found.size;
 
         let cancels_download = Arc::clone(&self.cancels_download);
         let thread = thread::Builder::new()
             .spawn(move || build(plan, feeder, &cancels_download))
-            .map_err(failed("start a thread for"))?;
-        Ok(Build::Running { thread, needed })
+            .map_err(io_error("start a thread for"))?;
+        Ok(Build::Running {
+            thread,
+            needed_space,
+        })
     }
 
     /// Waits for the tables. If both the `download` and the build failed, returns the error that
     /// caused the other.
     pub(super) fn finish(self, download: Result<()>) -> Result<Tables> {
-        let (thread, needed) = match self.latest {
-            Build::Running { thread, needed } => (thread, needed),
-            Build::Refused(error) => return Err(error),
+        let (thread, needed_space) = match self.latest_build {
+            Build::Running {
+                thread,
+                needed_space,
+            } => (thread, needed_space),
+            Build::FailedToStart(error) => return Err(error),
             Build::NotStarted => {
-                // A download that succeeds has found a snapshot, and so has started a build.
+                // A successful download always starts a build, so `download` must be an error.
                 download?;
                 return Err(RestoreError::Thread.into());
             }
         };
 
         let built = thread.join().unwrap_or(Err(RestoreError::Thread));
-        // A download that the build has cancelled has no error of its own.
+        // If the build has cancelled the download, the download's error is only a consequence.
         if !self.cancels_download.load(Ordering::Relaxed) {
             download?;
         }
-        built.map_err(|error| CliError::restoring(error, bytes(needed)))
+        built.map_err(|error| CliError::restoring(error, bytes(needed_space)))
     }
 }
 
@@ -110,37 +122,40 @@ fn build(
     cancels_download: &AtomicBool,
 ) -> Result<Tables, RestoreError> {
     let built = plan.build(&interrupt::cancellable_progress());
-    let fed = feeder.finish();
+    let feeder_result = feeder.finish();
 
-    // A download that has ended early has its own error, or continues with an older snapshot.
-    let download_has_ended = fed
+    // Do not cancel a download that has ended early. It either reports its own error, or continues
+    // with an older snapshot.
+    let download_ended_early = feeder_result
         .as_ref()
         .is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof);
-    if built.is_err() && !download_has_ended {
+    if built.is_err() && !download_ended_early {
         cancels_download.store(true, Ordering::Relaxed);
     }
 
-    fed.map_err(failed("read"))?;
+    feeder_result.map_err(io_error("read"))?;
     built
 }
 
-/// The thread that copies the verified bytes into a pipe, because a restore reads only files.
+/// The thread that copies the verified bytes into a pipe. A restore can read a file or a pipe, but
+/// not an arbitrary reader.
 struct Feeder(JoinHandle<io::Result<()>>);
 
 impl Feeder {
     /// Starts the thread, and reads the snapshot's header from the pipe.
     fn start(verified: PrefixReader, size: u64) -> Result<(Source, Self), RestoreError> {
-        let (reader, writer) = io::pipe().map_err(failed("create a pipe for"))?;
+        let (reader, writer) = io::pipe().map_err(io_error("create a pipe for"))?;
         let feeder = thread::Builder::new()
             .spawn(move || copy(verified, writer))
             .map(Self)
-            .map_err(failed("start a thread for"))?;
+            .map_err(io_error("start a thread for"))?;
 
-        match Source::pipe(NAME.as_ref(), reader, Some(size)) {
+        match Source::pipe(DOWNLOAD_NAME.as_ref(), reader, Some(size)) {
             Ok(source) => Ok((source, feeder)),
             Err(error) => {
-                // If the thread has failed, the pipe has only ended. The thread knows why.
-                feeder.finish().map_err(failed("read"))?;
+                // If the thread has failed, `error` only says that the pipe ended early. Prefer the
+                // thread's error, which has the cause.
+                feeder.finish().map_err(io_error("read"))?;
                 Err(error)
             }
         }
@@ -170,10 +185,11 @@ fn copy(mut verified: PrefixReader, mut pipe: io::PipeWriter) -> io::Result<()> 
     }
 }
 
-fn failed(action: &'static str) -> impl Fn(io::Error) -> RestoreError {
+/// Returns a function that wraps the I/O error of an `action` on the download.
+fn io_error(action: &'static str) -> impl Fn(io::Error) -> RestoreError {
     move |error| RestoreError::Io {
         action,
-        path: NAME.into(),
+        path: DOWNLOAD_NAME.into(),
         source: error.into(),
     }
 }

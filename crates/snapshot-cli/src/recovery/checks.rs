@@ -1,10 +1,13 @@
 //! Decides whether to reject a valid snapshot (`docs/bootstrap.md`, "Checks before the
 //! switch"). Nothing here does I/O.
 //!
-//! The switch is the step that replaces the node's tables. A snapshot is rejected before it if its
-//! rows contradict themselves and nothing proves it, or if only the unread chain could show that it
-//! is from the node's network. A download is also rejected if the node cannot replay the events
-//! since its epoch. The library itself rejects a snapshot that lacks the node's blobs.
+//! A snapshot is rejected in these cases:
+//!
+//! - Its rows contradict each other, and no proof shows that other nodes have the same rows.
+//! - It may be from another network, and the chain cannot be read to rule that out.
+//! - It is a download, and the node cannot replay the events since its epoch.
+//!
+//! `snapshot_store::restore` itself rejects a snapshot that lacks the node's blobs.
 
 use snapshot_format::{Epoch, Versioned};
 use snapshot_store::restore::{RestoreReport, RestoreWarning};
@@ -17,7 +20,8 @@ use crate::input::Proof;
 
 type Report = Versioned<RestoreReport>;
 
-/// Compares a snapshot's `epoch` with the chain's epoch, if the chain was read.
+/// Compares a snapshot's `epoch` with the chain's epoch, if the chain was read. A difference gives
+/// a warning, or an error if a download is unusable.
 pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>> {
     let Some((window, snapshots)) = request.origin.chain() else {
         return Ok(None);
@@ -41,7 +45,8 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
         return Ok(None);
     };
 
-    // The operator has chosen a file, and may know better. Nobody has chosen a download.
+    // The operator chose a file deliberately, so a warning is enough. A download was chosen
+    // automatically, so it is rejected.
     let problem = format!("{epochs}: {problem}");
     let action = "restore a current snapshot";
     match request.origin {
@@ -50,8 +55,8 @@ pub(super) fn age(request: &Request<'_>, epoch: Epoch) -> Result<Option<Warning>
     }
 }
 
-/// What shows that the snapshot is the right one: the proof that is already `known`, or an expected
-/// digest.
+/// Returns the snapshot's proof: either the proof that is already `known`, or a match with a digest
+/// that the operator expects.
 pub(super) fn proof(request: &Request<'_>, known: Option<Proof>, report: &Report) -> Option<Proof> {
     if known.is_some() {
         return known;
@@ -67,7 +72,7 @@ pub(super) fn proof(request: &Request<'_>, known: Option<Proof>, report: &Report
     None
 }
 
-/// The reasons not to install a snapshot that was read to its end.
+/// Lists the reasons not to install a snapshot, after all its rows have been read.
 pub(super) fn rejections(
     request: &Request<'_>,
     proof: Option<Proof>,
@@ -88,8 +93,9 @@ pub(super) fn rejections(
         )));
     }
 
-    // A network with much higher epochs looks the same. Only the chain can show that the epoch is
-    // the node's.
+    // `ExpiredBlobs` means that the snapshot has none of the node's blobs, but that they expire
+    // before its epoch anyway. A snapshot from another network with much higher epochs looks the
+    // same. Only the chain's epoch can tell the two cases apart.
     let may_be_other_network =
         request.is_chain_unread && report.warnings.contains(&RestoreWarning::ExpiredBlobs);
     if may_be_other_network && !request.allow_other_blobs {

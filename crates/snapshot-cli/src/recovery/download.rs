@@ -1,18 +1,19 @@
-//! Keeps the download of `bootstrap` until the database is installed.
+//! Manages the file into which `bootstrap` downloads a snapshot: chooses its path, fills it, and
+//! removes it when it is no longer needed.
 //!
-//! A download never gets its final name. It is written to `NAME.part`, and `NAME` is the first of
-//! these that applies:
+//! The file is called `NAME.part`, even when it is complete. For the database directory `<db>`, the
+//! first row that applies determines `NAME`:
 //!
 //! | `NAME` | used if |
 //! | --- | --- |
-//! | `<db>.snapshot`, next to a symlink or mount point | an earlier run began a download there |
+//! | `<db>.snapshot`, without following symlinks | an earlier run began a download there |
 //! | `<db>/.blob-snapshot-bootstrap` | `<db>` is a mount point, or its parent is not writable |
-//! | `<db>.snapshot` | no other file is called `<db>.snapshot.part` |
+//! | `<db>.snapshot` | no unrelated file is called `<db>.snapshot.part` |
 //! | `<db>.blob-snapshot-bootstrap` | in all other cases |
 //!
-//! A file `NAME` next to the database may be the operator's: it is read if it is the right
-//! snapshot, and is never changed or deleted. Inside the database, only this program uses that
-//! name, and earlier releases left a complete download there. So that file may always be deleted.
+//! A file `NAME` without `.part` can also exist. Next to the database, it may belong to the
+//! operator: it is read if it is the right snapshot, and is never changed or deleted. Inside the
+//! database, it can only be a download of an earlier release, so it may be deleted.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -31,47 +32,47 @@ use snapshot_store::restore::{
 use snapshot_transport::{Event, Found, fetch_undecoded};
 
 use super::builder::Builder;
-use super::keep::{self, Restored};
-use super::partial::partial;
+use super::keep::{self, RestoredFrom};
+use super::partial::partial_path;
 use super::{Mirrors, Reporter};
 use crate::error::{CliError, Result};
 use crate::output::Escaped;
 
-/// The name of the download inside a database directory, and the end of its name if the usual one
-/// is taken.
-const HIDDEN: &str = ".blob-snapshot-bootstrap";
+/// The download's name inside a database directory. It is also the suffix of a download next to the
+/// directory, if `<db>.snapshot` is taken.
+const FALLBACK_NAME: &str = ".blob-snapshot-bootstrap";
 
 pub(super) struct Download {
     /// The path without `.part`.
     pub(super) path: PathBuf,
     part: PathBuf,
-    /// The `NAME` inside the database, which an earlier run may have used even if this one does
-    /// not.
-    inside: PathBuf,
+    /// `<db>/.blob-snapshot-bootstrap`. An earlier run may have left files under this name, even if
+    /// this run uses another `path`.
+    path_inside_db: PathBuf,
 }
 
 impl Download {
-    /// The download for the database `db`, on the same disk.
+    /// Chooses the download's path for the database `db`.
     pub(super) fn of(db: &Path) -> Self {
         let target = db.canonicalize().unwrap_or_else(|_| db.to_path_buf());
-        let path = begun_by_earlier_release(db).unwrap_or_else(|| new_path(&target));
+        let path = existing_download_path(db).unwrap_or_else(|| new_path(&target));
         Self {
-            part: partial(&path),
+            part: partial_path(&path),
             path,
-            inside: target.join(HIDDEN),
+            path_inside_db: target.join(FALLBACK_NAME),
         }
     }
 
-    /// Downloads the newest usable snapshot, and builds its tables from the verified bytes. `plan`
-    /// gets each snapshot that is found.
+    /// Downloads the newest usable snapshot, and builds its tables from the verified bytes.
+    /// `planner` plans the restore of each snapshot that the download tries.
     pub(super) fn build(
         &self,
         lock: &TargetLock,
         mirrors: &Mirrors,
         reporter: Reporter<'_>,
-        plan: impl FnMut(Source, Found) -> Result<Plan>,
+        planner: impl FnMut(Source, Found) -> Result<Plan>,
     ) -> Result<Tables> {
-        // The file may be inside the database's directory.
+        // Check that the lock is still held, because the file may be in the database's directory.
         lock.directory()?;
         let mut options = mirrors.options();
         options.keep_partial = true;
@@ -79,15 +80,15 @@ impl Download {
 
         // The event `Found` starts a build on another thread, which reads the bytes as they are
         // verified. It occurs again if the download falls back to an older snapshot.
-        let builder = RefCell::new(Builder::new(plan));
+        let builder = RefCell::new(Builder::new(planner));
         let progress = builder.borrow().download_progress();
-        let downloaded = mirrors.run(reporter, &progress, |report| {
+        let downloaded = mirrors.run(reporter, &progress, |report_event| {
             let on_event = |event: Event<'_>| {
                 if let Event::Found { found, prefix } = event {
-                    report(Event::Found { found, prefix });
+                    report_event(Event::Found { found, prefix });
                     builder.borrow_mut().start(*found, prefix.reader());
                 } else {
-                    report(event);
+                    report_event(event);
                 }
             };
             fetch_undecoded(&options, &self.path, Replace::Allow, &progress, &on_event)
@@ -95,22 +96,24 @@ impl Download {
         builder.into_inner().finish(downloaded.map(drop))
     }
 
-    /// The file from which [`Self::build`] has read the snapshot with the file digest `digest`.
-    pub(super) fn as_restored(&self, digest: Digest) -> Restored<'_> {
+    /// Returns the file that [`Self::build`] has read: the download, or the operator's file.
+    /// `digest` is the file digest of the restored snapshot.
+    pub(super) fn restored_from(&self, digest: Digest) -> RestoredFrom<'_> {
         if !self.path.exists() {
-            return Restored::Download(&self.part);
+            return RestoredFrom::Download(&self.part);
         }
 
-        // If the operator's file was used, a partial file is left over from an earlier run.
+        // Either file may have been used. A `.part` file with another digest is left over from an
+        // earlier run.
         if decode(&self.part).is_some_and(|download| download.digest == digest) {
-            Restored::Download(&self.part)
+            RestoredFrom::Download(&self.part)
         } else {
-            Restored::File(&self.path)
+            RestoredFrom::File(&self.path)
         }
     }
 
-    /// Removes the download after a recovery, unless that ended with an `error` after which the
-    /// same command resumes.
+    /// Removes the download after a recovery. If the recovery failed with an `error` that a retry
+    /// may overcome, the download stays, so that the retry can resume it.
     pub(super) fn clean_up(
         &self,
         lock: &TargetLock,
@@ -118,42 +121,51 @@ impl Download {
         reporter: Reporter<'_>,
     ) {
         // A rejected snapshot would be rejected again, so its download is of no use.
-        let is_final = |error: &CliError| match error.cause::<RestoreError>() {
-            Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
-            None => error.is_rejection,
-        };
-        if error.is_none_or(is_final) {
+        if error.is_none_or(is_rejection) {
             self.remove_all(lock, reporter);
         }
     }
 
-    /// Moves or removes the download of a run that was killed after it had installed `db`, which
-    /// resumes at event `next`.
-    pub(super) fn remove_leftover(&self, db: &Path, next: u64, reporter: Reporter<'_>) {
-        let leftover = Leftover::of(&self.part, db, next);
-        if matches!(leftover, Leftover::Resumable) && !self.inside.exists() {
+    /// Cleans up after a run that was killed after it had installed `db`: saves its download for
+    /// publishing, or removes it. `next_event` is the index of the event at which `db` resumes.
+    pub(super) fn remove_leftover(&self, db: &Path, next_event: u64, reporter: Reporter<'_>) {
+        let leftover = Leftover::of(&self.part, db, next_event);
+        if matches!(leftover, Leftover::Resumable) && !self.path_inside_db.exists() {
             return;
         }
-        // If a node has started since, the next run tries again.
+        // A node may have started and taken the lock. The next run then cleans up instead.
         let Ok(lock) = &TargetLock::take(db) else {
             return;
         };
 
         match leftover {
             Leftover::RestoredFile => {
-                keep::keep(lock, &Restored::Download(&self.part), reporter);
+                keep::keep(lock, &RestoredFrom::Download(&self.part), reporter);
                 self.remove_all(lock, reporter);
             }
             Leftover::Redundant => self.remove_all(lock, reporter),
-            // Only the complete download of an earlier release is removed.
-            Leftover::Resumable => remove(lock, &self.inside, reporter),
+            // The `.part` file stays. Only an earlier release's download is removed.
+            Leftover::Resumable => remove(lock, &self.path_inside_db, reporter),
         }
     }
 
     fn remove_all(&self, lock: &TargetLock, reporter: Reporter<'_>) {
-        for path in [&self.part, &partial(&self.inside), &self.inside] {
+        for path in [
+            &self.part,
+            &partial_path(&self.path_inside_db),
+            &self.path_inside_db,
+        ] {
             remove(lock, path, reporter);
         }
+    }
+}
+
+/// Whether `error` says that the snapshot is corrupt or not the expected one, or that a check has
+/// refused the restore.
+fn is_rejection(error: &CliError) -> bool {
+    match error.cause::<RestoreError>() {
+        Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
+        None => error.is_rejection,
     }
 }
 
@@ -161,18 +173,19 @@ impl Download {
 enum Leftover {
     /// The database was restored from this very file.
     RestoredFile,
-    /// The database has its rows. Nothing proves its header, so peers must not get it.
+    /// The database already has the file's rows. Nothing proves that the file's header is right, so
+    /// the file must not be published.
     Redundant,
-    /// An interrupted repair may need it, or there is no such file.
+    /// An interrupted repair may need the file, or the file does not exist.
     Resumable,
 }
 
 impl Leftover {
-    /// Examines the file `part`. The database `db` resumes at event `next`.
-    fn of(part: &Path, db: &Path, next: u64) -> Self {
+    /// Compares the file `part` with the database `db`, which resumes at `next_event`.
+    fn of(part: &Path, db: &Path, next_event: u64) -> Self {
         // A restored database resumes with the last event before the snapshot's cursor.
         let has_same_cursor = SnapshotReader::open(part).is_ok_and(|download| {
-            download.header().event_cursor().element_index == next.saturating_add(1)
+            download.header().event_cursor().element_index == next_event.saturating_add(1)
         });
         if !has_same_cursor {
             return Self::Resumable;
@@ -184,33 +197,36 @@ impl Leftover {
         match last_restore(db) {
             Ok(Some(record)) if record.digest == Some(download.digest) => Self::RestoredFile,
             Ok(Some(record)) if Some(record.content) == download.content => Self::Redundant,
-            // The earliest releases wrote no record.
+            // The earliest releases did not record which snapshot they restored.
             Ok(None) => Self::Redundant,
             Ok(Some(_)) | Err(_) => Self::Resumable,
         }
     }
 }
 
-/// The path of a download that an earlier release began next to `db`, even if that is a symlink or
-/// a mount point.
-fn begun_by_earlier_release(db: &Path) -> Option<PathBuf> {
+/// Finds a download that was begun at `<db>.snapshot`. Earlier releases used that path even if `db`
+/// was a symlink or a mount point.
+fn existing_download_path(db: &Path) -> Option<PathBuf> {
     let path = next_to(&path::absolute(db).ok()?, ".snapshot");
-    (partial(&path).exists() && is_available(&path)).then_some(path)
+    if partial_path(&path).exists() && is_available(&path) {
+        return Some(path);
+    }
+    None
 }
 
-/// A path on the disk of the database `target`, which has no symlinks.
+/// Chooses a path on the same disk as the database. `target` is its path with symlinks resolved.
 fn new_path(target: &Path) -> PathBuf {
     let parent_is_usable = !filesystem::is_mount_point(target).unwrap_or(false)
         && filesystem::require_writable_dir(filesystem::parent(target)).is_ok();
     if !parent_is_usable && target.exists() {
-        return target.join(HIDDEN);
+        return target.join(FALLBACK_NAME);
     }
 
     let usual = next_to(target, ".snapshot");
     if is_available(&usual) {
         return usual;
     }
-    next_to(target, HIDDEN)
+    next_to(target, FALLBACK_NAME)
 }
 
 fn next_to(db: &Path, suffix: &str) -> PathBuf {
@@ -219,19 +235,22 @@ fn next_to(db: &Path, suffix: &str) -> PathBuf {
     db.with_file_name(name)
 }
 
-/// Whether a download to `path` leaves other files alone: `path` is not special, and its partial
-/// file is missing or begins as a download does.
+/// Whether a download to `path` would overwrite no unrelated file. `path` and its partial file must
+/// each be missing or a regular file, and the partial file must begin like a download.
 fn is_available(path: &Path) -> bool {
     let is_special = |path: &Path| fs::symlink_metadata(path).is_ok_and(|file| !file.is_file());
-    let part = partial(path);
+    let part = partial_path(path);
     if is_special(path) || is_special(&part) {
         return false;
     }
 
-    // An unreadable file is reported later. Ranges arrive in any order, so the start may be a hole.
+    // Errors are ignored here, because an unreadable file is reported later.
     let mut start = Vec::new();
     let _ = File::open(part).and_then(|file| file.take(4).read_to_end(&mut start));
-    MAGIC.to_be_bytes().starts_with(&start) || start == [0; 4]
+    let starts_like_snapshot = MAGIC.to_be_bytes().starts_with(&start);
+    // Byte ranges arrive in any order, so the start of a download may still be zeros.
+    let start_is_unwritten = start == [0; 4];
+    starts_like_snapshot || start_is_unwritten
 }
 
 /// Reads all of `file`. `None` if it is not a complete snapshot.
@@ -240,6 +259,7 @@ fn decode(file: &Path) -> Option<SnapshotSummary> {
     decoded.ok().map(|summary| summary.base)
 }
 
+/// Removes `path` if the `lock` is still held. A failure is only a warning.
 fn remove(lock: &TargetLock, path: &Path, reporter: Reporter<'_>) {
     if path.exists()
         && lock.directory().is_ok()

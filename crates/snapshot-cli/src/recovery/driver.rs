@@ -1,4 +1,8 @@
-//! The steps of a recovery, in order. Each step of the library returns the input of the next one.
+//! Runs the steps of `restore` and `bootstrap` in order.
+//!
+//! The library `snapshot_store::restore` does the work. Each of its steps returns a type that is
+//! the input of the next step. Its `require_clear` methods fail if there is an *obstacle*: a
+//! problem that prevents the restore, such as a full disk.
 //!
 //! 1. `Destination`: lock and examine the database's directory.
 //! 2. `Plan`: read the snapshot's header, from files or from a download, and add the list of
@@ -20,8 +24,8 @@ use snapshot_store::restore::{
     Tables, TargetLock,
 };
 
-use super::keep::{self, Restored};
-use super::list::{self, Marks};
+use super::keep::{self, RestoredFrom};
+use super::list::{self, MissingMarks};
 use super::warning::Warning;
 use super::{
     Notice, Outcome, Reporter, Request, RestoreInput, Times, Wal, checks, target, wording,
@@ -41,6 +45,7 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     if request.dry_run {
         target::require_mounted(request.db)?;
     } else if request.reservation.is_none() {
+        // A caller that has reserved (locked) the directory has already prepared it.
         target::prepare(
             request.db,
             request.origin.files(),
@@ -62,6 +67,7 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     Ok(recovery.outcome)
 }
 
+/// Examines the database, under the lock that the caller has reserved, if there is one.
 fn examine(request: &Request<'_>, progress: &Progress) -> Result<Destination, RestoreError> {
     match &request.reservation {
         Some(reservation) => reservation.examine(&request.options, progress),
@@ -69,14 +75,15 @@ fn examine(request: &Request<'_>, progress: &Progress) -> Result<Destination, Re
     }
 }
 
+/// The state of a running recovery.
 struct Recovery<'a> {
     request: &'a Request<'a>,
     reporter: Reporter<'a>,
     /// When the current stage began.
-    start: Instant,
-    marks: Marks,
-    /// The library's warnings up to the last time that its losses were printed.
-    early_warnings: Vec<RestoreWarning>,
+    stage_start: Instant,
+    missing_marks: MissingMarks,
+    /// The library's warnings so far, so that no warning about lost data is printed twice.
+    seen_warnings: Vec<RestoreWarning>,
     outcome: Outcome,
 }
 
@@ -105,9 +112,9 @@ impl<'a> Recovery<'a> {
         Self {
             request,
             reporter,
-            start: Instant::now(),
-            marks: Marks::default(),
-            early_warnings: Vec::new(),
+            stage_start: Instant::now(),
+            missing_marks: MissingMarks::default(),
+            seen_warnings: Vec::new(),
             outcome,
         }
     }
@@ -118,9 +125,10 @@ impl<'a> Recovery<'a> {
         files: &[PathBuf],
         requirement: Option<&RequiredBlob>,
     ) -> Result<()> {
-        let proven = requirement
-            .map(|requirement| self.prove(files, requirement))
-            .transpose()?;
+        let proven = match requirement {
+            Some(requirement) => Some(self.check_proof(files, requirement)?),
+            None => None,
+        };
         let source = match (&proven, files) {
             // The path may name another file by now, so this reads the open file that was checked.
             (Some((blob, _)), _) => Source::from_file(blob.source.path(), blob.rewound()?)?,
@@ -130,14 +138,14 @@ impl<'a> Recovery<'a> {
         let version = source.version();
         let plan = self.plan(destination, source, version)?;
         if self.request.dry_run {
-            return self.verify(plan);
+            return self.preview_files(plan);
         }
 
         interrupt::clean_up_on_signals();
-        let tables = self.stage(|progress| plan.build(progress))?;
-        self.outcome.seconds.build = self.lap();
-        // The builder has hashed the bytes that it read. The file may have changed since its blob
-        // ID was computed.
+        let tables = self.with_progress(|progress| plan.build(progress))?;
+        self.outcome.seconds.build = self.finish_stage();
+        // The file may have changed since its proof was checked. So compare the digests from that
+        // check with the digests of the bytes that the build has read.
         if let Some((blob, summary)) = &proven
             && summary != tables.snapshot_versioned()
         {
@@ -151,25 +159,30 @@ impl<'a> Recovery<'a> {
         // No other node can resume from a snapshot without an event cursor.
         let has_cursor = snapshot.header.event_cursor().event_id.is_some();
         let restored = match files {
-            [file] if has_cursor && is_regular_file(file) => Restored::File(file),
-            _ => Restored::NotKept,
+            [file] if has_cursor && is_regular_file(file) => RestoredFrom::File(file),
+            _ => RestoredFrom::Unpublishable,
         };
-        self.keep(&lock, &snapshot, &restored);
+        self.keep_snapshot(&lock, &snapshot, &restored);
         Ok(())
     }
 
     /// Keeps the snapshot for `publish --config`, if the database was restored from it.
-    fn keep(&self, lock: &TargetLock, snapshot: &SnapshotSummary, restored: &Restored<'_>) {
+    fn keep_snapshot(
+        &self,
+        lock: &TargetLock,
+        snapshot: &SnapshotSummary,
+        restored: &RestoredFrom<'_>,
+    ) {
         if self.has_violations() {
             return;
         }
-        let may_change_directory =
+        let may_replace_saved_file =
             self.outcome.action == restore::Action::Create || self.request.options.replace_tables;
         keep::keep_if_recorded(
             lock,
             snapshot,
             restored,
-            may_change_directory,
+            may_replace_saved_file,
             self.reporter,
         );
     }
@@ -179,16 +192,21 @@ impl<'a> Recovery<'a> {
         self.outcome.check.is_some_and(|check| check.violations > 0)
     }
 
-    /// Checks `files` against `requirement`. Returns the bytes that were checked, and their
-    /// digests. A temporary copy of the bytes may be next to the database.
-    fn prove(&self, files: &[PathBuf], requirement: &RequiredBlob) -> Result<(Blob, Summary)> {
+    /// Checks that `files` have the blob ID that the `requirement` asks for. Returns the open
+    /// snapshot that was checked, and its digests.
+    fn check_proof(
+        &self,
+        files: &[PathBuf],
+        requirement: &RequiredBlob,
+    ) -> Result<(Blob, Summary)> {
+        // The check may need a temporary copy. Allow it on the database's disk as a last resort.
         let db = self.request.db;
-        let disk = if db.is_dir() {
+        let temporary_dir = if db.is_dir() {
             db
         } else {
             filesystem::parent(db)
         };
-        OUTPUT_DISK.get_or_init(|| disk.to_path_buf());
+        OUTPUT_DISK.get_or_init(|| temporary_dir.to_path_buf());
 
         let meter = self.reporter.meter;
         let mut blob = match files {
@@ -198,9 +216,9 @@ impl<'a> Recovery<'a> {
         let summary = blob.verify(meter)?;
         let metadata = blob.encode(requirement.shards, meter)?;
 
-        // Only one difference is reported, and any of them rejects the snapshot.
-        let differences = requirement.differences(&blob.source.name(), &summary, &metadata);
-        if let Some(difference) = differences.into_iter().next_back() {
+        // Any difference rejects the snapshot, so it is enough to report one.
+        let mut differences = requirement.differences(&blob.source.name(), &summary, &metadata);
+        if let Some(difference) = differences.pop() {
             return Err(difference);
         }
         Ok((blob, summary))
@@ -225,17 +243,18 @@ impl<'a> Recovery<'a> {
         let tables = download.build(lock, mirrors, reporter, |source, found| {
             let destination = match examined.take() {
                 Some(destination) => destination,
-                // The download has fallen back to an older snapshot.
+                // The download has fallen back to an older snapshot, and the first attempt has
+                // consumed the destination.
                 None => examine(request, &Progress::new())?,
             };
             self.plan_download(destination, source, found, mirrors)
         });
-        self.outcome.seconds.build = self.lap();
+        self.outcome.seconds.build = self.finish_stage();
 
         let installed = tables.and_then(|tables| {
             let snapshot = tables.snapshot_versioned().base;
             self.install(tables)?;
-            self.keep(lock, &snapshot, &download.as_restored(snapshot.digest));
+            self.keep_snapshot(lock, &snapshot, &download.restored_from(snapshot.digest));
             Ok(())
         });
         download.clean_up(lock, installed.as_ref().err(), reporter);
@@ -253,10 +272,11 @@ impl<'a> Recovery<'a> {
         let plan = self.plan_download(destination, source, found, mirrors)?;
         target::require_space(self.request.db, self.outcome.needed)?;
 
-        let warnings = wording::before_download(self.request, plan.preflight(), &self.marks);
+        let warnings =
+            wording::before_download(self.request, plan.preflight(), &self.missing_marks);
         self.warn(warnings);
         self.warn(target::unwritable_snapshots(plan.preflight()));
-        self.warn(target::earlier_database(plan.preflight()));
+        self.warn(target::occupied_backup_path(plan.preflight()));
         Ok(())
     }
 
@@ -280,12 +300,12 @@ impl<'a> Recovery<'a> {
         let mut plan = self.plan(destination, source, found.version)?;
         plan.require_clear()?;
         self.outcome.needed += found.size;
-        self.outcome.disputed_marks = mem::take(&mut self.marks.disputed);
+        self.outcome.disputed_marks = mem::take(&mut self.missing_marks.disputed);
         Ok(plan)
     }
 
-    /// Runs the checks that need only the header, and adds the list of invalid blobs. A restore
-    /// that continues verifies this header with the rest of the snapshot.
+    /// Runs the checks that need only the snapshot's header, and adds the list of invalid blobs.
+    /// The header is verified later, together with the rest of the snapshot.
     fn plan(
         &mut self,
         destination: Destination,
@@ -294,22 +314,22 @@ impl<'a> Recovery<'a> {
     ) -> Result<Plan> {
         let request = self.request;
         let epoch = source.header().epoch();
-        let age = checks::age(request, epoch)?;
+        let age_warning = checks::age(request, epoch)?;
 
         let chain_epoch = request.origin.chain().map(|(window, _)| window.current);
         let mut plan = destination.plan(source, chain_epoch);
         if request.allow_other_blobs {
             plan = plan.allowing_other_blobs();
         }
-        let (plan, marks) = list::add(plan, request, epoch, version, self.reporter)?;
+        let (plan, missing_marks) = list::add(plan, request, epoch, version, self.reporter)?;
         let preflight = plan.preflight();
-        self.marks = marks;
+        self.missing_marks = missing_marks;
 
-        // Earlier actions were for a snapshot that the download has abandoned.
+        // After a fallback to an older snapshot, drop the advice about the abandoned snapshot.
         self.outcome.actions.clear();
-        self.warn(age);
-        self.warn(wording::before_change(preflight, &self.marks));
-        self.early_warnings.clone_from(&preflight.warnings);
+        self.warn(age_warning);
+        self.warn(wording::before_change(preflight, &self.missing_marks));
+        self.seen_warnings.clone_from(&preflight.warnings);
         self.warn(target::owned_by_root(request.db, preflight));
 
         self.outcome.action = preflight.action;
@@ -321,16 +341,15 @@ impl<'a> Recovery<'a> {
             read_time: preflight.wal_time(),
         };
         self.outcome.metadata_size = preflight.metadata_bytes();
-        self.outcome.seconds.preflight += self.lap();
+        self.outcome.seconds.preflight += self.finish_stage();
         Ok(plan)
     }
 
-    /// Reads the snapshot and runs the remaining checks, for a dry run.
-    fn verify(&mut self, plan: Plan) -> Result<()> {
-        let mut verified = self.stage(|progress| plan.verify(progress))?;
-        self.outcome.seconds.verify = self.lap();
-        // `map` puts the report in place of the summary, and keeps the format version.
-        let report = verified.snapshot_versioned().map(|_| verified.report());
+    /// The dry run of a restore from files, which reads the snapshot and runs the remaining checks.
+    fn preview_files(&mut self, plan: Plan) -> Result<()> {
+        let mut verified = self.with_progress(|progress| plan.verify(progress))?;
+        self.outcome.seconds.verify = self.finish_stage();
+        let report = with_version_of(verified.snapshot_versioned(), verified.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);
 
@@ -339,7 +358,7 @@ impl<'a> Recovery<'a> {
         obstacles.extend(preflight.findings.iter().map(|finding| one_line(finding)));
         obstacles.extend(rejections.iter().map(|rejection| one_line(rejection)));
         self.outcome.action = preflight.action;
-        self.conclude(report, obstacles.is_empty());
+        self.warn_and_save_report(report, obstacles.is_empty());
 
         // The real run would end with this error.
         let first_obstacle = match verified.require_clear() {
@@ -356,54 +375,65 @@ impl<'a> Recovery<'a> {
         let snapshot = *tables.snapshot_versioned();
 
         // The database is still untouched. A rejection must come before the switch below.
-        let report = snapshot.map(|_| tables.report());
+        let report = with_version_of(&snapshot, tables.report());
         self.outcome.proof = checks::proof(self.request, self.outcome.proof, &report);
         let rejections = checks::rejections(self.request, self.outcome.proof, &report);
         if let Some(rejection) = rejections.into_iter().next() {
             return Err(rejection);
         }
 
-        let built = self.stage(|progress| tables.build_aggregate(progress))?;
-        self.outcome.seconds.aggregate = self.lap();
+        let built = self.with_progress(|progress| tables.build_aggregate(progress))?;
+        self.outcome.seconds.aggregate = self.finish_stage();
         self.outcome.blobs = built.blobs();
-        // A run that is killed after its switch must have said what is lost. Its rerun cannot tell.
+        // Warn of lost data before the switch. If this run is killed after the switch, the next run
+        // can no longer find out what was lost.
         self.warn_of_new_losses(built.warnings());
 
         let on_notice = self.reporter.on_notice;
         let report = if matches!(self.request.origin, RestoreInput::Files(..)) {
-            // `restore` is the way to install a snapshot in spite of its violations.
-            self.stage(|progress| built.install(progress))?
+            // `restore` skips the consistency check, so that the operator has a way to install a
+            // snapshot that fails it.
+            self.with_progress(|progress| built.install(progress))?
         } else {
             let print = |violation: &_| on_notice(Notice::Line(Escaped(violation).to_string()));
-            let (report, check) = self.stage(|progress| built.install_checked(progress, print))?;
+            let (report, check) =
+                self.with_progress(|progress| built.install_checked(progress, print))?;
             self.outcome.check = Some(check);
             report
         };
-        self.outcome.seconds.install = self.lap();
+        self.outcome.seconds.install = self.finish_stage();
         self.outcome.action = report.action;
 
-        let report = snapshot.map(|_| report);
+        let report = with_version_of(&snapshot, report);
         if self.has_violations() {
             self.outcome.report = Some(report);
         } else {
-            self.conclude(report, true);
+            let is_possible = true;
+            self.warn_and_save_report(report, is_possible);
         }
         Ok(())
     }
 
-    /// Warns about the database and the snapshot. `is_possible` is false if the restore has
-    /// obstacles.
-    fn conclude(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
+    /// Prints the remaining warnings, and saves `report` in the outcome. `is_possible` is false if
+    /// the restore has obstacles.
+    fn warn_and_save_report(&mut self, report: Versioned<RestoreReport>, is_possible: bool) {
         let is_proven = self.outcome.proof.is_some();
         self.warn_of_new_losses(&report.warnings);
-        let mut warnings =
-            wording::after_reading(self.request, &report, &self.marks, is_proven, is_possible);
-        let boundary = self.request.db.join(BoundaryRecord::FILE);
-        if is_possible && boundary.exists() {
+        let mut warnings = wording::after_reading(
+            self.request,
+            &report,
+            &self.missing_marks,
+            is_proven,
+            is_possible,
+        );
+
+        // A checkpoint has a file with its epoch boundary, which a restore does not update.
+        let boundary_file = self.request.db.join(BoundaryRecord::FILE);
+        if is_possible && boundary_file.exists() {
             warnings.push(Warning::from(format!(
                 "{} stays, and commands take the header from it instead of from this snapshot: \
                  delete it, unless the two agree",
-                Escaped(boundary.display())
+                Escaped(boundary_file.display())
             )));
         }
         self.warn(warnings);
@@ -414,13 +444,15 @@ impl<'a> Recovery<'a> {
         self.outcome.report = Some(report);
     }
 
-    /// Prints the losses in `warnings` that the restore has found since it last printed any.
+    /// Prints those `warnings` about lost data that have not been printed yet.
     fn warn_of_new_losses(&mut self, warnings: &[RestoreWarning]) {
-        let is_new = |warning: &&RestoreWarning| !self.early_warnings.contains(warning);
-        self.warn(wording::of_losses(warnings.iter().filter(is_new)));
-        self.early_warnings = warnings.to_vec();
+        let is_new = |warning: &&RestoreWarning| !self.seen_warnings.contains(warning);
+        self.warn(wording::loss_warnings(warnings.iter().filter(is_new)));
+        self.seen_warnings = warnings.to_vec();
     }
 
+    /// Prints `warnings`, and collects their actions for the operator's next steps. If the output
+    /// has no such section, each action is printed with its warning.
     fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
         for Warning { problem, action } in warnings {
             match &action {
@@ -434,17 +466,25 @@ impl<'a> Recovery<'a> {
     }
 
     /// Runs a step of the library, and shows its progress.
-    fn stage<T>(&self, job: impl FnOnce(&Progress) -> Result<T, RestoreError>) -> Result<T> {
-        let done = self.reporter.meter.stages(job);
-        done.map_err(|error| CliError::restoring(error, bytes(self.outcome.needed)))
+    fn with_progress<T>(
+        &self,
+        job: impl FnOnce(&Progress) -> Result<T, RestoreError>,
+    ) -> Result<T> {
+        let result = self.reporter.meter.stages(job);
+        result.map_err(|error| CliError::restoring(error, bytes(self.outcome.needed)))
     }
 
     /// Ends the current stage, and returns its seconds.
-    fn lap(&mut self) -> f64 {
-        mem::replace(&mut self.start, Instant::now())
+    fn finish_stage(&mut self) -> f64 {
+        mem::replace(&mut self.stage_start, Instant::now())
             .elapsed()
             .as_secs_f64()
     }
+}
+
+/// Attaches the format version of `snapshot` to `report`.
+fn with_version_of(snapshot: &Summary, report: RestoreReport) -> Versioned<RestoreReport> {
+    snapshot.map(|_| report)
 }
 
 /// Whether `path` can be read again. Standard input and pipes cannot.

@@ -22,20 +22,21 @@ use crate::input::{FilesCondition, NodeDatabase, check_files};
 use crate::interrupt::causing_signal;
 use crate::output::one_line;
 
-enum Database {
+enum DatabaseState {
     /// A running node has it open.
     InUse,
     Resumable {
         next_event: u64,
     },
-    /// No node can resume from it, for this cause.
+    /// No node can resume from the database. The string says why.
     Unusable(String),
-    /// The database fails a check, but RocksDB may open it. A start could make a loss permanent.
+    /// The database fails a check, but RocksDB may still open it. Starting the node could then make
+    /// a loss of data permanent.
     Suspect(String),
 }
 
-impl Database {
-    fn failing_with(error: &OpenError) -> Self {
+impl DatabaseState {
+    fn from_open_error(error: &OpenError) -> Self {
         let cause = one_line(error);
         if Diagnosis::of(error).is_some_and(|diagnosis| diagnosis.opens() == Opens::No) {
             return Self::Unusable(cause);
@@ -44,36 +45,40 @@ impl Database {
     }
 }
 
+// These complete the message "DB has a database, but ...".
 const UNUSABLE: &str = "a node cannot resume from it";
 const SUSPECT: &str = "it fails a check";
 
-/// Whether `db` has a database. The advice of an error begins with the command `again`.
+/// Returns whether `db` has a database, and fails if a node should not start on that database.
+/// Errors suggest `bootstrap_command`, with the options that a repair needs.
 pub(crate) fn is_present(
     db: &Path,
     dry_run: bool,
-    again: &str,
+    bootstrap_command: &str,
     reporter: Reporter<'_>,
 ) -> Result<bool> {
     require_mounted(db)?;
     if !has_database(db) {
         return Ok(false);
     }
+    // Walrus's `db-tool` may be wiping the database, or may have been interrupted in a wipe.
     if let Some(finding) = restore::unfinished_wipe(db) {
         return Err(RestoreError::from(finding).into());
     }
 
-    remember_node(db, again);
-    let refusal = |verdict: &str, cause: String, evidence| {
+    // The advice of `Procedure` below takes the command from this global record.
+    remember_node(db, bootstrap_command);
+    let refusal = |problem: &str, cause: String, evidence| {
         CliError::new(FailureKind::Database, cause)
             .context(format_args!(
-                "{} has a database, but {verdict}",
+                "{} has a database, but {problem}",
                 db.display()
             ))
             .advise(Procedure::choose(db, evidence).to_string())
     };
 
     match examine(db, reporter)? {
-        Database::InUse => match check_running(db, reporter) {
+        DatabaseState::InUse => match check_running_node(db, reporter) {
             Ok(None) => Ok(true),
             Ok(Some(cause)) => Err(refusal(UNUSABLE, cause, Evidence::Inconclusive)),
             Err(error) if causing_signal(&error).is_some() => Err(error),
@@ -89,24 +94,24 @@ pub(crate) fn is_present(
                 Ok(true)
             }
         },
-        Database::Resumable { next_event } => {
+        DatabaseState::Resumable { next_event } => {
             if !dry_run {
                 Download::of(db).remove_leftover(db, next_event, reporter);
             }
             Ok(true)
         }
-        Database::Unusable(cause) => Err(refusal(UNUSABLE, cause, check_repair(db, reporter))),
-        Database::Suspect(cause) => Err(refusal(SUSPECT, cause, check_repair(db, reporter))),
+        DatabaseState::Unusable(cause) => Err(refusal(UNUSABLE, cause, check_repair(db, reporter))),
+        DatabaseState::Suspect(cause) => Err(refusal(SUSPECT, cause, check_repair(db, reporter))),
     }
 }
 
-fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
+fn examine(db: &Path, reporter: Reporter<'_>) -> Result<DatabaseState> {
     let files = match check_files(db, reporter.meter) {
         Ok(files) => files,
         Err(error) => {
             return match error.cause() {
-                Some(RestoreError::Open(OpenError::InUse { .. })) => Ok(Database::InUse),
-                Some(RestoreError::Open(cause)) => Ok(Database::failing_with(cause)),
+                Some(RestoreError::Open(OpenError::InUse { .. })) => Ok(DatabaseState::InUse),
+                Some(RestoreError::Open(cause)) => Ok(DatabaseState::from_open_error(cause)),
                 _ => Err(error),
             };
         }
@@ -116,40 +121,42 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<Database> {
     }
 
     if let Some(damage) = &files.damage {
-        return Ok(Database::failing_with(damage));
+        return Ok(DatabaseState::from_open_error(damage));
     }
     let Some(database) = files.complete else {
-        return Ok(Database::Unusable(files.text));
+        return Ok(DatabaseState::Unusable(files.text));
     };
 
     let status = match database.node_status() {
         Ok(status) => status,
-        Err(error) if error.is_checksum_mismatch() => return Ok(Database::failing_with(&error)),
-        // Newer software may have written the status.
+        Err(error) if error.is_checksum_mismatch() => {
+            return Ok(DatabaseState::from_open_error(&error));
+        }
+        // A status that cannot be decoded is no error, because a newer node may have written it.
         Err(_) => None,
     };
     let is_incomplete = status.is_some_and(|status| status.has_incomplete_history());
     let unknown_pool = match database.unknown_pool() {
         Ok(row) => row.as_ref().map(describe_unknown_pool),
-        Err(error) => return Ok(Database::Suspect(one_line(&error))),
+        Err(error) => return Ok(DatabaseState::Suspect(one_line(&error))),
     };
     if let Some(cause) = check_history(is_incomplete, unknown_pool, reporter) {
-        return Ok(Database::Unusable(cause));
+        return Ok(DatabaseState::Unusable(cause));
     }
 
     Ok(match database.next_event_index() {
         Ok(Some(next_event)) => match NodeDatabase::require_tables(db) {
-            Ok(()) => Database::Resumable { next_event },
-            Err(error) => Database::Suspect(one_line(&error)),
+            Ok(()) => DatabaseState::Resumable { next_event },
+            Err(error) => DatabaseState::Suspect(one_line(&error)),
         },
-        Ok(None) => Database::Unusable("it has no event cursor".to_owned()),
-        Err(error) => Database::Unusable(one_line(&error)),
+        Ok(None) => DatabaseState::Unusable("it has no event cursor".to_owned()),
+        Err(error) => DatabaseState::Unusable(one_line(&error)),
     })
 }
 
-/// As [`check_history`], for a running node. It may be between two panics, because systemd
-/// restarts it.
-fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
+/// Runs [`check_history`] on the database of a running node. Running does not show that the node is
+/// healthy: it may panic repeatedly, and be restarted by systemd each time.
+fn check_running_node(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
     let database = NodeDatabase::read(db, &[], WalRecovery::TolerateTornTail, reporter.meter)?
         .require_intact_status()?;
     Ok(check_history(
@@ -159,8 +166,11 @@ fn check_running(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
     ))
 }
 
-/// Returns the cause if the node panics because it lacks earlier events, and warns if it may fail
-/// for that reason.
+/// Checks whether the node has missed old events. Returns the cause if that makes the node panic.
+///
+/// `unknown_pool` describes an extension of a storage pool that the database does not have, which
+/// causes such a panic. `is_incomplete` says that the node's status records missed events, which
+/// alone is only a warning.
 fn check_history(
     is_incomplete: bool,
     unknown_pool: Option<String>,
@@ -182,23 +192,24 @@ fn check_history(
     None
 }
 
-/// Runs the checks of a repair, which change nothing.
+/// Finds out which kind of repair would work, so that the error can suggest it. Changes nothing.
 fn check_repair(db: &Path, reporter: Reporter<'_>) -> Evidence {
     let preflight = |wal_recovery| {
-        let replacing = RestoreOptions {
+        let repair_options = RestoreOptions {
             replace_tables: true,
             wal_recovery,
             ..RestoreOptions::default()
         };
-        reporter
-            .meter
-            .stages(|progress| Destination::examine_with(db, &replacing, progress)?.require_clear())
+        reporter.meter.stages(|progress| {
+            Destination::examine_with(db, &repair_options, progress)?.require_clear()
+        })
     };
 
     if preflight(WalRecovery::Absolute).is_ok() {
         return Evidence::Repairable;
     }
-    // This repair loses only the last writes, but a new database would lose all slivers.
+    // Try a repair that gives up the corrupt end of the WAL. That loses only the last writes,
+    // whereas a new database would lose all slivers.
     match preflight(WalRecovery::PointInTime) {
         Ok(_) => Evidence::RepairableWithWalCut,
         Err(error) => evidence_in(&error),

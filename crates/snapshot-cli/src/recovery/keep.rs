@@ -22,51 +22,55 @@ use crate::output::{Escaped, one_line};
 
 const BUFFER_SIZE: usize = 1 << 20;
 
-/// Where the snapshot of a finished restore is.
-pub(super) enum Restored<'a> {
+/// The file that a finished restore has read.
+pub(super) enum RestoredFrom<'a> {
     /// A download, which is moved.
     Download(&'a Path),
     /// A file of the operator, which is copied.
     File(&'a Path),
-    /// The snapshot came from a pipe or from chunks, or other nodes cannot resume from it.
-    NotKept,
+    /// There is no file to keep: the snapshot came from a pipe or from several chunk files, or
+    /// other nodes cannot resume from it.
+    Unpublishable,
 }
 
 /// Keeps the snapshot that the locked database was restored from. The restore is complete without
 /// it, so a failure is only a warning.
-pub(super) fn keep(lock: &TargetLock, restored: &Restored<'_>, reporter: Reporter<'_>) {
+pub(super) fn keep(lock: &TargetLock, restored: &RestoredFrom<'_>, reporter: Reporter<'_>) {
     let db = match lock.directory() {
         Ok(db) => db,
         Err(error) => return warn_of_failure(&error, reporter),
     };
 
     let path = restored_snapshot(db);
-    if let Err(error) = put(restored, &path, db) {
-        // A file that is there now may be stale, or not durable. Without it, the same command keeps
-        // the snapshot again.
-        let _ = remove(&path);
+    if let Err(error) = move_or_copy(restored, &path, db) {
+        // Any file at `path` may now be stale or not synced. Remove it, so that a rerun of the
+        // command finds it missing and tries again.
+        let _ = remove_if_present(&path);
         let error = CliError::new(FailureKind::Restore, error).context(path.display());
         warn_of_failure(&error, reporter);
     }
 }
 
-/// As [`keep`], if the database has the rows of `snapshot`. Unless the caller `may_replace` a kept
-/// file, this only finishes a run that was killed before it had kept one.
+/// Like [`keep`], but does nothing if the database's record of its last restore names another
+/// snapshot.
+///
+/// If `may_replace` is false, the snapshot is kept only if the record names it and no file was kept
+/// yet. That completes a run that was killed just before this step.
 pub(super) fn keep_if_recorded(
     lock: &TargetLock,
     snapshot: &SnapshotSummary,
-    restored: &Restored<'_>,
+    restored: &RestoredFrom<'_>,
     may_replace: bool,
     reporter: Reporter<'_>,
 ) {
-    match is_wanted(lock, snapshot, may_replace) {
+    match should_keep(lock, snapshot, may_replace) {
         Ok(true) => keep(lock, restored, reporter),
         Ok(false) => {}
         Err(error) => warn_of_failure(&*error, reporter),
     }
 }
 
-fn is_wanted(
+fn should_keep(
     lock: &TargetLock,
     snapshot: &SnapshotSummary,
     may_replace: bool,
@@ -78,29 +82,31 @@ fn is_wanted(
 
     // If the database was restored from the same rows in another file, such as one of another
     // format version, only that file is published.
-    if !is_recorded(snapshot, &record) {
+    if !matches_record(snapshot, &record) {
         return Ok(false);
     }
     Ok(may_replace || !restored_snapshot(db).try_exists()?)
 }
 
-fn is_recorded(snapshot: &SnapshotSummary, record: &RestoreRecord) -> bool {
+fn matches_record(snapshot: &SnapshotSummary, record: &RestoreRecord) -> bool {
     snapshot.content == Some(record.content)
         && record.digest.is_none_or(|digest| digest == snapshot.digest)
 }
 
-/// For a restore that changes no table: warns if the node has another file for the epoch of
-/// `snapshot`. The tables hold no header, so equal tables do not show that the files agree.
+/// Warns if the node has a file for the epoch of `snapshot` that differs from `snapshot`.
+///
+/// This is for a restore that finds the tables already equal to the snapshot. The files can still
+/// differ, because a file also has a header.
 pub(super) fn warn_of_other_files(
     request: &Request<'_>,
     snapshot: &SnapshotSummary,
     reporter: Reporter<'_>,
 ) {
     let epoch = snapshot.header.epoch();
-    // Keeping the snapshot reports a record that cannot be read.
+    // An unreadable record is ignored here, because `keep_if_recorded` reports it.
     if let Ok(Some(record)) = last_restore(request.db)
         && record.epoch == epoch
-        && !is_recorded(snapshot, &record)
+        && !matches_record(snapshot, &record)
     {
         reporter.warn(
             "the database was restored from another file with these rows, whose header or format \
@@ -108,18 +114,20 @@ pub(super) fn warn_of_other_files(
         );
     }
 
-    // A repair compares the node's own file, and renames it if it is wrong.
+    // Check the snapshot that the node wrote. With `--replace-tables`, the restore does that
+    // itself, and renames a wrong file.
     let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch);
-    let own = request.db.join(SNAPSHOTS).join(name.to_string());
-    if request.options.replace_tables || !own.is_file() {
+    let node_file = request.db.join(SNAPSHOTS).join(name.to_string());
+    if request.options.replace_tables || !node_file.is_file() {
         return;
     }
-    let found = verify_file_versioned(&own, &Progress::new());
-    if !found.is_ok_and(|found| found.digest == snapshot.digest) {
+    let verified = verify_file_versioned(&node_file, &Progress::new());
+    let is_same_snapshot = verified.is_ok_and(|summary| summary.digest == snapshot.digest);
+    if !is_same_snapshot {
         reporter.warn(format_args!(
             "the node's own {} is another file, and stays: --replace-tables renames it if its \
              header or rows differ",
-            Escaped(own.display())
+            Escaped(node_file.display())
         ));
     }
 }
@@ -132,40 +140,41 @@ fn warn_of_failure(error: &(dyn Error + 'static), reporter: Reporter<'_>) {
     ));
 }
 
-fn put(restored: &Restored<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
+/// Puts the `restored` file at `path` durably, in place of an earlier restore's snapshot. If there
+/// is no file to keep, only removes the earlier snapshot.
+fn move_or_copy(restored: &RestoredFrom<'_>, path: &Path, db: &Path) -> Result<(), Cause> {
     let dir = filesystem::parent(path);
     match *restored {
-        Restored::File(file) if filesystem::is_same_file(file, path) => return Ok(()),
-        Restored::File(file) => {
-            remove(path)?;
+        RestoredFrom::File(file) if filesystem::is_same_file(file, path) => return Ok(()),
+        RestoredFrom::File(file) => {
+            remove_if_present(path)?;
             filesystem::create_dir_like_parent(dir)?;
             copy(file, path)?;
         }
-        Restored::Download(download) => {
+        RestoredFrom::Download(download) => {
             filesystem::create_dir_like_parent(dir)?;
-            // A download is not synced, and its new name must not become durable before its bytes.
+            // Sync before the rename, so that a crash cannot leave an incomplete file at `path`.
             File::open(download)?.sync_all()?;
-            // The node's snapshots may be on another disk.
+            // The rename fails if the node's snapshots are on another disk.
             if fs::rename(download, path).is_err() {
-                remove(path)?;
+                remove_if_present(path)?;
                 copy(download, path)?;
             }
         }
-        Restored::NotKept => return Ok(remove(path)?),
+        RestoredFrom::Unpublishable => return Ok(remove_if_present(path)?),
     }
 
-    // The user of the database must be able to read the file.
+    // The node's user must be able to read the file. That user owns RocksDB's file `CURRENT`.
     let owner = Owner::of(&fs::metadata(db.join("CURRENT"))?);
     let file = File::open(path)?;
     owner.give_if_permitted(&file)?;
     file.sync_all()?;
     filesystem::sync_dir(dir)?;
-    // The directory may be new.
+    // `dir` may be new, so sync its parent too.
     Ok(filesystem::sync_dir(db)?)
 }
 
-/// Removes the snapshot of an earlier restore.
-fn remove(path: &Path) -> io::Result<()> {
+fn remove_if_present(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

@@ -1,9 +1,14 @@
 //! Chooses and verifies the list of invalid blobs, which a snapshot of format version 1 needs.
+//!
+//! A *complete* list has the marks of all invalid blobs. An incomplete list covers only the blobs
+//! that have objects. A mark is *disputed* if too few peers have it for a majority.
 
 use std::path::{Path, PathBuf};
 
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_format::{Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
+use snapshot_format::{
+    BlobId, Epoch, FormatVersion, InvalidBlob, InvalidBlobs, InvalidBlobsDigest,
+};
 use snapshot_store::restore::{Action, KeptMarks, Plan};
 
 use super::peer_lists::CandidateList;
@@ -13,17 +18,19 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::input::{list_mismatch, read_list};
 use crate::output::Escaped;
 
-/// What the restored database will lack of the marks of invalid blobs.
+/// Describes the marks that the restored database will lack, for the warnings about them.
 #[derive(Default)]
-pub(super) struct Marks {
-    /// `None` if the snapshot or a complete list has all marks, or if nothing is known.
+pub(super) struct MissingMarks {
+    /// `None` if the snapshot or a complete list has all marks. Also `None` if a repair is blocked,
+    /// and so may not have read the node's marks.
     pub(super) missing_list: Option<MissingList>,
     /// The lists that only some peers have, each with the command that adds it.
     pub(super) candidates: Vec<(CandidateList, String)>,
-    /// Whether those lists have marks that the node neither keeps nor gets.
+    /// Whether there are disputed marks that the node does not already have.
     pub(super) lacks_disputed_marks: bool,
-    /// The peers that did not answer, if the node does not get all marks.
-    pub(super) silent_peers: Vec<String>,
+    /// The peers that did not answer. Empty unless the node lacks disputed marks or no list was
+    /// found.
+    pub(super) unreachable_peers: Vec<String>,
     /// The node's marks that `--replace-marks` removes.
     pub(super) removed: Vec<InvalidBlob>,
     pub(super) disputed: Vec<crate::peers::Dispute>,
@@ -34,13 +41,14 @@ pub(super) struct MissingList {
     pub(super) epoch: Epoch,
     /// Why there is no complete list.
     pub(super) cause: String,
-    pub(super) remedy: Remedy,
+    pub(super) fallback: Fallback,
 }
 
 /// What a node has in place of a complete list.
-pub(super) enum Remedy {
-    /// A list of the invalid blobs that have objects, with which a node becomes active.
+pub(super) enum Fallback {
+    /// An incomplete list, which is normally enough for the node to finish its recovery.
     PartialList,
+    /// Only the marks that the database already has, if any.
     OwnMarks(KeptMarks),
 }
 
@@ -48,21 +56,22 @@ pub(super) enum Remedy {
 enum Choice {
     List(InvalidBlobs),
     /// No list is used, for this reason.
-    None(String),
+    NoList(String),
 }
 
-/// Adds the list to the `plan` for a snapshot of this `epoch` and `version`.
+/// Adds the list to the `plan` for a snapshot of this `epoch` and `version`. Also returns which
+/// marks the database will lack.
 pub(super) fn add(
     plan: Plan,
     request: &Request<'_>,
     epoch: Epoch,
     version: FormatVersion,
     reporter: Reporter<'_>,
-) -> Result<(Plan, Marks)> {
-    let asked = &request.list;
-    let mut marks = Marks::default();
+) -> Result<(Plan, MissingMarks)> {
+    let list_request = &request.list;
+    let mut marks = MissingMarks::default();
     if version.has_marks() {
-        if asked.file.is_some() || asked.expected.is_some() {
+        if list_request.file.is_some() || list_request.expected.is_some() {
             reporter.warn(format_args!(
                 "a snapshot of format version {version} has the marks of all invalid blobs, so the \
                  list is ignored"
@@ -73,48 +82,51 @@ pub(super) fn add(
 
     let choice = match &request.origin {
         RestoreInput::Files(files, requirement) => {
-            for_files(asked, files, requirement.is_some(), reporter)?
+            let snapshot_is_proven = requirement.is_some();
+            choose_for_files(list_request, files, snapshot_is_proven, reporter)?
         }
         RestoreInput::Mirrors(mirrors) => {
-            for_download(asked, mirrors, &plan, epoch, &mut marks, reporter)?
+            choose_for_download(list_request, mirrors, &plan, epoch, &mut marks, reporter)?
         }
     };
 
-    if asked.replaces_marks {
+    if list_request.replaces_marks {
         let list = require_complete(choice)?;
         marks.removed = plan.previous_marks();
-        marks.removed.retain(|mark| {
-            let found = list
-                .blobs()
-                .binary_search_by_key(&mark.blob_id, |listed| listed.blob_id);
-            found.is_err()
-        });
+        marks.removed.retain(|mark| !has_blob(&list, mark.blob_id));
         return Ok((plan.with_only_invalid_blobs(list), marks));
     }
+
     match choice {
         Choice::List(list) => {
             if !list.is_complete() {
                 marks.missing_list = Some(MissingList {
                     epoch,
                     cause: "the list of invalid blobs is incomplete".to_owned(),
-                    remedy: Remedy::PartialList,
+                    fallback: Fallback::PartialList,
                 });
             }
-            // The library checks the epoch of the list.
+            // The restore itself checks the list's epoch.
             Ok((plan.with_invalid_blobs(list), marks))
         }
         // An obstacle, such as a full disk or a running node, can keep the repair from reading the
-        // database's own marks. They would then seem to be missing.
-        Choice::None(_) if is_repair_with_obstacle(&plan) => Ok((plan, marks)),
-        Choice::None(cause) => {
+        // database's own marks. Do not report those marks as missing.
+        Choice::NoList(_) if is_repair_with_obstacle(&plan) => Ok((plan, marks)),
+        Choice::NoList(cause) => {
             marks.missing_list = Some(MissingList {
                 epoch,
                 cause,
-                remedy: Remedy::OwnMarks(plan.kept_marks()),
+                fallback: Fallback::OwnMarks(plan.kept_marks()),
             });
             Ok((plan, marks))
         }
     }
+}
+
+fn has_blob(list: &InvalidBlobs, blob_id: BlobId) -> bool {
+    list.blobs()
+        .binary_search_by_key(&blob_id, |mark| mark.blob_id)
+        .is_ok()
 }
 
 fn is_repair_with_obstacle(plan: &Plan) -> bool {
@@ -122,12 +134,13 @@ fn is_repair_with_obstacle(plan: &Plan) -> bool {
     preflight.action == Action::Replace && !preflight.findings.is_empty()
 }
 
-/// Any other list would remove true marks along with the false ones.
+/// Returns the list if it is complete. `--replace-marks` removes each mark that is not in the list,
+/// so an incomplete list would remove correct marks along with the wrong ones.
 fn require_complete(choice: Choice) -> Result<InvalidBlobs> {
     let cause = match choice {
         Choice::List(list) if list.is_complete() => return Ok(list),
         Choice::List(_) => "the list is incomplete".to_owned(),
-        Choice::None(cause) => cause,
+        Choice::NoList(cause) => cause,
     };
     Err(CliError::new(FailureKind::Restore, cause)
         .context("--replace-marks needs a complete list of invalid blobs, so no table was changed")
@@ -135,17 +148,23 @@ fn require_complete(choice: Choice) -> Result<InvalidBlobs> {
 }
 
 /// Chooses the list for `restore`, which uses only a list that the operator names.
-fn for_files(
-    asked: &ListRequest<'_>,
+fn choose_for_files(
+    list_request: &ListRequest<'_>,
     snapshot: &[PathBuf],
     snapshot_is_proven: bool,
     reporter: Reporter<'_>,
 ) -> Result<Choice> {
-    if let Some(file) = asked.file {
-        let list = verify(asked, file, asked.expected, snapshot_is_proven, reporter)?;
+    if let Some(file) = list_request.file {
+        let list = read_and_verify(
+            list_request,
+            file,
+            list_request.expected,
+            snapshot_is_proven,
+            reporter,
+        )?;
         return Ok(Choice::List(list));
     }
-    if asked.expected.is_some() {
+    if list_request.expected.is_some() {
         return Err(CliError::usage(
             "--expect-invalid-blobs needs a list of invalid blobs: pass it with --invalid-blobs",
         ));
@@ -160,72 +179,78 @@ fn for_files(
             Escaped(unused.display())
         ));
     }
-    Ok(Choice::None(
+    Ok(Choice::NoList(
         "no list of invalid blobs was given".to_owned(),
     ))
 }
 
 /// Chooses the list for `bootstrap`, and notes in `marks` how to add the disputed marks.
-fn for_download(
-    asked: &ListRequest<'_>,
+fn choose_for_download(
+    list_request: &ListRequest<'_>,
     mirrors: &super::Mirrors,
     plan: &Plan,
     epoch: Epoch,
-    marks: &mut Marks,
+    marks: &mut MissingMarks,
     reporter: Reporter<'_>,
 ) -> Result<Choice> {
-    if let Some(file) = asked.file {
+    if let Some(file) = list_request.file {
         // Without another proof, a file must be the very list that most peers have.
-        let mut expected = asked.expected;
-        if expected.is_none() && asked.certificate.is_none() {
+        let mut expected = list_request.expected;
+        if expected.is_none() && list_request.certificate.is_none() {
             expected = mirrors.peers().lists(epoch).winner().copied();
         }
-        return Ok(Choice::List(verify(asked, file, expected, true, reporter)?));
+        // Every download is checked against a proof.
+        let snapshot_is_proven = true;
+        let list = read_and_verify(list_request, file, expected, snapshot_is_proven, reporter)?;
+        return Ok(Choice::List(list));
     }
 
-    // Lists do not have the marks of the snapshot's own epoch.
-    let existing = || {
-        let mut marks = plan.previous_marks();
-        marks.retain(|mark| mark.epoch < epoch);
+    let read_existing_marks = || {
+        let mut existing = plan.previous_marks();
+        // The peers' lists are from the start of `epoch`, so they cannot have any later marks.
+        existing.retain(|mark| mark.epoch < epoch);
         super::peer_lists::ExistingMarks {
-            marks,
-            are_replaced: asked.replaces_marks,
+            marks: existing,
+            are_replaced: list_request.replaces_marks,
         }
     };
-    let search = mirrors.list(epoch, asked.expected, existing, reporter)?;
+    let search = mirrors.list(epoch, list_request.expected, read_existing_marks, reporter)?;
+
     for candidate in search.candidates {
-        let command = adding_command(epoch, candidate.digest);
+        let command = command_to_add_list(epoch, candidate.digest);
         marks.candidates.push((candidate, command));
     }
     marks.lacks_disputed_marks = search.disputed.iter().any(|dispute| !dispute.node_has_it);
     if marks.lacks_disputed_marks || search.found.is_err() {
-        marks.silent_peers = mirrors.peers().unreachable();
+        marks.unreachable_peers = mirrors.peers().unreachable();
     }
     marks.disputed = search.disputed;
 
     Ok(match search.found {
-        Ok(found) if found.is_verified || asked.accepts_unverified => Choice::List(found.list),
-        Ok(_) => Choice::None(
+        Ok(found) if found.is_verified || list_request.accepts_unverified => {
+            Choice::List(found.list)
+        }
+        Ok(_) => Choice::NoList(
             "the mirrors' list of invalid blobs is not used, because neither --peer nor \
              --expect-invalid-blobs verifies it"
                 .to_owned(),
         ),
-        Err(cause) => Choice::None(cause),
+        Err(cause) => Choice::NoList(cause),
     })
 }
 
 /// The command that restores `epoch` again, and adds the marks of the list with `digest`.
-fn adding_command(epoch: Epoch, digest: InvalidBlobsDigest) -> String {
+fn command_to_add_list(epoch: Epoch, digest: InvalidBlobsDigest) -> String {
     let replaced_options = [&LIST_OPTIONS[..], &["--epoch", "--min-epoch"]].concat();
-    let flags = [&DATABASE_FLAGS[..], &["--json"]].concat();
-    let again = command_line::without(&flags, &replaced_options);
-    format!("{again} --replace-tables --epoch {epoch} --expect-invalid-blobs {digest}")
+    let removed_flags = [&DATABASE_FLAGS[..], &["--json"]].concat();
+    let command = command_line::without(&removed_flags, &replaced_options);
+    format!("{command} --replace-tables --epoch {epoch} --expect-invalid-blobs {digest}")
 }
 
-/// Checks the list in `file`. If the snapshot is proven, the list must have an `expected` digest or
-/// a certificate.
-fn verify(
-    asked: &ListRequest<'_>,
+/// Reads and checks the list in `file`. If the snapshot is proven, the list also needs a proof (an
+/// `expected` digest or a certificate), unless the operator accepts an unverified list.
+fn read_and_verify(
+    list_request: &ListRequest<'_>,
     file: &Path,
     expected: Option<InvalidBlobsDigest>,
     snapshot_is_proven: bool,
@@ -237,9 +262,9 @@ fn verify(
         return Err(error);
     }
 
-    if let Some((certificate, signers)) = asked.certificate {
+    if let Some((certificate, signers)) = list_request.certificate {
         signers.require_certified(certificate, &name, &list, |text| reporter.warn(text))?;
-    } else if snapshot_is_proven && expected.is_none() && !asked.accepts_unverified {
+    } else if snapshot_is_proven && expected.is_none() && !list_request.accepts_unverified {
         return Err(CliError::unexpected(format!(
             "{name} is unverified, and a wrong list of invalid blobs makes the node delete the \
              slivers of valid blobs: pass --expect-invalid-blobs or --invalid-blobs-certificate, \

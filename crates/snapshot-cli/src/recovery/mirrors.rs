@@ -1,9 +1,9 @@
-//! The mirrors of one run of `fetch` or `bootstrap`, with the proof that their snapshot must meet
-//! and one time limit for all transfers.
+//! Runs the downloads (*transfers*) of `fetch` or `bootstrap`. All transfers of one run share the
+//! mirrors, the proof that the snapshot must match, and one time limit.
 //!
 //! A mirror is any location that bytes are downloaded from, and is never trusted. A peer is a
-//! mirror whose catalog is also a vote. `vouching` says whose word a snapshot was taken on, and
-//! `list` finds the list of invalid blobs for it.
+//! mirror that also votes for the snapshots that it lists. The submodule `vouching` reports who
+//! vouches for a snapshot, and `list` finds the snapshot's list of invalid blobs.
 
 pub(super) mod list;
 mod vouching;
@@ -21,7 +21,7 @@ use snapshot_transport::{
 use super::Reporter;
 use super::advice::{self, Purpose};
 use super::plan::{Authority, ChainView, PlanOptions, PlannedSnapshot, RecoveryPlan, plan};
-use super::transfer::{ReportedTroubles, TransferWarnings};
+use super::transfer::{ReportedProblems, TransferWarnings};
 use crate::error::{CliError, Result, VerifyOptions};
 use crate::interrupt;
 use crate::output::Meter;
@@ -31,29 +31,30 @@ pub(crate) struct Mirrors {
     options: FetchOptions,
     /// When the time limit of `options` began.
     start: Instant,
-    asked: PlanOptions,
+    plan_options: PlanOptions,
     plan: RecoveryPlan,
     chain: Option<ChainState>,
     peers: Peers,
     /// How the progress of transfers is shown.
     meter: Meter,
-    reported: ReportedTroubles,
+    reported_problems: ReportedProblems,
 }
 
 /// What is known of the network.
 pub(crate) struct ChainSource {
     /// `None` if the chain was not read.
     pub(crate) state: Option<ChainState>,
+    /// The network's HTTP server for blobs, which is the default mirror.
     pub(crate) aggregator: Option<Location>,
 }
 
 impl Mirrors {
-    /// Plans what the operator has `asked` for. `options` has the settings of the transfers, with a
-    /// time limit that began at `start`.
+    /// Chooses the snapshots and mirrors to try. `options` has the settings of the transfers, with
+    /// a time limit that began at `start`. `purpose` only selects the advice if this fails.
     pub(crate) fn new(
         mut options: FetchOptions,
         start: Instant,
-        asked: PlanOptions,
+        plan_options: PlanOptions,
         purpose: Purpose,
         chain: ChainSource,
         peers: Peers,
@@ -63,9 +64,9 @@ impl Mirrors {
         let version_of = |snapshot: &_, mirrors| {
             read_version(snapshot, mirrors, ask::time_limit(options.timeout)).ok()
         };
-        let plan = plan(&peers, &view, &asked, version_of)
-            .map_err(|reason| advice::error(reason, &peers, &view, &asked, purpose))?;
-        apply(&plan, &asked, &mut options);
+        let plan = plan(&peers, &view, &plan_options, version_of)
+            .map_err(|reason| advice::error(reason, &peers, &view, &plan_options, purpose))?;
+        apply_plan(&plan, &plan_options, &mut options);
 
         if let Some(postponed) = plan.postponed {
             reporter.warn(format_args!(
@@ -80,12 +81,12 @@ impl Mirrors {
         Ok(Self {
             options,
             start,
-            asked,
+            plan_options,
             plan,
             chain: chain.state,
             peers,
             meter: reporter.meter,
-            reported: ReportedTroubles::default(),
+            reported_problems: ReportedProblems::default(),
         })
     }
 
@@ -103,7 +104,7 @@ impl Mirrors {
     }
 
     pub(super) const fn is_chain_the_proof(&self) -> bool {
-        matches!(self.asked.authority, Authority::Chain)
+        matches!(self.plan_options.authority, Authority::Chain)
     }
 
     pub(crate) const fn chain(&self) -> Option<&ChainState> {
@@ -118,50 +119,57 @@ impl Mirrors {
         })
     }
 
-    /// Runs a job that fetches, and shows its `progress` and warnings.
+    /// Runs the transfer `job`, and shows its `progress` and warnings. The job gets a callback for
+    /// its events.
     pub(crate) fn run<T>(
         &self,
         reporter: Reporter<'_>,
         progress: &Progress,
         job: impl FnOnce(&dyn Fn(Event<'_>)) -> Result<T, FetchError>,
     ) -> Result<T> {
-        self.meter.show(progress, || self.watch(reporter, job))
+        self.meter
+            .show(progress, || self.run_with_warnings(reporter, job))
     }
 
-    /// Runs a job that fetches, and shows its warnings.
-    fn watch<T>(
+    /// Like [`Self::run`], but shows no progress.
+    fn run_with_warnings<T>(
         &self,
         reporter: Reporter<'_>,
         job: impl FnOnce(&dyn Fn(Event<'_>)) -> Result<T, FetchError>,
     ) -> Result<T> {
         interrupt::clean_up_on_signals();
-        let mirrors = self.options.sources.len();
-        let warnings = RefCell::new(TransferWarnings::new(reporter, &self.reported, mirrors));
+        let mirror_count = self.options.sources.len();
+        let warnings = RefCell::new(TransferWarnings::new(
+            reporter,
+            &self.reported_problems,
+            mirror_count,
+        ));
         let mut result = job(&|event| warnings.borrow_mut().on_event(&event));
 
-        // The job had only the rest of the time, but the operator knows the whole limit.
+        // The job's timeout was only the remaining time. Report the limit that the operator set.
         if let Err(FetchError::Timeout { after, .. }) = &mut result
             && let Some(limit) = self.options.timeout
         {
             *after = limit;
         }
         warnings.into_inner().finish(result.as_ref().err());
-        let verify_options = verify_options(&self.asked.authority, self.chain());
+        let verify_options = verify_options(&self.plan_options.authority, self.chain());
         result.map_err(|error| CliError::fetch(error, &self.options.sources, verify_options))
     }
 }
 
-/// Makes a transfer with these `options` carry out the `plan`.
-fn apply(plan: &RecoveryPlan, asked: &PlanOptions, options: &mut FetchOptions) {
-    options.epoch = asked.epoch;
-    options.min_epoch = asked.min_epoch;
-    options.fallback = !asked.no_fallback;
-    options.sources = [&plan.mirrors[..], &plan.holders].concat();
+/// Sets the epochs, sources and proof in `options`, so that a transfer carries out the `plan`.
+fn apply_plan(plan: &RecoveryPlan, plan_options: &PlanOptions, options: &mut FetchOptions) {
+    options.epoch = plan_options.epoch;
+    options.min_epoch = plan_options.min_epoch;
+    options.fallback = !plan_options.no_fallback;
+    options.sources = [&plan.mirrors[..], &plan.stores].concat();
 
-    if let Authority::Given(proof) = &asked.authority {
+    if let Authority::Given(proof) = &plan_options.authority {
         options.proof = proof.clone();
     } else if let Some(first) = plan.expected.as_ref().or(plan.snapshots.first()) {
         options.proof = proof_of(first);
+        // The transfer tries each blob ID in `certified`, so the peers' winners go there too.
         let oldest_first = plan.snapshots.iter().rev();
         options.certified = oldest_first
             .map(|snapshot| (snapshot.epoch, snapshot.blob_id))
@@ -191,7 +199,7 @@ pub(crate) fn read_version(
     Ok(found.version)
 }
 
-/// The options with which `verify` checks the proof of `authority`.
+/// The options with which the command `verify` checks the same proof, for the advice in errors.
 fn verify_options(authority: &Authority, chain: Option<&ChainState>) -> VerifyOptions {
     match authority {
         Authority::Given(Proof::BlobId { blob_id, shards }) => VerifyOptions::BlobId {

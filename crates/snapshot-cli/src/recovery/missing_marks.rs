@@ -1,11 +1,14 @@
-//! Words the warning that a restored database lacks marks of invalid blobs, and how to add them.
+//! Builds the warning that a restored database lacks marks of invalid blobs, and how to add them.
 //!
 //! A snapshot of format version 1 does not say which blobs are invalid. A node without those marks
-//! keeps trying to recover such blobs, and may never become active.
+//! keeps trying to recover such blobs, so it may never finish its recovery and become *active*.
+//!
+//! A mark is *disputed* if too few peers have it for a majority. A *candidate* is one peer's list
+//! of invalid blobs, which the operator can add with a second command.
 
 use snapshot_store::restore::{KeptMarks, RestoreWarning};
 
-use super::list::{Marks, MissingList, Remedy};
+use super::list::{Fallback, MissingList, MissingMarks};
 use super::peer_lists::CandidateList;
 use super::warning::Warning;
 use super::{Request, RestoreInput};
@@ -18,20 +21,20 @@ use crate::output::{Escaped, joined};
 pub(super) const AGGREGATE: &str = "aggregate_blob_info";
 
 /// What to do if no peer's list is safe to add.
-const CONTRADICTION: &str = "if the committee reports a disputed blob as invalid, replace the \
-    tables again with more peers, because the present lists contradict each other";
+const ADVICE_ON_CONTRADICTION: &str = "if the committee reports a disputed blob as invalid, \
+    replace the tables again with more peers, because the present lists contradict each other";
 
-/// The warning if the database will not have the marks of all invalid blobs.
+/// Returns a warning if the database will not have the marks of all invalid blobs.
 pub(super) fn warning(
     request: &Request<'_>,
-    marks: &Marks,
+    marks: &MissingMarks,
     warnings: &[RestoreWarning],
 ) -> Option<Warning> {
     if let Some(missing_list) = &marks.missing_list
         && let Some(effect) = effect_of_missing_list(missing_list, marks, warnings)
     {
         let action = how_to_add_candidates(marks).unwrap_or_else(|| how_to_add_list(request));
-        let action = after_retry(marks, action);
+        let action = prepend_retry(marks, action);
         let problem = format!(
             "{}: {effect}; a healthy node's operator can write the complete list with {}",
             missing_list.cause,
@@ -44,27 +47,33 @@ pub(super) fn warning(
     if !marks.lacks_disputed_marks {
         return None;
     }
-    let action = how_to_add_candidates(marks).unwrap_or_else(|| CONTRADICTION.to_owned());
+    let action = how_to_add_candidates(marks).unwrap_or_else(|| ADVICE_ON_CONTRADICTION.to_owned());
     Some(Warning::with_action(
         "the node does not get the disputed marks, and may not become active without a true one",
-        after_retry(marks, action),
+        prepend_retry(marks, action),
     ))
 }
 
-/// Puts a retry before `action` if a peer did not answer, because its list may settle the marks.
-fn after_retry(marks: &Marks, action: String) -> String {
-    if marks.silent_peers.is_empty() {
+/// Advises a retry before `action` if a peer did not answer, because that peer's list may complete
+/// a majority.
+fn prepend_retry(marks: &MissingMarks, action: String) -> String {
+    if marks.unreachable_peers.is_empty() {
         return action;
     }
     format!(
         "no answer came from {}, whose list may decide, so try again with --replace-tables when it \
          is back; otherwise, {action}",
-        Escaped(joined(&marks.silent_peers, ", "))
+        Escaped(joined(&marks.unreachable_peers, ", "))
     )
 }
 
-/// The commands that add lists which no majority has. Each depends on somebody's confirmation.
-fn how_to_add_candidates(marks: &Marks) -> Option<String> {
+/// Suggests a command for each candidate, or returns `None` if there are none. No majority vouches
+/// for a candidate, so the committee or another operator must confirm it first.
+fn how_to_add_candidates(marks: &MissingMarks) -> Option<String> {
+    if marks.candidates.is_empty() {
+        return None;
+    }
+
     let describe = |(candidate, command): &(CandidateList, String)| {
         let peer = Escaped(&candidate.peer);
         let command = quoted_command(command);
@@ -80,37 +89,38 @@ fn how_to_add_candidates(marks: &Marks) -> Option<String> {
             )
         }
     };
-    (!marks.candidates.is_empty()).then(|| joined(marks.candidates.iter().map(describe), "; "))
+    Some(joined(marks.candidates.iter().map(describe), "; "))
 }
 
-/// What happens to a node that gets no complete list; `None` if its own marks suffice.
+/// Describes what happens to a node that gets no complete list. Returns `None` if the node's own
+/// marks suffice.
 fn effect_of_missing_list(
     missing_list: &MissingList,
-    marks: &Marks,
+    marks: &MissingMarks,
     warnings: &[RestoreWarning],
 ) -> Option<&'static str> {
     let own_marks_are_lost = warnings.iter().any(
         |warning| matches!(warning, RestoreWarning::Unread { family, .. } if *family == AGGREGATE),
     );
-    Some(match missing_list.remedy {
-        Remedy::PartialList if marks.lacks_disputed_marks => {
+    Some(match missing_list.fallback {
+        Fallback::PartialList if marks.lacks_disputed_marks => {
             "the node may not become active if a disputed mark is true, and will differ from other \
              nodes once format version 2 is active"
         }
-        Remedy::PartialList => {
+        Fallback::PartialList => {
             "the node will differ from other nodes once format version 2 is active, and may not \
              become active if the list is from a node that was restored without one"
         }
-        Remedy::OwnMarks(_) if own_marks_are_lost => {
+        Fallback::OwnMarks(_) if own_marks_are_lost => {
             "the node's own marks are lost with the unread rows, so it may keep requesting invalid \
              blobs and never become active"
         }
-        Remedy::OwnMarks(KeptMarks::Current) => return None,
-        Remedy::OwnMarks(KeptMarks::Older) => {
+        Fallback::OwnMarks(KeptMarks::Current) => return None,
+        Fallback::OwnMarks(KeptMarks::Older) => {
             "the node keeps its own marks, but may not become active if blobs were found invalid \
              since its last event"
         }
-        Remedy::OwnMarks(_) => {
+        Fallback::OwnMarks(_) => {
             "the node may never become active, and will differ from other nodes once format \
              version 2 is active"
         }
@@ -122,9 +132,14 @@ fn how_to_add_list(request: &Request<'_>) -> String {
         |options: &str| quoted_command(&format!("{} --replace-tables{options}", request.again));
     match request.origin {
         RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => {
-            // Otherwise that one peer would become the proof of the rows too.
-            let is_implied = mirrors.is_chain_the_proof() && !has_any(&["--certified"]);
-            let proof = if is_implied { " --certified" } else { "" };
+            // With `--peer`, the peers choose the snapshot by default. If the chain chose it in
+            // this run, add `--certified`, so that the single peer supplies only the list.
+            let needs_certified_flag = mirrors.is_chain_the_proof() && !has_any(&["--certified"]);
+            let proof = if needs_certified_flag {
+                " --certified"
+            } else {
+                ""
+            };
             format!(
                 "add the list of invalid blobs from another operator's store with {}",
                 command(&format!("{proof} --peer STORE"))

@@ -4,8 +4,11 @@
 //! `restore` reads the snapshot from files. `bootstrap` downloads it from *mirrors*, which are
 //! locations that supply bytes and are never trusted. The *authority* says which snapshot is right:
 //! it is the command line, the chain or the peers. A [`plan::RecoveryPlan`] lists the snapshots
-//! that may be downloaded, and their mirrors. The library's `restore::Plan` is a different thing: a
-//! step in restoring one snapshot.
+//! that may be downloaded, and their mirrors.
+//!
+//! The library `snapshot_store::restore` changes the database. Its `Plan` is not a `RecoveryPlan`,
+//! but a step in restoring one snapshot. Its *preflight* checks run before anything changes. They
+//! find *obstacles*, such as a full disk, which prevent the restore.
 //!
 //! A snapshot of format version 1 lacks the marks of invalid blobs, so it needs a separate *list*.
 //! A list that is built from the peers' lists has the marks that most peers have. The other marks
@@ -17,7 +20,7 @@
 //! | `driver` | the steps in order; start here |
 //! | `if_absent`, `target`, `storage_path` | locking and checking the database's directory |
 //! | `plan`, `advice` | the plan, which `status` also uses, and the advice if there is no plan |
-//! | `mirrors`, `transfer`, `partial` | the transfers, which `fetch` shares |
+//! | `mirrors`, `transfer`, `partial` | the transfers, which `fetch` also uses |
 //! | `download`, `builder` | building the tables while the snapshot is downloaded |
 //! | `list`, `peer_lists`, `missing_marks` | choosing the list, and warning of missing marks |
 //! | `checks`, `wording`, `warning` | what rejects a snapshot, and what deserves a warning |

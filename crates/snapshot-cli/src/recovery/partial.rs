@@ -10,16 +10,16 @@ use crate::advice::hint::advice_on_access;
 use crate::error::{CliError, FailureKind, Result};
 
 /// The path of the partial download of `output`.
-pub(super) fn partial(output: &Path) -> PathBuf {
+pub(super) fn partial_path(output: &Path) -> PathBuf {
     let mut part = output.as_os_str().to_owned();
     part.push(".part");
     part.into()
 }
 
-/// Fails if the partial download of `output` exists and this user may not continue it, as after a
-/// run with sudo.
+/// Fails if the partial download of `output` exists, but this user cannot read and write it. That
+/// can happen after a run with sudo.
 pub(crate) fn require_resumable(output: &Path) -> Result<()> {
-    let part = partial(output);
+    let part = partial_path(output);
     match access(&part, Access::READ_OK | Access::WRITE_OK) {
         Err(errno @ (Errno::ACCESS | Errno::ROFS)) => Err(CliError::new(
             FailureKind::Transport,

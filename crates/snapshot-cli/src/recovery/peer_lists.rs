@@ -1,10 +1,13 @@
-//! The second half of the plan: the list of invalid blobs that a recovery builds from the peers'
-//! lists. Nothing here does I/O.
+//! Builds the list of invalid blobs for a recovery from the peers' lists. Nothing here does I/O.
 //!
-//! A mark says that a blob is invalid. The new list has each mark that more than half of the peers
-//! have, so it need not equal any peer's list. Every other mark is *disputed*. The node does not
-//! get a disputed mark, but the operator may confirm it with the committee, and then add a peer's
-//! list that has it.
+//! A mark says that a blob is invalid, and names the event that declared it so. Two marks
+//! *contradict* each other if they are for the same blob, but differ. A list is *complete* if it
+//! covers all invalid blobs, and not only those that have objects.
+//!
+//! A mark *wins* if more than half of the peers have it. The new list consists of the winners, so
+//! it need not equal any peer's list. Every other mark is *disputed*. The node does not get a
+//! disputed mark, but the operator may confirm it with the committee, and then add a peer's list
+//! that has it. A list that is suggested for adding is a *candidate*.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +20,7 @@ use crate::peers::{Dispute, MarkCount, OwnMarks, PeerLists};
 #[derive(Default)]
 pub(crate) struct ExistingMarks {
     pub(super) marks: Vec<InvalidBlob>,
-    /// Whether the node loses those that do not win.
+    /// Whether the node loses the marks that do not win (`--replace-marks`).
     pub(super) are_replaced: bool,
 }
 
@@ -33,12 +36,14 @@ pub(crate) struct ListPlan {
 pub(crate) struct CandidateList {
     pub(super) peer: String,
     pub(super) digest: InvalidBlobsDigest,
-    /// Whether another operator must confirm the digest, even if the list has disputed marks. The
-    /// committee's word does not suffice if the list may change the event of the node's own mark.
+    /// Whether another operator must confirm the list's digest. Usually it is enough that the
+    /// committee reports the disputed blobs as invalid. That is not enough if the list may
+    /// contradict a mark that the node has.
     pub(super) needs_confirmed_digest: bool,
 }
 
-/// Plans the marks of a recovery. Fails if the missing answers matter too much to go ahead.
+/// Counts the peers' marks, and chooses the list and the candidates. Fails if most lists cannot be
+/// read, or if `--replace-marks` would remove a mark that could still win.
 pub(crate) fn plan_list(votes: PeerLists<'_>, existing: &ExistingMarks) -> Result<ListPlan> {
     if votes.most_are_unreadable() {
         let problem = votes.describe_failures().join("; ");
@@ -54,29 +59,35 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, existing: &ExistingMarks) -> Resul
     };
 
     let mut candidates = candidates_with_disputed_marks(votes, &count);
-    // A disputed mark does not make the list incomplete. Otherwise one false mark and one late peer
-    // would keep a right node from publishing its list until another repair.
+    // The new list is complete if most peers have a complete list, even if marks are disputed.
+    // Otherwise, one wrong mark and one late peer would leave a correct node with an incomplete
+    // list, and the node could not publish a list until another repair.
     let is_complete = votes.most_are(InvalidBlobs::is_complete);
+    let most_were_read = votes.most_are(|_| true);
     let list = if is_complete {
         Some(InvalidBlobs::complete(votes.epoch, count.winners))
-    } else if votes.most_are(|_| true) {
+    } else if most_were_read {
         Some(InvalidBlobs::new(votes.epoch, count.winners))
     } else {
-        // A node that is restored without a list cannot publish its own. Any list ends that.
-        if candidates.is_empty() {
-            candidates.extend(addable_lists(votes, &count).pop());
+        // A node that is restored without a list cannot publish a list itself. Adding any list
+        // solves that, so suggest one even if no mark is disputed.
+        if candidates.is_empty()
+            && let Some(longest) = addable_lists(votes, &count).pop()
+        {
+            candidates.push(longest);
         }
         None
     };
 
-    // `status` sends a node without a list here, and does not know the node's own marks.
-    if !is_complete
-        && !candidates
-            .iter()
-            .any(|candidate| is_complete_list(votes, candidate))
-    {
+    // `status` advises a recovery to a node without a list if `complete_candidate` finds one. So
+    // the recovery must suggest a complete list in that case too.
+    let has_complete_candidate = candidates
+        .iter()
+        .any(|candidate| is_complete_list(votes, candidate));
+    if !is_complete && !has_complete_candidate {
         candidates.extend(complete_candidate(votes));
     }
+
     Ok(ListPlan {
         list: list.transpose().map_err(CliError::unsound)?,
         disputed: count.disputed,
@@ -84,10 +95,10 @@ pub(crate) fn plan_list(votes: PeerLists<'_>, existing: &ExistingMarks) -> Resul
     })
 }
 
-/// A complete list that a recovery suggests if too few peers have one, whichever marks the node
-/// has.
+/// Chooses a complete list to suggest if too few peers have one. The choice ignores the node's own
+/// marks, so that `status` can predict it without knowing them.
 pub(crate) fn complete_candidate(votes: PeerLists<'_>) -> Option<CandidateList> {
-    let candidates = addable_lists(votes, &votes.count(OwnMarks::Retained(&[])));
+    let candidates = addable_lists(votes, &count_peers_only(votes));
     let longest = candidates
         .into_iter()
         .rfind(|candidate| is_complete_list(votes, candidate))?;
@@ -97,22 +108,32 @@ pub(crate) fn complete_candidate(votes: PeerLists<'_>) -> Option<CandidateList> 
     })
 }
 
+/// Counts the peers' marks as if the node had none.
+fn count_peers_only(votes: PeerLists<'_>) -> MarkCount {
+    votes.count(OwnMarks::Retained(&[]))
+}
+
 fn is_complete_list(votes: PeerLists<'_>, candidate: &CandidateList) -> bool {
     votes.lists.read[&candidate.digest].is_complete()
 }
 
-/// Counts the marks that replace the node's `existing` ones. The node loses only marks that
-/// `status` disputes, because the operator has asked the committee about no others.
+/// Counts the marks for `--replace-marks`, where the winners replace the node's `existing` marks.
+///
+/// The operator has asked the committee only about the marks that `status` reports as disputed, so
+/// the node must lose no others. `status` counts the node's vote too. Therefore a mark that wins
+/// with the node's vote also wins here.
 fn count_for_replacing(votes: PeerLists<'_>, existing: &[InvalidBlob]) -> Result<MarkCount> {
-    let mut count = votes.count(OwnMarks::Retained(&[]));
+    let mut count = count_peers_only(votes);
 
-    // These differ from the peers' winners only where the node's vote breaks a tie.
+    // These winners differ from the peers' winners only where the node's vote breaks a tie.
     let undisputed = votes.count(OwnMarks::Voting(existing)).winners;
-    let blobs: BTreeSet<BlobId> = undisputed.iter().map(|mark| mark.blob_id).collect();
+    let undisputed_blobs: BTreeSet<BlobId> = undisputed.iter().map(|mark| mark.blob_id).collect();
     count
         .disputed
-        .retain(|dispute| !blobs.contains(&dispute.blob_id));
-    count.winners.retain(|mark| !blobs.contains(&mark.blob_id));
+        .retain(|dispute| !undisputed_blobs.contains(&dispute.blob_id));
+    count
+        .winners
+        .retain(|mark| !undisputed_blobs.contains(&mark.blob_id));
     count.winners.extend(undisputed);
     count.winners.sort_by_key(|mark| mark.blob_id);
 
@@ -120,7 +141,8 @@ fn count_for_replacing(votes: PeerLists<'_>, existing: &[InvalidBlob]) -> Result
     Ok(count)
 }
 
-/// Fails if the node would lose one of its `existing` marks although it is not outvoted.
+/// Fails if the node would lose one of its `existing` marks that could still win once all peers
+/// have a complete list.
 fn require_outvoted(
     votes: PeerLists<'_>,
     existing: &[InvalidBlob],
@@ -158,8 +180,9 @@ fn candidates_with_disputed_marks(votes: PeerLists<'_>, count: &MarkCount) -> Ve
     candidates
 }
 
-/// The peers' lists that contradict no other mark of a blob, except with a winner. The shortest
-/// comes first, because it adds the fewest other marks.
+/// Returns the peers' lists that are safe to add: none of their marks contradicts a winner, or is
+/// one of several disputed marks for a blob. The shortest list comes first, because it adds the
+/// fewest marks.
 fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<CandidateList> {
     let contradicts_winner = |mark: &InvalidBlob| {
         let position = count
@@ -168,15 +191,16 @@ fn addable_lists(votes: PeerLists<'_>, count: &MarkCount) -> Vec<CandidateList> 
         position.is_ok_and(|index| count.winners[index] != *mark)
     };
 
-    // The committee tells whether a blob is invalid, but the operator is not asked to compare
-    // events. Several disputes about one blob are adjacent.
+    // The operator asks the committee only whether a blob is invalid. That answer cannot decide
+    // between several disputed marks for one blob. Such marks are adjacent in `count.disputed`.
     let pairs = count.disputed.windows(2);
-    let contested: BTreeSet<BlobId> = pairs
+    let blobs_with_several_marks: BTreeSet<BlobId> = pairs
         .filter(|pair| pair[0].blob_id == pair[1].blob_id)
         .map(|pair| pair[0].blob_id)
         .collect();
-    let is_unsafe =
-        |mark: &InvalidBlob| contradicts_winner(mark) || contested.contains(&mark.blob_id);
+    let is_unsafe = |mark: &InvalidBlob| {
+        contradicts_winner(mark) || blobs_with_several_marks.contains(&mark.blob_id)
+    };
 
     let mut candidates = Vec::new();
     for vote in votes.peers.lists(votes.epoch).votes() {

@@ -1,8 +1,8 @@
-//! The one plan: which snapshots a recovery may take, on whose word, and from which mirrors.
-//! Nothing here does I/O.
+//! Plans a recovery: which snapshots it may use, who vouches for them, and from which mirrors it
+//! downloads them. Nothing here does I/O.
 //!
-//! `bootstrap` and `fetch` carry out the plan. `status` asks for it, and so cannot promise another
-//! recovery than theirs. `peer_lists` is its second half, for the lists of the chosen epoch.
+//! `bootstrap` and `fetch` carry out the plan. `status` computes the same plan, so its advice
+//! matches what those commands do. The module `peer_lists` then plans the list of invalid blobs.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use snapshot_trust::ShardCount;
 use crate::input::event_window::EventWindow;
 use crate::peers::Peers;
 
-/// Whose word proves a snapshot.
+/// Who decides which snapshot is right.
 #[derive(Clone, Default)]
 pub(crate) enum Authority {
-    /// The command line has a blob ID or committees.
+    /// The command line gives a blob ID, or the committees that must have signed a certificate.
     Given(Proof),
     Chain,
     /// The peers, except for an epoch that the chain has certified.
@@ -30,27 +30,31 @@ pub(crate) struct PlanOptions {
     pub(crate) authority: Authority,
     pub(crate) epoch: Option<Epoch>,
     pub(crate) min_epoch: Option<Epoch>,
+    /// Whether to fail, instead of using an older snapshot, if the newest one is unusable.
     pub(crate) no_fallback: bool,
+    /// The mirrors that `--from` names.
     pub(crate) from: Vec<Location>,
 }
 
 impl PlanOptions {
-    pub(super) fn allow(&self, epoch: Epoch) -> bool {
+    pub(super) fn allows_epoch(&self, epoch: Epoch) -> bool {
         self.epoch.is_none_or(|only| epoch == only)
             && self.min_epoch.is_none_or(|oldest| epoch >= oldest)
     }
 }
 
-/// What a plan takes from the chain.
+/// The parts of the chain's state that a plan depends on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChainView {
-    /// `None` if the chain was not read, or its answer can be forged.
+    /// The current epoch. `None` if the chain was not read, or its answer could have been forged.
     pub(crate) epoch: Option<Epoch>,
+    /// The epochs whose events the network still keeps.
     pub(crate) events: Option<EventWindow>,
     /// The certified snapshots that Walrus still stores.
     pub(crate) certified: Vec<PlannedSnapshot>,
-    /// The epochs of the other certified snapshots.
+    /// The epochs of the certified snapshots that Walrus no longer stores.
     pub(crate) expired: Vec<Epoch>,
+    /// The network's HTTP server for blobs, which can serve the certified snapshots.
     pub(crate) aggregator: Option<Location>,
 }
 
@@ -66,7 +70,11 @@ impl ChainView {
 
         view.epoch = Some(state.epoch);
         view.events = Some(EventWindow::of(state));
-        for snapshot in state.snapshots.iter().flat_map(|all| &all.certified) {
+        let Some(snapshots) = &state.snapshots else {
+            return view;
+        };
+
+        for snapshot in &snapshots.certified {
             if snapshot.end_epoch <= state.epoch {
                 view.expired.push(snapshot.epoch);
                 continue;
@@ -86,7 +94,7 @@ impl ChainView {
         self.events?.why_too_old(epoch)
     }
 
-    /// Says that the chain has certified snapshots and all of them have expired, if that is so.
+    /// Returns a message if the chain has certified snapshots, but all of them have expired.
     pub(crate) fn describe_expiry(&self) -> Option<String> {
         if !self.certified.is_empty() {
             return None;
@@ -110,6 +118,7 @@ pub(crate) struct PlannedSnapshot {
 }
 
 impl PlannedSnapshot {
+    /// Whether `catalog`, the index of a store, lists this snapshot.
     pub(crate) fn is_in(&self, catalog: &Catalog) -> bool {
         catalog
             .get(self.epoch)
@@ -119,16 +128,17 @@ impl PlannedSnapshot {
 
 #[derive(Debug)]
 pub(crate) struct RecoveryPlan {
-    /// Newest first, as they are tried. Empty if the command line has the proof.
+    /// The snapshots to try, newest first. Empty for [`Authority::Given`].
     pub(crate) snapshots: Vec<PlannedSnapshot>,
-    /// The first of them that a mirror can be expected to have.
+    /// The first of `snapshots` that has a mirror, and so will probably be used.
     pub(crate) expected: Option<PlannedSnapshot>,
-    /// The newer certified epoch that is left out, because its lists are not published yet.
+    /// A newer certified epoch that is left out, because too few peers have published its list of
+    /// invalid blobs yet.
     pub(super) postponed: Option<Epoch>,
     /// The mirrors that are not peers.
     pub(super) mirrors: Vec<Location>,
-    /// The named stores that may have one of the snapshots.
-    pub(super) holders: Vec<Location>,
+    /// The peers' stores and this node's own stores that may have one of the snapshots.
+    pub(super) stores: Vec<Location>,
 }
 
 /// Why there is no plan.
@@ -140,8 +150,10 @@ pub(crate) enum NoPlan {
     NoMirror,
 }
 
-/// Plans a recovery. `version_of` gives the format version in a snapshot's header, if the mirrors
-/// send it. It is asked only about a certified snapshot that the peers do not have yet.
+/// Plans a recovery.
+///
+/// `version_of` reads a snapshot's format version from the given mirrors, or returns `None` if it
+/// cannot. It is called only for a certified snapshot that most peers have not published yet.
 pub(crate) fn plan(
     peers: &Peers,
     chain: &ChainView,
@@ -149,28 +161,31 @@ pub(crate) fn plan(
     version_of: impl FnOnce(&PlannedSnapshot, Vec<Location>) -> Option<FormatVersion>,
 ) -> Result<RecoveryPlan, NoPlan> {
     let mut snapshots = vouched_for(peers, chain, options)?;
-    let is_listed = |catalog: &Catalog| match &options.authority {
+
+    let has_wanted_snapshot = |catalog: &Catalog| match &options.authority {
         Authority::Given(Proof::BlobId { blob_id, .. }) => {
             catalog.entries().any(|entry| entry.blob_id == *blob_id)
         }
         Authority::Given(_) => true,
         _ => snapshots.iter().any(|snapshot| snapshot.is_in(catalog)),
     };
-    let mut holders = match options.authority {
+    let mut stores = match options.authority {
         Authority::Given(_) => peers.locations(|_| true),
-        _ => peers.locations(is_listed),
+        _ => peers.locations(has_wanted_snapshot),
     };
 
-    // The network's aggregator is the default mirror, unless only peers can have the snapshots.
+    // Without `--from`, use the network's aggregator if a snapshot is certified, and so is stored
+    // on Walrus, or if there is no peer to download from.
     let mut mirrors = options.from.clone();
     let is_on_walrus = snapshots.iter().any(|snapshot| snapshot.is_certified);
-    if mirrors.is_empty() && (is_on_walrus || holders.is_empty()) {
+    if mirrors.is_empty() && (is_on_walrus || stores.is_empty()) {
         mirrors.extend(chain.aggregator.clone());
     }
-    holders.extend(peers.own_locations(is_listed));
-    if mirrors.is_empty() && holders.is_empty() {
+    stores.extend(peers.own_locations(has_wanted_snapshot));
+    if mirrors.is_empty() && stores.is_empty() {
         return Err(NoPlan::NoMirror);
     }
+
     let mirrors_of = |snapshot: &PlannedSnapshot| {
         [
             mirrors.clone(),
@@ -179,6 +194,8 @@ pub(crate) fn plan(
         .concat()
     };
 
+    // A snapshot without marks needs the peers' lists of invalid blobs. Skip the newest snapshot if
+    // it may need those lists, and only the previous epoch has them.
     let mut postponed = None;
     if let [newest, previous, ..] = snapshots[..]
         && !options.no_fallback
@@ -197,7 +214,7 @@ pub(crate) fn plan(
         expected,
         postponed,
         mirrors,
-        holders,
+        stores,
     })
 }
 
@@ -207,24 +224,25 @@ fn vouched_for(
     chain: &ChainView,
     options: &PlanOptions,
 ) -> Result<Vec<PlannedSnapshot>, NoPlan> {
-    let (mut by_epoch, if_none) = match options.authority {
+    let (mut by_epoch, reason_if_empty) = match options.authority {
         Authority::Given(_) => return Ok(Vec::new()),
         Authority::Chain => (BTreeMap::new(), NoPlan::NotCertified),
         Authority::Peers if peers.is_empty() => (BTreeMap::new(), NoPlan::NoPeers),
         Authority::Peers => (winners(peers), NoPlan::NoWinner),
     };
 
-    // The chain decides each epoch that it has certified. The events after an expired snapshot may
-    // be gone, so the peers' copy is of no use either.
+    // A certified snapshot overrides the peers' winner of the same epoch.
     by_epoch.extend(
         chain
             .certified
             .iter()
             .map(|snapshot| (snapshot.epoch, *snapshot)),
     );
-    by_epoch.retain(|epoch, _| options.allow(*epoch) && !chain.expired.contains(epoch));
+    // An epoch that has expired on chain is unusable even if the peers still have its snapshot,
+    // because the events that the node must replay may be gone.
+    by_epoch.retain(|epoch, _| options.allows_epoch(*epoch) && !chain.expired.contains(epoch));
     if by_epoch.is_empty() {
-        return Err(if_none);
+        return Err(reason_if_empty);
     }
     Ok(by_epoch.into_values().rev().collect())
 }
@@ -247,11 +265,15 @@ fn winners(peers: &Peers) -> BTreeMap<Epoch, PlannedSnapshot> {
     winners
 }
 
-/// Peers publish some time after the chain has certified the `newest` epoch. Until most have, only
-/// the epoch before it has enough lists of invalid blobs.
+/// Whether most peers have the list of invalid blobs for the epoch just before `newest`, but have
+/// not published `newest` yet. That is normal for a while after the chain has certified an epoch.
 fn only_previous_has_lists(peers: &Peers, newest: Epoch, previous: Epoch) -> bool {
-    let is_published = peers.snapshots(newest).has_majority(|_| true);
-    !is_published && previous.0 + 1 == newest.0 && peers.lists(previous).has_majority(|_| true)
+    let most_have_newest = peers.snapshots(newest).has_majority(|_| true);
+    if most_have_newest {
+        return false;
+    }
+    let are_consecutive = previous.0 + 1 == newest.0;
+    are_consecutive && peers.lists(previous).has_majority(|_| true)
 }
 
 #[cfg(test)]
@@ -289,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_waits_for_the_lists_of_a_certified_snapshot_of_version_1() {
+    fn plan_postpones_certified_version_1_snapshot_until_peers_publish() {
         let options = &PlanOptions::default();
         assert_eq!(taken(0, FormatVersion::V1, options), 6);
         assert_eq!(taken(1, FormatVersion::V1, options), 6);
@@ -327,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_takes_no_older_epoch_against_the_options() {
+    fn plan_does_not_fall_back_if_the_options_forbid_it() {
         for options in [
             PlanOptions {
                 authority: Authority::Chain,

@@ -1,4 +1,4 @@
-//! The input and the result of a recovery.
+//! The input and the result of a recovery, which is a run of `restore` or `bootstrap`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,29 +21,34 @@ pub(crate) struct Request<'a> {
     pub(crate) origin: RestoreInput<'a>,
     pub(crate) list: ListRequest<'a>,
     pub(crate) options: RestoreOptions,
+    /// Whether to accept a snapshot that lacks the node's blobs, and so may be from another
+    /// network.
     pub(crate) allow_other_blobs: bool,
     /// Whether the options name a chain that could not be read.
     pub(crate) is_chain_unread: bool,
     /// The lock of `db`, if it was taken before the snapshot was known.
     pub(crate) reservation: Option<Reservation>,
     pub(crate) dry_run: bool,
-    /// Whether the result ends with the next steps. A dry run and JSON have none.
+    /// Whether the output ends with the operator's next steps. False in a dry run and with JSON.
     pub(crate) prints_next_steps: bool,
-    /// The command line without the options for a list and for an existing database, which advice
-    /// adds.
+    /// The start of a suggested command that runs the recovery again. It is this command line
+    /// without the options about the list of invalid blobs and about an existing database.
     pub(crate) again: String,
 }
 
 /// Where the snapshot comes from, and what proves it.
 pub(crate) enum RestoreInput<'a> {
-    /// One file, `-` for standard input, or all chunks of one snapshot.
+    /// The paths are one file, `-` for standard input, or all chunks of a split snapshot. If the
+    /// operator has asked for a proof, the second field has its kind and what the files must match.
     Files(&'a [PathBuf], Option<(Proof, Box<RequiredBlob>)>),
+    /// The snapshot is downloaded.
     Mirrors(&'a super::Mirrors),
 }
 
 /// What the command line says about the list of invalid blobs.
 pub(crate) struct ListRequest<'a> {
     pub(crate) file: Option<&'a Path>,
+    /// The file with the list's certificate, and who must have signed it.
     pub(crate) certificate: Option<(&'a Path, Signers<'a>)>,
     pub(crate) expected: Option<InvalidBlobsDigest>,
     pub(crate) accepts_unverified: bool,
@@ -59,11 +64,14 @@ pub(crate) struct Outcome {
     pub(crate) blobs: BlobCounts,
     /// The result of checking the tables of a download.
     pub(crate) check: Option<CheckReport>,
+    /// The snapshot that was found on the mirrors. `None` for files.
     pub(crate) found: Option<snapshot_transport::Found>,
+    /// The marks that too few peers have for a majority.
     pub(crate) disputed_marks: Vec<crate::peers::Dispute>,
     pub(crate) proof: Option<Proof>,
-    /// The estimated disk space in bytes.
+    /// An estimate of the disk space that the recovery needs, in bytes.
     pub(crate) needed: u64,
+    /// The free disk space in bytes, if it is known.
     pub(crate) free: Option<u64>,
     /// Where `--keep-old` puts the old database.
     pub(crate) backup: Option<PathBuf>,
@@ -82,25 +90,28 @@ pub(crate) struct Outcome {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wal {
     pub(crate) size: u64,
-    /// The time that one pass took.
+    /// The time that it took to read the log once.
     pub(crate) read_time: Duration,
 }
 
-/// Seconds of each stage; 0 if it was not reached.
+/// The duration of each stage in seconds, or 0 if the stage was not reached.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Times {
     /// Reading and verifying the snapshot alone, in a dry run.
     pub(crate) verify: f64,
+    /// Checking the database and the snapshot's header.
     pub(crate) preflight: f64,
     /// Reading and verifying the snapshot, and building its tables.
     pub(crate) build: f64,
+    /// Computing `aggregate_blob_info`.
     pub(crate) aggregate: f64,
     /// Installing the tables, and verifying their digest.
     pub(crate) install: f64,
 }
 
 impl RestoreInput<'_> {
-    /// The chain's current epoch and the snapshots that it has certified, if the chain was read.
+    /// Returns the epochs whose events the network still keeps, and the certified snapshots.
+    /// Returns `None` if the chain was not read.
     pub(super) fn chain(&self) -> Option<(EventWindow, Option<&SnapshotState>)> {
         match self {
             Self::Files(_, proven) => {

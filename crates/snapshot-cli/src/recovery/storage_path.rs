@@ -18,15 +18,18 @@ use crate::output::Escaped;
 pub(crate) struct OtherStoragePath {
     pub(crate) path: PathBuf,
     db: PathBuf,
-    /// A path that does not exist on this host may be the container's name for `db`.
+    /// Whether `path` exists on this host. If not, the node may run in a container that has `db`
+    /// mounted at `path`.
     exists: bool,
 }
 
 impl OtherStoragePath {
-    /// Compares `db` with the configuration in `chain`. `None` if there is no configuration, or if
-    /// its path is relative, seems to be a container's, or cannot be examined.
-    pub(crate) fn find(chain: &ChainArgs, db: &Path) -> Result<Option<Self>> {
-        let Some(config) = chain.config()? else {
+    /// Compares `db` with the `storage_path` in the node's configuration, which `args` names.
+    ///
+    /// Returns `None` if both are the same directory, or if they cannot be compared: there is no
+    /// configuration, or its path is relative, seems to be inside a container, or cannot be read.
+    pub(crate) fn find(args: &ChainArgs, db: &Path) -> Result<Option<Self>> {
+        let Some(config) = args.config()? else {
             return Ok(None);
         };
         let Some(path) = config.known_storage_path() else {
@@ -57,7 +60,7 @@ impl OtherStoragePath {
         }
     }
 
-    /// The last step of the result, in place of starting the node.
+    /// Returns the last instruction for the operator, which replaces the advice to start the node.
     pub(crate) fn next_step(&self) -> String {
         let path = Escaped(self.path.display());
         let db = Escaped(self.db.display());
@@ -74,7 +77,7 @@ impl OtherStoragePath {
     }
 }
 
-/// The path that `path` leads to, also through symlinks whose target the restore has yet to create.
+/// Resolves the symlinks in `path`, including those whose target the restore has yet to create.
 fn follow_symlinks(path: &Path) -> PathBuf {
     /// Linux's limit, which ends a loop of symlinks.
     const MAX_SYMLINKS: usize = 40;
@@ -89,7 +92,8 @@ fn follow_symlinks(path: &Path) -> PathBuf {
     path
 }
 
-/// Whether two paths without symlinks name one directory, or will. A bind mount has two such paths.
+/// Whether two paths without symlinks name the same directory, which may not exist yet. Different
+/// paths can do so through a bind mount.
 fn is_same_directory(one: &Path, other: &Path) -> bool {
     let has_same_name = one.file_name() == other.file_name();
     is_same_file(one, other)

@@ -16,9 +16,9 @@ use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::Escaped;
 
-const ROOT: u32 = 0;
+const ROOT_ID: u32 = 0;
 
-/// Keeps the node from starting on `db` while the caller looks for a snapshot.
+/// Locks `db`, so that the node cannot start while the caller looks for a snapshot.
 pub(crate) fn reserve(
     db: &Path,
     options: &RestoreOptions,
@@ -28,8 +28,8 @@ pub(crate) fn reserve(
     Ok(restore::Reservation::new(db, options)?)
 }
 
-/// Finishes an interrupted restore of `db`, and names a database that an earlier repair has kept.
-/// `files` are the files of the next snapshot.
+/// Finishes an interrupted restore of `db`, and warns if an earlier repair has left a backup of the
+/// database. `files` are the files of the snapshot that is about to be restored.
 pub(super) fn prepare(
     db: &Path,
     files: &[PathBuf],
@@ -40,9 +40,10 @@ pub(super) fn prepare(
     let had_backup = find_backup(db).is_some();
     let recovered = restore::recover(files, db, options);
 
-    // With `--keep-old`, the preflight or the result names a database that was there before.
-    let is_named_later = had_backup && options.keep_old;
-    if !is_named_later && let Some(backup) = find_backup(db) {
+    // With `--keep-old`, the restore itself reports a backup that already existed. A backup that
+    // `recover` has just created is always reported here.
+    let is_reported_later = had_backup && options.keep_old;
+    if !is_reported_later && let Some(backup) = find_backup(db) {
         reporter.warn(format_args!(
             "an earlier repair has kept the previous database as {}; delete it when the recovery \
              is complete, because it holds disk space",
@@ -52,16 +53,16 @@ pub(super) fn prepare(
     Ok(recovered?)
 }
 
-/// The database that `--keep-old` has kept of `db`, if there is one.
+/// Finds the backup of `db` that `--keep-old` has created, if there is one.
 fn find_backup(db: &Path) -> Option<PathBuf> {
     let backup = restore::kept(&db.canonicalize().ok()?);
     backup.is_dir().then_some(backup)
 }
 
-/// Rejects a directory whose disk is not mounted: the disk would hide the new database from the
-/// node.
+/// Rejects a directory whose disk is not mounted. Mounting the disk later would hide the new
+/// database from the node.
 pub(super) fn require_mounted(db: &Path) -> Result<()> {
-    let Some(point) = mount::missing(db) else {
+    let Some(mount_point) = mount::missing(db) else {
         return Ok(());
     };
     let message = format!(
@@ -70,11 +71,11 @@ pub(super) fn require_mounted(db: &Path) -> Result<()> {
     );
     let cause = format!(
         "{} is listed in /etc/fstab, but is not mounted",
-        point.display()
+        mount_point.display()
     );
     Err(CliError::new(FailureKind::Restore, cause)
         .context(message)
-        .advise(advice_on_mounting(&point)))
+        .advise(advice_on_mounting(&mount_point)))
 }
 
 /// Fails unless `needed` bytes are free for `db`.
@@ -82,25 +83,25 @@ pub(super) fn require_space(db: &Path, needed: u64) -> Result<(), RestoreError> 
     space::require(db, needed).map_err(|error| Finding::Space(error).into())
 }
 
-/// Warns if this user cannot rename the node's snapshots. Which of them are stale is known only
-/// after the download.
+/// Warns if this user cannot rename the node's snapshots, as a restore does with stale ones. This
+/// is not an error, because only the downloaded snapshot shows whether any are stale.
 pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
-    let own = preflight.target.join(SNAPSHOTS);
-    if !own.is_dir() || filesystem::require_writable_dir(&own).is_ok() {
+    let snapshots_dir = preflight.target.join(SNAPSHOTS);
+    if !snapshots_dir.is_dir() || filesystem::require_writable_dir(&snapshots_dir).is_ok() {
         return None;
     }
 
     let problem = format!(
         "this user cannot write to {}, so the restore fails if it has to rename a snapshot there",
-        Escaped(own.display())
+        Escaped(snapshots_dir.display())
     );
-    let action = format!("run {}", Escaped(chown(&own)));
+    let action = format!("run {}", Escaped(chown(&snapshots_dir)));
     Some(Warning::with_action(problem, action))
 }
 
-/// Warns if the path for the old database is taken. That is no obstacle if the database already has
-/// the snapshot's tables, which is known only after the download.
-pub(super) fn earlier_database(preflight: &Preflight) -> Option<Warning> {
+/// Warns if the path for the backup of `--keep-old` is taken. This is not an error, because no
+/// backup is made if the database already has the snapshot's tables. Only the download shows that.
+pub(super) fn occupied_backup_path(preflight: &Preflight) -> Option<Warning> {
     let backup = preflight.kept().filter(|backup| backup.exists())?;
     Some(Warning::from(format!(
         "{} already exists, so the repair fails if it has anything to change: move it aside",
@@ -108,8 +109,8 @@ pub(super) fn earlier_database(preflight: &Preflight) -> Option<Warning> {
     )))
 }
 
-/// Warns if a new database in `db` will belong to root by accident. It gets the owner of its
-/// directory, and the root directory of a new file system belongs to root.
+/// Warns if a new database in `db` will belong to root by accident. A database gets the owner of
+/// its directory, and the top directory of a new file system belongs to root.
 pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning> {
     let target = &preflight.target;
     let dir = if target.exists() {
@@ -140,7 +141,7 @@ pub(super) fn owned_by_root(db: &Path, preflight: &Preflight) -> Option<Warning>
 }
 
 fn is_owned_by_root(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|metadata| metadata.uid() == ROOT)
+    fs::metadata(path).is_ok_and(|metadata| metadata.uid() == ROOT_ID)
 }
 
 /// Whether `dir` gives the node access through its group, as a Kubernetes volume with `fsGroup`
@@ -153,7 +154,7 @@ fn is_shared_by_group(dir: &Path) -> bool {
         return false;
     };
     let group_has_full_access = metadata.mode() & GROUP_ACCESS == GROUP_ACCESS;
-    let group_was_chosen = metadata.gid() != ROOT || metadata.mode() & SET_GROUP_ID != 0;
+    let group_was_chosen = metadata.gid() != ROOT_ID || metadata.mode() & SET_GROUP_ID != 0;
     group_has_full_access && group_was_chosen
 }
 
@@ -163,15 +164,15 @@ fn is_shared_by_group(dir: &Path) -> bool {
 /// `db` is the path that the operator gave, and `dir` is the real directory behind it.
 fn likely_node_user(db: &Path, dir: &Path) -> Option<String> {
     let given = path::absolute(db).unwrap_or_default();
-    for above in given.ancestors().chain(iter::once(filesystem::parent(dir))) {
-        if let Ok(metadata) = fs::metadata(above)
-            && metadata.uid() != ROOT
+    for ancestor in given.ancestors().chain(iter::once(filesystem::parent(dir))) {
+        if let Ok(metadata) = fs::metadata(ancestor)
+            && metadata.uid() != ROOT_ID
         {
             return Some(format!("{}:{}", metadata.uid(), metadata.gid()));
         }
     }
 
-    // A new disk says nothing about its user, so this assumes the official installation.
+    // A new disk belongs to root whoever runs the node, so assume the default installation's user.
     if filesystem::is_mount_point(dir).unwrap_or(false) {
         return Some("walrus:walrus".to_owned());
     }

@@ -8,7 +8,8 @@ use crate::output::Escaped;
 
 pub(super) struct Warning {
     pub(super) problem: String,
-    /// What the operator must do before starting the node. The last line of the result has it.
+    /// What the operator must do before starting the node. It is printed among the next steps, at
+    /// the end of the command's output.
     pub(super) action: Option<String>,
 }
 

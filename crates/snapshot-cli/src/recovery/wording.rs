@@ -1,12 +1,16 @@
-//! Chooses when to print each of the library's warnings, and adds the command line's own advice.
-//! Nothing here does I/O.
+//! Turns the warnings of `snapshot_store::restore` into the warnings that a command prints, and
+//! adds advice. Nothing here does I/O.
+//!
+//! Warnings about *losses*, which are data that the restored database will lack, come before
+//! anything changes. The others come after the snapshot has been read. An *obstacle* is a problem
+//! that prevents the restore. It is reported as an error, so it is left out here.
 
 use snapshot_format::Versioned;
 use snapshot_store::OpenWarning;
 use snapshot_store::restore::{Preflight, RestoreReport, RestoreWarning};
 
 use super::Request;
-use super::list::Marks;
+use super::list::MissingMarks;
 use super::missing_marks;
 use super::warning::Warning;
 use crate::advice::hint::quoted_path;
@@ -16,8 +20,8 @@ use crate::output::{Escaped, counted};
 type Report = Versioned<RestoreReport>;
 
 /// The warnings about what the restore will lose or leave out. They come before anything changes.
-pub(super) fn before_change(preflight: &Preflight, marks: &Marks) -> Vec<Warning> {
-    let mut warnings = of_losses(preflight.warnings.iter());
+pub(super) fn before_change(preflight: &Preflight, marks: &MissingMarks) -> Vec<Warning> {
+    let mut warnings = loss_warnings(preflight.warnings.iter());
     for mark in &marks.removed {
         warnings.push(Warning::from(format!(
             "--replace-marks removes the node's mark of the blob {} from epoch {}, which the list \
@@ -28,8 +32,10 @@ pub(super) fn before_change(preflight: &Preflight, marks: &Marks) -> Vec<Warning
     warnings
 }
 
-/// Words those `warnings` that are about parts of the target which the restore cannot take over.
-pub(super) fn of_losses<'a>(warnings: impl Iterator<Item = &'a RestoreWarning>) -> Vec<Warning> {
+/// Converts the `warnings` about losses, and skips all others.
+pub(super) fn loss_warnings<'a>(
+    warnings: impl Iterator<Item = &'a RestoreWarning>,
+) -> Vec<Warning> {
     warnings
         .filter(|warning| is_loss(warning))
         .map(Warning::from)
@@ -52,9 +58,9 @@ const fn is_loss(warning: &RestoreWarning) -> bool {
 pub(super) fn before_download(
     request: &Request<'_>,
     preflight: &Preflight,
-    marks: &Marks,
+    marks: &MissingMarks,
 ) -> Vec<Warning> {
-    let mut warnings = word_all(request, &preflight.warnings);
+    let mut warnings = remaining_warnings(request, &preflight.warnings);
     warnings.extend(missing_marks::warning(request, marks, &preflight.warnings));
     warnings
 }
@@ -64,17 +70,18 @@ pub(super) fn before_download(
 pub(super) fn after_reading(
     request: &Request<'_>,
     report: &Report,
-    marks: &Marks,
+    marks: &MissingMarks,
     is_proven: bool,
     is_possible: bool,
 ) -> Vec<Warning> {
-    let mut found = report.warnings.clone();
+    let mut restore_warnings = report.warnings.clone();
     if !is_proven {
-        // This is an obstacle then.
-        found.retain(|warning| !matches!(warning, RestoreWarning::ContradictoryObjects { .. }));
+        // Without a proof, contradictory objects are an obstacle.
+        restore_warnings
+            .retain(|warning| !matches!(warning, RestoreWarning::ContradictoryObjects { .. }));
     }
 
-    let mut warnings = word_all(request, &found);
+    let mut warnings = remaining_warnings(request, &restore_warnings);
     let mut warn = |text: String| warnings.push(text.into());
     if report.ended_objects > 0 {
         warn(format!(
@@ -91,7 +98,7 @@ pub(super) fn after_reading(
             counted(report.deleted_objects, "object")
         ));
     }
-    // A missing event cursor may be one of the obstacles.
+    // If there are obstacles, they may already include the missing event cursor.
     if is_possible && report.next_event_index.is_none() {
         warn(
             "a node cannot resume from these tables: the snapshot has no event cursor, so a node \
@@ -105,31 +112,33 @@ pub(super) fn after_reading(
     warnings
 }
 
-fn word_all(request: &Request<'_>, warnings: &[RestoreWarning]) -> Vec<Warning> {
-    let mut worded: Vec<Warning> = warnings
+/// Converts the `warnings` that no other part of the output reports.
+fn remaining_warnings(request: &Request<'_>, warnings: &[RestoreWarning]) -> Vec<Warning> {
+    let mut remaining: Vec<Warning> = warnings
         .iter()
         .filter(|warning| !is_reported_elsewhere(request, warning))
-        .map(word)
+        .map(with_advice)
         .collect();
-    worded.extend(of_stale_files(warnings, request.dry_run));
-    worded
+    remaining.extend(stale_files_warning(warnings, request.dry_run));
+    remaining
 }
 
-/// A warning that is not listed here is printed, so none of the library's is lost.
+/// Whether other code reports `warning`. The default is false, so that no new kind is overlooked.
 const fn is_reported_elsewhere(request: &Request<'_>, warning: &RestoreWarning) -> bool {
     match warning {
-        // By `of_stale_files`, by `missing_marks`, and in the result.
+        // These are reported by `stale_files_warning`, by `missing_marks`, and in the command's
+        // result, respectively.
         RestoreWarning::StaleArtifact { .. }
         | RestoreWarning::NoInvalidBlobs
         | RestoreWarning::Emptied { .. } => true,
-        // Without the option, this is an obstacle.
+        // Without `--allow-other-blobs`, this is an obstacle.
         RestoreWarning::OtherBlobs { .. } => !request.allow_other_blobs,
         _ => is_loss(warning),
     }
 }
 
-/// The library's message, with more specific advice where the command line has any.
-fn word(warning: &RestoreWarning) -> Warning {
+/// Converts `warning`, with more specific advice for some kinds.
+fn with_advice(warning: &RestoreWarning) -> Warning {
     let problem = Escaped(warning.problem());
     match warning {
         RestoreWarning::Owner { path } => Warning::with_action(
@@ -150,12 +159,12 @@ fn word(warning: &RestoreWarning) -> Warning {
 }
 
 /// One warning for all of the node's snapshots and checkpoints that the restore renames.
-fn of_stale_files(warnings: &[RestoreWarning], dry_run: bool) -> Option<Warning> {
+fn stale_files_warning(warnings: &[RestoreWarning], dry_run: bool) -> Option<Warning> {
     let mut stale = warnings.iter().filter_map(|warning| match warning {
         RestoreWarning::StaleArtifact { path, renamed } => Some((path, renamed)),
         _ => None,
     });
-    // The warning may be worded before or after the rename.
+    // A checkpoint is a directory. Test both paths, because the rename may already have happened.
     let has_checkpoint = stale
         .clone()
         .any(|(path, renamed)| path.is_dir() || renamed.is_dir());

@@ -3,7 +3,7 @@
 //! 1. If the operator expects a digest, only the list with that digest is taken, from any mirror.
 //! 2. Otherwise the peers' lists are counted mark by mark, and the marks that win form the list.
 //! 3. If too few peers have a list, another mirror's list is fetched. It is unverified, unless it
-//!    has a certificate.
+//!    has a certificate, which consists of the committee's signatures.
 
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
 use snapshot_transport::{FetchOptions, fetch_invalid_blobs};
@@ -19,35 +19,38 @@ use crate::recovery::peer_lists::{CandidateList, ExistingMarks, ListPlan, plan_l
 pub(crate) struct ListSearch {
     /// The list, or why there is none.
     pub(crate) found: Result<FetchedList, String>,
+    /// The marks that too few peers have for a majority.
     pub(crate) disputed: Vec<Dispute>,
+    /// The peers' lists that the operator can add with a second command.
     pub(in crate::recovery) candidates: Vec<CandidateList>,
 }
 
 /// A list of invalid blobs from the mirrors.
 pub(crate) struct FetchedList {
     pub(crate) list: InvalidBlobs,
-    /// The shards that signed its certificate.
+    /// The number of shards that signed the list's certificate, if it has one.
     pub(crate) signed: Option<u16>,
     pub(crate) is_verified: bool,
 }
 
 impl Mirrors {
-    /// Looks for the list of `epoch`. `existing` returns the marks that the node has now. It
-    /// reads the database, so it is called only if the peers' lists are counted.
+    /// Looks for the list of `epoch`. `read_existing_marks` reads the node's marks from its
+    /// database, and is called only if the peers' lists are counted.
     pub(crate) fn list(
         &self,
         epoch: Epoch,
         expected: Option<InvalidBlobsDigest>,
-        existing: impl FnOnce() -> ExistingMarks,
+        read_existing_marks: impl FnOnce() -> ExistingMarks,
         reporter: Reporter<'_>,
     ) -> Result<ListSearch> {
-        // A peer is asked only for the list that its catalog names.
+        // Start with the mirrors that are not peers. A peer is asked only for a list that its
+        // catalog (the index of its store) names.
         let mut options = self.options();
         options.sources.clone_from(&self.plan.mirrors);
 
         let has_peer_lists = self.peers.lists(epoch).values().next().is_some();
         let mut lists = Lists::default();
-        let mut of_peers = ListPlan::default();
+        let mut list_plan = ListPlan::default();
         if expected.is_some() {
             let holders = self
                 .peers
@@ -56,7 +59,7 @@ impl Mirrors {
         } else if has_peer_lists {
             interrupt::clean_up_on_signals();
             lists = ask::lists(&self.peers, epoch, &options);
-            // After a signal, the downloads have failed only because they were cancelled.
+            // A signal cancels the downloads. Stop here, so that the peers are not blamed for that.
             interrupt::cancellable_progress().check()?;
 
             let votes = PeerLists {
@@ -64,18 +67,15 @@ impl Mirrors {
                 epoch,
                 lists: &lists,
             };
-            of_peers = plan_list(votes, &existing())?;
-            for warning in [
-                votes.describe_failures(),
-                describe_disputes(&of_peers.disputed),
-            ]
-            .concat()
-            {
+            list_plan = plan_list(votes, &read_existing_marks())?;
+            let mut warnings = votes.describe_failures();
+            warnings.extend(describe_disputes(&list_plan.disputed));
+            for warning in warnings {
                 reporter.warn(warning);
             }
         }
 
-        let found = match of_peers.list {
+        let found = match list_plan.list {
             Some(list) => Some(FetchedList {
                 // A certificate applies only if the winners are exactly one peer's list.
                 signed: lists.signed.get(&list.digest()).copied(),
@@ -86,8 +86,8 @@ impl Mirrors {
         };
         Ok(ListSearch {
             found: found.ok_or_else(|| self.why_no_list(epoch)),
-            disputed: of_peers.disputed,
-            candidates: of_peers.candidates,
+            disputed: list_plan.disputed,
+            candidates: list_plan.candidates,
         })
     }
 
@@ -104,7 +104,7 @@ impl Mirrors {
         if !options.sources.is_empty() {
             // No progress is shown, because the download of the snapshot may be showing its own.
             let progress = &interrupt::cancellable_progress();
-            fetched = self.watch(reporter, |on_event| {
+            fetched = self.run_with_warnings(reporter, |on_event| {
                 fetch_invalid_blobs(options, epoch, expected, progress, on_event)
             })?;
         }
@@ -129,14 +129,14 @@ impl Mirrors {
         }
 
         let lists = self.peers.lists(epoch);
-        let offering = lists.holders(|_| true);
-        if offering.is_empty() {
+        let peers_with_list = lists.holders(|_| true);
+        if peers_with_list.is_empty() {
             return format!("no peer has a {list}");
         }
         if lists.has_majority(|_| true) {
             return format!("too few peers have delivered their {list}");
         }
-        let names = Escaped(joined(offering, ", "));
+        let names = Escaped(joined(peers_with_list, ", "));
         format!("no majority of the peers has a {list} (only these list one: {names})")
     }
 }

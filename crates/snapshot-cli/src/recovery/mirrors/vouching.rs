@@ -1,4 +1,5 @@
-//! Says on whose word the snapshot that was found is taken, and warns if that word is weak.
+//! Reports who vouches for the snapshot that was found on the mirrors. Warns if a peer or the chain
+//! disagrees, or if only one peer vouches for it.
 
 use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::Found;
@@ -15,11 +16,12 @@ impl Mirrors {
         Some(snapshots.certified_in(epoch)?.blob_id)
     }
 
+    /// Returns the kind of evidence that shows `found` to be the right snapshot.
     pub(crate) fn proof_of(&self, found: &Found) -> Proof {
         if found.signed.is_some() {
             return Proof::Certificate;
         }
-        if matches!(self.asked.authority, Authority::Given(_)) {
+        if matches!(self.plan_options.authority, Authority::Given(_)) {
             return Proof::ExpectedBlobId;
         }
         match self.certified_blob_id(found.header.epoch()) {
@@ -28,17 +30,17 @@ impl Mirrors {
         }
     }
 
-    /// The peers on whose word `found` is taken; none with another proof.
+    /// Names the peers that voted for `found`. Empty unless the peers are its proof.
     pub(crate) fn trusted_peers(&self, found: &Found) -> Vec<String> {
         if self.proof_of(found) != Proof::Peers {
             return Vec::new();
         }
-        let count = self.peers.snapshots(found.header.epoch());
-        let holders = count.holders(|snapshot| snapshot.blob_id == found.blob_id);
+        let votes = self.peers.snapshots(found.header.epoch());
+        let holders = votes.holders(|snapshot| snapshot.blob_id == found.blob_id);
         holders.into_iter().map(str::to_owned).collect()
     }
 
-    /// The words for the peers that list `found`, such as "2 of 3 peers: A, B".
+    /// Describes the peers that voted for `found`, as in "2 of 3 peers: A, B".
     pub(crate) fn describe_peers(&self, found: &Found) -> String {
         let trusted = self.trusted_peers(found);
         let voters = self.peers.snapshots(found.header.epoch()).votes().len();
@@ -50,19 +52,20 @@ impl Mirrors {
         )
     }
 
-    /// Warns of each source that does not vouch for `found`, and of a proof by a single peer.
+    /// Warns of sources that do not vouch for `found`, of a newer epoch without a winner, and of
+    /// relying on a single peer.
     pub(crate) fn warn_of_peers(&self, found: &Found, reporter: Reporter<'_>) {
         let epoch = found.header.epoch();
         self.warn_of_dissent(found, reporter);
 
         let peers_prove_snapshot = self.proof_of(found) == Proof::Peers;
         if peers_prove_snapshot
-            && let Some(warning) = advice::on_newer_epoch(&self.peers, &self.asked, epoch)
+            && let Some(warning) = advice::on_newer_epoch(&self.peers, &self.plan_options, epoch)
         {
             reporter.warn(warning);
         }
 
-        // Even a certified snapshot may get its list of invalid blobs on the word of the peers.
+        // Even a certified snapshot may rely on the peers for its list of invalid blobs.
         let needs_list = !found.version.has_marks();
         let peers_prove_list = needs_list && self.peers.lists(epoch).winner().is_some();
         let has_one_peer = self.peers.snapshots(epoch).votes().len() == 1;
