@@ -2,7 +2,7 @@
 //! on.
 //!
 //! Each line is a command's name, followed by a way to call it, a default or an exit code. Hidden
-//! options and former names are included.
+//! options and aliases are included.
 
 use std::collections::BTreeSet;
 use std::iter;
@@ -12,18 +12,20 @@ use clap::{Arg, ArgAction, Command};
 use crate::cmd;
 
 #[test]
-fn the_listing_has_all_that_the_command_line_offers() {
+fn the_listing_matches_the_command_line() {
     let mut cli = cmd::command(iter::empty());
     cli.build();
     let commands = iter::once(&cli).chain(cli.get_subcommands());
-    let lines: BTreeSet<String> = commands.flat_map(lines).collect();
+    let lines: BTreeSet<String> = commands.flat_map(lines_of).collect();
     let listing: String = lines.iter().map(|line| format!("{line}\n")).collect();
+
+    // This panics if the listing differs from the file.
     test_support::released::hold("blob-snapshot", &listing);
 }
 
-/// The lines of `command`, under each of its names.
-fn lines(command: &Command) -> Vec<String> {
-    // The text after the command's name, for each line.
+/// The listing's lines for `command`. They are repeated for each alias of the command.
+fn lines_of(command: &Command) -> Vec<String> {
+    // The text after the command's name, for each line. Each text begins with its own separator.
     let mut endings = vec![required_arguments(command)];
     for arg in command.get_arguments() {
         // Options that every command has are listed once, for the binary itself.
@@ -76,7 +78,7 @@ fn exit_codes(command: &Command) -> Vec<String> {
         .collect()
 }
 
-/// The ways to write an argument, the plainest first.
+/// The ways to write an argument, such as ` --output VALUE` and ` -o VALUE`, the plainest first.
 fn forms(arg: &Arg) -> Vec<String> {
     let values = values_of(arg);
     let can_be_repeated = matches!(arg.get_action(), ArgAction::Append) && !arg.is_positional();

@@ -32,14 +32,12 @@ use crate::output::{DocumentArgs, Output, quoted};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The signature states that your node wrote exactly this file at this epoch boundary. Attest \
-     only a file that your own node ",
-    "wrote, never one that you downloaded. The file is verified first. Pass the digest that the \
-     node logged with ",
-    "--expect-digest, because a counted file has no checksum.\n",
+     only a file that your own node wrote, never one that you downloaded. The file is verified \
+     first. Pass the digest that the node logged with --expect-digest, because a counted file has \
+     no checksum.\n",
     "\n",
     "The key is the node's protocol key (protocol_key_pair in its configuration). The key file is \
-     never modified. ",
-    "It should be readable only by its owner (chmod 600).\n",
+     never modified. It should be readable only by its owner (chmod 600).\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot attest snapshot_epoch_11.bin --network mainnet \\\n",
@@ -47,7 +45,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
 );
 
 /// Size in bytes above which a file cannot be a key.
-const MAX_KEY_FILE: usize = 256;
+const MAX_KEY_SIZE: usize = 256;
 
 #[derive(Debug, Args)]
 pub(crate) struct AttestArgs {
@@ -90,8 +88,10 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
     out.require_expected(args.expect.differences(&name, &summary))?;
     warn_if_unsuitable(args, &summary, out);
 
+    // The statement names the blob ID, which is computed by erasure-coding the file.
     let metadata = blob.encode(args.n_shards, out.meter())?;
     let statement = statement_versioned(args.network, &summary, &metadata);
+    // Signing with a `SecretKey` cannot fail.
     let Ok(attestation) = Attestation::sign(statement, &key);
     drop(key);
 
@@ -109,7 +109,8 @@ pub(crate) fn run(args: &AttestArgs, out: &mut Output) -> Result<()> {
 /// Points out signs that the snapshot may not be the file that the node wrote.
 fn warn_if_unsuitable(args: &AttestArgs, summary: &Summary, out: &mut Output) {
     let framing = summary.header.framing();
-    if args.expect.proof(summary).is_none() {
+    let is_verified_by_options = args.expect.proof(summary).is_some();
+    if !is_verified_by_options {
         note_unproven(&args.file, framing, out);
     }
     if framing == Framing::Sealed {
@@ -160,20 +161,22 @@ fn attest_list(
 /// Reads a secret key. The text of the file is erased from memory afterwards.
 fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
     let file = File::open(path).map_err(|error| unusable(path, error))?;
-    // This comes first, so that `chmod` is not advised for a snapshot or another known file.
-    if let Some(wrong) = WrongKind::new(path, FileKind::of(path), FileKind::Key) {
-        return Err(unusable(path, "").or_wrong_kind(Some(wrong)));
+    // Check the kind of file before its permissions, so that `chmod` is not suggested for a file
+    // that was passed by mistake, such as a snapshot.
+    if let Some(wrong_kind) = WrongKind::new(path, FileKind::of(path), FileKind::Key) {
+        // The cause is empty, because the message about the file's kind replaces it.
+        return Err(unusable(path, "").or_wrong_kind(Some(wrong_kind)));
     }
     require_private(&file, path, out)?;
 
-    // More room than the key can fill: a vector that grows would leave a copy of the key in memory.
-    let mut contents = Zeroizing::new(Vec::with_capacity(2 * MAX_KEY_FILE));
-    file.take(MAX_KEY_FILE as u64 + 1)
+    // Reserve more than is read, because a reallocation would leave a copy of the key in memory.
+    let mut contents = Zeroizing::new(Vec::with_capacity(2 * MAX_KEY_SIZE));
+    file.take(MAX_KEY_SIZE as u64 + 1)
         .read_to_end(&mut contents)
         .map_err(|error| unusable(path, error))?;
-    if contents.len() > MAX_KEY_FILE {
+    if contents.len() > MAX_KEY_SIZE {
         let cause =
-            format!("it is larger than the limit of {MAX_KEY_FILE} bytes; a key has 44 characters");
+            format!("it is larger than the limit of {MAX_KEY_SIZE} bytes; a key has 44 characters");
         return Err(unusable(path, cause));
     }
     SecretKey::from_key_file(&contents).map_err(|error| unusable(path, error))
@@ -181,7 +184,8 @@ fn read_key(path: &Path, out: &mut Output) -> Result<SecretKey> {
 
 /// Rejects a key file that other users can access.
 ///
-/// This is only a warning if the user cannot change the mode, or if `walrus-node` chose it.
+/// Prints a warning instead if the user cannot change the permissions, or if they are the
+/// permissions with which `walrus-node` creates the file.
 fn require_private(file: &File, path: &Path, out: &mut Output) -> Result<()> {
     let metadata = file.metadata().map_err(|error| unusable(path, error))?;
     let is_private = metadata.mode() & 0o077 == 0;
@@ -204,7 +208,7 @@ fn require_private(file: &File, path: &Path, out: &mut Output) -> Result<()> {
         ));
     } else if !may_chmod {
         out.warn(format_args!("{risk}: sign as its owner, and {remedy}"));
-    } else if is_as_node_writes_it(path, &metadata) {
+    } else if looks_created_by_node(path, &metadata) {
         out.warn(format_args!(
             "{risk} (walrus-node creates it with mode 0644): {remedy}"
         ));
@@ -217,8 +221,9 @@ fn require_private(file: &File, path: &Path, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
-/// Whether the file has the extension of `walrus-node`'s `protocol.key`, and no more permissions.
-fn is_as_node_writes_it(path: &Path, metadata: &Metadata) -> bool {
+/// Whether the file looks like the `protocol.key` that `walrus-node` creates: its extension is
+/// `.key`, and its permissions do not exceed 0644.
+fn looks_created_by_node(path: &Path, metadata: &Metadata) -> bool {
     const NODE_MODE: u32 = 0o644;
 
     let extra_permissions = metadata.mode() & 0o777 & !NODE_MODE;

@@ -1,7 +1,8 @@
 //! `bootstrap`: creates or repairs a node's database from a snapshot, which is restored while it is
 //! downloaded.
 //!
-//! `fetching` turns the options into mirrors and a proof, and `crate::recovery` does the work. This
+//! The module `fetching` turns the options into *mirrors*, which serve the snapshot, and a *proof*,
+//! which says what its blob ID must be. `crate::recovery` downloads and restores the snapshot. This
 //! file builds the request and prints the outcome.
 
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use snapshot_format::InvalidBlobsDigest;
 use snapshot_store::restore::Action;
 use snapshot_transport::Found;
 
-use super::fetching::FetchingArgs;
+use super::fetching::{DownloadTarget, FetchingArgs};
 use super::restore::{RecoveryArgs, RestoreResult, describe_costs, preflight_passed};
 use crate::advice::command_line::{self, DATABASE_FLAGS};
 use crate::args::short_help::ShortHelp as _;
@@ -23,14 +24,12 @@ use crate::recovery::{self, Mirrors, OtherStoragePath, Outcome, Request, Restore
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
-     peers list, and installs its ",
-    "tables atomically if every check passes. With --config, the database directory, the network \
-     and the full nodes come ",
-    "from the node's configuration. Stop the node first, and run this as the node's user.\n",
+     peers list, and installs its tables atomically if every check passes. With --config, the \
+     database directory, the network and the full nodes come from the node's configuration. Stop \
+     the node first, and run this as the node's user.\n",
     "\n",
     "The download is kept as DIR.snapshot.part, or inside DIR if that is a mount point, until the \
-     restore is complete. If the ",
-    "command is interrupted, run it again to resume.\n",
+     restore is complete. If the command is interrupted, run it again to resume.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot bootstrap --config /opt/walrus/config/walrus-node.yaml\n",
@@ -71,11 +70,13 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         return print_present(db, out);
     }
 
-    // This comes after `--if-absent`: a mistyped peer must not keep a node from starting.
+    // The peers are read only after `--if-absent`. A script may use that option before each
+    // start of a node, and a mistyped peer must not prevent the start.
     let fetching = &args.fetching;
     let node = fetching.installation(Some(db), out)?;
 
-    // A peer may take long to answer, and systemd may start the node meanwhile.
+    // The reservation keeps the node from opening the database. Otherwise systemd could start the
+    // node while this command waits for a slow peer.
     let reservation = if args.recovery.dry_run {
         None
     } else {
@@ -87,7 +88,9 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
         "interrupted: no database was created or changed, and the same command resumes the \
          download",
     );
-    let mirrors = fetching.mirrors(&node, args.recovery.first_event_for_header(), true, out)?;
+    let first_available_event = args.recovery.first_event_for_header();
+    let mirrors = fetching.mirrors(&node, first_available_event, DownloadTarget::Database, out)?;
+
     let mut request = args.recovery.request(
         db,
         RestoreInput::Mirrors(&mirrors),
@@ -97,7 +100,7 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     );
     request.reservation = reservation;
     request.other_storage_path = OtherStoragePath::find(&node.chain, db)?;
-    // The options name a chain, but it could not be read.
+    // This is true if the options name a chain that could not be read.
     request.is_chain_unread = mirrors.chain().is_none() && node.chain.chain()?.is_some();
 
     let outcome = out.reporting(|reporter| recovery::run(&request, reporter))?;
@@ -106,9 +109,10 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
 
 /// Whether `db` is a database on which a node can start.
 fn is_present(db: &Path, dry_run: bool, out: &mut Output) -> Result<bool> {
-    // Hints show this command line, so that the operator can run it again with another flag.
-    let again = command_line::without(&DATABASE_FLAGS, &["--wal-recovery"]);
-    out.reporting(|reporter| recovery::is_present(db, dry_run, &again, reporter))
+    // An error may suggest running this command again with other options for the database, so the
+    // current ones are left out.
+    let retry_command = command_line::without(&DATABASE_FLAGS, &["--wal-recovery"]);
+    out.reporting(|reporter| recovery::is_present(db, dry_run, &retry_command, reporter))
 }
 
 fn print_present(db: &Path, out: &mut Output) -> Result<()> {
@@ -147,7 +151,8 @@ fn print_outcome(
     if is_proven_by_peers {
         restore.name_peers(&mirrors.describe_peers(found));
     }
-    out.check(outcome.check.is_some_and(|check| check.violations == 0));
+    let is_consistent = outcome.check.is_some_and(|check| check.violations == 0);
+    out.check(is_consistent);
     out.line(&restore)?;
     out.json_result(&json!({
         "blob_id": found.blob_id,
@@ -168,7 +173,7 @@ fn print_plan(
     out: &mut Output,
 ) -> Result<()> {
     let db = request.db.display().to_string();
-    let shown = Escaped(&db);
+    let name = Escaped(&db);
     let is_new = outcome.action == Action::Create;
 
     if is_new || request.options.replace_tables {
@@ -180,7 +185,7 @@ fn print_plan(
         let needed = bytes(outcome.needed);
         let free = outcome.free.map_or_else(|| "unknown".to_owned(), bytes);
         out.sentence(format_args!(
-            "would {verb} the database {shown}: about {needed} needed, {free} free"
+            "would {verb} the database {name}: about {needed} needed, {free} free"
         ))?;
         for cost in describe_costs(outcome, request.options.keep_old) {
             out.sentence(cost)?;
@@ -193,19 +198,19 @@ fn print_plan(
             ))?;
         }
 
-        let blobs = if is_new {
+        let extra_check = if is_new {
             ""
         } else {
             ", and whether the snapshot has this node's blobs"
         };
         out.sentence(format_args!(
             "the real run also checks, before it changes anything: every byte of the download, the \
-             consistency of its rows{blobs}"
+             consistency of its rows{extra_check}"
         ))?;
         out.line(preflight_passed(out.warning_count()))?;
     } else {
         out.sentence(format_args!(
-            "{shown} already has a database, which would not be changed: without --replace-tables, \
+            "{name} already has a database, which would not be changed: without --replace-tables, \
              the command fails if its tables differ from the snapshot"
         ))?;
     }

@@ -1,8 +1,11 @@
-//! `certify`: merges the statements of several nodes into a certificate, if enough nodes signed the
-//! same.
+//! `certify`: merges signatures into a certificate, if enough nodes signed the same statement.
 //!
-//! The statements are about a snapshot or about a list of invalid blobs; the first file decides.
-//! A signer's *weight* is its number of shards.
+//! The inputs come from `attest`, or are earlier certificates. The first file determines whether
+//! they are about a snapshot or about a list of invalid blobs.
+//!
+//! `judge_snapshot` and `judge_list` verify and count the signatures, and fail if there are too
+//! few. Each signer counts with its *weight*, which is its number of shards. A statement together
+//! with its signers is a [`Support`].
 
 use std::path::PathBuf;
 use std::slice;
@@ -20,9 +23,8 @@ use crate::output::{DocumentArgs, DocumentReport, Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "A certificate shows that storage nodes with more than two thirds of all shards wrote the same \
-     file. If too few nodes signed, ",
-    "a signature is invalid, or the statements conflict, nothing is written and the exit code is \
-     1.\n",
+     file. If too few nodes signed, a signature is invalid, or the statements conflict, nothing is \
+     written and the exit code is 1.\n",
     "\n",
     "Create the committee file yourself (docs/certificates.md). Never take it from the source of \
      the snapshot or certificate.\n",
@@ -116,7 +118,7 @@ fn certify_snapshot(args: &CertifyArgs, out: &mut Output) -> Result<()> {
 /// Reports why a snapshot is not certified. If the signatures were counted, the JSON result still
 /// shows who signed what.
 fn report_failure(error: CliError, out: &mut Output) -> Result<()> {
-    let (supports, missing): (&[Support], &[Member]) = match error.cause() {
+    let (supports, missing_signers): (&[Support], &[Member]) = match error.cause() {
         Some(JudgeError::NoQuorum(tally) | JudgeError::BadSignatures(tally)) => {
             (slice::from_ref(&tally.support), &tally.missing)
         }
@@ -131,29 +133,35 @@ fn report_failure(error: CliError, out: &mut Output) -> Result<()> {
     for support in supports {
         out.warn_all(unknown_keys(&support.unknown));
     }
+    // This prints the error and sets the exit code.
     out.failed(&error);
 
     let statements: Vec<Value> = supports.iter().map(statement_report).collect();
+    let report = json!({
+        "certified": false,
+        "statements": statements,
+        "missing": missing_signers,
+    });
     out.json_result(&DocumentReport {
-        content: &json!({ "certified": false, "statements": statements, "missing": missing }),
+        content: &report,
         output: None,
     })
 }
 
 /// One statement and its signers, as JSON.
 fn statement_report(support: &Support) -> Value {
-    let wrong: Vec<_> = support.bad.iter().map(|bad| &bad.member).collect();
+    let invalid_signers: Vec<_> = support.bad.iter().map(|bad| &bad.member).collect();
     json!({
         "statement": support.statement,
         "weight": support.weight,
         "signed": support.signed,
-        "wrong": wrong,
+        "wrong": invalid_signers,
         "unknown": support.unknown,
     })
 }
 
 fn success_text(subject: &str, weight: u16, signed: &[Member]) -> String {
-    let signer = |member: &Member| format!("{} ({})", Escaped(&member.name), member.weight);
-    let signers = joined(signed.iter().map(signer), ", ");
+    let describe = |member: &Member| format!("{} ({})", Escaped(&member.name), member.weight);
+    let signers = joined(signed.iter().map(describe), ", ");
     format!("certified: {subject}\nsigned by {weight} shards: {signers}")
 }

@@ -1,6 +1,6 @@
 //! `create`: writes a snapshot of a database to a file, and reads the file back to verify it.
 //!
-//! With `--max-chunk-size`, `split` writes the files and prints the result.
+//! With `--max-chunk-size`, the module `split` writes the chunk files and prints the result.
 
 use std::fs::File;
 use std::io::Write;
@@ -28,17 +28,14 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The file is read back and verified before it is renamed into place, so an interrupted run \
-     leaves no partial file. ",
-    "If the database is at an epoch boundary, as a checkpoint is, compare the printed content \
-     digest with other nodes. A stopped node is usually past its boundary: compare the snapshot in \
-     its blob_info_snapshots directory instead.\n",
+     leaves no partial file. If the database is at an epoch boundary, as a checkpoint is, compare \
+     the printed content digest with other nodes. A stopped node is usually past its boundary: \
+     compare the snapshot in its blob_info_snapshots directory instead.\n",
     "\n",
     "A checkpoint taken by the snapshot hook records the event cursor and format version in its \
-     BOUNDARY file. ",
-    "With --framing counted, the result is then identical to the node's own snapshot. Options \
-     override BOUNDARY. Any other checkpoint or database ",
-    "has no event cursor: unless you pass the cursor options, a node cannot resume from the \
-     snapshot.\n",
+     BOUNDARY file. With --framing counted, the result is then identical to the node's own \
+     snapshot. Options override BOUNDARY. Any other checkpoint or database has no event cursor: \
+     unless you pass the cursor options, a node cannot resume from the snapshot.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot create /data/blob_info_snapshots/checkpoint_epoch_11\n",
@@ -78,7 +75,7 @@ pub(crate) struct CreateArgs {
 struct CreateReport {
     #[serde(flatten)]
     written: WrittenReport,
-    /// Seconds from opening the database to the durable file, without reading it back.
+    /// Seconds from opening the database until the file is on disk, excluding `verify_seconds`.
     create_seconds: f64,
     /// Seconds to read the file back; `null` if it was not read back.
     verify_seconds: Option<f64>,
@@ -87,14 +84,18 @@ struct CreateReport {
 pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     let db = args.db.path();
     args.header.check()?;
+
+    // The header is built from the options and the *labels* of the database: the name of its
+    // directory, and the `BOUNDARY` file that the hook adds to a checkpoint.
     let request = Request::new(args.header, Purpose::WriteFile);
     let resolved = resolve(read_labels(db, out)?, &request)?;
     let header = resolved.header;
+
     let output = args
         .output
         .clone()
         .unwrap_or_else(|| default_output(header.epoch()));
-    // Temporary files go next to the output if no other directory takes them.
+    // The output's directory is the last resort for temporary files.
     OUTPUT_DISK.get_or_init(|| parent(&output.path).to_path_buf());
 
     let source = InputPath::Database(db.to_path_buf());
@@ -130,8 +131,10 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
     };
     let written = output.write(args.write, Unit::Rows, out, write)?;
     if let Some(path) = output.file() {
-        // An earlier run may have split a snapshot of the same name.
-        warn_of_chunks(path, &chunks_beside(path, 1), out);
+        // An earlier run may have split a snapshot of the same name, and left its chunks here.
+        let files_written = 1;
+        let leftover_chunks = chunks_beside(path, files_written);
+        warn_of_chunks(path, &leftover_chunks, out);
     }
     print_result(written, start.elapsed(), out)
 }
@@ -142,7 +145,7 @@ fn default_output(epoch: Epoch) -> OutputPath {
     OutputPath::of(name.to_string().into())
 }
 
-/// Says where the event cursor comes from, unless the options give it.
+/// Prints a note if the event cursor is unknown, or if it comes from the `BOUNDARY` file.
 fn note_event_cursor(args: &CreateArgs, database: &Database, out: &Output) {
     let resolved = &database.resolved;
     let lacks_cursor = resolved.header.event_cursor().event_id.is_none();

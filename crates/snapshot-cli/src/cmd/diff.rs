@@ -19,7 +19,7 @@ use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::select::{require_tables, table};
 use crate::input::{
-    ADVICE_IF_EMPTY, CauseReport, Causes, DiffEvent, InputPath, Others, Purpose, ReadArgs,
+    ADVICE_IF_EMPTY, CauseReport, Causes, DiffEvent, Input, InputPath, Others, Purpose, ReadArgs,
     diff_rows, note_not_compared, note_unproven, require_whole, warn_of_different_events,
 };
 use crate::output::{
@@ -28,18 +28,15 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line per differing row: - for rows only in A, + for rows only in B, and M with the \
-     fields ",
-    "that differ. A summary by table and field follows, with likely causes. Both inputs are \
-     verified. ",
-    "A header field is compared only if both sides have it. The event cursor of a checkpoint comes \
-     from its BOUNDARY file; ",
-    "a database without that file has none unless you set it with the header options. With --json, \
-     each difference is ",
-    "one line, and the last line is the summary.\n",
+     fields that differ. A summary by table and field follows, with likely causes. Both inputs are \
+     verified. A header field is compared only if both sides have it. The event cursor of a \
+     checkpoint comes from its BOUNDARY file; a database without that file has none unless you set \
+     it with the header options. With --json, each difference is one line, and the last line is \
+     the summary.\n",
     "\n",
-    "Format version 2 adds the table invalid_blobs. A database that records no version is read \
-     in the version of the other input. If the ",
-    "versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
+    "Format version 2 adds the table invalid_blobs. A database that records no version is read in \
+     the version of the other input. If the versions differ, invalid_blobs is not compared, and \
+     the exit code is 1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot diff node-a.bin node-b.bin\n",
@@ -58,7 +55,7 @@ pub(crate) struct DiffArgs {
     b: InputPath,
     /// Maximum number of rows to print, or `all`; the summary covers all rows [default: 100, all
     /// with --json]
-    #[arg(long, value_name = "N", value_parser = row_limit)]
+    #[arg(long, value_name = "N", value_parser = parse_row_limit)]
     #[arg(short_help = "Maximum number of rows to print, or `all`")]
     limit: Option<u64>,
     /// Print only rows of this table; the summary covers all tables
@@ -75,7 +72,7 @@ pub(crate) struct DiffArgs {
 /// Default limit of rows in text output. JSON has no limit by default, as programs want all rows.
 const DEFAULT_TEXT_LIMIT: u64 = 100;
 
-fn row_limit(text: &str) -> Result<u64, ParseIdError> {
+fn parse_row_limit(text: &str) -> Result<u64, ParseIdError> {
     match text {
         "all" => Ok(u64::MAX),
         _ => text.parse().map_err(|_| ParseIdError {
@@ -85,6 +82,7 @@ fn row_limit(text: &str) -> Result<u64, ParseIdError> {
     }
 }
 
+/// A row that differs, or that only one input has.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "difference")]
 pub(crate) struct RowReport<'a> {
@@ -104,8 +102,7 @@ struct SummaryReport {
     b: SideReport,
     differences: u64,
     printed: u64,
-    /// The number of rows that the limit left out. Rows of other tables than `--table` are not
-    /// counted.
+    /// The number of rows that the limit left out. Rows that `--table` excludes are not counted.
     #[serde(skip)]
     left_out: u64,
     header: Vec<AnyHeaderChange>,
@@ -126,16 +123,7 @@ struct SideReport {
 }
 
 pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
-    let both = [args.a.clone(), args.b.clone()];
-    args.read.check(&both, out)?;
-    let opened = args.read.open_each(
-        &both,
-        Purpose::CompareRows,
-        out,
-        |input, _, _| input,
-        |input| Some(input.as_ref().ok()?.version),
-    );
-    let mut inputs = opened.into_iter().collect::<Result<Vec<_>>>()?;
+    let mut inputs = open_inputs(args, out)?;
     warn_of_different_events(&inputs, out);
     let [a, b] = &mut inputs[..] else {
         unreachable!("each source is opened as one input");
@@ -146,8 +134,10 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
     let mut printer = Printer::new(args, out.is_json);
     let compared = out.meter().stage(a.stage(), |progress| {
         diff_rows(Sides { a, b }, progress, |event| match event {
-            DiffEvent::Headers(headers, collector) => printer.headers(headers, collector, out),
-            DiffEvent::Row(row) => printer.row(row, out),
+            DiffEvent::Headers(headers, collector) => {
+                printer.print_headers(headers, collector, out)
+            }
+            DiffEvent::Row(row) => printer.print_row(row, out),
             DiffEvent::Unreadable(error) => {
                 out.error(error);
                 Ok(())
@@ -160,20 +150,38 @@ pub(crate) fn run(args: &DiffArgs, out: &mut Output) -> Result<()> {
         kind: args.source(side).kind(),
         snapshot: (&compared.snapshots[side]).into(),
     };
-    let differences = &compared.differences;
-    out.check(differences.is_same());
+    let side_names = Sides { a: "A", b: "B" };
+    let summary = &compared.differences;
+    out.check(summary.is_same());
     out.result(&SummaryReport {
-        same: differences.is_same(),
+        same: summary.is_same(),
         a: side_report(Side::A),
         b: side_report(Side::B),
-        differences: differences.differences(),
+        differences: summary.differences(),
         printed: printer.printed,
         left_out: printer.left_out,
-        tables: differences.any_tables(),
-        causes: compared.causes(&Sides { a: "A", b: "B" }, Others::Unknown),
-        header: differences.header_changes().to_vec(),
+        tables: summary.any_tables(),
+        causes: compared.causes(&side_names, Others::Unknown),
+        header: summary.header_changes().to_vec(),
         not_compared: printer.not_compared,
     })
+}
+
+/// Opens A and B, and returns them in that order.
+fn open_inputs(args: &DiffArgs, out: &mut Output) -> Result<Vec<Input>> {
+    let sources = [args.a.clone(), args.b.clone()];
+    args.read.check(&sources, out)?;
+
+    let version_of = |opened: &Result<Input>| opened.as_ref().ok().map(|input| input.version);
+    let results = args.read.open_each(
+        &sources,
+        Purpose::CompareRows,
+        out,
+        // The inputs are returned unread, because `diff_rows` reads them together.
+        |opened, _context, _out| opened,
+        version_of,
+    );
+    results.into_iter().collect()
 }
 
 impl DiffArgs {
@@ -193,6 +201,7 @@ struct Printer<'a> {
     printed: u64,
     /// The number of rows beyond the limit.
     left_out: u64,
+    /// The header fields that only one side has.
     not_compared: Vec<&'static str>,
 }
 
@@ -214,7 +223,7 @@ impl<'a> Printer<'a> {
 
     /// Names the inputs, rejects an input that the options do not allow, and prints the header
     /// fields that differ.
-    fn headers(
+    fn print_headers(
         &mut self,
         headers: &Sides<Header>,
         collector: &Collector,
@@ -225,7 +234,8 @@ impl<'a> Printer<'a> {
         out.line(format_args!("+++ B: {}", Escaped(args.b.name())))?;
 
         let versions = collector.versions();
-        for (side, missing_fields) in collector.unsaid().iter() {
+        let missing_fields_by_side = collector.unsaid();
+        for (side, missing_fields) in missing_fields_by_side.iter() {
             let source = args.source(side);
             let name = source.name();
             if !args.chunk {
@@ -255,7 +265,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints a differing row, unless `--table` or `--limit` excludes it.
-    fn row(&mut self, row: &AnyDifference, out: &mut Output) -> Result<()> {
+    fn print_row(&mut self, row: &AnyDifference, out: &mut Output) -> Result<()> {
         if self.args.table.is_some_and(|table| table != row.table) {
             return Ok(());
         }
@@ -266,6 +276,7 @@ impl<'a> Printer<'a> {
 
         self.printed += 1;
         let report = RowReport::new(row);
+        // The report provides both the JSON record and the line of text.
         out.record(&report, &report)
     }
 }
@@ -357,6 +368,7 @@ impl SummaryReport {
     }
 }
 
+/// Formats a number of differing rows, as in "1 difference" or "2 differences".
 pub(crate) fn differences(rows: u64) -> String {
     counted(rows, "difference")
 }

@@ -1,6 +1,10 @@
 //! `dump`: exports rows as JSON Lines, CSV or Parquet.
 //!
 //! Each row is written as soon as it is read, so memory does not grow with the input.
+//!
+//! Every export has the same *stable* columns. A later format version may have rows with more
+//! fields. CSV and Parquet name their columns before the first row, so they need a first pass over
+//! such an input to find the additional columns.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
@@ -28,23 +32,18 @@ use crate::output::{
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, ",
-    "start_epoch, end_epoch, deletable, deleted, storage_pool_id, event_tx_digest, event_seq. \
-     Columns that a ",
-    "table does not have are empty or null. In invalid_blobs (format version 2), key and blob_id \
-     are the blob ID, and ",
-    "start_epoch is the epoch in which the blob was declared invalid. Rows in a later variant of \
-     their value add ",
-    "the column variant and their other fields; CSV and Parquet may read the input twice to find \
-     these.\n",
+    "All tables share one set of columns: table, key, blob_id, registered_epoch, certified_epoch, \
+     start_epoch, end_epoch, deletable, deleted, storage_pool_id, event_tx_digest, event_seq. \
+     Columns that a table does not have are empty or null. In invalid_blobs (format version 2), \
+     key and blob_id are the blob ID, and start_epoch is the epoch in which the blob was declared \
+     invalid. Rows in a later variant of their value add the column variant and their other \
+     fields; CSV and Parquet may read the input twice to find these.\n",
     "\n",
     "The format comes from --format or the file extension: .jsonl, .csv, .parquet, or .jsonl.zst \
-     and .csv.zst for ",
-    "compressed output. In CSV, a blob ID that starts with - is prefixed with an apostrophe, so \
-     that spreadsheets treat ",
-    "it as text. Rows may be printed before the input is fully verified: discard them if the exit \
-     code is 3. An output file ",
-    "is created only on success.\n",
+     and .csv.zst for compressed output. In CSV, a blob ID that starts with - is prefixed with an \
+     apostrophe, so that spreadsheets treat it as text. Rows may be printed before the input is \
+     fully verified: discard them if the exit code is 3. An output file is created only on \
+     success.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot dump snapshot_epoch_11.bin --certified no | jq .blob_id\n",
@@ -83,20 +82,21 @@ pub(crate) struct DumpArgs {
 
 pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
     let source = &args.source;
-    let format = Format::of(&args.output.path, args.format)?;
+    let format = Format::choose(&args.output.path, args.format)?;
     let content = match format {
         Format::Parquet => Content::Parquet,
         Format::Jsonl | Format::Csv => Content::Text,
     };
     args.output.prepare(content, slice::from_ref(source), out)?;
-    let mut input = args.filter.open(source, &[], &args.open, out)?;
+    let extra_tables = [];
+    let mut input = args.filter.open(source, &extra_tables, &args.open, out)?;
 
     if args.output.file().is_some() {
         return dump_to_file(args, &mut input, format, out);
     }
     match write(args, &mut input, format, open_stdout()?, out) {
         Ok(_) => Ok(()),
-        // The reader of text may close the pipe early, as `head` does: not an error.
+        // The reader of text may close the pipe early, as `head` does. That is not an error.
         Err(error) if content == Content::Text && is_broken_pipe(&error) => Ok(()),
         Err(error) => Err(error),
     }
@@ -114,8 +114,8 @@ fn dump_to_file(
     out: &mut Output,
 ) -> Result<()> {
     let file = if input.is_stream() {
-        // Unlike `begin`, this installs no signal handler: reading a stream may block, and a signal
-        // must still end the process.
+        // Unlike `begin` below, this installs no signal handler. Reading a stream may block, and a
+        // signal must still end the process then.
         OutputFile::create(&args.output.path, args.force.replace)?
     } else {
         args.output.begin(args.force)?
@@ -129,7 +129,7 @@ fn dump_to_file(
     out.json_result(&json!({ "output": output, "format": format.name(), "rows": rows }))
 }
 
-const BUFFER: usize = 64 * 1024;
+const BUFFER_SIZE: usize = 64 * 1024;
 
 /// Writes the selected rows in `format`, and returns the sink and the number of rows.
 fn write<W: Write + Send>(
@@ -139,45 +139,46 @@ fn write<W: Write + Send>(
     sink: W,
     out: &mut Output,
 ) -> Result<(W, u64)> {
-    let failed = |error| write_error(&args.output.path, error);
+    let output_error = |error| write_error(&args.output.path, error);
     let mut columns = Columns::stable();
-    // These formats name their columns before the first row.
-    let mut first_reading = None;
-    if format != Format::Jsonl && Columns::can_grow(input.version) {
-        first_reading = Some(add_columns(args, input, &mut columns, out)?);
+    let needs_columns_first = format != Format::Jsonl;
+    let mut first_pass = None;
+    if needs_columns_first && Columns::can_grow(input.version) {
+        first_pass = Some(add_missing_columns(args, input, &mut columns, out)?);
     }
 
     match format {
         Format::Jsonl | Format::Csv => {
-            let mut sink = BufWriter::with_capacity(BUFFER, sink);
+            let mut sink = BufWriter::with_capacity(BUFFER_SIZE, sink);
             if format == Format::Csv {
                 let names = joined(columns.iter().map(|column| &column.name), ",");
-                writeln!(sink, "{names}").map_err(failed)?;
+                writeln!(sink, "{names}").map_err(output_error)?;
             }
-            let rows = export_rows(args, input, first_reading, out, &mut |row| {
+            let rows = export_rows(args, input, first_pass, out, &mut |row| {
                 write_line(&mut sink, format, &columns, row)
             })?;
             let sink = sink
                 .into_inner()
-                .map_err(|error| failed(error.into_error()))?;
+                .map_err(|error| output_error(error.into_error()))?;
             Ok((sink, rows))
         }
         #[cfg(feature = "parquet")]
         Format::Parquet => {
-            let mut writer = ParquetWriter::new(sink, columns).map_err(failed)?;
-            let rows = export_rows(args, input, first_reading, out, &mut |row| writer.row(row))?;
-            Ok((writer.finish().map_err(failed)?, rows))
+            let mut writer = ParquetWriter::new(sink, columns).map_err(output_error)?;
+            let rows = export_rows(args, input, first_pass, out, &mut |row| writer.row(row))?;
+            Ok((writer.finish().map_err(output_error)?, rows))
         }
         #[cfg(not(feature = "parquet"))]
-        Format::Parquet => Err(failed(io::Error::other(CliError::not_built(
+        Format::Parquet => Err(output_error(io::Error::other(CliError::not_built(
             FailureKind::Output,
             "support Parquet",
         )))),
     }
 }
 
-/// Reads the input, and adds a column for each field of a selected row that has none.
-fn add_columns(
+/// Makes the first pass over the input, and extends `columns` until every field of the selected
+/// rows has a column.
+fn add_missing_columns(
     args: &DumpArgs,
     input: &mut Input,
     columns: &mut Columns,
@@ -197,17 +198,18 @@ fn add_columns(
 }
 
 /// Passes each row that the filters select to `write_row`, and returns their number. The rows must
-/// be the same as in the `first_reading`, if there was one.
+/// be the same as in the `first_pass`, if there was one.
 fn export_rows(
     args: &DumpArgs,
     input: &mut Input,
-    first_reading: Option<Summary>,
+    first_pass: Option<Summary>,
     out: &mut Output,
     write_row: &mut dyn FnMut(&AnyRow) -> io::Result<()>,
 ) -> Result<u64> {
     let is_selected = args.filter.filter(&args.pools);
     let mut count = 0;
-    let mut writing = FallibleCallback::of_items(|item| match AnyRow::of(&item) {
+    // The wrapper saves the first write error, which `finish` returns.
+    let mut exporter = FallibleCallback::of_items(|item| match AnyRow::of(&item) {
         Some(row) if is_selected(&row) => {
             count += 1;
             write_row(&row)
@@ -217,12 +219,12 @@ fn export_rows(
 
     // The input is read to its end even if the output fails: an invalid input is the more
     // important error.
-    let summary = input.scan(Hashing::File, out, |item| writing.item(item))?;
-    if let Some(first) = first_reading {
+    let summary = input.scan(Hashing::File, out, |item| exporter.item(item))?;
+    if let Some(first) = first_pass {
         input.require_same(&first, &summary)?;
     }
     require_tables(&args.filter.tables, summary.version, &args.source)?;
-    writing
+    exporter
         .finish()
         .map_err(|error| write_error(&args.output.path, error))?;
 
@@ -250,13 +252,14 @@ fn write_line(
     row: &AnyRow,
 ) -> io::Result<()> {
     if format == Format::Csv {
-        // No value needs quotes: names, hex, base64, base58, numbers. A blob ID that begins with a
-        // hyphen would be a formula in a spreadsheet; an apostrophe keeps it as text.
+        // No value needs quotes, because all are names, numbers, hex, base64 or base58.
         let mut separator = "";
         for cell in columns.cells(row) {
             let cell = cell.to_string();
-            let mark = if cell.starts_with('-') { "'" } else { "" };
-            write!(sink, "{separator}{mark}{cell}")?;
+            // A spreadsheet would read a blob ID that begins with a hyphen as a formula. An
+            // apostrophe marks it as text.
+            let prefix = if cell.starts_with('-') { "'" } else { "" };
+            write!(sink, "{separator}{prefix}{cell}")?;
             separator = ",";
         }
     } else {
@@ -283,23 +286,23 @@ const UNSUPPORTED: [&str; 10] = [
 impl Format {
     /// Chooses the format from the extension of `path` and the option `--format`, which must agree.
     /// Without either, the format is JSON Lines.
-    fn of(path: &Path, asked: Option<Self>) -> Result<Self> {
+    fn choose(path: &Path, requested: Option<Self>) -> Result<Self> {
         let extension = extension(path);
         let implied = Self::of_extension(&extension);
         let shown = path.display();
 
-        if let (Some(implied), Some(asked)) = (implied, asked)
-            && implied != asked
+        if let (Some(implied), Some(requested)) = (implied, requested)
+            && implied != requested
         {
             return Err(CliError::usage(format!(
                 "the extension of {shown} implies {}, but --format is {}: change the name or the \
                  option",
                 implied.name(),
-                asked.name()
+                requested.name()
             )));
         }
 
-        let format = implied.or(asked);
+        let format = implied.or(requested);
         if format == Some(Self::Parquet) && is_named_compressed(path) {
             return Err(CliError::usage(format!(
                 "cannot write {shown}: Parquet has built-in compression, and its readers do not \

@@ -1,8 +1,9 @@
-//! `fetch`: gets a snapshot from mirrors that need not be trusted.
+//! `fetch`: downloads a snapshot from *mirrors*, which are sources that need not be trusted.
 //!
-//! 1. `fetching` turns the options into mirrors and a proof: a source of the right blob ID.
+//! 1. The module `fetching` turns the options into mirrors and a *proof*, which says what the
+//!    snapshot's blob ID must be.
 //! 2. The snapshot is downloaded, and every byte is checked against that blob ID.
-//! 3. A snapshot of format version 1 gets its list of invalid blobs, as a second file.
+//! 3. For format version 1, the list of invalid blobs is downloaded as a second file.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -11,11 +12,11 @@ use serde::Serialize;
 use serde_json::json;
 use snapshot_file::compression::is_named_compressed;
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_file::publish::{AtomicFile, Destination as Kind};
+use snapshot_file::publish::{AtomicFile, Destination};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{Found, fetch};
 
-use super::fetching::FetchingArgs;
+use super::fetching::{DownloadTarget, FetchingArgs};
 use crate::advice::verbatim::suggested;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
@@ -28,23 +29,20 @@ use crate::recovery::{ListSearch, Mirrors, require_resumable};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "No mirror is trusted: every byte is checked against a blob ID from the chain, from a majority \
-     of peers, from the ",
-    "command line or from the certificate next to the snapshot. A mirror that sends wrong bytes is \
-     dropped and named, and the others continue.\n",
+     of peers, from the command line or from the certificate next to the snapshot. A mirror that \
+     sends wrong bytes is dropped and named, and the others continue.\n",
     "\n",
     "The download goes to OUTPUT.part until it is complete. After an interruption, the same \
      command verifies that file and resumes. Exit code 1 means that the downloaded data is wrong. \
-     Exit code 3 means that the download failed: retry ",
-    "later, or use another mirror.\n",
+     Exit code 3 means that the download failed: retry later, or use another mirror.\n",
     "\n",
     "A restore of a version 1 snapshot also needs the list of invalid blobs. If a mirror has the \
-     list, it is written next ",
-    "to the snapshot as NAME.invalid-blobs. A version 2 snapshot needs no list.\n",
+     list, it is written next to the snapshot as NAME.invalid-blobs. A version 2 snapshot needs no \
+     list.\n",
     "\n",
     "Mirrors are directories, http://, https://, s3://, gs:// and az:// URLs that `publish` wrote \
-     to, and Walrus ",
-    "aggregators, as walrus+https://aggregator.example.com. Buckets take credentials from the \
-     environment.\n",
+     to, and Walrus aggregators, as walrus+https://aggregator.example.com. Buckets take \
+     credentials from the environment.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot fetch --peer https://b.example.com \\\n",
@@ -83,21 +81,22 @@ struct FetchReport {
     snapshot: SnapshotReport,
     blob_id: BlobId,
     proof: Proof,
-    /// Shards whose nodes signed the certificate.
+    /// The number of shards whose nodes signed the certificate.
     signed: Option<u16>,
     /// The network's current epoch, if the chain was read.
     chain_epoch: Option<Epoch>,
-    /// The peers whose word is the proof.
+    /// The peers that list the blob ID, if their majority is the proof.
     peers: Vec<String>,
     peers_file: Option<String>,
     /// The proof in words.
     #[serde(skip)]
-    origin: String,
+    proof_text: String,
     output: String,
     resumed_bytes: u64,
-    sources: Vec<Share>,
-    /// `null` if no mirror has it, or the snapshot needs none.
+    sources: Vec<MirrorBytes>,
+    /// `null` if no mirror has the list of invalid blobs, or if the snapshot needs no list.
     invalid_blobs: Option<FetchedList>,
+    /// The marks of invalid blobs on which the peers disagree.
     disputed_marks: Vec<Dispute>,
 }
 
@@ -111,7 +110,7 @@ struct FetchedList {
 
 /// The bytes that came from one mirror.
 #[derive(Debug, Serialize)]
-struct Share {
+struct MirrorBytes {
     source: String,
     bytes: u64,
 }
@@ -119,8 +118,8 @@ struct Share {
 impl Display for FetchReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.snapshot)?;
-        writeln!(f, "blob ID {} ({})", self.blob_id, self.origin)?;
-        for Share { source, bytes } in &self.sources {
+        writeln!(f, "blob ID {} ({})", self.blob_id, self.proof_text)?;
+        for MirrorBytes { source, bytes } in &self.sources {
             writeln!(f, "  {bytes:>12} bytes from {}", Escaped(source))?;
         }
         if self.resumed_bytes > 0 {
@@ -142,7 +141,7 @@ impl Display for FetchReport {
 }
 
 /// Says who vouches for the blob ID of `found`.
-fn origin(mirrors: &Mirrors, found: &Found) -> String {
+fn describe_proof(mirrors: &Mirrors, found: &Found) -> String {
     if let Some(weight) = found.signed {
         return format!("certified by the nodes of {weight} shards");
     }
@@ -155,10 +154,11 @@ fn origin(mirrors: &Mirrors, found: &Found) -> String {
 
 pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
     prepare_output(args, out)?;
-    let node = args.fetching.installation(None, out)?;
-    let mirrors = args
-        .fetching
-        .mirrors(&node, args.first_available_event, false, out)?;
+    let db_override = None;
+    let node = args.fetching.installation(db_override, out)?;
+    let mirrors =
+        args.fetching
+            .mirrors(&node, args.first_available_event, DownloadTarget::File, out)?;
     if args.dry_run {
         print_plan(&node, &mirrors, out)
     } else {
@@ -169,7 +169,10 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
 /// Rejects an unusable output before the network is contacted.
 fn prepare_output(args: &FetchArgs, out: &mut Output) -> Result<()> {
     let output = &args.output.path;
-    let is_special = matches!(args.output.kind, Some(Kind::Stdout | Kind::Special));
+    let is_special = matches!(
+        args.output.kind,
+        Some(Destination::Stdout | Destination::Special)
+    );
     if is_special || is_named_compressed(output) {
         // A snapshot is fetched in parts, in any order, which neither a stream nor a compressed
         // file allows.
@@ -201,7 +204,7 @@ fn print_plan(node: &Installation, mirrors: &Mirrors, out: &mut Output) -> Resul
     let Found { size, blob_id, .. } = found;
     out.sentence(format_args!(
         "would fetch the snapshot of epoch {epoch}, {size} bytes, blob ID {blob_id} ({})",
-        origin(mirrors, &found)
+        describe_proof(mirrors, &found)
     ))?;
     out.json_result(&json!({
         "dry_run": true,
@@ -240,6 +243,7 @@ fn download(
         mirrors.warn_of_peers(&fetched.found, reporter);
         Ok(fetched)
     })?;
+    // This sets the message for the case that printing the result fails.
     out.completed(format_args!(
         "{name} is complete; only its summary could not be printed"
     ));
@@ -254,6 +258,7 @@ fn download(
         let epoch = found.header.epoch();
         let expected = args.expect_invalid_blobs;
         let search = out.reporting(|reporter| {
+            // `fetch` reads no database, so it knows of no existing marks.
             mirrors.list(epoch, expected, ExistingMarks::default, reporter)
         })?;
         disputed_marks.clone_from(&search.disputed);
@@ -263,7 +268,7 @@ fn download(
     let sources = fetched
         .sources
         .into_iter()
-        .map(|(source, bytes)| Share { source, bytes })
+        .map(|(source, bytes)| MirrorBytes { source, bytes })
         .collect();
     out.result(&FetchReport {
         dry_run: false,
@@ -272,7 +277,7 @@ fn download(
         proof: mirrors.proof_of(&found),
         peers: mirrors.trusted_peers(&found),
         peers_file: node.peers_file.used(),
-        origin: origin(mirrors, &found),
+        proof_text: describe_proof(mirrors, &found),
         signed: found.signed,
         chain_epoch: mirrors.chain().map(|chain| chain.epoch),
         output: name,

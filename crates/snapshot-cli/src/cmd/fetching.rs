@@ -1,8 +1,11 @@
 //! The options that `fetch` and `bootstrap` share: the mirrors, the proof and the transfer.
 //!
-//! A *mirror* serves the bytes, and is not trusted. The *authority* says which blob ID is right: an
-//! option, a committee's certificate, the chain, or a majority of *peers*, which are the stores of
-//! other operators.
+//! A *mirror* serves the bytes, and is not trusted. It is a store, or an *aggregator*: a web server
+//! that serves Walrus blobs by their ID.
+//!
+//! The *authority*, which the help calls the proof, says which blob ID is right. It is one of
+//! `--expect-blob-id`, a committee's certificate, the chain, or a majority of *peers*, which are
+//! the stores of other operators.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -88,7 +91,8 @@ pub(crate) struct FetchingArgs {
     /// Expected Walrus blob ID as a decimal number, as chain explorers show it
     #[arg(long, value_name = "NUMBER", value_parser = parse_decimal_blob_id, help_heading = PROOF)]
     expect_blob_id_decimal: Option<BlobId>,
-    // This must come before `n_shards`: clap removes each value that it has read.
+    // This field must precede `n_shards`. clap fills in the fields in order, and forgets where a
+    // value came from once it has stored that value.
     #[command(flatten)]
     n_shards_source: ShardsSource,
     /// Number of shards of the expected blob ID, if no chain gives it
@@ -130,7 +134,10 @@ pub(crate) struct FetchingArgs {
     progress: Meter,
 }
 
-/// Tells `--n-shards 1000` from the default, which the chain may correct. It adds no option.
+/// Records whether `--n-shards` was omitted. The number of shards on chain overrides the default,
+/// but not an explicit `--n-shards 1000`.
+///
+/// This type adds no option. It implements [`Args`] only to get access to clap's matches.
 #[derive(Debug)]
 struct ShardsSource {
     is_default: bool,
@@ -158,12 +165,23 @@ impl FromArgMatches for ShardsSource {
     }
 }
 
+// The headings of the options in the help.
 const SOURCE: &str = "Source options";
 const PROOF: &str = "Proof of origin (one is required)";
 const TRANSFER: &str = "Transfer options";
 
+/// Where the downloaded snapshot goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DownloadTarget {
+    /// `fetch` saves it as a file.
+    File,
+    /// `bootstrap` restores it into a database.
+    Database,
+}
+
 impl FetchingArgs {
-    /// The node that these options name, with its peers. `db` replaces its configured database.
+    /// Reads the local node's configuration and peers. `db` overrides the configured path of its
+    /// database.
     pub(crate) fn installation(&self, db: Option<&Path>, out: &Output) -> Result<Installation> {
         let mut node = Installation::of_download(&self.chain, db, self.certified)?;
         node.read_peers(&self.peer, out)?;
@@ -174,39 +192,46 @@ impl FetchingArgs {
         Ok(node)
     }
 
-    /// Asks the chain and the peers which snapshots may be taken, for a `node` that can get events
-    /// from `first_available_event` on.
+    /// Asks the chain and the peers which snapshots are acceptable, and which mirrors have them.
+    ///
+    /// `first_available_event` is the oldest event that the node can still fetch. The node could
+    /// not resume from a snapshot that is older.
     pub(crate) fn mirrors(
         &self,
         node: &Installation,
         first_available_event: Option<u64>,
-        is_restore: bool,
+        target: DownloadTarget,
         out: &mut Output,
     ) -> Result<Mirrors> {
         let start = Instant::now();
         let timeout = self.timeout.map(Duration::from_secs);
-        let query_limit = ask::time_limit(timeout);
+        let query_timeout = ask::time_limit(timeout);
 
         let mut authority = self.authority(node, out)?;
-        let are_shards_assumed = matches!(authority, Authority::Given(Proof::BlobId { .. }))
-            && self.n_shards_source.is_default;
         let aggregator = node.chain.chain()?.and_then(|chain| chain.aggregator());
-        // Only the public networks, which have an aggregator, have a known number of shards.
-        let needs_shards = are_shards_assumed && aggregator.is_none();
+
+        // A blob ID depends on the number of shards. The default of `--n-shards` is known to be
+        // right only for the public networks.
+        let is_blob_id_given = matches!(authority, Authority::Given(Proof::BlobId { .. }));
+        let uses_default_shards = is_blob_id_given && self.n_shards_source.is_default;
+        let is_public_network = aggregator.is_some();
+        let needs_shards_from_chain = uses_default_shards && !is_public_network;
+
+        // A restore and the peers' answers are compared with the chain, whatever the authority is.
+        let compares_with_chain = target == DownloadTarget::Database || !node.peers.is_empty();
         let state = if matches!(authority, Authority::Chain) {
             let deadline = timeout.and_then(|timeout| start.checked_add(timeout));
             let (mut state, snapshots) = node.chain.certified(deadline, out)?;
             state.snapshots = Some(snapshots);
             Some(state)
-        } else if is_restore || needs_shards || !node.peers.is_empty() {
-            // Another authority decides, but a restore and the peers' answers are compared with the
-            // chain if it can be read.
-            read_chain_if_possible(&node.chain, start + query_limit, out)
+        } else if compares_with_chain || needs_shards_from_chain {
+            read_chain_if_possible(&node.chain, start + query_timeout, out)
         } else {
             None
         };
         let chain = ChainSource { state, aggregator };
-        if are_shards_assumed
+
+        if uses_default_shards
             && let Authority::Given(Proof::BlobId { shards, .. }) = &mut authority
             && let Some(state) = &chain.state
         {
@@ -214,7 +239,7 @@ impl FetchingArgs {
         }
 
         let chain_epoch = chain.state.as_ref().map(|state| state.epoch);
-        let (peers, warnings) = ask::catalogs(node, chain_epoch, query_limit);
+        let (peers, warnings) = ask::catalogs(node, chain_epoch, query_timeout);
         out.warn_all(warnings.into_iter().map(Escaped));
 
         let purpose = if node.has_database() {
@@ -222,7 +247,7 @@ impl FetchingArgs {
         } else {
             Purpose::LostDisk
         };
-        let asked = PlanOptions {
+        let plan_options = PlanOptions {
             authority,
             epoch: self.epoch,
             min_epoch: self.min_epoch,
@@ -231,16 +256,25 @@ impl FetchingArgs {
         };
         let options = self.fetch_options(first_available_event, timeout);
         let meter = match self.progress {
+            // `Bar` is `--progress auto`, which leaves the choice to `out`.
             Meter::Bar => out.meter(),
-            asked => asked,
+            other => other,
         };
         out.reporting(|reporter| {
             let reporter = Reporter { meter, ..reporter };
-            Mirrors::new(options, start, asked, purpose, chain, peers, reporter)
+            Mirrors::new(
+                options,
+                start,
+                plan_options,
+                purpose,
+                chain,
+                peers,
+                reporter,
+            )
         })
     }
 
-    /// The settings of the transfer. The plan adds the snapshots and the mirrors.
+    /// The settings of the transfer. They name no snapshot or mirror yet: [`Mirrors`] adds those.
     fn fetch_options(
         &self,
         first_available_event: Option<u64>,
@@ -279,6 +313,7 @@ impl FetchingArgs {
         } else if !node.peers.is_empty() {
             Ok(Authority::Peers)
         } else if node.chain.config_path().is_some() {
+            // Without another proof, `--config` implies `--certified`.
             Ok(Authority::Chain)
         } else {
             Err(CliError::usage(
@@ -297,6 +332,7 @@ impl FetchingArgs {
     }
 }
 
+/// Rejects a peer that is an aggregator, or whose answers could be forged in transit.
 fn require_authenticated(peers: &[Location]) -> Result<()> {
     for peer in peers {
         if matches!(peer, Location::Walrus(_)) {
@@ -314,8 +350,8 @@ fn require_authenticated(peers: &[Location]) -> Result<()> {
     Ok(())
 }
 
-/// Reads the chain, if the options name one, for a run that has another proof and so can do
-/// without it.
+/// Reads the chain, if the options name one. A failure is only a warning, because the caller has
+/// another authority.
 fn read_chain_if_possible(
     chain: &ChainArgs,
     deadline: Instant,
@@ -324,13 +360,14 @@ fn read_chain_if_possible(
     if matches!(chain.chain(), Ok(None)) {
         return None;
     }
-    let answer = chain.read(Endpoint::Trusted, Some(deadline), out);
-    let state = answer.map(|answer| answer.state);
-    if let Err(error) = &state {
-        let cause = one_line(error);
-        out.warn(format_args!(
-            "the snapshot is not compared with the chain, which cannot be read: {cause}"
-        ));
+    match chain.read(Endpoint::Trusted, Some(deadline), out) {
+        Ok(answer) => Some(answer.state),
+        Err(error) => {
+            let cause = one_line(&error);
+            out.warn(format_args!(
+                "the snapshot is not compared with the chain, which cannot be read: {cause}"
+            ));
+            None
+        }
     }
-    state.ok()
 }

@@ -1,4 +1,7 @@
 //! `fingerprint`: prints a compact summary to locate differences between nodes.
+//!
+//! A fingerprint has a digest for each range of keys. Its *focus*, which `--table` and `--prefix`
+//! select, is the set of keys that it breaks down into ranges.
 
 use std::slice;
 
@@ -23,12 +26,10 @@ use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Prints one line of JSON, at most 18 KiB: the header, digests, row counts, and a digest for \
-     each range of keys. All ",
-    "nodes use the same ranges, so `compare` can find the range that differs and print the next \
-     command to run. --prefix ",
-    "breaks one range down into smaller ranges, then keys, then the fields of one row. Format \
-     version 2 adds the table ",
-    "invalid_blobs.\n",
+     each range of keys. All nodes use the same ranges, so `compare` can find the range that \
+     differs and print the next command to run. --prefix breaks one range down into smaller \
+     ranges, then keys, then the fields of one row. Format version 2 adds the table \
+     invalid_blobs.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot fingerprint snapshot_epoch_11.bin > node-a.json\n",
@@ -45,13 +46,13 @@ pub(crate) struct FingerprintArgs {
     table: Option<AnyTable>,
     /// Break down only keys that start with these hex digits; 64 digits, or a blob ID in
     /// invalid_blobs, select one row
-    // URL-safe base64 may begin with a hyphen.
+    // A blob ID is URL-safe base64, which may begin with a hyphen.
     #[arg(
         long,
         value_name = "HEX",
         requires = "table",
         allow_hyphen_values = true,
-        value_parser = prefix
+        value_parser = parse_prefix
     )]
     #[arg(short_help = "Break down only keys that start with these hex digits")]
     prefix: Option<Prefix>,
@@ -62,11 +63,14 @@ pub(crate) struct FingerprintArgs {
     input: InputArgs,
 }
 
-fn prefix(text: &str) -> Result<Prefix, ParsePrefixError> {
-    // Decimal digits are hex digits too. A decimal blob ID has more of them than a key.
-    let is_short = text.trim_start_matches('0').len() <= 2 * BlobId::LEN;
-    let is_hex = is_short && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_hex
+/// Parses `--prefix`: either hex digits, or a blob ID, which stands for a whole key.
+fn parse_prefix(text: &str) -> Result<Prefix, ParsePrefixError> {
+    // Text with only the digits 0 to 9 could be a hex prefix or a decimal blob ID. It is read as
+    // hex unless it has more digits than a key.
+    let has_only_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    let fits_in_key = text.trim_start_matches('0').len() <= 2 * BlobId::LEN;
+    let must_be_hex = has_only_digits && fits_in_key;
+    if !must_be_hex
         && let Ok(blob_id) = parse_pasted_blob_id(text)
         && let Some(key) = Prefix::new(blob_id.as_bytes())
     {
@@ -82,16 +86,19 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     let focus = args.table.map(|table| (table, prefix));
 
     let mut request = Request::new(read.header, Purpose::DescribeFile);
+    // A database must be read in a format version that has the selected table.
     request.selected = version_for(args.table.as_slice());
     let mut input = Input::open(source, &request, &read.open, out)?;
     note_unproven(source, input.framing, out);
-    // The document has no field for this, so `compare` cannot check it.
+    // A database can be at any event. The fingerprint does not record which, so `compare` cannot
+    // warn about it later.
     if let Moment::Database(position) = input.moment() {
         out.note(format_args!(
             "the database is {position}: fingerprints from different events can differ without a \
              fault"
         ));
     }
+
     let (mut fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
     require_tables(args.table.as_slice(), summary.version, source)?;
     if !args.chunk {
@@ -104,10 +111,13 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
 
 /// The file digest in each framing. The input is read again to compute it for the other framing.
 fn file_digests(input: &mut Input, summary: &Summary, out: &Output) -> Result<Digests> {
-    let mut other_header = None;
-    if summary.map(|summary| summary.header).can_be_counted() {
-        other_header = reframed(&summary.header);
-    }
+    // The snapshot exists in both framings only if the counted framing can represent its header.
+    let versioned_header = summary.map(|base| base.header);
+    let other_header = if versioned_header.can_be_counted() {
+        reframed(&summary.header)
+    } else {
+        None
+    };
     let converted = out.meter().during("reframing", Unit::Bytes, |progress| {
         input.summarize_as(other_header, summary, progress)
     })?;
@@ -118,21 +128,21 @@ fn file_digests(input: &mut Input, summary: &Summary, out: &Output) -> Result<Di
         );
     }
 
-    let own = Some(summary.digest);
-    let other = converted.map(|converted| converted.digest);
+    let input_digest = Some(summary.digest);
+    let converted_digest = converted.map(|converted| converted.digest);
     Ok(match summary.header.framing() {
         Framing::Sealed => Digests {
-            sealed: own,
-            counted: other,
+            sealed: input_digest,
+            counted: converted_digest,
         },
         Framing::Counted => Digests {
-            sealed: other,
-            counted: own,
+            sealed: converted_digest,
+            counted: input_digest,
         },
     })
 }
 
-/// Takes the fingerprint of `input`. It lacks the file digests, which `compare` does not use.
+/// Computes the fingerprint of `input` without the file digests, which `compare` does not use.
 pub(crate) fn fingerprint_of(
     input: &mut Input,
     focus: AnyFocus,
@@ -148,10 +158,11 @@ pub(crate) fn fingerprint_of(
         InputPath::Database(_) => InputKind::Database,
     };
     let rows = fingerprinter.finish();
-    let header = summary.map(|summary| summary.header);
+    let header = summary.map(|base| base.header);
     let fingerprint = VersionedFingerprint::of(input.source.name(), kind, header, rows);
 
-    // `compare` calls inputs the same if their fingerprints have the same content digest.
+    // `compare` relies on the fingerprint's content digest. Check it against the digest from the
+    // scan, in case a bug has made the fingerprinter skip rows.
     if Some(fingerprint.content) != summary.content {
         return Err(input.source.rows_overlooked("fingerprinted"));
     }

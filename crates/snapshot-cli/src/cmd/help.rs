@@ -1,4 +1,8 @@
 //! The list of commands in `--help`, and the short help of `-h`.
+//!
+//! `-h` shows only the *common* options, which are declared with `args::short_help`. In clap, a
+//! common option has two texts: one line as its `help`, and its doc comment as its `long_help`.
+//! Any other option has only a `help`, which is its doc comment.
 
 use std::ffi::OsString;
 
@@ -48,7 +52,7 @@ const OTHER_GROUPS: [Group; 5] = [
 ];
 
 impl Group {
-    /// The commands that `cli` has. A build without some features has fewer.
+    /// The group's commands, except those that a disabled Cargo feature leaves out of `cli`.
     fn commands<'a>(&self, cli: &'a Command) -> Vec<&'a Command> {
         let names = self.names.iter();
         names.filter_map(|name| cli.find_subcommand(name)).collect()
@@ -108,7 +112,8 @@ pub(super) fn in_full(command: Command) -> Command {
     command.mut_args(whole_comment).mut_subcommands(in_full)
 }
 
-/// Whether the command line `args` asks for the short help. The first request for help counts.
+/// Whether the command line `args` asks for the short help. If it has both `-h` and `--help`, the
+/// first of them decides.
 pub(super) fn asks_for_short(args: impl Iterator<Item = OsString>) -> bool {
     let mut options = args.take_while(|arg| arg != "--");
     let request = options.find(|arg| arg == "-h" || arg == "--help");
@@ -145,7 +150,7 @@ fn short_list(cli: &Command) -> String {
     list
 }
 
-/// Gives each common option of `command` its one line, and hides the others.
+/// Reduces the help of each common option of `command` to one line, and hides the other options.
 fn shorten_options(command: Command) -> Command {
     command.mut_args(|arg| {
         let is_common = arg.get_long_help().is_some();
