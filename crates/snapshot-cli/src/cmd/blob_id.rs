@@ -21,10 +21,9 @@ use crate::output::{Content, Escaped, ForceArg, Output, OutputPath};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the blob ID and the path, separated by two spaces. The ID commits to every byte \
-     of the file, and ",
-    "Walrus uses it as the file's address; nodes log the blob ID of each snapshot. Files can be of \
-     any kind. A file that is compressed ",
-    "with Zstandard is decompressed first, because nodes store snapshots uncompressed.\n",
+     of the file, and Walrus uses it as the file's address; nodes log the blob ID of each \
+     snapshot. Files can be of any kind. A file that is compressed with Zstandard is decompressed \
+     first, because nodes store snapshots uncompressed.\n",
     "\n",
     "For a checkpoint that the hook took, the ID is the one that its node logs and votes for. \
      Equal IDs mean equal bytes, so this is the line to compare between machines.\n",
@@ -38,7 +37,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot blob-id checkpoint_epoch_11"
 );
 
-/// The number of bytes that show what a file is: the header of a tar archive.
+/// The number of bytes that are read to detect a file's kind. A tar archive needs the most: this is
+/// the size of its header.
 const PREFIX_LEN: u64 = 512;
 
 #[derive(Debug, Args)]
@@ -65,10 +65,10 @@ pub(crate) struct BlobIdArgs {
 struct FileReport {
     path: String,
     blob_id: Option<BlobId>,
+    /// The blob ID as a decimal number.
     decimal: Option<String>,
     root_hash: Option<RootHash>,
-    /// Size in bytes of the content that the ID is of: after decompression, unless `--as-is` is
-    /// given.
+    /// Size in bytes of the blob. This is the decompressed size, unless `--as-is` is given.
     size: Option<u64>,
     error: Option<String>,
 }
@@ -87,7 +87,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
     let mut files = Vec::new();
     for source in &args.files {
         let path = source.name();
-        files.push(match encode(args, source, out) {
+        let report = match encode(args, source, out) {
             Ok(metadata) => {
                 let blob_id = metadata.blob_id();
                 out.line(format_args!("{blob_id}  {}", Escaped(&path)))?;
@@ -105,13 +105,16 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
                 error: Some(out.failed(&error)),
                 ..FileReport::default()
             },
-        });
+        };
+        files.push(report);
     }
 
     let n_shards = args.n_shards.get();
     out.json_result(&json!({ "n_shards": n_shards, "files": files }))
 }
 
+/// Erasure-codes `source`, and returns its metadata, which has the blob ID. Also writes the
+/// `--metadata` file.
 fn encode(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<BlobMetadata> {
     let metadata = open(args, source, out)?.encode(args.n_shards, out.meter())?;
     if let Some(output) = &args.metadata {
@@ -120,6 +123,7 @@ fn encode(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<Blo
     Ok(metadata)
 }
 
+/// Opens the bytes to encode: a file's content, or a checkpoint's snapshot.
 fn open(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<Blob> {
     if let InputPath::Database(path) = source
         && FileKind::of(path) == Some(FileKind::Database)
@@ -143,21 +147,23 @@ fn open(args: &BlobIdArgs, source: &InputPath, out: &mut Output) -> Result<Blob>
             Escaped(source.name())
         ));
     }
-    if let Some(description) = describe_if_unlike_nodes_file(&blob) {
+    if let Some(description) = why_id_is_not_comparable(&blob) {
         out.note(format_args!("{} is {description}", Escaped(source.name())));
     }
     Ok(blob)
 }
 
-/// Completes the sentence "the file is ...", if `blob` may hold a correct node's rows and still
-/// have another ID than that node's snapshot.
-fn describe_if_unlike_nodes_file(blob: &Blob) -> Option<String> {
-    // The encoder reports a file that cannot be read.
+/// Detects an archive, a compressed file or a sealed snapshot. The ID of such a file differs from
+/// every node's ID, even if the rows are the same. Returns the end of the sentence "FILE is ...".
+fn why_id_is_not_comparable(blob: &Blob) -> Option<String> {
+    // Read errors are ignored here, because encoding the file reports them. `Transport`
+    // decompresses Zstandard.
     let content = Transport::new(blob.rewound().ok()?).ok()?;
     let mut prefix = Vec::new();
     content.take(PREFIX_LEN).read_to_end(&mut prefix).ok()?;
 
-    let framing = Framing::from_byte_8(*prefix.get(Framing::DETECTION_LEN - 1)?);
+    let framing_byte = *prefix.get(Framing::DETECTION_LEN - 1)?;
+    let framing = Framing::from_byte_8(framing_byte);
     match FileKind::of_bytes(&prefix)? {
         kind @ (FileKind::Archive(_) | FileKind::Compressed(_)) => Some(format!(
             "{kind}, not a snapshot, so no node votes for this ID; for a node's ID, unpack it first"

@@ -1,5 +1,12 @@
 //! `invalid-blobs`: writes the list of invalid blobs that a restored node needs with a version 1
 //! snapshot.
+//!
+//! A *complete* list (`--all`) has every blob that was declared invalid before the list's epoch. A
+//! *partial* list has only the invalid blobs that have a certified object.
+//!
+//! A node knows all these blobs only once it has reached that epoch. Two things show how far it is:
+//! the [`Position`], which is the event cursor and the epochs that its database records, and the
+//! [`Labels`], which are the values in a checkpoint's name and `BOUNDARY` file.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,16 +31,16 @@ use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPa
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \
-     restore needs this list: pass ",
-    "it to `restore --invalid-blobs`. A version 2 snapshot needs no list.\n",
+     restore needs this list: pass it to `restore --invalid-blobs`. A version 2 snapshot needs no \
+     list.\n",
     "\n",
     "Use --all. It lists every blob that was declared invalid before the epoch, and the node can \
-     keep running. Every healthy ",
-    "node that has reached the epoch writes the same file: compare the files with `digest`.\n",
+     keep running. Every healthy node that has reached the epoch writes the same file: compare the \
+     files with `digest`.\n",
     "\n",
     "Without --all, the list has only the blobs with a certified object, and the node must be \
-     stopped. A node that is ",
-    "restored with such a list differs from other nodes once the network writes version 2.\n",
+     stopped. A node that is restored with such a list differs from other nodes once the network \
+     writes version 2.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot invalid-blobs /opt/walrus/db --all --epoch 11 \\\n",
@@ -69,23 +76,25 @@ pub(crate) struct InvalidBlobsArgs {
 
 pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     let path = args.db.path();
-    let paths = [Some(path), args.snapshot.as_deref()].into_iter().flatten();
-    let inputs: Vec<InputPath> = paths
-        .map(|path| InputPath::of(path.to_path_buf()))
-        .collect();
+    let mut inputs = vec![InputPath::of(path.to_path_buf())];
+    if let Some(snapshot) = &args.snapshot {
+        inputs.push(InputPath::of(snapshot.clone()));
+    }
     args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
 
     let labels = read_labels(path, out)?;
-    let (database, mut list) = if args.all {
+    let (database, list) = if args.all {
         args.complete_list(&labels, out)?
     } else {
         args.partial_list(&labels, out)?
     };
-    // A partial list has only blobs of the snapshot, so one entry shows that the networks match.
-    let may_be_foreign = args.all || list.blobs().is_empty();
+
+    // Each blob in a partial list is in both the database and the snapshot. So a single entry shows
+    // that the two are from the same network.
+    let networks_may_differ = args.all || list.blobs().is_empty();
     if let Some(snapshot) = &args.snapshot
-        && may_be_foreign
-        && is_foreign(&database, snapshot, out)?
+        && networks_may_differ
+        && seems_from_other_network(&database, snapshot, out)?
     {
         out.warn(format_args!(
             "the database {} has none of the blobs in {}, so they are probably from different \
@@ -95,61 +104,96 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    // A restored node has the marks of its snapshot's epoch before it has caught up.
-    let is_covered_by_restore = database.position()?.restored >= Some(list.epoch());
-    if let Some(cause) = Incompleteness::of(&database)?
-        && !(cause == Incompleteness::CatchingUp && is_covered_by_restore)
-    {
-        // Catching up is only a doubt, because the node has reached the epoch.
-        let consequence = if cause == Incompleteness::CatchingUp {
-            "may be incomplete even if it is labeled complete"
-        } else {
-            list = InvalidBlobs::new(list.epoch(), list.blobs().to_vec())
-                .map_err(InvalidBlobsScanError::from)?;
-            "may be incomplete, and is labeled partial"
-        };
-        out.warn(format_args!(
-            "the node that uses {} {cause}, so the list {consequence}: use the database of \
-             another node that is Active",
-            Escaped(path.display())
-        ));
-    }
+    let list = check_completeness(list, &database, path, out)?;
+
     args.output.write_whole(&list.encode(), args.force, out)?;
     let output = args.output.file().map(|path| path.display().to_string());
-    let shown = output.as_deref().unwrap_or("standard output");
+    let output_name = output.as_deref().unwrap_or("standard output");
     let content = &ListReport::from(&list);
-    out.line(format_args!("{content}\nwrote {}", Escaped(shown)))?;
+    out.line(format_args!("{content}\nwrote {}", Escaped(output_name)))?;
     out.json_result(&DocumentReport { content, output })
 }
 
-/// The number of blobs that [`is_foreign`] takes from a snapshot.
-const SAMPLE: usize = 1000;
+/// Warns if the node may not know all invalid blobs. Returns `list`, labeled partial if the node
+/// has missed events or was restored without a list.
+fn check_completeness(
+    mut list: InvalidBlobs,
+    database: &Database,
+    path: &Path,
+    out: &mut Output,
+) -> Result<InvalidBlobs> {
+    let restored_epoch = database.position()?.restored;
+    let Some(cause) = Incompleteness::of(database)? else {
+        return Ok(list);
+    };
 
-/// Whether the database `view` has none of the first blobs of `snapshot`.
-fn is_foreign(view: &dyn TableView, snapshot: &Path, out: &Output) -> Result<bool> {
-    let mut blobs = BTreeSet::new();
+    let consequence = if cause == Incompleteness::CatchingUp {
+        // A restore gives a node the marks up to the restored epoch, even before it has caught up.
+        if restored_epoch.is_some_and(|restored| restored >= list.epoch()) {
+            return Ok(list);
+        }
+        // The node lags, but it has reached the list's epoch, so the list keeps its label.
+        "may be incomplete even if it is labeled complete"
+    } else {
+        // `InvalidBlobs::new` creates a partial list.
+        list = InvalidBlobs::new(list.epoch(), list.blobs().to_vec())
+            .map_err(InvalidBlobsScanError::from)?;
+        "may be incomplete, and is labeled partial"
+    };
+    out.warn(format_args!(
+        "the node that uses {} {cause}, so the list {consequence}: use the database of another \
+         node that is Active",
+        Escaped(path.display())
+    ));
+    Ok(list)
+}
+
+/// The number of blobs that [`seems_from_other_network`] takes from a snapshot.
+const SAMPLE_SIZE: usize = 1000;
+
+/// Whether `database` has none of the first blobs of `snapshot`. False for a snapshot without
+/// blobs.
+fn seems_from_other_network(
+    database: &dyn TableView,
+    snapshot: &Path,
+    out: &Output,
+) -> Result<bool> {
+    let mut sample = BTreeSet::new();
     out.meter().during("comparing", Unit::Bytes, |progress| {
         Input::file(snapshot).read(Hashing::File, progress, |item| {
             if let Some(Event::Entry(entry)) = item.event()
-                && blobs.len() < SAMPLE
+                && sample.len() < SAMPLE_SIZE
                 && let Ok(row) = CommonFields::read(SectionId::Table(entry.table), entry.value)
+                && let Some(blob_id) = row.blob_id
             {
-                blobs.extend(row.blob_id);
+                sample.insert(blob_id);
             }
         })
     })?;
-    let failed = |source| {
-        let path = view.path().to_path_buf();
+
+    let scan_error = |source| {
+        let path = database.path().to_path_buf();
         CliError::from(InvalidBlobsScanError::Scan { path, source })
     };
-    let mut rows = view.scan_aggregate().map_err(failed)?;
-    while let Some((key, _)) = rows.next().map_err(failed)? {
-        let known = <[u8; BlobId::LEN]>::try_from(key).map(BlobId::new);
-        if known.is_ok_and(|blob_id| blobs.contains(&blob_id)) {
+    let mut rows = database.scan_aggregate().map_err(scan_error)?;
+    while let Some((key, _)) = rows.next().map_err(scan_error)? {
+        let blob_id = <[u8; BlobId::LEN]>::try_from(key).map(BlobId::new);
+        if blob_id.is_ok_and(|blob_id| sample.contains(&blob_id)) {
             return Ok(false);
         }
     }
-    Ok(!blobs.is_empty())
+    Ok(!sample.is_empty())
+}
+
+/// Rejects the database in `path` if its node lacks events from before a snapshot's `boundary`.
+fn require_events_before(path: &Path, position: &Position, boundary: Boundary) -> Result<()> {
+    // A snapshot without an event cursor has only its epoch to compare, and that may be any number
+    // that was given to `create`. A database without a cursor is always checked: it may be empty.
+    let only_database_has_cursor = boundary.next_event.is_none() && position.next_event.is_some();
+    if only_database_has_cursor {
+        return Ok(());
+    }
+    require_reached(path, position, boundary)
 }
 
 /// Rejects the database in `path` if its node has not reached `epoch`, and warns if that is
@@ -161,19 +205,22 @@ fn require_epoch(
     epoch: Epoch,
     out: &mut Output,
 ) -> Result<()> {
-    let checkpoint = labels.true_epoch(position);
-    // `None` is below every epoch.
-    if position.epoch().max(checkpoint) >= Some(epoch) {
+    // This is `None` unless the database is a checkpoint whose labels match its position.
+    let checkpoint_epoch = labels.true_epoch(position);
+    // `None` compares as less than every epoch.
+    let certainly_reached = position.epoch().max(checkpoint_epoch);
+    if certainly_reached >= Some(epoch) {
         return Ok(());
     }
 
-    // A node that stopped just before its garbage collection records the previous epoch, and has
-    // all marks. A running node would have moved on.
-    let latest = position.latest_epoch().max(checkpoint);
-    let is_in_previous_epoch = latest.is_some_and(|it| it.0.checked_add(1) == Some(epoch.0));
+    // A node records an epoch when it begins to collect garbage. If it stopped just before that, it
+    // still records the previous epoch, but has all marks. A running node does not stay there.
+    let latest_possible = position.latest_epoch().max(checkpoint_epoch);
+    let is_in_previous_epoch =
+        latest_possible.is_some_and(|latest| latest.0.checked_add(1) == Some(epoch.0));
     let is_running = || matches!(lock::holder(path), Ok(LockState::Held { .. }));
-    let may_be_at_boundary = checkpoint.is_none() && is_in_previous_epoch && !is_running();
-    if latest.is_some_and(|latest| latest < epoch) && !may_be_at_boundary {
+    let may_be_at_boundary = checkpoint_epoch.is_none() && is_in_previous_epoch && !is_running();
+    if latest_possible.is_some_and(|latest| latest < epoch) && !may_be_at_boundary {
         return Err(not_reached(path, epoch));
     }
 
@@ -188,7 +235,7 @@ fn require_epoch(
 impl InvalidBlobsArgs {
     /// Lists every invalid blob, if the node has reached the epoch.
     fn complete_list(&self, labels: &Labels, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
-        // An unreadable snapshot is reported before the long pass over the WAL.
+        // Read the snapshot first to fail early: opening the database reads its WAL, which is slow.
         let boundary = match &self.snapshot {
             Some(snapshot) => Some(Boundary::from(SnapshotReader::open(snapshot)?.header())),
             None => None,
@@ -201,14 +248,12 @@ impl InvalidBlobsArgs {
 
         let epoch = match boundary {
             Some(boundary) => {
-                if boundary.next_event.is_some() || position.next_event.is_none() {
-                    require_reached(path, &position, boundary)?;
-                }
+                require_events_before(path, &position, boundary)?;
                 boundary.epoch
             }
             None => self.epoch(&position, labels, out)?,
         };
-        // Without an event cursor, only the epochs can be compared.
+        // Without a snapshot's event cursor, only the epochs can be compared.
         if boundary.is_none_or(|boundary| boundary.next_event.is_none()) {
             require_epoch(path, &position, labels, epoch, out)?;
         }
@@ -231,11 +276,7 @@ impl InvalidBlobsArgs {
         let meter = out.meter();
         let list = if let Some(snapshot) = &self.snapshot {
             let boundary = Boundary::from(SnapshotReader::open(snapshot)?.header());
-            // The epoch of a snapshot without an event cursor may be any number that was given to
-            // `create`.
-            if boundary.next_event.is_some() || position.next_event.is_none() {
-                require_reached(path, &position, boundary)?;
-            }
+            require_events_before(path, &position, boundary)?;
             meter.stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))?
         } else {
             let epoch = self.epoch(&position, labels, out)?;
@@ -248,7 +289,8 @@ impl InvalidBlobsArgs {
         Ok((database, list))
     }
 
-    /// The epoch of the list: as given, from the true labels of a checkpoint, or from the database.
+    /// The epoch of the list: `--epoch`, or else the epoch in a checkpoint's labels unless the
+    /// database contradicts them, or else the epoch that the database records.
     fn epoch(&self, position: &Position, labels: &Labels, out: &Output) -> Result<Epoch> {
         let path = self.db.path();
         if let Some(epoch) = self.epoch.or_else(|| labels.true_epoch(position)) {

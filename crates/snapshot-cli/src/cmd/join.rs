@@ -1,4 +1,4 @@
-//! `join`: joins the chunk files of a snapshot.
+//! `join`: joins the chunk files that `split` wrote into one snapshot file.
 
 use clap::{Args, ValueHint};
 use snapshot_file::chunks::join_versioned;
@@ -11,10 +11,8 @@ use crate::output::{Content, Output, OutputArgs};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Pass all chunks of one snapshot, in any order. They are verified, and nothing is written if a \
-     chunk is ",
-    "missing or belongs to another snapshot. The result is identical to a snapshot that was never \
-     split, ",
-    "and has the same digest.\n",
+     chunk is missing or belongs to another snapshot. The result is identical to a snapshot that \
+     was never split, and has the same digest.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot join snapshot_epoch_11.chunk-*.bin -o snapshot_epoch_11.bin\n",
@@ -33,16 +31,20 @@ pub(crate) struct JoinArgs {
 
 pub(crate) fn run(args: &JoinArgs, out: &mut Output) -> Result<()> {
     InputPath::require_distinct(&args.chunks)?;
-    if let Some(stream) = args.chunks.iter().find(|it| it.is_stream()) {
+    if let Some(stream) = args.chunks.iter().find(|chunk| chunk.is_stream()) {
         return Err(CliError::not_a_file(stream.name()));
     }
     args.output
         .output
         .prepare(Content::Snapshot, &args.chunks, out)?;
-    let paths = args.chunks.iter().map(|chunk| chunk.path().to_path_buf());
-    let chunks: Vec<_> = paths.collect();
+
+    let paths: Vec<_> = args
+        .chunks
+        .iter()
+        .map(|chunk| chunk.path().to_path_buf())
+        .collect();
     args.output.write_and_print(out, |sink, progress| {
-        Ok(join_versioned(&chunks, sink, |path, on_item| {
+        Ok(join_versioned(&paths, sink, |path, on_item| {
             decode_file_versioned(path, Hashing::File, progress, on_item)
         })?)
     })

@@ -79,7 +79,8 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// The definition of the command line, with the help that `args` ask for.
+/// Builds the definition of the command line. It has the short help if `args` ask for it with `-h`,
+/// and the full help otherwise.
 pub(crate) fn command(args: impl Iterator<Item = OsString>) -> clap::Command {
     let mut cli = Cli::command();
     if stdout_is_terminal() {
@@ -232,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_help_lists_every_command_once() {
+    fn help_lists_every_command_once() {
         for command in Cli::command().get_subcommands() {
             let name = command.get_name();
             let times = help::command_names()

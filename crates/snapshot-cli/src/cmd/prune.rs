@@ -1,10 +1,13 @@
-//! `prune`: removes old snapshots from where they were published.
+//! `prune`: removes old snapshots from the store to which they were published.
 
 use std::num::NonZeroUsize;
 
 use clap::Args;
 use serde_json::json;
-use snapshot_transport::{Catalog, Location, Pruned, has_newer_file, prune_all_possible};
+use snapshot_format::Epoch;
+use snapshot_transport::{
+    Catalog, Location, Pruned, StoreError, has_newer_file, prune_all_possible,
+};
 
 use crate::args::positive;
 use crate::args::short_help::ShortHelp as _;
@@ -14,11 +17,11 @@ use crate::interrupt;
 use crate::output::{Escaped, Output, joined};
 
 pub(crate) const HELP: &str = with_exit_codes!(
-    "Keeps the newest --keep snapshots, and verifies the newest before it removes any. ",
-    "A certified snapshot stays until all its signers have signed a newer one. ",
-    "In format version 1, the newest snapshot with a list of invalid blobs stays too. ",
-    "To keep another epoch, create a file named PIN in its directory. ",
-    "Epochs that were published out of order, as after a network reset, are all kept.\n",
+    "Keeps the newest --keep snapshots, and verifies the newest before it removes any. A certified \
+     snapshot stays until all its signers have signed a newer one. In format version 1, the newest \
+     snapshot with a list of invalid blobs stays too. To keep another epoch, create a file named \
+     PIN in its directory. Epochs that were published out of order, as after a network reset, are \
+     all kept.\n",
     "\n",
     "If the command is interrupted, run it again: it removes the remaining files.\n",
     "\n",
@@ -42,22 +45,30 @@ pub(crate) struct PruneArgs {
     dry_run: bool,
 }
 
+struct Outcome {
+    pruned: Pruned,
+    /// The errors of the epochs that could not be removed.
+    errors: Vec<StoreError>,
+    /// The store's index of its snapshots, after pruning.
+    catalog: Catalog,
+    /// The remaining epochs that have a file which newer software wrote.
+    from_newer_software: Vec<Epoch>,
+}
+
 pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
     interrupt::clean_up_on_signals();
-    let (pruned, errors, catalog, newer) = with_store(&args.location, out, |store| {
-        let (pruned, errors) = prune_all_possible(store, args.keep, args.dry_run)?;
-        let catalog = store.catalog()?;
-        // An epoch that cannot be read is among the errors.
-        let mut newer = pruned.kept.clone();
-        newer.retain(|epoch| has_newer_file(store, &catalog, *epoch).unwrap_or(false));
-        Ok((pruned, errors, catalog, newer))
-    })?;
+    let Outcome {
+        pruned,
+        errors,
+        catalog,
+        from_newer_software,
+    } = prune(args, out)?;
 
-    if !newer.is_empty() {
+    if !from_newer_software.is_empty() {
         out.warn(format_args!(
             "keeping epochs with files that newer software wrote: {}; use a newer version of this \
              program to prune them",
-            joined(newer, ", ")
+            joined(from_newer_software, ", ")
         ));
     }
     warn_of_kept_epochs(&args.location, &pruned, &catalog, out);
@@ -77,6 +88,23 @@ pub(crate) fn run(args: &PruneArgs, out: &mut Output) -> Result<()> {
         "removed": removed,
         "kept": pruned.kept,
     }))
+}
+
+fn prune(args: &PruneArgs, out: &mut Output) -> Result<Outcome> {
+    with_store(&args.location, out, |store| {
+        let (pruned, errors) = prune_all_possible(store, args.keep, args.dry_run)?;
+        let catalog = store.catalog()?;
+        let mut from_newer_software = pruned.kept.clone();
+        // A read error is ignored here, because `errors` already reports an unreadable epoch.
+        from_newer_software
+            .retain(|epoch| has_newer_file(store, &catalog, *epoch).unwrap_or(false));
+        Ok(Outcome {
+            pruned,
+            errors,
+            catalog,
+            from_newer_software,
+        })
+    })
 }
 
 /// Warns of epochs that are incomplete, corrupt or out of order.

@@ -52,13 +52,14 @@ pub(crate) fn completions(
     clap_complete::generate(args.shell, &mut command, "blob-snapshot", &mut generated);
     let generated = String::from_utf8_lossy(&generated);
     let script = match args.shell {
-        // The labels spell the hyphen of `blob-snapshot` in two ways (clap-rs/clap#6421), so bash
-        // would complete nothing.
+        // The script's `case` labels encode the hyphen of `blob-snapshot` differently from the
+        // values that they must match (clap-rs/clap#6421), so bash would complete nothing.
         Shell::Bash => generated.replace(
             "blob__subcmd__snapshot__subcmd__",
             "blob__snapshot__subcmd__",
         ),
-        // With two colons, zsh completes no option after the first of several files.
+        // Clap declares an argument that takes several files as `*::`. That form keeps zsh from
+        // completing options after the first file.
         Shell::Zsh => generated.replace("'*::", "'*:"),
         _ => generated.into_owned(),
     };
@@ -69,17 +70,20 @@ pub(crate) fn man(args: &ManArgs, command: Command, out: &mut Output) -> Result<
     interrupt::clean_up_on_signals();
     let mut command = command.disable_help_subcommand(true);
     command.build();
-    let all = iter::once(&command).chain(command.get_subcommands());
-    for command in all.filter(|command| !command.is_hide_set()) {
+
+    let commands = iter::once(&command).chain(command.get_subcommands());
+    for command in commands.filter(|command| !command.is_hide_set()) {
         let source = concat!("blob-snapshot ", env!("CARGO_PKG_VERSION"));
         let man = Man::new(for_man(command.clone())).source(source);
         let path = args.out.join(man.get_filename());
         let mut page = Vec::new();
         man.render(&mut page)?;
-        // `clap_mangen` has one fixed heading for all text that follows the options.
+        // `clap_mangen` puts all text that follows the options under the heading EXTRA. Give the
+        // examples and the exit codes their usual headings.
         let page = String::from_utf8_lossy(&page)
             .replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n")
             .replace("\nExit codes:\n", ".SH \"EXIT STATUS\"\n");
+
         let mut file = AtomicFile::create(&path, Replace::Allow)?;
         file.append(page.as_bytes())?;
         file.commit()?;
@@ -94,7 +98,9 @@ fn for_man(mut command: Command) -> Command {
     let usage = command.render_usage().to_string();
     let help = command.get_after_long_help().or(command.get_after_help());
     let help = help.map(ToString::to_string).unwrap_or_default();
-    let (details, examples) = help.split_at(help.find("Examples:\n").unwrap_or_default());
+    let examples_start = help.find("Examples:\n").unwrap_or(0);
+    let (details, examples) = help.split_at(examples_start);
+
     let about = command.get_long_about().or(command.get_about());
     let about = about.map(ToString::to_string).unwrap_or_default();
     command

@@ -13,7 +13,7 @@ use snapshot_file::Hashing;
 use snapshot_file::chunks::{ChunkFile, ChunkOptions, ChunkWriter, chunks_beside};
 use snapshot_file::filesystem::is_same_file;
 use snapshot_file::naming::chunk_path;
-use snapshot_file::publish::{Destination as Kind, FileSet, Replace};
+use snapshot_file::publish::{Destination, FileSet, Replace};
 use snapshot_format::{
     ChunkError, ChunkPlan, ChunkPosition, Event, FallibleCallback, Header, Item, SealedHeader,
     Versioned,
@@ -31,10 +31,8 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "For --output NAME.bin, the chunks are named NAME.chunk-0-of-3.bin and so on. Each chunk is a \
-     valid ",
-    "sealed file, and the same input and size always give the same chunks. A snapshot that fits in \
-     one chunk ",
-    "is written as NAME.bin.\n",
+     valid sealed file, and the same input and size always give the same chunks. A snapshot that \
+     fits in one chunk is written as NAME.bin.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot split epoch_11.bin --max-chunk-size 100MiB -o parts/epoch_11.bin\n",
@@ -59,6 +57,7 @@ pub(crate) struct SplitArgs {
 
 /// Where and how chunks are written.
 pub(crate) struct ChunkOutput<'a> {
+    /// The maximum size of a chunk before compression.
     pub(crate) limit: ByteSize,
     /// The name for a snapshot that fits in one file; chunk names are derived from it.
     pub(crate) output: &'a Path,
@@ -102,12 +101,12 @@ pub(crate) fn run(args: &SplitArgs, out: &mut Output) -> Result<()> {
     chunks.write(&mut input, out)
 }
 
-/// Warns that `others`, the chunks of an earlier run, stay next to `output`.
-pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output) {
-    if let Some(first) = others.first() {
+/// Warns that `old_chunks`, which an earlier run wrote, remain next to `output`.
+pub(crate) fn warn_of_chunks(output: &Path, old_chunks: &[PathBuf], out: &mut Output) {
+    if let Some(first) = old_chunks.first() {
         out.warn(format_args!(
             "keeping {} of {} (first: {}): delete any that belong to another snapshot",
-            counted(others.len() as u64, "existing chunk"),
+            counted(old_chunks.len() as u64, "existing chunk"),
             output.display(),
             first.display()
         ));
@@ -115,21 +114,24 @@ pub(crate) fn warn_of_chunks(output: &Path, others: &[PathBuf], out: &mut Output
 }
 
 impl ChunkOutput<'_> {
-    /// Rejects invalid outputs before anything is opened, and restores chunks that a killed run had
-    /// moved aside. They stay restored even if this run fails later.
+    /// Rejects invalid outputs before anything is opened.
+    ///
+    /// A run moves existing chunks aside while it replaces them. If an earlier run was killed at
+    /// that point, this moves the chunks back, and they stay even if this run fails later.
     pub(crate) fn prepare(&self, source: &InputPath, out: &Output) -> Result<()> {
-        // Whether a chunk would overwrite the input is checked when the number of chunks is known.
+        // An input file is not checked here, because the chunks' names depend on their number.
+        // `check_files` later makes sure that no chunk overwrites it.
         let inputs = match source {
             InputPath::Database(_) => slice::from_ref(source),
             _ => &[],
         };
-        let kind = check_output(self.output, Content::Snapshot, inputs)?;
-        if kind == Kind::Stdout {
+        let destination = check_output(self.output, Content::Snapshot, inputs)?;
+        if destination == Destination::Stdout {
             return Err(CliError::usage(
                 "chunks cannot be written to standard output: pass a file name to --output",
             ));
         }
-        if kind == Kind::Special {
+        if destination == Destination::Special {
             return Err(CliError::usage(format!(
                 "chunks cannot be written to {}, a device or pipe: pass a file name to --output",
                 self.output.display()
@@ -156,31 +158,33 @@ impl ChunkOutput<'_> {
     /// The first pass: verifies the input, and counts the chunks.
     fn plan(&self, input: &mut Input, out: &Output) -> Result<SplitPlan> {
         let version = input.version;
-        // A sealed header starts the count. It stays `None` for a counted file.
-        let mut counter: Option<ChunkPlan> = None;
-        let mut counting = FallibleCallback::of_items(|item| -> Result<(), ChunkError> {
+        // The planner decides where each chunk ends. It is created from the header, and stays
+        // `None` unless the input has the sealed framing.
+        let mut planner: Option<ChunkPlan> = None;
+        // The reader's callback cannot fail, so this wrapper holds the first error until `finish`.
+        let mut planning = FallibleCallback::of_items(|item| -> Result<(), ChunkError> {
             if let Item::Event(Event::Header(Header::Sealed(header))) = item {
-                counter = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
+                planner = Some(ChunkPlan::new_versioned(header, version, self.limit.0)?);
             }
-            if let (Some(row), Some(counter)) = (item.row(), &mut counter) {
-                counter.admit(row.value().len())?;
+            if let (Some(row), Some(planner)) = (item.row(), &mut planner) {
+                planner.admit(row.value().len())?;
             }
             Ok(())
         });
-        let summary = input.read_keeping_copy(out, |item| counting.item(item))?;
+        let summary = input.read_keeping_copy(out, |item| planning.item(item))?;
 
         let name = input.source.name();
         require_whole(&summary.header, &name)?;
-        counting
+        planning
             .finish()
             .map_err(|error| CliError::usage(error).context("--max-chunk-size"))?;
-        let (Header::Sealed(header), Some(counter)) = (summary.header, counter) else {
+        let (Header::Sealed(header), Some(planner)) = (summary.header, planner) else {
             return Err(not_sealed(&name));
         };
         Ok(SplitPlan {
             summary,
             header,
-            count: counter.chunks(),
+            count: planner.chunks(),
         })
     }
 
@@ -194,16 +198,18 @@ impl ChunkOutput<'_> {
             return Err(would_overwrite(&source.name()));
         }
 
-        // With --force, new chunks replace old chunks. A single file never replaces chunks, and
-        // chunks never replace a single file.
-        if self.write.force.replace == Replace::Refuse || count == 1 {
+        // Old chunks are replaced only with --force, and only by chunks, not by a single file.
+        let old_chunks_remain = self.write.force.replace == Replace::Refuse || count == 1;
+        if old_chunks_remain {
             warn_of_chunks(self.output, &old_chunks, out);
         }
-        let whole = self.output;
-        if count > 1 && whole.exists() && !is_same_file(whole, source.path()) {
+
+        // Chunks never replace a snapshot that is a single file.
+        let single_file = self.output;
+        if count > 1 && single_file.exists() && !is_same_file(single_file, source.path()) {
             out.warn(format_args!(
                 "keeping {} next to the chunks: it may belong to another snapshot",
-                whole.display()
+                single_file.display()
             ));
         }
         Ok(())
@@ -235,25 +241,26 @@ impl ChunkOutput<'_> {
                     self.output,
                     options,
                 )?;
-                let mut rows = 0;
+
+                let mut rows_written = 0;
                 let mut writing = FallibleCallback::of_items(|item| -> Result<()> {
                     if let Some(row) = item.row() {
                         writer.row(&row)?;
-                        rows += 1;
+                        rows_written += 1;
                     }
                     Ok(())
                 });
-                let again = input.read(Hashing::File, progress, |item| writing.item(item))?;
+                let second_pass = input.read(Hashing::File, progress, |item| writing.item(item))?;
                 writing.finish()?;
 
-                input.require_same(&plan.summary, &again)?;
+                input.require_same(&plan.summary, &second_pass)?;
 
-                // The result names the input's content digest, so the chunks must have it. With
-                // --no-verify, only their number of rows is known.
-                let has_other_rows = writer
-                    .end_rows()?
-                    .is_some_and(|read| Some(read) != plan.summary.content);
-                if has_other_rows || rows != SnapshotReport::from(&again).rows {
+                // The command prints the input's content digest, so the chunks must have the same
+                // digest. With --no-verify they are not read back, and only the row count is known.
+                let read_back_digest = writer.end_rows()?;
+                let digest_differs =
+                    read_back_digest.is_some() && read_back_digest != plan.summary.content;
+                if digest_differs || rows_written != SnapshotReport::from(&second_pass).rows {
                     return Err(input.source.rows_overlooked("written"));
                 }
                 Ok(writer.finish_versioned()?)
@@ -263,7 +270,7 @@ impl ChunkOutput<'_> {
     }
 }
 
-/// Prints the complete snapshot, and a line for each chunk.
+/// Prints a summary of the complete snapshot, and a line for each chunk.
 fn print_result(
     summary: &Summary,
     written: &[Versioned<ChunkFile>],
@@ -278,13 +285,14 @@ fn print_result(
         out.line(chunk.line())?;
     }
 
-    let proof = if verified {
+    let verification = if verified {
         "all chunks were read back and verified"
     } else {
         "the chunks were not read back"
     };
     out.sentence(format_args!(
-        "compare the content digest with other nodes: it covers the complete snapshot; {proof}"
+        "compare the content digest with other nodes: it covers the complete snapshot; \
+         {verification}"
     ))?;
     out.json_result(&SplitReport {
         snapshot,

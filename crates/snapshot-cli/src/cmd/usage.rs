@@ -1,4 +1,4 @@
-//! Improves clap's errors about a command line, and finds one mistake that clap cannot.
+//! Improves clap's errors about a command line, and rejects a `~` that the shell did not expand.
 
 use std::ffi::OsString;
 
@@ -35,20 +35,21 @@ pub(crate) fn hide_secrets(error: &mut clap::Error) {
     };
 
     let (credentials, address) = rest.rsplit_once('@').unwrap_or(("", rest));
-    let hidden = if credentials.is_empty() { "" } else { "***@" };
-    // If the `@` is inside the query, what seems to be the address is the rest of the query.
+    let masked_credentials = if credentials.is_empty() { "" } else { "***@" };
+    // In `host/path?token=a@b`, the text after the `@` is not an address but part of the query, so
+    // it must be hidden too.
     let may_be_inside_query = credentials.contains('?');
     let without_query = if may_be_inside_query {
         "***"
     } else {
         address.split('?').next().unwrap_or_default()
     };
-    let shown = format!("{scheme}://{hidden}{without_query}");
+    let shown = format!("{scheme}://{masked_credentials}{without_query}");
     error.insert(ContextKind::InvalidValue, ContextValue::String(shown));
 }
 
-/// Suggests `--option=-value` if clap has taken a value in `args` for an option. Clap's own tip,
-/// `-- -value`, would make it a positional argument.
+/// Suggests `--option=-value` if `args` contain `--option -value`, where clap mistakes the value
+/// for another option. Clap's own tip, `-- -value`, would make the value a positional argument.
 pub(crate) fn add_hyphen_tip(
     error: &mut clap::Error,
     cli: &Command,
@@ -60,8 +61,9 @@ pub(crate) fn add_hyphen_tip(
 
     let words: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     for (option, value) in words.iter().zip(words.iter().skip(1)) {
-        // Clap takes `-value.bin` for short flags, and rejects `-v`. If that flag exists, the error
-        // does not name the word, so only its shape shows that it may be the cause.
+        // Clap reads `-value.bin` as the short flags `-v`, `-a` and so on, and rejects the first
+        // unknown flag. If `-v` exists, the error does not quote the start of the value. So any
+        // value that looks like several short flags may also be the cause.
         let is_named_in_error = value.starts_with(rejected.as_str());
         let looks_like_flags =
             value.len() > 2 && value.starts_with('-') && !value.starts_with("--");
@@ -90,16 +92,18 @@ fn rejects_hyphen_values(cli: &Command, option: &str) -> bool {
         .any(|arg| arg.get_action().takes_values() && !arg.is_allow_hyphen_values_set())
 }
 
-/// The error of a command that this build lacks, if that is why clap does not know it.
+/// Returns a better error if clap rejected a command only because this program was built without
+/// the `database` feature.
 pub(crate) fn not_built(error: &clap::Error) -> Option<CliError> {
     let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
         return None;
     };
-    let is_alias = name == "bench-blob-info-snapshot";
-    if !is_alias && !help::command_names().any(|known| known == name) {
+    let is_bench_alias = name == "bench-blob-info-snapshot";
+    if !is_bench_alias && !help::command_names().any(|known| known == name) {
         return None;
     }
 
+    // The text completes the sentence "this build does not ...".
     Some(CliError::not_built(
         FailureKind::Database,
         format_args!("have `{name}`"),

@@ -3,11 +3,11 @@
 //! A file is a snapshot or a list of invalid blobs. Each is checked in three ways:
 //!
 //! 1. It must be valid: it follows the format, and matches its checksum.
-//! 2. It must match the *requirement*, if there is one: a blob ID from an option, a certificate or
-//!    the chain.
-//! 3. It must match the `--expect-*` options.
+//! 2. It must match the *requirement*, if there is one: the blob ID that is given by
+//!    `--expect-blob-id`, by a certificate that nodes have signed, or by the chain.
+//! 3. It must match the other `--expect-*` options.
 //!
-//! The result names the strongest *proof* that the file passed.
+//! The result names each file's *proof*: the strongest evidence that the file is correct.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -28,19 +28,16 @@ use crate::output::{Escaped, Output, SnapshotReport};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "A file is valid if all of it follows the format and it matches its built-in checksum. A \
-     counted ",
-    "file has no checksum: to detect corrupt values, pass the content digest that other nodes have \
-     with ",
-    "--expect-content, or the file digest that the node logged with --expect-digest.\n",
+     counted file has no checksum: to detect corrupt values, pass the content digest that other \
+     nodes have with --expect-content, or the file digest that the node logged with \
+     --expect-digest.\n",
     "\n",
     "A list of invalid blobs has a built-in checksum. To verify its origin, pass \
      --expect-invalid-blobs or a certificate.\n",
     "\n",
     "A file digest detects corruption, not forgery. To verify a file from another operator, pass \
-     --certified, which ",
-    "asks the chain. On a network that certifies no snapshots, pass a blob ID or a certificate \
-     from sources you trust ",
-    "(docs/trust.md); both work offline.\n",
+     --certified, which asks the chain. On a network that certifies no snapshots, pass a blob ID \
+     or a certificate from sources you trust (docs/trust.md); both work offline.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot verify snapshot_epoch_11.bin\n",
@@ -89,7 +86,7 @@ struct FileReport {
     problems: Vec<String>,
 }
 
-/// The line of a file that is as expected. For other files, errors are printed instead.
+/// Formats the line for a file that passed all checks. For other files, errors are printed instead.
 impl Display for FileReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let framing = self.snapshot.map(|snapshot| snapshot.framing);
@@ -98,6 +95,7 @@ impl Display for FileReport {
             (Some(Proof::ExpectedBlobId), Some(_)) => " (blob ID as expected)",
             (Some(Proof::Certificate), _) => " (certified)",
             (Some(Proof::Chain), _) => " (certified on chain)",
+            // The only evidence is that the file follows the rules of the format.
             (Some(Proof::Rules), _) => " (no checksum)",
             _ => "",
         };
@@ -112,6 +110,7 @@ impl Display for FileReport {
 
 pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
     InputPath::require_distinct(&args.files)?;
+    // `--committee` needs a certificate, and this command takes one only with `--certificate`.
     args.trust.require_certificate(None)?;
     let requirement = args.trust.requirement(out)?;
 
@@ -134,7 +133,8 @@ pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
 /// Prints why a file is invalid or cannot be read, and returns its report.
 fn report_failure(source: &InputPath, mut error: CliError, out: &mut Output) -> FileReport {
     let mut sound = None;
-    // Other commands cannot use an invalid file. Here, finding one is a failed check.
+    // Other commands treat an invalid file as an unreadable input. For `verify` it is a failed
+    // check, which has another exit code.
     if error.is_unsound {
         error.exit = Exit::CheckFailed;
         sound = Some(false);
@@ -150,7 +150,7 @@ fn report_failure(source: &InputPath, mut error: CliError, out: &mut Output) -> 
 /// Reads a snapshot file to its end, which validates it.
 fn read_snapshot(source: &InputPath, out: &mut Output) -> Result<Summary> {
     let mut input = match source {
-        // Only files are verified. Reading a directory as a file fails with the right error.
+        // `verify` accepts no database. Reading the directory as a file fails with a fitting error.
         InputPath::Database(path) => Input::file(path),
         // The request and the options matter only for a database.
         _ => Input::open(source, &Request::default(), &OpenArgs::default(), out)?,
@@ -213,15 +213,15 @@ impl VerifyArgs {
         };
 
         if let InputPath::File(path) = source {
-            // This warns if the expected digest belongs to the same rows without an event cursor.
-            // The file still fails the check below.
-            let mut again = Input::file(path);
+            // This call is made only for its warning, which says that the file would have the
+            // expected digest without its event cursor. Such a file still fails the check below.
+            let mut input = Input::file(path);
             self.expect
-                .match_without_cursor(&mut again, &summary, out)?;
+                .match_without_cursor(&mut input, &summary, out)?;
         }
-        if !self.chunk
-            && let Err(error) = require_whole(&summary.header, &report.path)
-        {
+
+        let accepts_chunk = self.chunk;
+        if !accepts_chunk && let Err(error) = require_whole(&summary.header, &report.path) {
             let problem = out.failed(&error.with_exit(Exit::CheckFailed));
             report.problems.push(problem);
         }
@@ -233,8 +233,8 @@ impl VerifyArgs {
         Ok(differences)
     }
 
-    /// The proof of a snapshot that matches no requirement: an expected digest, or else its
-    /// checksum. A note says what remains unverified.
+    /// Chooses the proof if there is no requirement, or the snapshot fails it: an expected digest,
+    /// or else the file's own checksum, if it has one. Prints a note about what remains unverified.
     fn fallback_proof(&self, source: &InputPath, summary: &Summary, out: &Output) -> Option<Proof> {
         let framing = summary.header.framing();
         let proof = self.expect.proof(summary);
@@ -267,8 +267,8 @@ impl VerifyArgs {
         // The file contains the digest of the list, so it always has at least a checksum.
         let mut proof = Proof::Checksum;
         if differences.is_empty() {
-            if let Some(claimed) = self.trust.proof() {
-                proof = claimed;
+            if let Some(requirement_proof) = self.trust.proof() {
+                proof = requirement_proof;
             } else if self.expect.expect_invalid_blobs.is_some() {
                 proof = Proof::ExpectedDigest;
             }

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use snapshot_file::space;
 
-/// The bytes that stay free for a node. On a small disk, 10% of its size stay free instead.
+/// The space in bytes that must stay free for the node, or 10% of the disk if that is less.
 const NODE_RESERVE: u64 = 1 << 30;
 
 #[derive(Clone, Copy)]
@@ -26,7 +26,7 @@ impl DatabaseDisk {
 
     /// Whether `path` is known to be on this disk.
     pub(super) fn holds(self, path: &Path) -> bool {
-        fs::metadata(path).is_ok_and(|found| found.dev() == self.device)
+        fs::metadata(path).is_ok_and(|metadata| metadata.dev() == self.device)
     }
 
     /// Checks that `needed` bytes fit into `dir` without endangering a node that uses this disk.
@@ -36,7 +36,8 @@ impl DatabaseDisk {
             return Err(io::Error::other(format!("{free} bytes free")));
         }
 
-        // Subvolumes of btrfs share their space, although their devices differ.
+        // Subvolumes of btrfs share their space, although their device IDs differ. So a file system
+        // of exactly the same size may be the same disk.
         let may_share_space = self.holds(dir) || file_system_size(dir)? == self.size;
         let reserve = NODE_RESERVE.min(self.size / 10);
         if may_share_space && free - needed < reserve {

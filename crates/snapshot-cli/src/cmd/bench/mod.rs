@@ -15,12 +15,12 @@ use std::{env, slice};
 
 use clap::Args;
 use serde::Serialize;
-use snapshot_file::publish::Destination as Kind;
+use snapshot_file::publish::Destination;
 use snapshot_file::{Hashing, Unit, filesystem};
 
 use self::disk::DatabaseDisk;
 use self::scratch::Scratch;
-use self::steps::{FurtherSteps, LoadStep, Step, ZstdStep};
+use self::steps::{FileSteps, LoadStep, Step, ZstdStep};
 use crate::args::short_help::ShortHelp as _;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
@@ -40,8 +40,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "Temporary files are created next to the output, next to the node's database or in $TMPDIR, \
      whichever has enough space first, and are deleted at the end. They are never inside a \
      database, and leave 1 GiB of its disk free (10% of a small disk). The result says if they are \
-     on another disk. ",
-    "The database may be read from the page cache: run twice for stable results.\n",
+     on another disk. The database may be read from the page cache: run twice for stable \
+     results.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot bench /data/checkpoint_epoch_11 --framing counted\n",
@@ -59,7 +59,7 @@ pub(crate) struct BenchArgs {
     #[command(flatten)]
     force: ForceArg,
     /// Zstandard compression levels to measure, from 1 to 22, or none
-    #[arg(long, value_name = "LEVELS", default_value = "1,3,9", value_parser = levels)]
+    #[arg(long, value_name = "LEVELS", default_value = "1,3,9", value_parser = parse_levels)]
     #[arg(in_short_help())]
     zstd_levels: Levels,
     /// Skip loading the snapshot into a temporary database
@@ -77,16 +77,16 @@ pub(crate) struct BenchArgs {
 #[derive(Clone, Debug)]
 struct Levels(Vec<i32>);
 
-fn levels(text: &str) -> Result<Levels, String> {
+fn parse_levels(text: &str) -> Result<Levels, String> {
     if text == "none" {
         return Ok(Levels(Vec::new()));
     }
 
-    let level = |text: &str| match text.trim().parse() {
+    let parse_level = |text: &str| match text.trim().parse() {
         Ok(level @ 1..=22) => Ok(level),
         _ => Err(format!("`{text}` is not a level from 1 to 22")),
     };
-    let levels = text.split(',').map(level).collect::<Result<_, _>>()?;
+    let levels = text.split(',').map(parse_level).collect::<Result<_, _>>()?;
     Ok(Levels(levels))
 }
 
@@ -95,6 +95,7 @@ struct BenchReport {
     database: String,
     /// The file that the snapshot is kept in; `null` if it was a temporary one.
     output: Option<String>,
+    /// The directory for temporary files.
     scratch: String,
     /// Whether all files were written to the database's file system.
     on_database_disk: bool,
@@ -131,7 +132,9 @@ impl Display for BenchReport {
             let name = format!("zstd level {}, ", zstd.level);
             zstd.compress.write(&format!("{name}compress"), f)?;
             zstd.decompress.write(&format!("{name}decompress"), f)?;
-            let (ratio, compressed) = (zstd.ratio, zstd.compressed);
+            let ZstdStep {
+                ratio, compressed, ..
+            } = zstd;
             writeln!(f, "  {ratio:.2} times smaller: {compressed} bytes")?;
         }
 
@@ -153,6 +156,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         Some(_) => Purpose::WriteFile,
         None => Purpose::DescribeFile,
     };
+    // The header comes from the options, and from a checkpoint's name and `BOUNDARY` file.
     let resolved = resolve(read_labels(db, out)?, &Request::new(args.header, purpose))?;
     let header = resolved.header;
     let database = Database::open(db, resolved, &args.open, out)?;
@@ -163,19 +167,11 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         header.framing(),
     );
     let disk = DatabaseDisk::of(db).map_err(|error| CliError::scratch("examine", db, error))?;
-    // If the directory does not exist, writing the output reports that.
-    if let Some(output) = &args.output
-        && let Ok(dir) = filesystem::real_directory(&output.path)
-    {
-        require_space(disk, &dir, estimated_size, "--output")?;
-    }
-
-    // The files are the snapshot, the loaded tables and one compressed copy.
-    let scratch = Scratch::new(&args.scratch_parents(), space_for(3, estimated_size), disk)?;
+    let scratch = args.create_scratch(disk, estimated_size)?;
     let dir = scratch.dir.path();
     out.note(format_args!("temporary files are in {}", dir.display()));
 
-    // Writing the file includes reading it back, which is the step `verify`.
+    // `file.write` also reads the file back. That part of its time is reported as `verify`.
     let start = Instant::now();
     let file = match &args.output {
         Some(output) => output.clone(),
@@ -189,17 +185,24 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         database.write(&header, sink, None, Hashing::FileAndContent, progress)
     })?;
     if args.output.is_none() {
-        // `write` has recorded a complete output, but a temporary snapshot is not kept.
+        // After `file.write`, an interrupted run would say that its output is complete. A temporary
+        // snapshot is deleted, so restore the default message.
         out.if_interrupted("interrupted: unfinished output was removed");
     }
     let verify_time = written.read_back.unwrap_or_default();
     let create_time = start.elapsed().saturating_sub(verify_time);
     drop(database);
 
-    // RocksDB's estimate may have been too low, and a node may have written since.
+    // Check the space again for the loaded tables and the compressed file. The estimated size may
+    // have been too low, and a running node may have used up space in the meantime.
     let snapshot = written.snapshot;
-    require_space(disk, dir, space_for(2, snapshot.size), "--scratch-dir")?;
-    let further = FurtherSteps {
+    require_space(
+        disk,
+        dir,
+        space_for_copies(2, snapshot.size),
+        "--scratch-dir",
+    )?;
+    let file_steps = FileSteps {
         path: &file.path,
         snapshot: &snapshot,
         dir,
@@ -208,9 +211,9 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let bulk_load = if args.skip_bulk_load {
         Ok(None)
     } else {
-        further.bulk_load().map(Some)
+        file_steps.bulk_load().map(Some)
     };
-    let zstd = further.zstd_levels(&args.zstd_levels.0);
+    let zstd = file_steps.zstd_levels(&args.zstd_levels.0);
 
     let report = BenchReport {
         database: db.display().to_string(),
@@ -243,9 +246,10 @@ impl BenchArgs {
 
         if let Some(output) = &self.output {
             let source = InputPath::Database(self.db.path().to_path_buf());
-            let kind = check_output(&output.path, Content::Snapshot, slice::from_ref(&source))?;
+            let destination =
+                check_output(&output.path, Content::Snapshot, slice::from_ref(&source))?;
             // The later steps read the output again.
-            if matches!(kind, Kind::Stdout | Kind::Special) {
+            if matches!(destination, Destination::Stdout | Destination::Special) {
                 let message = format!(
                     "{} is not a regular file, but the benchmark must read its output back",
                     output.path.display()
@@ -255,6 +259,20 @@ impl BenchArgs {
             }
         }
         Ok(())
+    }
+
+    /// Checks that the output has room, and creates the directory for temporary files.
+    fn create_scratch(&self, disk: DatabaseDisk, snapshot_size: u64) -> Result<Scratch> {
+        // A missing output directory is reported later, when the output is written.
+        if let Some(output) = &self.output
+            && let Ok(dir) = filesystem::real_directory(&output.path)
+        {
+            require_space(disk, &dir, snapshot_size, "--output")?;
+        }
+
+        // The three copies are the snapshot, the loaded tables and one compressed file.
+        let needed = space_for_copies(3, snapshot_size);
+        Scratch::new(&self.scratch_parents(), needed, disk)
     }
 
     /// The directories that may hold the temporary files, in the order of preference.
@@ -279,11 +297,12 @@ impl BenchArgs {
     }
 }
 
-/// The space in bytes for this many files, none of which is larger than the snapshot.
-fn space_for(files: u64, snapshot_size: u64) -> u64 {
-    snapshot_size.saturating_mul(files).saturating_add(MARGIN)
+/// The space in bytes for `copies` copies of the rows, each at most as large as the snapshot.
+fn space_for_copies(copies: u64, snapshot_size: u64) -> u64 {
+    snapshot_size.saturating_mul(copies).saturating_add(MARGIN)
 }
 
+/// Fails unless `needed` bytes fit into `dir`. The error suggests `option` to choose another disk.
 fn require_space(disk: DatabaseDisk, dir: &Path, needed: u64, option: &str) -> Result<()> {
     disk.require_space(dir, needed).map_err(|error| {
         let context = format!("cannot write {needed} bytes to {}", dir.display());

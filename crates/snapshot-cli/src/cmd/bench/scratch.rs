@@ -19,12 +19,14 @@ pub(super) struct Scratch {
     _lock: File,
 }
 
+/// The start of each temporary directory's name.
 const PREFIX: &str = ".blob-snapshot-bench-";
 
-const LOCK: &str = "lock";
+const LOCK_FILE: &str = "lock";
 
 impl Scratch {
-    /// Creates the directory in the first of `parents` that can spare `needed` bytes.
+    /// Creates the directory in the first of `parents` that is usable and has room for `needed`
+    /// bytes.
     pub(super) fn new(parents: &[PathBuf], needed: u64, disk: DatabaseDisk) -> Result<Self> {
         let mut tried = Vec::new();
         for parent in parents {
@@ -59,7 +61,7 @@ impl Scratch {
         let lock = File::create_new(&new_lock)?;
         filesystem::inherit_owner(&lock, parent);
         lock.try_lock()?;
-        fs::rename(new_lock, dir.path().join(LOCK))?;
+        fs::rename(new_lock, dir.path().join(LOCK_FILE))?;
         Ok(Self { dir, _lock: lock })
     }
 }
@@ -76,9 +78,11 @@ fn remove_leftovers(parent: &Path) {
             continue;
         }
         // NFS locks only files that are open for writing.
-        let lock = File::options().write(true).open(entry.path().join(LOCK));
+        let lock = File::options()
+            .write(true)
+            .open(entry.path().join(LOCK_FILE));
         if lock.is_ok_and(|lock| lock.try_lock().is_ok()) {
-            // A directory that cannot be deleted only takes space, which is checked afterwards.
+            // A failure only wastes space, and the caller checks the free space afterwards.
             let _ = fs::remove_dir_all(entry.path());
         }
     }

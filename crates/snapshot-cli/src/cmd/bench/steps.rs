@@ -27,13 +27,16 @@ pub(super) struct Step {
 pub(super) struct LoadStep {
     #[serde(flatten)]
     pub(super) step: Step,
+    /// The number of RocksDB's SST files for each table.
     files: PerTable<u64>,
+    /// The total size of each table's SST files.
     bytes: PerTable<u64>,
 }
 
 #[derive(Debug, Serialize)]
 pub(super) struct ZstdStep {
     pub(super) level: i32,
+    /// The compressed size in bytes.
     pub(super) compressed: u64,
     pub(super) ratio: f64,
     pub(super) compress: Step,
@@ -49,7 +52,7 @@ impl Step {
         }
     }
 
-    /// Writes the step's row of the table.
+    /// Writes the step's line in the printed table of measurements.
     pub(super) fn write(&self, name: &str, f: &mut Formatter<'_>) -> fmt::Result {
         let time = seconds(self.seconds);
         let rate = format!("{}/s", bytes(self.bytes_per_second as u64));
@@ -58,8 +61,8 @@ impl Step {
     }
 }
 
-/// Runs the steps that follow the creation of the snapshot.
-pub(super) struct FurtherSteps<'a> {
+/// Runs the steps that read the finished snapshot file.
+pub(super) struct FileSteps<'a> {
     /// The snapshot file.
     pub(super) path: &'a Path,
     pub(super) snapshot: &'a SnapshotReport,
@@ -68,7 +71,7 @@ pub(super) struct FurtherSteps<'a> {
     pub(super) out: &'a Output,
 }
 
-impl FurtherSteps<'_> {
+impl FileSteps<'_> {
     /// Loads the snapshot into a temporary database. Deleting the database is not part of the
     /// measured time.
     pub(super) fn bulk_load(&self) -> Result<LoadStep> {
@@ -113,9 +116,9 @@ impl FurtherSteps<'_> {
         let ((), decompress) = self.measure("decompressing", |progress| {
             let decoder = zstd::Decoder::new(File::open(path)?)?;
             copy(decoder, io::sink(), progress)?;
-            let got = progress.done();
-            if got != size {
-                let message = format!("decompressed {got} bytes, expected {size}");
+            let decompressed = progress.done();
+            if decompressed != size {
+                let message = format!("decompressed {decompressed} bytes, expected {size}");
                 return Err(io::Error::other(message));
             }
             Ok(())
@@ -131,18 +134,18 @@ impl FurtherSteps<'_> {
         })
     }
 
-    /// Measures a job on all bytes of the snapshot.
+    /// Runs and times `job`, which processes the whole snapshot. Shows its progress as `name`.
     fn measure<T, E>(
         &self,
         name: &'static str,
         job: impl FnOnce(&Progress) -> Result<T, E>,
     ) -> Result<(T, Step), E> {
         let start = Instant::now();
-        let done = self.out.meter().during(name, Unit::Bytes, |progress| {
+        let value = self.out.meter().during(name, Unit::Bytes, |progress| {
             progress.begin(self.snapshot.size);
             job(progress)
         })?;
-        Ok((done, Step::new(start.elapsed(), self.snapshot)))
+        Ok((value, Step::new(start.elapsed(), self.snapshot)))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Turns a checkpoint into the blob that its node votes for.
+//! `blob-id` for a checkpoint: recreates the snapshot that the checkpoint's node writes, byte for
+//! byte, so that it has the blob ID that the node votes for.
 
 use std::path::Path;
 
@@ -30,6 +31,8 @@ pub(super) fn snapshot_of(
     };
     let resolved = resolve(read_labels(path, out)?, &request)?;
     let header = resolved.header;
+    // Nodes write the counted framing, which needs the event cursor from the checkpoint's
+    // `BOUNDARY` file. Without that cursor, `resolve` falls back to the sealed framing.
     if header.framing() != Framing::Counted {
         return Err(unknown_cursor(path, &resolved.labels, shards));
     }
@@ -41,6 +44,7 @@ pub(super) fn snapshot_of(
     });
     match written {
         Ok(_) => Ok(Blob::of(source, file)),
+        // The user has named no output, so report the failed write as a problem with TMPDIR.
         Err(error) if error.kind == FailureKind::Output => {
             Err(CliError::new(FailureKind::Scratch, error.cause)
                 .context(format_args!(
@@ -53,15 +57,17 @@ pub(super) fn snapshot_of(
     }
 }
 
+/// The error for a database whose event cursor at the boundary is unknown. It suggests a command in
+/// which the user supplies the cursor.
 fn unknown_cursor(path: &Path, labels: &Labels, shards: ShardCount) -> CliError {
-    let epoch = if labels.epoch().is_some() {
+    let epoch_option = if labels.epoch().is_some() {
         ""
     } else {
         " --epoch EPOCH"
     };
     let command = format!(
-        "blob-snapshot create {} --framing counted{epoch} --event-tx-digest TX --event-seq SEQ \
-         --next-event-index NEXT --output - | {}",
+        "blob-snapshot create {} --framing counted{epoch_option} --event-tx-digest TX \
+         --event-seq SEQ --next-event-index NEXT --output - | {}",
         quoted_path(path),
         blob_id_command(Path::new("-"), shards)
     );

@@ -5,7 +5,7 @@
 //!
 //! Each blob's row in `aggregate_blob_info` has the flag `is_metadata_stored`. A repair corrects
 //! these flags, and the node updates them whenever it stores or deletes metadata. So this check
-//! need not read the column family `metadata`, which can have 100 GB.
+//! need not read the column family `metadata`, which can be as large as 100 GB.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -35,7 +35,9 @@ struct MetadataReport {
     ok: bool,
     db: String,
     epoch: Option<Epoch>,
+    /// The number of certified blobs without metadata.
     missing_metadata: u64,
+    /// The first [`MAX_IDS_IN_JSON`] of those blobs. Empty without `--json`.
     blob_ids: Vec<BlobId>,
 }
 
@@ -44,6 +46,7 @@ pub(super) fn run(path: &Path, open: &OpenArgs, out: &mut Output) -> Result<()> 
     let (database, position) =
         open_families(path, &labels, &[AGGREGATE], Access::Running, open, out)?;
     let position = position?;
+    // If the database records no epoch, a checkpoint's name or `BOUNDARY` file may have it.
     let epoch = position.epoch().or_else(|| labels.true_epoch(&position));
 
     let mut missing = 0;
@@ -89,16 +92,16 @@ fn for_each_missing(
     progress: &Progress,
     mut on_missing: impl FnMut(BlobId) -> Result<()>,
 ) -> Result<()> {
-    // These errors describe any scan of this table, and not only a scan for invalid blobs.
+    // The scan for invalid blobs reads the same table, so its error messages also fit here.
     let scan_error = |source| InvalidBlobsScanError::Scan {
         path: database.path().to_path_buf(),
         source,
     };
-    let row_error = |key: &[u8], source| InvalidBlobsScanError::Row {
+    let row_error = |key: &[u8], decode_error| InvalidBlobsScanError::Row {
         path: database.path().to_path_buf(),
         family: AGGREGATE,
         key: key.to_vec(),
-        source,
+        source: decode_error,
     };
 
     let mut rows = database.scan_aggregate().map_err(scan_error)?;
@@ -106,7 +109,8 @@ fn for_each_missing(
         progress.check().map_err(InvalidBlobsScanError::Cancelled)?;
         progress.advance(1);
 
-        let blob_id = BlobId::new(key.try_into().map_err(|_| row_error(key, None))?);
+        let id_bytes = key.try_into().map_err(|_| row_error(key, None))?;
+        let blob_id = BlobId::new(id_bytes);
         let row = BlobInfo::decode(value).map_err(|cause| row_error(key, Some(cause)))?;
         if is_certified_without_metadata(&row, epoch) {
             on_missing(blob_id)?;
@@ -133,13 +137,13 @@ fn is_certified_without_metadata(row: &BlobInfo, recorded_epoch: Option<Epoch>) 
     }
 
     // The database records an epoch only when it collects garbage, so that record can be missing
-    // or old. A later certification shows that the node is in a later epoch. `None` is below every
-    // epoch.
+    // or old. If this blob was certified in a later epoch, the node has reached that epoch. `None`
+    // compares as less than every epoch.
     let current_epoch = recorded_epoch.max(certified_since);
     current_epoch.is_some_and(|epoch| row.is_certified_at(epoch))
 }
 
-/// Says on standard error what the list means.
+/// Prints to standard error whether the list of blobs is reliable, and what to do about it.
 fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &mut Output) {
     let db = Escaped(&report.db);
     if report.epoch.is_none() && !report.ok {
@@ -153,6 +157,7 @@ fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &
         ));
     }
 
+    // Point-in-time recovery drops all writes after the first damage in the WAL.
     let is_damage = |warning: &OpenWarning| matches!(warning, OpenWarning::DamagedWal { .. });
     let has_lost_writes =
         open.wal_recovery == WalMode::PointInTime && database.warnings().iter().any(is_damage);
@@ -174,7 +179,8 @@ fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &
     }
 }
 
-/// The warning if the node is not `Active`, and so need not have all metadata.
+/// Returns a warning if the node's status makes the list unreliable. Only an `Active` node is
+/// expected to have all metadata.
 fn warning_about_status(database: &Database, report: &MetadataReport) -> Option<String> {
     const WAIT: &str =
         "check again when the recovery is complete (docs/recovery.md, \"Start the node\")";
@@ -195,6 +201,7 @@ fn warning_about_status(database: &Database, report: &MetadataReport) -> Option<
             "the list is too long because the node is in Standby, where it stores no metadata of \
              new blobs; it fetches all metadata when it joins the committee",
         )),
+        // Every other status is a stage of recovery.
         _ if report.ok => Some(format!(
             "the node is still recovering, so the empty list is not final: {WAIT}"
         )),

@@ -1,7 +1,10 @@
-//! Keeps a node from voting twice: with its snapshot, and with the fingerprint of that snapshot.
+//! Keeps a node from voting twice in `compare`: with its snapshot, and with a *document*, which is
+//! the saved output of `fingerprint` for that snapshot.
 //!
-//! A fingerprint records a path, but no node, and most nodes use the same paths. So it is only a
-//! guess that a fingerprint is an input's own. The count of the votes allows for a wrong guess.
+//! A document records the path of its snapshot, but not the node, and most nodes use the same
+//! paths. So a document that seems to be a duplicate may be from another node. It is removed
+//! anyway, and the snapshot is flagged `may_be_two_nodes`. A majority against such a snapshot must
+//! hold even if the snapshot has two votes.
 
 use std::path::Path;
 
@@ -15,12 +18,7 @@ use crate::output::{Escaped, Output};
 pub(super) fn remove_own_fingerprints(inputs: &mut Inputs, out: &mut Output) {
     // Going backwards keeps the remaining indices valid.
     for document in (0..inputs.reports.len()).rev() {
-        let snapshot = (0..inputs.reports.len()).find(|&snapshot| {
-            !inputs.participants[snapshot].may_be_two_nodes
-                && names_snapshot(&inputs.reports[document], &inputs.reports[snapshot])
-                && agree(inputs, [document, snapshot])
-        });
-        let Some(snapshot) = snapshot else {
+        let Some(snapshot) = find_snapshot_of(inputs, document) else {
             continue;
         };
 
@@ -38,20 +36,33 @@ pub(super) fn remove_own_fingerprints(inputs: &mut Inputs, out: &mut Output) {
     }
 }
 
+/// Returns the index of a snapshot that the input at index `document` may be a fingerprint of.
+fn find_snapshot_of(inputs: &Inputs, document: usize) -> Option<usize> {
+    (0..inputs.reports.len()).find(|&snapshot| {
+        let is_already_paired = inputs.participants[snapshot].may_be_two_nodes;
+        !is_already_paired
+            && names_snapshot(&inputs.reports[document], &inputs.reports[snapshot])
+            && agree(inputs, [document, snapshot])
+    })
+}
+
 /// Whether `document` is a fingerprint that records the path of `snapshot`.
 fn names_snapshot(document: &InputReport, snapshot: &InputReport) -> bool {
     if !document.is_document || snapshot.is_document {
         return false;
     }
 
+    let recorded_path = Path::new(&document.of);
     // A relative path may start in the current directory, or in the document's directory.
-    let next_to_document = Path::new(&document.path).with_file_name(&document.of);
+    let next_to_document = Path::new(&document.path).with_file_name(recorded_path);
     let snapshot = Path::new(&snapshot.path);
-    is_same_file(Path::new(&document.of), snapshot) || is_same_file(&next_to_document, snapshot)
+    is_same_file(recorded_path, snapshot) || is_same_file(&next_to_document, snapshot)
 }
 
 /// Whether two inputs have the same rows, and no header field that tells them apart.
 fn agree(inputs: &Inputs, pair: [usize; 2]) -> bool {
     let fingerprints = pair.map(|index| inputs.fingerprints[index].clone());
-    matches!(&compare_versioned(&fingerprints)[..], [epoch] if epoch.agree())
+    // There is one comparison for each epoch, so inputs of different epochs give two.
+    let comparisons = compare_versioned(&fingerprints);
+    matches!(comparisons.as_slice(), [comparison] if comparison.agree())
 }

@@ -1,7 +1,10 @@
-//! Turns each input of `compare` into a fingerprint.
+//! Turns each input of `compare` into a *fingerprint*, which has a digest for each range of keys.
 //!
 //! An input is either a *document*, which is a fingerprint that `fingerprint` printed, or a
 //! snapshot or database, whose fingerprint is taken here.
+//!
+//! To narrow down a difference, a fingerprint can have a *focus*: one range of keys, which it
+//! divides into smaller ranges.
 
 use serde::Serialize;
 use snapshot_format::{ContentDigest, FormatVersion};
@@ -19,7 +22,8 @@ pub(super) struct Inputs {
     pub(super) reports: Vec<InputReport>,
     /// The fingerprint of each usable input, at the same index.
     pub(super) fingerprints: Vec<VersionedFingerprint>,
-    /// The moment and the node of each usable input, at the same index.
+    /// The epoch, event and node of each usable input, at the same index. These decide which inputs
+    /// are compared, and which share a vote.
     pub(super) participants: Vec<Participant>,
     pub(super) unusable: Vec<UnreadableInput>,
 }
@@ -52,24 +56,27 @@ impl Inputs {
         accepts_chunk: bool,
         out: &mut Output,
     ) -> Self {
+        // `open_each` needs each input's format version, to read databases in the newest of them.
+        let version_of =
+            |opened: &Result<OpenedInput>| opened.as_ref().ok().map(OpenedInput::version);
         let opened = options.open_each(
             sources,
             Purpose::CompareRows,
             out,
             |input, _, _| OpenedInput::new(input?),
-            |input| Some(input.as_ref().ok()?.version()),
+            version_of,
         );
-        // The documents decide which keys the other inputs must cover.
+        // The new fingerprints need the same focus as the documents to be compared with them.
         let focus = common_focus(&opened);
 
         let mut inputs = Self::default();
         for (source, opened) in sources.iter().zip(opened) {
             let is_document = matches!(opened, Ok(OpenedInput::Document(_)));
-            match opened.and_then(|input| input.into_fingerprint(source, focus, accepts_chunk, out))
-            {
+            let result =
+                opened.and_then(|input| input.into_fingerprint(source, focus, accepts_chunk, out));
+            match result {
                 Ok((fingerprint, participant)) => {
-                    inputs.add(source, fingerprint, is_document);
-                    inputs.participants.push(participant);
+                    inputs.add(source, fingerprint, participant, is_document);
                 }
                 Err(error) => inputs.unusable.push(UnreadableInput {
                     path: source.name(),
@@ -80,7 +87,13 @@ impl Inputs {
         inputs
     }
 
-    fn add(&mut self, source: &InputPath, fingerprint: VersionedFingerprint, is_document: bool) {
+    fn add(
+        &mut self,
+        source: &InputPath,
+        fingerprint: VersionedFingerprint,
+        participant: Participant,
+        is_document: bool,
+    ) {
         self.reports.push(InputReport {
             path: source.name(),
             of: fingerprint.input.clone(),
@@ -91,6 +104,7 @@ impl Inputs {
             is_document,
         });
         self.fingerprints.push(fingerprint);
+        self.participants.push(participant);
     }
 }
 
@@ -109,10 +123,11 @@ impl OpenedInput {
 
         let name = input.source.name();
         let path = input.source.path().to_path_buf();
-        let unusable = |cause: Cause, found| {
+        // If the file turns out to be of another known kind, the error names that kind instead.
+        let unusable = |cause: Cause, actual_kind| {
             CliError::new(FailureKind::Fingerprint, cause)
                 .context(&name)
-                .or_wrong_kind(WrongKind::new(&path, found, FileKind::Fingerprint))
+                .or_wrong_kind(WrongKind::new(&path, actual_kind, FileKind::Fingerprint))
         };
         let text = input
             .text(MAX_DOCUMENT, FileKind::Fingerprint)
@@ -153,8 +168,8 @@ impl OpenedInput {
     }
 }
 
-/// The range of keys that the documents break down. `None`, which means all keys, if no document
-/// is limited to a range, or if their ranges differ.
+/// The focus that the documents share. Returns `None`, which means all keys, if no document has a
+/// focus, or if two documents focus on different ranges.
 fn common_focus(opened: &[Result<OpenedInput>]) -> AnyFocus {
     let mut ranges = opened.iter().filter_map(|input| match input {
         Ok(OpenedInput::Document(fingerprint)) => fingerprint.focus(),

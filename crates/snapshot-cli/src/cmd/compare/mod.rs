@@ -4,8 +4,9 @@
 //! A *fingerprint* is a small JSON document with a digest for each range of keys.
 //!
 //! 1. `inputs` reads the given fingerprints, and takes a fingerprint of each other input.
-//! 2. `duplicates` leaves out a snapshot's own fingerprint, and [`Polls`] decides which inputs vote
-//!    together. `snapshot_tools::compare` finds their differences.
+//! 2. `duplicates` leaves out a fingerprint whose snapshot is also an input. [`Polls`] divides the
+//!    inputs into *polls*: sets of the same epoch, event and chunk, whose members vote together.
+//!    `snapshot_tools::compare` finds the differences within each poll.
 //! 3. `next` suggests the commands that narrow the differences down.
 //! 4. `report` prints the differences and the commands.
 
@@ -18,30 +19,31 @@ use std::cmp::Reverse;
 
 use clap::{Args, ValueHint};
 use snapshot_tools::compare::{Unsaid, VersionedEpoch, compare_counting};
+use snapshot_tools::fingerprint::VersionedFingerprint;
 
 use self::duplicates::remove_own_fingerprints;
-use self::inputs::Inputs;
+use self::inputs::{InputReport, Inputs};
 use self::next::NextCommands;
 use self::report::{CompareReport, count};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{Exit, Result, with_exit_codes};
-use crate::input::{InputPath, Poll, Polls, ReadArgs, distinct_nodes, note_not_compared};
+use crate::input::{
+    InputPath, Participant, Poll, Polls, ReadArgs, distinct_nodes, note_not_compared,
+};
 use crate::output::Output;
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Inputs can be any mix of fingerprints, snapshot files and checkpoints. All rows are compared, \
-     and ",
-    "so are the header fields that both sides have. A file that is named twice, through a link, or \
-     with its own fingerprint counts as one node, and so does a checkpoint with the snapshot \
-     beside it. Only inputs of the same epoch, event and chunk are compared. ",
-    "If fingerprints cover only a range of keys, other inputs are ",
-    "compared in that range. Run the suggested commands and repeat until one key remains; if you \
-     have both ",
-    "snapshots, `diff` shows all differing rows at once.\n",
+     and so are the header fields that both sides have. A file that is named twice, through a \
+     link, or with its own fingerprint counts as one node, and so does a checkpoint with the \
+     snapshot beside it. Only inputs of the same epoch, event and chunk are compared. If \
+     fingerprints cover only a range of keys, other inputs are compared in that range. Run the \
+     suggested commands and repeat until one key remains; if you have both snapshots, `diff` shows \
+     all differing rows at once.\n",
     "\n",
     "Format version 2 adds the table invalid_blobs. Databases are read in the newest version among \
-     the ",
-    "inputs. If the versions differ, invalid_blobs is not compared, and the exit code is 1.\n",
+     the inputs. If the versions differ, invalid_blobs is not compared, and the exit code is \
+     1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot compare node-a.json node-b.json node-c.json\n",
@@ -69,37 +71,71 @@ pub(crate) fn run(args: &CompareArgs, out: &mut Output) -> Result<()> {
     let mut inputs = Inputs::read(&sources, &args.read, args.chunk, out);
     remove_own_fingerprints(&mut inputs, out);
 
-    let prints = &inputs.fingerprints;
-    let mut polls = Polls::new(inputs.participants, |a, b| {
-        let pair = compare_counting(prints, None, &[a, b], |_| false);
-        pair.vote.groups.len() == 1
-    });
-    polls.all.sort_by_key(|poll| Reverse(poll.members.len()));
-    out.warn_all(polls.separations.iter().map(|apart| &apart.reason));
-    out.warn_all(polls.describe_chunks());
-
-    let compare = |poll: &Poll| {
-        compare_counting(prints, poll.epoch, &poll.members, |groups| {
+    let polls = divide_into_polls(inputs.participants, &inputs.fingerprints, out);
+    let compare_poll = |poll: &Poll| {
+        compare_counting(&inputs.fingerprints, poll.epoch, &poll.members, |groups| {
             polls.count(groups).has_majority
         })
     };
-    let epochs: Vec<VersionedEpoch> = polls.all.iter().map(compare).collect();
-    for epoch in &epochs {
-        for vote in [&epoch.vote].into_iter().chain(&epoch.marks) {
-            count(&polls, vote).print_remarks(out);
-        }
-    }
-    for Unsaid { input, fields } in epochs.iter().flat_map(|epoch| &epoch.unsaid) {
-        note_not_compared(&inputs.reports[*input].path, fields, out);
-    }
+    let comparisons: Vec<VersionedEpoch> = polls.all.iter().map(compare_poll).collect();
+    print_remarks(&comparisons, &polls, &inputs.reports, out);
 
-    out.check(epochs.len() <= 1 && epochs.iter().all(VersionedEpoch::agree));
+    // Inputs in different polls were not compared, so they do not count as agreeing.
+    let all_agree = comparisons.len() <= 1 && comparisons.iter().all(VersionedEpoch::agree);
+    out.check(all_agree);
     out.result(&CompareReport {
         agree: out.exit == Exit::Ok,
-        commands: NextCommands::new(&epochs, &inputs.reports, &args.read),
+        commands: NextCommands::new(&comparisons, &inputs.reports, &args.read),
         polls,
         inputs: inputs.reports,
         unusable: inputs.unusable,
-        epochs,
+        epochs: comparisons,
     })
+}
+
+/// Divides the inputs into polls, the largest first. Warns of inputs that cannot vote together.
+fn divide_into_polls(
+    participants: Vec<Participant>,
+    fingerprints: &[VersionedFingerprint],
+    out: &mut Output,
+) -> Polls {
+    let have_same_rows = |a, b| {
+        // Inputs with equal rows form one group. The epoch and the majority do not matter for that.
+        let comparison = compare_counting(fingerprints, None, &[a, b], |_| false);
+        comparison.vote.groups.len() == 1
+    };
+    let mut polls = Polls::new(participants, have_same_rows);
+    polls.all.sort_by_key(|poll| Reverse(poll.members.len()));
+
+    out.warn_all(
+        polls
+            .separations
+            .iter()
+            .map(|separation| &separation.reason),
+    );
+    out.warn_all(polls.describe_chunks());
+    polls
+}
+
+/// Prints how the votes were counted, and which header fields were not compared because an input
+/// lacks them.
+fn print_remarks(
+    comparisons: &[VersionedEpoch],
+    polls: &Polls,
+    inputs: &[InputReport],
+    out: &mut Output,
+) {
+    for comparison in comparisons {
+        count(polls, &comparison.vote).print_remarks(out);
+        // If the format versions differ, the inputs that have marks vote on the marks separately.
+        if let Some(vote_on_marks) = &comparison.marks {
+            count(polls, vote_on_marks).print_remarks(out);
+        }
+    }
+
+    for comparison in comparisons {
+        for Unsaid { input, fields } in &comparison.unsaid {
+            note_not_compared(&inputs[*input].path, fields, out);
+        }
+    }
 }
