@@ -7,13 +7,16 @@ use std::io::Seek as _;
 use snapshot_file::{Hashing, Progress, ReadError, decode_versioned};
 use snapshot_format::{BlobId, CommonFields, InvalidBlobs};
 
-/// The blobs of `list` of which the snapshot in `file` has no certified object. A snapshot's own
-/// partial list has no such blob (SF-110 in `docs/format.md`), so the list is from another network.
-/// A complete list may have any blob.
+/// Returns the blobs in `list` that have no certified object in the snapshot in `file`.
+///
+/// A *partial* list has only those invalid blobs that have a certified object in its snapshot
+/// (SF-110 in `docs/format.md`). Any other blob suggests that the list is from another network. A
+/// *complete* list has all invalid blobs, with or without an object, so it cannot be checked, and
+/// the result is empty.
 ///
 /// # Errors
 ///
-/// If the file cannot be read, or is no snapshot.
+/// If the file cannot be read, or is not a snapshot.
 pub fn foreign_blobs(
     list: &InvalidBlobs,
     mut file: &File,
@@ -24,7 +27,6 @@ pub fn foreign_blobs(
         return Ok(Vec::new());
     }
 
-    // Each blob that has a certified object is struck off.
     file.rewind().map_err(|error| ReadError::new(0, error))?;
     decode_versioned(file, Hashing::File, progress, |item| {
         if let Some(row) = item.row()

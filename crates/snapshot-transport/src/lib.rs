@@ -1,12 +1,11 @@
-//! Snapshots between machines: published to stores, and fetched from mirrors that nobody has to
-//! trust.
+//! Moves snapshots between machines. It publishes them to *stores*, which are directories or
+//! buckets, and fetches them from *mirrors*, which are download sources that need not be trusted.
 //!
-//! This is the only crate that opens a socket, and nothing that a node links depends on it.
-//! Whatever a store or mirror says is a hint: bytes are checked against a blob ID that the caller
-//! has from elsewhere: the chain, a certificate or an operator. `docs/publishing.md` in the
-//! repository is the operator's side.
+//! Downloaded bytes are checked against a blob ID that the caller got elsewhere: from the chain, a
+//! certificate or an operator. This is the only crate that opens a socket, and no crate that a node
+//! links depends on it. `docs/publishing.md` in the repository is the guide for operators.
 //!
-//! This program publishes a snapshot of any version to a directory, and fetches it again by its
+//! This example publishes a snapshot of any version to a directory, and fetches it again by its
 //! blob ID. A [`Location`] may also be a web server, a bucket or a Walrus aggregator. The functions
 //! block, and need no async runtime.
 //!

@@ -9,12 +9,13 @@ use snapshot_format::{BlobId, Epoch};
 use url::{Host, Url};
 
 use crate::catalog::CATALOG;
-use crate::secrets::is_token;
+use crate::secrets::looks_like_token;
 
-/// The prefix of addresses that speak Walrus's own HTTP interface.
-const WALRUS: &str = "walrus+";
+/// The prefix of a URL's scheme that selects Walrus's own HTTP API.
+const WALRUS_PREFIX: &str = "walrus+";
 
-/// The place of a store or mirror, read from what an operator writes.
+/// The address of a store, or of a mirror (an untrusted download source). It is parsed from a path
+/// or a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Location {
     /// A directory: a path, or `file://`.
@@ -23,11 +24,12 @@ pub enum Location {
     Http(Url),
     /// A bucket: `s3://`, `gs://` or `az://`. Credentials come from the environment.
     Bucket(Url),
-    /// An aggregator or publisher of Walrus: `walrus+https://` or `walrus+http://`.
+    /// A Walrus server that serves blobs (an *aggregator*) or stores them (a *publisher*):
+    /// `walrus+https://` or `walrus+http://`.
     Walrus(Url),
 }
 
-/// Why a text names no [`Location`].
+/// Why a string is not a valid [`Location`].
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{0}")]
 pub struct ParseLocationError(String);
@@ -43,7 +45,8 @@ impl Location {
         }
     }
 
-    /// How to write a missing directory as a URL, if it looks like one without its scheme.
+    /// Suggests a URL if this is a directory whose path looks like a URL without a scheme, such as
+    /// `example.com/snapshots`. The advice assumes that the directory does not exist.
     #[doc(hidden)]
     #[must_use]
     pub fn advice_on_scheme(&self) -> Option<String> {
@@ -68,19 +71,19 @@ pub(crate) fn is_authenticated(url: &Url) -> bool {
 impl FromStr for Location {
     type Err = ParseLocationError;
 
-    /// Reads a directory's path or an address. One file in a store stands for the store, and one
-    /// blob for its aggregator.
+    /// Parses a path or a URL. The address of a file in a store is shortened to the store's
+    /// address, and the URL of a blob to its aggregator's URL.
     ///
     /// # Errors
     ///
-    /// Fails for an address of another scheme, or one that is not well formed.
+    /// If `text` is empty, is a malformed URL, or has an unsupported scheme.
     fn from_str(text: &str) -> Result<Self, ParseLocationError> {
         if text.is_empty() {
             let reason = "expected a directory or a URL";
             return Err(ParseLocationError(reason.to_owned()));
         }
         if !text.contains("://") {
-            let root = store_of(text).unwrap_or(text);
+            let root = strip_store_file(text).unwrap_or(text);
             let root = if root.is_empty() { "." } else { root };
             return Ok(Self::Directory(PathBuf::from(root)));
         }
@@ -91,14 +94,14 @@ impl FromStr for Location {
 
 /// Parses a location that has a scheme.
 fn parse_address(text: &str) -> Result<Location, ParseLocationError> {
-    let mut is_walrus = text.starts_with(WALRUS);
-    let mut url = parse_url(text.strip_prefix(WALRUS).unwrap_or(text))?;
+    let mut is_walrus = text.starts_with(WALRUS_PREFIX);
+    let mut url = parse_url(text.strip_prefix(WALRUS_PREFIX).unwrap_or(text))?;
 
     // The URL of one file or blob is cut back to its store or aggregator.
-    if let Some(root) = store_of(url.path()).map(str::to_owned) {
+    if let Some(root) = strip_store_file(url.path()).map(str::to_owned) {
         url.set_path(&root);
     } else if url.scheme().starts_with("http")
-        && let Some(root) = aggregator_of(url.path()).map(str::to_owned)
+        && let Some(root) = strip_blobs_endpoint(url.path()).map(str::to_owned)
     {
         is_walrus = true;
         url.set_path(&root);
@@ -138,7 +141,8 @@ fn parse_url(address: &str) -> Result<Url, ParseLocationError> {
     Ok(url)
 }
 
-/// Without a trailing slash, `Url::join` would replace the last part of the path.
+/// Ends the path with a slash, so that `Url::join` appends to it instead of replacing its last
+/// part.
 fn with_trailing_slash(mut url: Url) -> Url {
     if !url.path().ends_with('/') {
         let path = format!("{}/", url.path());
@@ -148,13 +152,13 @@ fn with_trailing_slash(mut url: Url) -> Url {
 }
 
 impl fmt::Display for Location {
-    /// Shows what the operator wrote without secrets: a password, a token in place of a user, or
-    /// the query.
+    /// Prints the location without the parts that may be secret: the password, a token that is
+    /// given as the user name, and the query.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (prefix, url) = match self {
             Self::Directory(path) => return path.display().fmt(f),
             Self::Http(url) | Self::Bucket(url) => ("", url),
-            Self::Walrus(url) => (WALRUS, url),
+            Self::Walrus(url) => (WALRUS_PREFIX, url),
         };
         write!(f, "{prefix}{}", without_secrets(url))
     }
@@ -164,8 +168,8 @@ impl fmt::Display for Location {
 pub(crate) fn without_secrets(url: &Url) -> String {
     let user = url.username();
     let has_password = url.password().is_some();
-    // A user without a password is a token too, whatever its length.
-    let user_is_secret = is_token(user) || (!has_password && !user.is_empty());
+    // A user name without a password is treated as a token, even if it does not look like one.
+    let user_is_secret = looks_like_token(user) || (!has_password && !user.is_empty());
 
     let mut url = url.clone();
     // The setters fail only for an address without a host, which has no user or password either.
@@ -180,30 +184,31 @@ pub(crate) fn without_secrets(url: &Url) -> String {
     url.as_str().trim_end_matches('/').to_owned()
 }
 
-/// The path of the store, if `path` is that of one of its files.
-fn store_of(path: &str) -> Option<&str> {
+/// Returns `ROOT` if `path` is a file of a store: `ROOT/catalog.json` or
+/// `ROOT/N/snapshot_epoch_N.*`.
+fn strip_store_file(path: &str) -> Option<&str> {
     let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
     if name == CATALOG {
         return Some(directory);
     }
     let (root, epoch) = directory.rsplit_once('/').unwrap_or(("", directory));
     let epoch: Epoch = epoch.parse().ok()?;
-    let is_file = name.starts_with(&format!("snapshot_epoch_{epoch}."));
-    is_file.then_some(root)
+    let is_epoch_file = name.starts_with(&format!("snapshot_epoch_{epoch}."));
+    is_epoch_file.then_some(root)
 }
 
-/// The path of an aggregator or publisher, if `path` is that of its blobs or of one of them.
-fn aggregator_of(path: &str) -> Option<&str> {
+/// Returns `ROOT` if `path` belongs to Walrus's API: `ROOT/v1/blobs` or `ROOT/v1/blobs/BLOB_ID`.
+fn strip_blobs_endpoint(path: &str) -> Option<&str> {
     let path = path.trim_end_matches('/');
-    let blobs = match path.rsplit_once('/') {
-        Some((blobs, blob_id)) if blob_id.parse::<BlobId>().is_ok() => blobs,
+    let endpoint = match path.rsplit_once('/') {
+        Some((parent, blob_id)) if blob_id.parse::<BlobId>().is_ok() => parent,
         _ => path,
     };
-    blobs.strip_suffix("/v1/blobs")
+    endpoint.strip_suffix("/v1/blobs")
 }
 
-/// Adds to the error of a missing directory the advice to write a scheme, if `path` looks like a
-/// host.
+/// Replaces a "not found" error with the advice to write a URL, if `path` looks like a URL without
+/// a scheme. Returns any other error unchanged.
 pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::Error {
     if source.kind() == io::ErrorKind::NotFound
         && let Some(advice) = path.to_str().and_then(advice_on_scheme)
@@ -213,7 +218,7 @@ pub(crate) fn explain_missing_directory(path: &Path, source: io::Error) -> io::E
     source
 }
 
-/// How to write `text` as a URL, if it looks like one whose scheme is missing or mistyped.
+/// Suggests the correct URL if `text` looks like a URL whose scheme is missing or mistyped.
 fn advice_on_scheme(text: &str) -> Option<String> {
     if let Some((scheme @ ("http" | "https"), rest)) = text.split_once(":/") {
         return Some(format!("a slash is missing: write {scheme}://{rest}"));
@@ -244,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_without_a_scheme_is_recognised() {
+    fn missing_directory_error_suggests_a_url_for_a_host_name() {
         let message_for = |path: &str, kind: io::ErrorKind| {
             explain_missing_directory(Path::new(path), kind.into()).to_string()
         };

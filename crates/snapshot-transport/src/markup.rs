@@ -1,7 +1,10 @@
-//! Reads the escapes and elements of JSON, XML and HTML in a server's text. That text may be
-//! truncated or in none of these languages, so no parser would accept it.
+//! Decodes JSON, XML and HTML escapes in a server's response, and extracts XML elements from it.
+//!
+//! The response may be truncated, or be in none of these languages, so a real parser would reject
+//! it.
 
-const NAMED: [(&str, char); 11] = [
+/// The escapes that contain no character code, and the characters that they stand for.
+const FIXED_ESCAPES: [(&str, char); 11] = [
     (r"\/", '/'),
     (r"\\", '\\'),
     (r#"\""#, '"'),
@@ -15,11 +18,11 @@ const NAMED: [(&str, char); 11] = [
     ("&sol;", '/'),
 ];
 
-/// Removes one layer of escapes.
+/// Decodes one layer of escapes: `&amp;lt;` becomes `&lt;`.
 pub(crate) fn unescaped(text: &str) -> String {
     let mut plain = String::new();
     let mut rest = text;
-    while let Some((character, after)) = first_character(rest) {
+    while let Some((character, after)) = split_first_character(rest) {
         plain.push(character);
         rest = after;
     }
@@ -27,35 +30,41 @@ pub(crate) fn unescaped(text: &str) -> String {
 }
 
 /// The first character of `text`, which may be escaped, and the text after it.
-fn first_character(text: &str) -> Option<(char, &str)> {
-    for (escape, character) in NAMED {
+fn split_first_character(text: &str) -> Option<(char, &str)> {
+    for (escape, character) in FIXED_ESCAPES {
         if let Some(rest) = text.strip_prefix(escape) {
             return Some((character, rest));
         }
     }
+    if let Some((character, rest)) = split_numeric_escape(text) {
+        return Some((character, rest));
+    }
+
     let mut characters = text.chars();
-    let literal = (characters.next()?, characters.as_str());
-    Some(numeric_escape(text).unwrap_or(literal))
+    let first = characters.next()?;
+    Some((first, characters.as_str()))
 }
 
-/// Reads `\u002f`, `&#x2f;` or `&#47;` at the start of `text`.
-fn numeric_escape(text: &str) -> Option<(char, &str)> {
-    let character = |digits, radix| char::from_u32(u32::from_str_radix(digits, radix).ok()?);
+/// Decodes an escape such as `\u002f`, `&#x2f;` or `&#47;` at the start of `text`. Returns the
+/// character and the text after the escape.
+fn split_numeric_escape(text: &str) -> Option<(char, &str)> {
+    let decode = |digits, radix| char::from_u32(u32::from_str_radix(digits, radix).ok()?);
     if let Some(escape) = text.strip_prefix(r"\u") {
         let (digits, rest) = escape.split_at_checked(4)?;
-        return Some((character(digits, 16)?, rest));
+        return Some((decode(digits, 16)?, rest));
     }
 
     let escape = text.strip_prefix("&#")?;
-    let (number, rest) = escape.split_at(escape.find(|c: char| !c.is_ascii_alphanumeric())?);
+    let number_end = escape.find(|c: char| !c.is_ascii_alphanumeric())?;
+    let (number, rest) = escape.split_at(number_end);
     let character = match number.strip_prefix(['x', 'X']) {
-        Some(digits) => character(digits, 16)?,
-        None => character(number, 10)?,
+        Some(digits) => decode(digits, 16)?,
+        None => decode(number, 10)?,
     };
     Some((character, rest.strip_prefix(';')?))
 }
 
-/// The content of the first XML element `name`, with its escapes.
+/// The text of the first XML element called `name`. Escapes in the text are not decoded.
 pub(crate) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     let (content, _) = match rest.strip_prefix("<![CDATA[") {

@@ -9,7 +9,7 @@ use std::io::Read as _;
 use std::num::NonZeroU32;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
@@ -28,14 +28,13 @@ use tokio::time::timeout;
 use crate::resolver::PooledResolver;
 
 /// Time between two checks whether a job was cancelled.
-const TICK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The variable that names a file with the certificates of authorities, in place of those of the
-/// machine.
-pub(crate) const AUTHORITIES: &str = "SSL_CERT_FILE";
+/// The environment variable that names a file of CA certificates, which replace the system's.
+pub(crate) const CA_FILE_VARIABLE: &str = "SSL_CERT_FILE";
 
 /// Limit on a file of settings or CA certificates, in bytes. Debian's bundle has 220 KiB.
-const MAX_TEXT: u64 = 16 << 20;
+const MAX_TEXT_SIZE: u64 = 16 << 20;
 
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,14 +42,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a mirror or bucket may take to start its answer to a read.
 pub(crate) const SILENCE: Duration = Duration::from_secs(20);
 
-/// The pause after the first failure; each further one doubles it.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The pause before the first retry. It doubles with each further retry.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
 
-/// No pause is longer, unless a server asks for it.
+/// The longest pause between retries, unless a server asks for more.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// Returns `duration`. Only in a debug build can a test shorten it, with `fast_clock` of
-/// `test-support`, so that the test does not wait out a real timeout.
+/// Shortens `duration` in tests that use `fast_clock` of `test-support`, so that they do not wait
+/// for real timeouts. A release build always returns `duration` unchanged.
 pub(crate) fn scaled(duration: Duration) -> Duration {
     if cfg!(debug_assertions)
         && let Ok(speedup) = env::var("BLOB_SNAPSHOT_TEST_SPEEDUP")
@@ -61,15 +60,15 @@ pub(crate) fn scaled(duration: Duration) -> Duration {
     duration
 }
 
-/// Makes the event loop for the connections of one job, which runs on the thread that waits for
-/// them.
+/// Creates the event loop for the connections of one job. It runs on the thread that calls
+/// `block_on`.
 pub(crate) fn runtime() -> io::Result<Runtime> {
     provide_cryptography();
     Builder::new_current_thread().enable_all().build()
 }
 
-/// Makes `ring` what every connection of this process uses, unless the program has chosen something
-/// else. Without a choice, the first encrypted connection would fail.
+/// Installs `ring` as this process's cryptography provider for TLS, unless the program has
+/// installed another. Without a provider, the first TLS connection would fail.
 #[expect(
     deprecated,
     reason = "ring lacks post-quantum algorithms, which keep secrets for decades; snapshots are \
@@ -80,29 +79,38 @@ pub(crate) fn provide_cryptography() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-/// Reads a file of settings or certificates as UTF-8 without a byte order mark.
+/// Reads a file of settings or certificates, and converts it to UTF-8 without a byte order mark.
 pub(crate) fn read_text(path: &Path) -> io::Result<Vec<u8>> {
-    let mut file = Vec::new();
+    let mut bytes = Vec::new();
     File::open(path)?
-        .take(MAX_TEXT + 1)
-        .read_to_end(&mut file)?;
-    if file.len() as u64 > MAX_TEXT {
+        .take(MAX_TEXT_SIZE + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_TEXT_SIZE {
         return Err(io::Error::other("it is larger than the limit of 16 MiB"));
     }
-    Ok(plain_text(&file).into_owned())
+    Ok(plain_text(&bytes).into_owned())
+}
+
+/// The file that [`CA_FILE_VARIABLE`] names, unless the variable is unset or empty.
+pub(crate) fn ca_file() -> Option<PathBuf> {
+    env::var_os(CA_FILE_VARIABLE)
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
 }
 
 /// Whether this machine has no CA certificates, like a container without the package
-/// `ca-certificates`. A client that looks for them cannot be built there, not even for unencrypted
-/// connections.
-pub(crate) fn lacks_authorities() -> bool {
+/// `ca-certificates`. On such a machine, reqwest fails to build a default client, even if that
+/// client would make only unencrypted connections.
+pub(crate) fn lacks_ca_certificates() -> bool {
     static LACKS: OnceLock<bool> = OnceLock::new();
     provide_cryptography();
     *LACKS.get_or_init(|| Client::builder().build().is_err())
 }
 
-/// The options of every client. It follows no redirects: reqwest would send the URL to the next
-/// host as `Referer`, keep headers that it does not know to be secret, and send `Authorization`
+/// Returns a builder with the options that all clients share.
+///
+/// Redirects are disabled, because reqwest would reveal secrets to the next host. It would send the
+/// URL as `Referer`, keep headers that it does not know to be secret, and send `Authorization`
 /// again from the second redirect on.
 pub(crate) fn options() -> ClientBuilder {
     Client::builder()
@@ -116,21 +124,21 @@ pub(crate) fn options() -> ClientBuilder {
 /// Builds a client. On a machine without CA certificates, encrypted connections fail and others
 /// work.
 pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
-    // The file is read here, because the TLS libraries skip a certificate that follows a byte order
-    // mark, and read a file of any size.
+    // The CA file is not left to the TLS libraries, because they skip a certificate that follows a
+    // byte order mark, and do not limit the file's size.
     let mut certificates = Vec::new();
     let mut is_too_large = false;
-    if let Some(path) = env::var_os(AUTHORITIES).filter(|path| !path.is_empty()) {
-        match read_text(path.as_ref()) {
+    if let Some(path) = ca_file() {
+        match read_text(&path) {
             Ok(pem) => certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default(),
             // The size limit is the only error that does not come from the operating system.
             Err(error) => is_too_large = error.raw_os_error().is_none(),
         }
     }
 
-    // When it merges, the library reads that file again without a limit, or else the machine's
-    // certificates. It fails if it finds none.
-    let library_may_load = !is_too_large && !lacks_authorities();
+    // With `tls_certs_merge`, the TLS library also loads certificates itself: from the CA file,
+    // whatever its size, or else from the system. It fails if it finds none.
+    let library_may_load = !is_too_large && !lacks_ca_certificates();
     if library_may_load {
         options.tls_certs_merge(certificates).build()
     } else {
@@ -138,21 +146,22 @@ pub(crate) fn client(options: ClientBuilder) -> reqwest::Result<Client> {
     }
 }
 
-/// Waits for `answer`, and calls `check` now and then: its error ends the waiting.
+/// Waits for `future`, and calls `check` every [`CHECK_INTERVAL`]. If `check` fails, as it does for
+/// a cancelled job, stops waiting and returns that error.
 pub(crate) async fn wait<T, E>(
-    answer: impl Future<Output = T>,
+    future: impl Future<Output = T>,
     check: impl Fn() -> Result<(), E>,
 ) -> Result<T, E> {
-    let mut answer = pin!(answer);
+    let mut future = pin!(future);
     loop {
-        if let Ok(answer) = timeout(TICK, &mut answer).await {
-            return Ok(answer);
+        if let Ok(output) = timeout(CHECK_INTERVAL, &mut future).await {
+            return Ok(output);
         }
         check()?;
     }
 }
 
-/// Begins a stage that counts bytes.
+/// Begins the stage `name` in `progress`, with `total` bytes to process.
 pub(crate) fn enter(progress: &Progress, name: &'static str, total: u64) {
     let unit = Unit::Bytes;
     progress.enter(Stage { name, unit }, total);
@@ -160,15 +169,18 @@ pub(crate) fn enter(progress: &Progress, name: &'static str, total: u64) {
 
 /// The pause before a request that was retried `retries` times is sent again.
 pub(crate) fn pause(retries: u32) -> Duration {
-    let pause = PAUSE.saturating_mul(1 << retries.min(10)).min(MAX_PAUSE);
+    let pause = FIRST_PAUSE
+        .saturating_mul(1 << retries.min(10))
+        .min(MAX_PAUSE);
     // Many nodes may have been cut off at once, and must not all come back at once.
     // Each one waits for a random 50% to 100% of the pause.
     let random = RandomState::new().hash_one(0) % 512;
-    scaled(pause).mul_f64((512 + random) as f64 / 1024.0)
+    let fraction = (512 + random) as f64 / 1024.0;
+    scaled(pause).mul_f64(fraction)
 }
 
-/// The pause that a server asks for before the next request. A date is compared with the server's
-/// clock, if it sends that.
+/// The pause that a server asks for in `Retry-After`, which has either seconds or a date. A date is
+/// compared with the server's `Date` header, or else with the local clock.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let value = headers.get(RETRY_AFTER)?.to_str().ok()?;
     if let Ok(seconds) = value.trim().parse() {
@@ -186,7 +198,7 @@ pub(crate) fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> 
     DateTime::parse_from_rfc2822(text).ok().map(Into::into)
 }
 
-/// Reads the bytes `range` of a file, `size` at a time.
+/// Reads a byte range of `file` in pieces of at most `size` bytes.
 pub(crate) fn pieces(
     file: impl Borrow<File>,
     range: Range<u64>,

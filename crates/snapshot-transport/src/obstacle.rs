@@ -11,8 +11,8 @@ use rustls::AlertDescription;
 
 use crate::tls;
 
-/// The variables that name a proxy.
-const PROXIES: [&str; 6] = [
+/// The environment variables that set a proxy.
+const PROXY_VARIABLES: [&str; 6] = [
     "http_proxy",
     "HTTP_PROXY",
     "https_proxy",
@@ -21,15 +21,14 @@ const PROXIES: [&str; 6] = [
     "ALL_PROXY",
 ];
 
-/// The advice about a proxy that answers 407.
+/// The message for HTTP status 407, Proxy Authentication Required.
 pub(crate) const PROXY_PASSWORD: &str = "the proxy requires a user name and password: add them to \
     the variable that sets it, such as HTTPS_PROXY, in the form http://USER:PASSWORD@HOST:PORT";
 
 /// The end of the system's message about a host that does not exist.
 const UNKNOWN_HOST: &str = "Name or service not known";
 
-/// Why there is no connection to a server, if trying again soon would not help. The message says
-/// what to do.
+/// A failure to connect that a retry would not fix. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Obstacle(pub(crate) String);
@@ -40,7 +39,8 @@ pub(crate) struct Server<'a> {
     pub(crate) host: &'a str,
     /// The URL with `http://`, which is suggested if the server does not support TLS.
     pub(crate) plain_url: &'a str,
-    /// The request's scheme. `None` if the client ignores the proxy variables.
+    /// The request's scheme, which determines the proxy. `None` if the client ignores
+    /// [`PROXY_VARIABLES`].
     pub(crate) proxied_scheme: Option<&'a str>,
 }
 
@@ -68,12 +68,14 @@ fn explain_cause(error: &(dyn Error + 'static), server: &Server<'_>) -> Option<S
         return tls::explain(error, server.host, server.plain_url);
     }
 
-    // The HTTP library does not export the types of these errors.
+    // The HTTP library does not export the types of the following errors, so they are recognized by
+    // their messages.
     let message = error.to_string();
     if message.ends_with("proxy authorization required") {
         return Some(PROXY_PASSWORD.to_owned());
     }
-    // In TLS 1.3 this alert follows the handshake, and HTTP/2 keeps only its text.
+    // In TLS 1.3, a server reports a missing client certificate only after the handshake. The error
+    // then passes through the HTTP/2 layer, which keeps only its text.
     let no_certificate = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
     if message == no_certificate.to_string() {
         return tls::explain(&no_certificate, server.host, server.plain_url);
@@ -103,7 +105,7 @@ fn explain_proxy(error: &io::Error, server: &Server<'_>) -> Option<String> {
     // Several variables may name that proxy, and the operator must correct all of them.
     let mut names = Vec::new();
     let mut first_value = None;
-    for name in PROXIES {
+    for name in PROXY_VARIABLES {
         let Ok(value) = env::var(name) else {
             continue;
         };
@@ -114,22 +116,23 @@ fn explain_proxy(error: &io::Error, server: &Server<'_>) -> Option<String> {
         }
     }
 
-    // The host is cut from the variable's text. If the password has a #, the host of the parsed URL
-    // is a part of that password.
+    // The proxy's host is taken from the variable's text, not from the parsed URL. If the password
+    // contains a #, the parser takes a part of the password for the host, and the message would
+    // reveal it.
     let value = first_value?;
-    let proxy = value.trim_end_matches('/').rsplit(['@', '/']).next()?;
+    let proxy_host = value.trim_end_matches('/').rsplit(['@', '/']).next()?;
     let names = names.join(" ");
     Some(format!(
-        "cannot connect to the proxy {proxy}, which is set in {names}: correct it, or run \
+        "cannot connect to the proxy {proxy_host}, which is set in {names}: correct it, or run \
          `unset {names}` to connect directly"
     ))
 }
 
-/// Names the variables that set a SOCKS proxy. Its errors do not tell whether it or the server
-/// behind it refused.
+/// Explains a SOCKS error. Such an error does not say whether the proxy or the server refused, so
+/// the advice covers both.
 fn explain_socks(error: &dyn Error) -> String {
     let is_socks = |name: &&str| env::var(name).is_ok_and(|proxy| proxy.starts_with("socks"));
-    let names: Vec<&str> = PROXIES.into_iter().filter(is_socks).collect();
+    let names: Vec<&str> = PROXY_VARIABLES.into_iter().filter(is_socks).collect();
     let names = names.join(" ");
     format!(
         "{error}: check the proxy's host, port, user and password in {names}, and the server's \

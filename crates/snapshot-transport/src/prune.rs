@@ -1,12 +1,19 @@
-//! Removing old snapshots from a store: first from the catalog, then their files.
+//! Removes old snapshots from a store.
+//!
+//! A store has a *catalog*, which lists its snapshots, and a directory for each epoch. That
+//! directory has the snapshot and its *metadata*, the hashes that verify it. It may also have a
+//! list of invalid blobs, and a *certificate*, in which nodes have signed the snapshot's blob ID. A
+//! snapshot is *complete* if it has its full length and its metadata. A [`Listing`] has the names
+//! and sizes of the files that really exist, whatever the catalog says.
 //!
 //! [`prune`] lists the rules. They are applied in two steps:
 //!
-//! 1. [`dispensable`] finds the *candidates*: the epochs that may go, judged mainly by their age
-//!    and by which files they have.
-//! 2. [`Spared`] reads certificates and snapshots, and keeps the candidates that are still needed.
+//! 1. [`find_candidates`] finds the *candidates* for removal, mainly by their age and by which
+//!    files they have.
+//! 2. [`Spared`] reads certificates and snapshots, and collects the epochs that are still needed.
 //!
-//! The candidates that are not spared are *old*, and are removed.
+//! The candidates that are not spared are *old*. They are first removed from the catalog, and then
+//! their files are deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -18,14 +25,15 @@ use snapshot_trust::{Certificate, RowVerifier};
 use crate::catalog::{CATALOG, Catalog, Files, out_of_order_marker};
 use crate::store::{Listing, Store, StoreError, Unlisted, certificate, entry, has_newer_file};
 
-/// A file of this name in the directory of an epoch keeps that epoch, whatever is in it.
+/// An epoch is never pruned if its directory has a file of this name. The file's content is
+/// ignored.
 pub const PIN: &str = "PIN";
 
-/// Bytes of a snapshot that are verified at once, at least one row.
-const PIECE: u64 = 8 << 20;
+/// The approximate number of bytes that are read at once to verify a snapshot.
+const READ_SIZE: u64 = 8 << 20;
 
 /// The number of bytes at the start of a snapshot that are read for its format version.
-const BEGINNING: usize = 256;
+const VERSION_PREFIX_SIZE: usize = 256;
 
 /// What was removed from a store, and what stays.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,10 +42,11 @@ pub struct Pruned {
     pub removed: BTreeMap<Epoch, Vec<String>>,
     /// The epochs that the catalog still has.
     pub kept: Vec<Epoch>,
-    /// Those of `kept` whose files are not complete. They do not count towards the number to keep.
+    /// The epochs in `kept` whose files are incomplete. They do not count towards the number of
+    /// snapshots to keep.
     pub incomplete: Vec<Epoch>,
-    /// The epochs whose snapshot or metadata was found to be corrupt. An older snapshot stays for
-    /// them.
+    /// The epochs whose snapshot or metadata was found to be corrupt. An older snapshot is retained
+    /// as a fallback.
     pub damaged: Vec<Epoch>,
 }
 
@@ -49,11 +58,12 @@ pub struct Pruned {
 /// - the newest snapshot that has a certificate, even if this release cannot read that certificate;
 /// - the newest snapshots down to the first valid one, which are verified before any is removed;
 /// - in format version 1, the newest snapshot that has a list of invalid blobs;
-/// - epochs that were published after the highest one, because the network may have been reset.
+/// - epochs that were published *out of order*, after a higher epoch, because the network may have
+///   been reset.
 ///
-/// The files in the store decide: a snapshot that the catalog does not list is added to it, and a
-/// listed one counts only if its files are complete. After an interruption, the same call removes
-/// the rest. With `dry_run`, nothing is changed.
+/// The files in the store take precedence over its catalog: an unlisted snapshot is added to the
+/// catalog, and a listed snapshot counts only if its files are complete. An interrupted call can be
+/// repeated. With `dry_run`, nothing is changed.
 ///
 /// # Errors
 ///
@@ -66,8 +76,8 @@ pub fn prune(store: &dyn Store, keep: NonZeroUsize, dry_run: bool) -> Result<Pru
     }
 }
 
-/// As [`prune`], but returns the errors of the epochs that could not be removed together with the
-/// result.
+/// Like [`prune`], but does not fail if some epochs cannot be read or removed. Their errors are
+/// returned together with the result.
 ///
 /// # Errors
 ///
@@ -101,7 +111,7 @@ pub fn prune_all_possible(
     let mut removed = BTreeMap::new();
     let mut errors = Vec::new();
     for epoch in old {
-        match remove(&listing, epoch, dry_run) {
+        match remove_files(&listing, epoch, dry_run) {
             Ok(names) if names.is_empty() => {}
             Ok(names) => {
                 removed.insert(epoch, names);
@@ -111,7 +121,7 @@ pub fn prune_all_possible(
         }
     }
 
-    // On a full disk the files had to go first, to make room for the catalog.
+    // If the disk was too full to write the catalog, try again now that files have been deleted.
     if is_disk_full {
         let updated = store.update(&mut |current| {
             plan.unlist_old(current);
@@ -127,13 +137,14 @@ pub fn prune_all_possible(
     Ok((pruned, all_errors.collect()))
 }
 
-/// What was read from a store to decide which epochs are old, in any version of its catalog.
+/// The facts about a store's files that decide which epochs are old. They are read once, and can be
+/// applied again if another process changes the catalog.
 struct PrunePlan<'a> {
     listing: &'a Listing<'a>,
     keep: NonZeroUsize,
-    /// What the store has, but the catalog did not list.
+    /// Entries for the files that the store has, but that its catalog did not list.
     unlisted: Catalog,
-    certified: Certified,
+    certificates: Certificates,
     spared: Spared,
 }
 
@@ -151,13 +162,20 @@ impl<'a> PrunePlan<'a> {
         for (epoch, error) in unreadable {
             spared.add_unreadable(epoch, error)?;
         }
-        spared.add_newer(listing, catalog)?;
-        let mut certified = spared.read_certificates(listing)?;
-        // An epoch that is out of order may be from another network, so it supersedes nothing.
-        certified.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
+        spared.add_from_newer_software(listing, catalog)?;
+        let mut certificates = spared.read_certificates(listing)?;
+        // An epoch that is out of order may be from another network, so its certificate must not
+        // replace an older one.
+        certificates.retain(|epoch, _| !catalog.out_of_order.contains(epoch));
 
-        let candidates = dispensable(listing, catalog, &certified, &spared.newer, keep);
-        spared.add_certified(listing, &certified, &candidates)?;
+        let candidates = find_candidates(
+            listing,
+            catalog,
+            &certificates,
+            &spared.from_newer_software,
+            keep,
+        );
+        spared.add_certified(listing, &certificates, &candidates)?;
         spared.add_newest_with_list(listing, catalog, &candidates)?;
         // Verifying reads an entire snapshot, so it is skipped if nothing is removed.
         let removes_something = !candidates.is_subset(&spared.epochs);
@@ -169,7 +187,7 @@ impl<'a> PrunePlan<'a> {
             listing,
             keep,
             unlisted: found,
-            certified,
+            certificates,
             spared,
         })
     }
@@ -177,8 +195,13 @@ impl<'a> PrunePlan<'a> {
     /// Adds the unlisted snapshots to `catalog`, takes the old epochs out, and returns those.
     fn unlist_old(&self, catalog: &mut Catalog) -> BTreeSet<Epoch> {
         catalog.add_missing(&self.unlisted);
-        let newer = &self.spared.newer;
-        let mut old = dispensable(self.listing, catalog, &self.certified, newer, self.keep);
+        let mut old = find_candidates(
+            self.listing,
+            catalog,
+            &self.certificates,
+            &self.spared.from_newer_software,
+            self.keep,
+        );
         old.retain(|epoch| !self.spared.epochs.contains(epoch));
 
         for epoch in &old {
@@ -193,7 +216,9 @@ impl<'a> PrunePlan<'a> {
         let mut incomplete = Vec::new();
         for entry in catalog.entries() {
             kept.push(entry.epoch);
-            if !self.listing.is_complete(entry) && !self.spared.newer.contains(&entry.epoch) {
+            if !self.listing.is_complete(entry)
+                && !self.spared.from_newer_software.contains(&entry.epoch)
+            {
                 incomplete.push(entry.epoch);
             }
         }
@@ -210,9 +235,14 @@ impl<'a> PrunePlan<'a> {
 }
 
 /// Removes the files of an epoch, and returns their names.
-fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<String>, StoreError> {
+fn remove_files(
+    listing: &Listing<'_>,
+    epoch: Epoch,
+    dry_run: bool,
+) -> Result<Vec<String>, StoreError> {
     let files = Files::of(epoch);
-    // Metadata announces a complete snapshot, so it goes before the snapshot.
+    // The metadata file signals that the snapshot is complete, so it is removed before the
+    // snapshot.
     let mut names = vec![
         files.list_certificate,
         files.list,
@@ -221,8 +251,9 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
         files.snapshot,
         out_of_order_marker(epoch),
     ];
-    // The files of an unreadable directory are not listed. Asking for any one reports the missing
-    // permission.
+
+    // The listing shows an unreadable directory as `<epoch>/`, without its files, so the loop below
+    // would silently skip it. Checking any file name in it reports the missing permission.
     let is_unreadable = listing.has(&format!("{epoch}/"));
     if is_unreadable {
         listing.store.require_writable(&names[0])?;
@@ -239,7 +270,7 @@ fn remove(listing: &Listing<'_>, epoch: Epoch, dry_run: bool) -> Result<Vec<Stri
 }
 
 /// The certificate of each epoch, with its valid signatures only.
-type Certified = BTreeMap<Epoch, Certificate>;
+type Certificates = BTreeMap<Epoch, Certificate>;
 
 /// The result of verifying a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -247,8 +278,8 @@ enum Condition {
     Valid,
     Corrupt,
     Unreadable,
-    /// This release cannot tell, and cannot recover from it either.
-    Newer,
+    /// Newer software wrote a file of the epoch. This release can neither verify nor restore it.
+    FromNewerSoftware,
 }
 
 /// The epochs that stay whatever their age, and the problems that were found while choosing them.
@@ -256,8 +287,10 @@ enum Condition {
 struct Spared {
     epochs: BTreeSet<Epoch>,
     /// The epochs with a file that newer software wrote.
-    newer: BTreeSet<Epoch>,
+    from_newer_software: BTreeSet<Epoch>,
+    /// The results so far, so that no snapshot is verified twice.
     verified: BTreeMap<Epoch, Condition>,
+    /// Why each unreadable epoch could not be read.
     errors: BTreeMap<Epoch, StoreError>,
 }
 
@@ -274,14 +307,18 @@ impl Spared {
     }
 
     /// Spares the epochs with a file that newer software wrote.
-    fn add_newer(&mut self, listing: &Listing<'_>, catalog: &Catalog) -> Result<(), StoreError> {
+    fn add_from_newer_software(
+        &mut self,
+        listing: &Listing<'_>,
+        catalog: &Catalog,
+    ) -> Result<(), StoreError> {
         for epoch in listing.epochs() {
             match has_newer_file(listing.store, catalog, epoch) {
                 Ok(false) => {}
                 Ok(true) => {
                     self.epochs.insert(epoch);
-                    self.newer.insert(epoch);
-                    self.verified.insert(epoch, Condition::Newer);
+                    self.from_newer_software.insert(epoch);
+                    self.verified.insert(epoch, Condition::FromNewerSoftware);
                 }
                 Err(error) => self.add_unreadable(epoch, error)?,
             }
@@ -290,23 +327,23 @@ impl Spared {
     }
 
     /// Reads the signed certificates, and spares the epochs whose certificate cannot be read.
-    fn read_certificates(&mut self, listing: &Listing<'_>) -> Result<Certified, StoreError> {
-        let mut certified = BTreeMap::new();
+    fn read_certificates(&mut self, listing: &Listing<'_>) -> Result<Certificates, StoreError> {
+        let mut certificates = BTreeMap::new();
         for epoch in listing.epochs_with_certificate() {
             match certificate(listing.store, epoch) {
                 Ok(Some(found))
                     if found.statement().epoch == epoch && !found.signatures().is_empty() =>
                 {
-                    certified.insert(epoch, found);
+                    certificates.insert(epoch, found);
                 }
                 Ok(_) => {}
                 Err(error) => self.add_unreadable(epoch, error)?,
             }
         }
-        Ok(certified)
+        Ok(certificates)
     }
 
-    /// Spares `epoch`, and verifies its snapshot once.
+    /// Spares `epoch`, and verifies its snapshot unless the result is already known.
     fn add_and_verify(
         &mut self,
         listing: &Listing<'_>,
@@ -318,7 +355,7 @@ impl Spared {
             return Ok(*condition);
         }
 
-        let condition = match is_sound(listing, epoch, blob_id) {
+        let condition = match is_snapshot_intact(listing, epoch, blob_id) {
             Ok(true) => Condition::Valid,
             Ok(false) => Condition::Corrupt,
             Err(error) => {
@@ -334,27 +371,28 @@ impl Spared {
     fn add_certified(
         &mut self,
         listing: &Listing<'_>,
-        certified: &Certified,
+        certificates: &Certificates,
         candidates: &BTreeSet<Epoch>,
     ) -> Result<(), StoreError> {
-        for (&epoch, certificate) in certified {
-            let can_go = candidates.contains(&epoch)
-                && self.add_replacement(listing, certified, certificate)?;
-            if !can_go {
+        for (&epoch, certificate) in certificates {
+            let is_removable = candidates.contains(&epoch)
+                && self.add_replacement(listing, certificates, certificate)?;
+            if !is_removable {
                 self.epochs.insert(epoch);
             }
         }
         Ok(())
     }
 
-    /// Spares the newest valid snapshot that replaces `older`, and returns whether there is one.
+    /// Looks for a valid snapshot whose certificate replaces `older`, and returns whether there is
+    /// one. It tries the newest first, and spares each snapshot that it verifies.
     fn add_replacement(
         &mut self,
         listing: &Listing<'_>,
-        certified: &Certified,
+        certificates: &Certificates,
         older: &Certificate,
     ) -> Result<bool, StoreError> {
-        for (&epoch, newer) in certified.iter().rev() {
+        for (&epoch, newer) in certificates.iter().rev() {
             let may_replace = epoch > older.statement().epoch && replaces(newer, older);
             if !may_replace {
                 continue;
@@ -367,9 +405,9 @@ impl Spared {
         Ok(false)
     }
 
-    /// Spares the newest snapshot that has a list of invalid blobs: a node that is restored without
-    /// them may never become active. This is needless if the newest snapshot of all has a format
-    /// that contains the invalid blobs, as *marks*.
+    /// Spares the newest snapshot that has a list of invalid blobs, because a node that is restored
+    /// without their marks may never become active. No list is needed if the store's newest
+    /// snapshot contains the marks itself.
     fn add_newest_with_list(
         &mut self,
         listing: &Listing<'_>,
@@ -382,7 +420,9 @@ impl Spared {
         let mut newest_first = catalog
             .entries()
             .rev()
-            .filter(|entry| listing.is_complete(entry) && !self.newer.contains(&entry.epoch))
+            .filter(|entry| {
+                listing.is_complete(entry) && !self.from_newer_software.contains(&entry.epoch)
+            })
             .map(|entry| entry.epoch);
 
         let Some(newest) = newest_first.next() else {
@@ -437,9 +477,9 @@ impl Spared {
 
 /// Whether the snapshot of `epoch` has a format version that needs no list of invalid blobs.
 fn contains_marks(store: &dyn Store, epoch: Epoch) -> Result<bool, StoreError> {
-    let beginning = store.read(&Files::of(epoch).snapshot, BEGINNING)?;
+    let beginning = store.read(&Files::of(epoch).snapshot, VERSION_PREFIX_SIZE)?;
     let mut has_marks = false;
-    // A corrupt snapshot is found when the newest snapshots are verified.
+    // Errors are ignored here, because `add_newest_valid` detects a corrupt snapshot.
     let _ = VersionedDecoder::new().push(&beginning.unwrap_or_default(), |item| {
         if let Item::Version(version) = item {
             has_marks = version.has_marks();
@@ -448,8 +488,9 @@ fn contains_marks(store: &dyn Store, epoch: Epoch) -> Result<bool, StoreError> {
     Ok(has_marks)
 }
 
-/// Whether `newer` has all signers of `older`. A store knows no committee, so any other signatures
-/// may have no weight.
+/// Whether `newer` is for the same network as `older`, and has all of its signers. Counting
+/// signatures would not be enough: the committee is unknown here, so other signers may hold no
+/// shards.
 fn replaces(newer: &Certificate, older: &Certificate) -> bool {
     let signers = |certificate: &Certificate| -> BTreeSet<_> {
         let signatures = certificate.signatures();
@@ -462,8 +503,8 @@ fn replaces(newer: &Certificate, older: &Certificate) -> bool {
         && signers(newer).is_superset(&signers(older))
 }
 
-/// Whether the snapshot of an epoch has the bytes of `blob_id`, by its metadata.
-pub(crate) fn is_sound(
+/// Reads the snapshot of `epoch`, and returns whether it and its metadata match `blob_id`.
+pub(crate) fn is_snapshot_intact(
     listing: &Listing<'_>,
     epoch: Epoch,
     blob_id: BlobId,
@@ -471,14 +512,17 @@ pub(crate) fn is_sound(
     let Some(metadata) = listing.metadata(epoch)? else {
         return Ok(false);
     };
-    if metadata.blob_id() != blob_id || !listing.has_full_length(&entry(epoch, &metadata, None)) {
+    let expected = entry(epoch, &metadata, None);
+    if expected.blob_id != blob_id || !listing.has_full_length(&expected) {
         return Ok(false);
     }
 
+    // A row here is not a table row, but a byte range of the file that has its own hash in the
+    // metadata. The first row starts at 0, so its end is the size of a row.
     let snapshot = Files::of(epoch).snapshot;
     let mut verifier = RowVerifier::new(&metadata);
     let row_size = verifier.range(0).unwrap_or_default().end.max(1);
-    let rows_at_once = (PIECE / row_size).max(1);
+    let rows_at_once = (READ_SIZE / row_size).max(1);
     for first_row in (0..verifier.rows()).step_by(rows_at_once as usize) {
         let start = first_row as u64 * row_size;
         let end = metadata.length().min(start + rows_at_once * row_size);
@@ -487,8 +531,8 @@ pub(crate) fn is_sound(
             return Ok(false);
         }
 
-        for (row, bytes) in (first_row..).zip(bytes.chunks(row_size as usize)) {
-            if verifier.verify(row, bytes).is_err() {
+        for (row, row_bytes) in (first_row..).zip(bytes.chunks(row_size as usize)) {
+            if verifier.verify(row, row_bytes).is_err() {
                 return Ok(false);
             }
         }
@@ -496,46 +540,54 @@ pub(crate) fn is_sound(
     Ok(true)
 }
 
-/// The epochs that are older than the newest `keep` complete snapshots, and that neither a pin nor
-/// a certificate's file keeps. Later epochs stay even if they are incomplete, because they may be
-/// being published. Epochs that were published out of order or by `newer` software all stay.
-fn dispensable(
+/// Returns the epochs that are older than the newest `keep` complete snapshots, except pinned
+/// epochs and those that [`newest_with_certificate`] selects. A later epoch is not a candidate even
+/// if it is incomplete, because its upload may be in progress.
+///
+/// Epochs that were published out of order or by newer software are ignored: they are not
+/// candidates, and do not count towards `keep`.
+fn find_candidates(
     listing: &Listing<'_>,
     catalog: &Catalog,
-    certified: &Certified,
-    newer: &BTreeSet<Epoch>,
+    certificates: &Certificates,
+    from_newer_software: &BTreeSet<Epoch>,
     keep: NonZeroUsize,
 ) -> BTreeSet<Epoch> {
-    // The catalog may have changed since the files were read.
-    let is_newer = |epoch: &Epoch| newer.contains(epoch) || catalog.newer_version(*epoch).is_some();
-    let takes_part = |epoch: &Epoch| !catalog.out_of_order.contains(epoch) && !is_newer(epoch);
+    // Newer software may have published since the files were read, so the catalog is checked too.
+    let is_from_newer_software = |epoch: &Epoch| {
+        from_newer_software.contains(epoch) || catalog.newer_version(*epoch).is_some()
+    };
+    let is_eligible =
+        |epoch: &Epoch| !catalog.out_of_order.contains(epoch) && !is_from_newer_software(epoch);
     let oldest_kept = catalog
         .entries()
         .rev()
-        .filter(|entry| takes_part(&entry.epoch) && listing.is_complete(entry))
+        .filter(|entry| is_eligible(&entry.epoch) && listing.is_complete(entry))
         .nth(keep.get() - 1);
     let Some(oldest_kept) = oldest_kept else {
         return BTreeSet::new();
     };
 
-    let with_certificate = kept_for_certificates(listing, catalog, certified);
+    let with_certificate = newest_with_certificate(listing, catalog, certificates);
     let is_pinned = |epoch: &Epoch| listing.has(&format!("{epoch}/{PIN}"));
     listing
         .epochs()
         .into_iter()
         .chain(catalog.epochs())
-        .filter(|epoch| *epoch < oldest_kept.epoch && takes_part(epoch))
+        .filter(|epoch| *epoch < oldest_kept.epoch && is_eligible(epoch))
         .filter(|epoch| !is_pinned(epoch) && !with_certificate.contains(epoch))
         .collect()
 }
 
-/// Up to three epochs with the file of a certificate stay: the newest that is proven to be
-/// certified; the newest complete one, because its certificate may be from a later release; and the
-/// newest that can be fetched, even without metadata.
-fn kept_for_certificates(
+/// Selects up to three epochs to retain, among those that have a certificate file:
+///
+/// - the newest complete snapshot whose certificate is signed and has its blob ID;
+/// - the newest complete snapshot, whose certificate may be readable only by a later release;
+/// - the newest snapshot that can be fetched, even if it has no metadata.
+fn newest_with_certificate(
     listing: &Listing<'_>,
     catalog: &Catalog,
-    certified: &Certified,
+    certificates: &Certificates,
 ) -> Vec<Epoch> {
     let epochs: Vec<Epoch> = listing
         .epochs_with_certificate()
@@ -547,7 +599,7 @@ fn kept_for_certificates(
             .get(epoch)
             .filter(|entry| listing.is_complete(entry))
     };
-    let is_proven = |epoch: Epoch| match (complete_entry(epoch), certified.get(&epoch)) {
+    let is_certified = |epoch: Epoch| match (complete_entry(epoch), certificates.get(&epoch)) {
         (Some(entry), Some(certificate)) => certificate.statement().blob_id() == entry.blob_id,
         _ => false,
     };
@@ -558,10 +610,10 @@ fn kept_for_certificates(
     };
 
     let newest_first = || epochs.iter().rev().copied();
-    let proven = newest_first().find(|&epoch| is_proven(epoch));
+    let certified = newest_first().find(|&epoch| is_certified(epoch));
     let complete = newest_first().find(|&epoch| complete_entry(epoch).is_some());
     let fetchable = newest_first().find(|&epoch| can_be_fetched(epoch));
-    [proven, complete, fetchable]
+    [certified, complete, fetchable]
         .into_iter()
         .flatten()
         .collect()

@@ -1,16 +1,22 @@
-//! Publishing a snapshot and its list of invalid blobs to a store, so that what the catalog names
-//! is always there.
+//! Publishes a snapshot and its list of invalid blobs to a store (`docs/publishing.md`).
 //!
-//! The order is: snapshot, metadata, certificate, list, catalog (`docs/publishing.md`). Metadata
-//! announces that the snapshot next to it is complete, so it is removed before that snapshot is
-//! replaced.
+//! The files are written in this order:
 //!
-//! [`Upload`] decides what one snapshot needs. It writes each file through [`Steps`], which records
-//! the file for the result, and skips the write in a dry run.
+//! 1. The snapshot.
+//! 2. Its *metadata*, the hashes that verify it. This file signals that the snapshot is complete,
+//!    so it is removed before a snapshot is replaced.
+//! 3. Its *certificate*, if any: a *statement* that identifies the snapshot, with nodes'
+//!    signatures.
+//! 4. The list of invalid blobs and the list's certificate, if any.
+//! 5. The *catalog*, the store's index. It comes last, so that it never names a missing file.
 //!
-//! An epoch that is published after a higher one is marked as *out of order*, in the catalog and by
-//! an empty file. The network may have been reset, so `prune` keeps that epoch. The marks are
-//! removed when a new highest epoch is published.
+//! [`Upload`] decides which files to write. It writes them through [`StoreWriter`], which records
+//! them for the result, and skips the writes in a dry run. Before a file is replaced,
+//! `require_known` checks that newer software did not write it.
+//!
+//! An epoch that is published after a higher one is flagged as *out of order*, in the catalog and
+//! by an empty marker file. The network may have been reset, which would make it the most recent
+//! epoch, so `prune` keeps it. The flags are cleared when a new highest epoch is published.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -30,7 +36,7 @@ use crate::store::{
     require_known_files, valid_signatures,
 };
 
-/// A sound snapshot to publish, which is all of a file, with the metadata of that file as a blob.
+/// A snapshot file to publish, with its blob metadata. The caller must have verified the snapshot.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Parcel<'a> {
@@ -40,7 +46,7 @@ pub struct Parcel<'a> {
     pub certificate: Option<&'a Certificate>,
 }
 
-/// What enters a catalog together with a snapshot.
+/// Optional items that are published together with a snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Enclosures<'a> {
@@ -48,7 +54,8 @@ pub struct Enclosures<'a> {
     pub list: Option<&'a InvalidBlobs>,
     /// The certificate of that list.
     pub list_certificate: Option<&'a InvalidBlobsCertificate>,
-    /// The ID of the node that publishes the snapshot, and the node's file.
+    /// The ID of the publishing node, and a description of its local snapshot file. The catalog
+    /// records both, so that the node can later recognize the snapshot without reading it.
     pub origin: Option<(&'a str, Origin)>,
 }
 
@@ -57,16 +64,16 @@ pub struct Enclosures<'a> {
 pub struct Options {
     /// Whether another snapshot of the same epoch may be replaced.
     pub replace: Replace,
-    /// Whether to find out what there is to do, and not to do it.
+    /// Whether to only report the files that would be written.
     pub dry_run: bool,
 }
 
 /// What was published.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Published {
-    /// What was not there yet, in the order in which it was written.
+    /// The files that were written, in order.
     pub sent: Vec<Sent>,
-    /// The blob ID of another snapshot that had this one's place.
+    /// The blob ID of a different snapshot of the same epoch, if one was replaced.
     pub replaced: Option<BlobId>,
 }
 
@@ -75,7 +82,7 @@ pub struct Published {
 pub struct Sent {
     /// Its name in the store.
     pub name: String,
-    /// Its length in bytes; none for the catalog, which others may change, too.
+    /// Its length in bytes. `None` for the catalog, which other processes may also change.
     pub size: Option<u64>,
 }
 
@@ -95,19 +102,20 @@ pub fn publish(
     publish_with(store, parcel, Enclosures::default(), options)
 }
 
-/// As [`publish`], with `enclosures`. One update of the catalog adds everything, so a reader never
-/// finds the snapshot without its list or its node.
+/// Like [`publish`], but also publishes `enclosures`. One update of the catalog adds everything, so
+/// a reader never finds the snapshot without its list or its origin.
 ///
 /// # Errors
 ///
-/// As [`publish`] and [`publish_invalid_blobs`]. If only the list fails, the snapshot is published.
+/// Fails in the same cases as [`publish`] and [`publish_invalid_blobs`]. If only the list fails,
+/// the snapshot is still published.
 pub fn publish_with(
     store: &dyn Store,
     parcel: &Parcel<'_>,
     enclosures: Enclosures<'_>,
     options: Options,
 ) -> Result<Published, StoreError> {
-    let job = Upload {
+    let upload = Upload {
         store,
         parcel,
         enclosures,
@@ -119,7 +127,7 @@ pub fn publish_with(
         },
         metadata: parcel.metadata.to_bytes(),
     };
-    job.run(options)
+    upload.run(options)
 }
 
 /// Publishes a list of invalid blobs, its certificate and its entry in the catalog, in this order.
@@ -136,27 +144,27 @@ pub fn publish_invalid_blobs(
     certificate: Option<&InvalidBlobsCertificate>,
     options: Options,
 ) -> Result<Vec<Sent>, StoreError> {
-    let mut steps = Steps::new(store, options);
-    steps.send_list(&store.catalog()?, list, certificate)?;
+    let mut writer = StoreWriter::new(store, options);
+    writer.send_list(&store.catalog()?, list, certificate)?;
 
     if store.catalog()?.invalid_blobs(list.epoch()) != Some(list.digest()) {
         let add = &mut |catalog: &mut Catalog| {
             catalog.insert_invalid_blobs(list.epoch(), list.digest());
             Ok(())
         };
-        steps.step(CATALOG, None, || store.update(add))?;
+        writer.write_file(CATALOG, None, || store.update(add))?;
     }
-    Ok(steps.sent)
+    Ok(writer.sent)
 }
 
-/// Writes files to a store and notes them; in a dry run, only notes them.
-struct Steps<'a> {
+/// Writes files to a store, and records them in `sent`. In a dry run, it only records them.
+struct StoreWriter<'a> {
     store: &'a dyn Store,
     options: Options,
     sent: Vec<Sent>,
 }
 
-impl<'a> Steps<'a> {
+impl<'a> StoreWriter<'a> {
     fn new(store: &'a dyn Store, options: Options) -> Self {
         Self {
             store,
@@ -166,7 +174,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Calls `write`, which writes the file `name`, unless this is a dry run.
-    fn step(
+    fn write_file(
         &mut self,
         name: &str,
         size: Option<usize>,
@@ -203,7 +211,7 @@ impl<'a> Steps<'a> {
             EpochFile::ListCertificate.require_known(store, catalog, list.epoch())?;
         }
 
-        // A corrupt list is replaced without asking, like a corrupt snapshot.
+        // A corrupt list is replaced even with `Replace::Refuse`, like a corrupt snapshot.
         let has_valid_list = stored.is_some_and(|bytes| InvalidBlobs::decode(&bytes).is_ok());
         if !is_published && has_valid_list && self.options.replace == Replace::Refuse {
             let epoch = list.epoch();
@@ -222,7 +230,7 @@ impl<'a> Steps<'a> {
         }
 
         if !is_published {
-            self.step(&files.list, Some(encoded.len()), || {
+            self.write_file(&files.list, Some(encoded.len()), || {
                 if certifies_other_list {
                     store.remove(&files.list_certificate)?;
                 }
@@ -230,21 +238,29 @@ impl<'a> Steps<'a> {
             })?;
         }
 
-        let Some(ours) = certificate else {
-            return Ok(());
-        };
-        let signatures = self.merge_signatures(
-            &files.list_certificate,
-            &Signed::of_list(ours),
-            stored_certificate.as_ref().map(Signed::of_list),
-        )?;
-        let merged = InvalidBlobsCertificate::new(*ours.statement(), signatures);
-        let json = merged.as_ref().unwrap_or(ours).to_json();
-        self.put_if_changed(&files.list_certificate, &json)
+        if let Some(ours) = certificate {
+            self.send_list_certificate(&files.list_certificate, ours, stored_certificate.as_ref())?;
+        }
+        Ok(())
     }
 
-    /// The valid signatures of our statement in both certificates. Fails if `stored`, which is the
-    /// file `name`, is a valid certificate of another statement and must not be replaced.
+    /// Writes our certificate of a list to the file `name`, merged with the `stored` certificate.
+    fn send_list_certificate(
+        &mut self,
+        name: &str,
+        ours: &InvalidBlobsCertificate,
+        stored: Option<&InvalidBlobsCertificate>,
+    ) -> Result<(), StoreError> {
+        let signatures =
+            self.merge_signatures(name, &Signed::of_list(ours), stored.map(Signed::of_list))?;
+        let merged = InvalidBlobsCertificate::new(*ours.statement(), signatures);
+        let json = merged.as_ref().unwrap_or(ours).to_json();
+        self.put_if_changed(name, &json)
+    }
+
+    /// Returns the signatures from either certificate that are valid for our statement. `stored`
+    /// was read from the file `name`. Fails if it is a valid certificate of another statement,
+    /// unless the options allow replacing it.
     fn merge_signatures(
         &self,
         name: &str,
@@ -267,10 +283,10 @@ impl<'a> Steps<'a> {
 
     fn put_if_changed(&mut self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let store = self.store;
-        if holds(store, name, bytes)? {
+        if has_content(store, name, bytes)? {
             return Ok(());
         }
-        self.step(name, Some(bytes.len()), || store.put(name, bytes))
+        self.write_file(name, Some(bytes.len()), || store.put(name, bytes))
     }
 }
 
@@ -297,12 +313,12 @@ impl<'a> Signed<'a> {
 }
 
 /// Whether a small file has exactly these bytes.
-fn holds(store: &dyn Store, name: &str, ours: &[u8]) -> Result<bool, StoreError> {
+fn has_content(store: &dyn Store, name: &str, expected: &[u8]) -> Result<bool, StoreError> {
     // Reading one byte more shows whether the file is longer.
-    Ok(store.read(name, ours.len() + 1)?.as_deref() == Some(ours))
+    Ok(store.read(name, expected.len() + 1)?.as_deref() == Some(expected))
 }
 
-/// One snapshot on its way to one store.
+/// The upload of one snapshot to one store.
 struct Upload<'a> {
     store: &'a dyn Store,
     parcel: &'a Parcel<'a>,
@@ -312,17 +328,17 @@ struct Upload<'a> {
     metadata: Vec<u8>,
 }
 
-/// What a store has of an epoch before the upload.
+/// The state of the epoch in the store before the upload.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum Existing {
     Nothing,
     /// Files that are incomplete or corrupt.
-    Remains,
+    Damaged,
     ThisSnapshot,
     OtherSnapshot(BlobId),
 }
 
-impl Before {
+impl Existing {
     /// The blob ID of the snapshot that the upload replaces.
     const fn replaced(self) -> Option<BlobId> {
         match self {
@@ -333,68 +349,70 @@ impl Before {
 }
 
 /// How the catalog must change, apart from the snapshot's entry.
-struct Addition<'a> {
+struct CatalogChange<'a> {
     /// Whether the store had no file of the snapshot's epoch.
-    is_first: bool,
-    /// Whether the epoch is marked as out of order if the store has a higher one.
+    is_new_epoch: bool,
+    /// Whether to flag the epoch as out of order if the store has a higher epoch.
     may_be_out_of_order: bool,
     /// The list of invalid blobs, if the store has it now.
     list: Option<&'a InvalidBlobs>,
 }
 
 impl Upload<'_> {
-    /// Sends what is missing. Wherever this fails, the catalog names no file that is missing.
+    /// Sends the files that the store lacks, and then updates the catalog.
     fn run(&self, options: Options) -> Result<Published, StoreError> {
         let catalog = self.store.catalog()?;
-        let before = self.examine(&catalog, options)?;
+        let existing = self.check_existing(&catalog, options)?;
 
-        let mut steps = Steps::new(self.store, options);
-        if before != Before::ThisSnapshot {
-            self.send_snapshot(&mut steps, before)?;
+        let mut writer = StoreWriter::new(self.store, options);
+        if existing != Existing::ThisSnapshot {
+            self.send_snapshot(&mut writer, existing)?;
         }
         if let Some(certificate) = self.parcel.certificate {
-            self.send_certificate(&mut steps, certificate)?;
+            self.send_certificate(&mut writer, certificate)?;
         }
-        // The snapshot is of use without its list, so a failure is returned only at the end.
-        let list_result = self.send_list(&mut steps, &catalog);
+        // The snapshot is useful without its list, so a failure is returned only at the end.
+        let list_result = self.send_list(&mut writer, &catalog);
         let list = if list_result.is_ok() {
             self.enclosures.list
         } else {
             None
         };
 
-        let addition = Addition {
-            is_first: before == Before::Nothing,
-            may_be_out_of_order: self.may_be_out_of_order(&catalog, before),
+        let change = CatalogChange {
+            is_new_epoch: existing == Existing::Nothing,
+            may_be_out_of_order: self.may_be_out_of_order(&catalog, existing),
             list,
         };
-        if before != Before::ThisSnapshot || !self.is_in(&catalog, &addition)? {
-            steps.step(CATALOG, None, || self.add_to_catalog(&addition))?;
+        if existing != Existing::ThisSnapshot || !self.is_catalog_current(&catalog, &change)? {
+            writer.write_file(CATALOG, None, || self.add_to_catalog(&change))?;
         }
 
         list_result?;
         Ok(Published {
-            sent: steps.sent,
-            replaced: before.replaced(),
+            sent: writer.sent,
+            replaced: existing.replaced(),
         })
     }
 
     /// Whether a higher epoch in the store makes this one out of order. It does not if the same
     /// snapshot was published in order before.
-    fn may_be_out_of_order(&self, catalog: &Catalog, before: Before) -> bool {
+    fn may_be_out_of_order(&self, catalog: &Catalog, existing: Existing) -> bool {
         let epoch = self.parcel.epoch;
-        // A repair takes the snapshot out of the catalog, so an existing mark must be set again.
-        if before.replaced().is_some() || catalog.out_of_order.contains(&epoch) {
+        // A different snapshot counts as newly published. A flagged epoch must be flagged again,
+        // because resending its snapshot removes its catalog entry together with the flag.
+        if existing.replaced().is_some() || catalog.out_of_order.contains(&epoch) {
             return true;
         }
 
         let is_listed = catalog.get(epoch).is_some();
-        let was_in_lost_catalog = before == Before::ThisSnapshot && catalog.is_blank();
+        let was_in_lost_catalog = existing == Existing::ThisSnapshot && catalog.is_blank();
         !is_listed && !was_in_lost_catalog
     }
 
-    /// Finds out what the store has of the epoch. Fails if that must not be replaced.
-    fn examine(&self, catalog: &Catalog, options: Options) -> Result<Before, StoreError> {
+    /// Determines the state of the epoch in the store. Fails if the upload would overwrite a file
+    /// that must not be replaced.
+    fn check_existing(&self, catalog: &Catalog, options: Options) -> Result<Existing, StoreError> {
         let store = self.store;
         let epoch = self.parcel.epoch;
         EpochFile::Snapshot.require_known(store, catalog, epoch)?;
@@ -403,97 +421,108 @@ impl Upload<'_> {
             EpochFile::Certificate.require_known(store, catalog, epoch)?;
         }
 
-        let announced = self.announced_blob_ids(catalog)?;
+        let recorded = self.recorded_blob_ids(catalog)?;
         let ours = self.snapshot.blob_id;
-        if let Some(&other) = announced.iter().find(|blob_id| **blob_id != ours) {
-            // All files of another snapshot are removed with it.
+        if let Some(&other) = recorded.iter().find(|blob_id| **blob_id != ours) {
+            // Replacing a snapshot removes all files of its epoch, so all of them are checked.
             require_known_files(store, catalog, epoch)?;
             if options.replace == Replace::Refuse {
                 return Err(self.conflict_with(other));
             }
-            return Ok(Before::OtherSnapshot(other));
+            return Ok(Existing::OtherSnapshot(other));
         }
 
         if self.is_published()? {
-            return Ok(Before::ThisSnapshot);
+            return Ok(Existing::ThisSnapshot);
         }
-        // An interrupted replacement leaves only the snapshot's file.
-        if announced.is_empty() && self.store.read(&self.files.snapshot, 1)?.is_none() {
-            return Ok(Before::Nothing);
+        // Even if no blob ID is recorded, an interrupted replacement may have left a snapshot file.
+        if recorded.is_empty() && self.store.read(&self.files.snapshot, 1)?.is_none() {
+            return Ok(Existing::Nothing);
         }
-        Ok(Before::Remains)
+        Ok(Existing::Damaged)
     }
 
-    /// The blob IDs that the catalog and the metadata give for the epoch, or else its certificate.
-    fn announced_blob_ids(&self, catalog: &Catalog) -> Result<Vec<BlobId>, StoreError> {
+    /// The blob IDs that the catalog and the metadata file record for the epoch. If neither has
+    /// one, the blob ID in the stored certificate is used.
+    fn recorded_blob_ids(&self, catalog: &Catalog) -> Result<Vec<BlobId>, StoreError> {
         let epoch = self.parcel.epoch;
-        let mut announced = Vec::new();
+        let mut recorded = Vec::new();
         if let Some(entry) = catalog.get(epoch) {
-            announced.push(entry.blob_id);
+            recorded.push(entry.blob_id);
         }
         let metadata = self.store.read(&self.files.metadata, BlobId::LEN)?;
         if let Some(blob_id) = metadata.as_deref().and_then(blob_id_of) {
-            announced.push(blob_id);
+            recorded.push(blob_id);
         }
 
         // A snapshot and its certificate may have been copied into the store by hand.
-        if announced.is_empty()
+        if recorded.is_empty()
             && let Some(signed) = certificate(self.store, epoch)?
             && !signed.signatures().is_empty()
         {
-            announced.push(signed.statement().blob_id());
+            recorded.push(signed.statement().blob_id());
         }
-        Ok(announced)
+        Ok(recorded)
     }
 
-    fn send_snapshot(&self, steps: &mut Steps<'_>, before: Before) -> Result<(), StoreError> {
+    /// Writes the snapshot and its metadata, in place of any existing files.
+    fn send_snapshot(
+        &self,
+        writer: &mut StoreWriter<'_>,
+        existing: Existing,
+    ) -> Result<(), StoreError> {
         let store = self.store;
         let files = &self.files;
-        if before != Before::Nothing {
-            // A failure after `withdraw` leaves the epoch without a snapshot.
+        if existing != Existing::Nothing {
+            // Check first, because a failure after `withdraw` leaves the epoch without a snapshot.
             store.require_writable(CATALOG)?;
             store.require_space(&files.snapshot, self.snapshot.size)?;
         }
 
-        steps.step(&files.snapshot, Some(self.snapshot.size as usize), || {
-            self.withdraw(before)?;
+        writer.write_file(&files.snapshot, Some(self.snapshot.size as usize), || {
+            self.withdraw(existing)?;
             store.send(&files.snapshot, &self.snapshot)
         })?;
-        steps.step(&files.metadata, Some(self.metadata.len()), || {
+        writer.write_file(&files.metadata, Some(self.metadata.len()), || {
             store.put(&files.metadata, &self.metadata)
         })
     }
 
+    /// Writes our certificate, merged with the store's certificate of the same snapshot.
     fn send_certificate(
         &self,
-        steps: &mut Steps<'_>,
+        writer: &mut StoreWriter<'_>,
         ours: &Certificate,
     ) -> Result<(), StoreError> {
         let name = &self.files.certificate;
         let stored = certificate(self.store, self.parcel.epoch)?
             .filter(|stored| stored.statement().blob_id() == self.snapshot.blob_id);
-        let signatures = steps.merge_signatures(
+        let signatures = writer.merge_signatures(
             name,
             &Signed::of_snapshot(ours),
             stored.as_ref().map(Signed::of_snapshot),
         )?;
 
         let merged = Certificate::new(*ours.statement(), signatures);
-        steps.put_if_changed(name, &merged.as_ref().unwrap_or(ours).to_json())
+        writer.put_if_changed(name, &merged.as_ref().unwrap_or(ours).to_json())
     }
 
     /// Sends the enclosed list, if there is one.
-    fn send_list(&self, steps: &mut Steps<'_>, catalog: &Catalog) -> Result<(), StoreError> {
+    fn send_list(&self, writer: &mut StoreWriter<'_>, catalog: &Catalog) -> Result<(), StoreError> {
         match self.enclosures.list {
-            Some(list) => steps.send_list(catalog, list, self.enclosures.list_certificate),
+            Some(list) => writer.send_list(catalog, list, self.enclosures.list_certificate),
             None => Ok(()),
         }
     }
 
-    /// Whether `catalog` already has the snapshot's entry, its origin and the `addition`.
-    fn is_in(&self, catalog: &Catalog, addition: &Addition<'_>) -> Result<bool, StoreError> {
+    /// Whether `catalog` already has the snapshot's entry, its origin and the `change`.
+    fn is_catalog_current(
+        &self,
+        catalog: &Catalog,
+        change: &CatalogChange<'_>,
+    ) -> Result<bool, StoreError> {
         let epoch = self.parcel.epoch;
-        let has_list = addition
+        let has_list = change
             .list
             .is_none_or(|list| catalog.invalid_blobs(list.epoch()) == Some(list.digest()));
         let has_origin = self.enclosures.origin.is_none_or(|(node, origin)| {
@@ -503,21 +532,24 @@ impl Upload<'_> {
         Ok(has_list && has_origin && catalog.get(epoch) == Some(&self.entry()?))
     }
 
-    fn conflict_with(&self, there: BlobId) -> StoreError {
+    fn conflict_with(&self, stored: BlobId) -> StoreError {
         StoreError::Other {
             epoch: self.parcel.epoch,
-            there,
+            there: stored,
             ours: self.snapshot.blob_id,
         }
     }
 
+    /// Whether the store has this snapshot and its metadata.
     fn is_published(&self) -> Result<bool, StoreError> {
-        Ok(holds(self.store, &self.files.metadata, &self.metadata)?
-            && self.store.holds(&self.files.snapshot, &self.snapshot)?)
+        Ok(
+            has_content(self.store, &self.files.metadata, &self.metadata)?
+                && self.store.holds(&self.files.snapshot, &self.snapshot)?,
+        )
     }
 
-    /// The entry that the catalog should have. It counts a certificate that is in the store
-    /// already.
+    /// The catalog entry for the snapshot. If the parcel has no certificate, the store's
+    /// certificate decides whether the entry says that the snapshot is certified.
     fn entry(&self) -> Result<CatalogEntry, StoreError> {
         let Parcel {
             epoch, metadata, ..
@@ -525,15 +557,16 @@ impl Upload<'_> {
         if let Some(ours) = self.parcel.certificate {
             return Ok(entry(epoch, metadata, Some(ours)));
         }
-        let there = certificate(self.store, epoch)?;
-        Ok(entry(epoch, metadata, there.as_ref()))
+        let stored = certificate(self.store, epoch)?;
+        Ok(entry(epoch, metadata, stored.as_ref()))
     }
 
-    /// Removes whatever announces a snapshot of this epoch, before its file is replaced. The
-    /// certificates and the list of another snapshot are removed too.
-    fn withdraw(&self, before: Before) -> Result<(), StoreError> {
+    /// Removes the epoch's catalog entry and metadata, so that readers do not use the snapshot
+    /// while it is replaced. If the existing snapshot is a different one, its certificates and its
+    /// list are removed too.
+    fn withdraw(&self, existing: Existing) -> Result<(), StoreError> {
         self.unlist()?;
-        if before.replaced().is_some() {
+        if existing.replaced().is_some() {
             self.store.remove(&self.files.certificate)?;
             // The list of invalid blobs depends on the snapshot's objects.
             self.store.remove(&self.files.list_certificate)?;
@@ -544,11 +577,12 @@ impl Upload<'_> {
         self.unlist()
     }
 
-    /// Takes the epoch out of the catalog, if that lists a snapshot for it.
+    /// Removes the epoch from the catalog, if the catalog lists a snapshot for it.
     fn unlist(&self) -> Result<(), StoreError> {
         let epoch = self.parcel.epoch;
         self.store.update(&mut |catalog| {
-            // `remove` would also drop a list of invalid blobs that was published on its own.
+            // Without this check, a list of invalid blobs that was published before its snapshot
+            // would lose its entry.
             if catalog.get(epoch).is_some() {
                 catalog.remove(epoch);
             }
@@ -556,45 +590,46 @@ impl Upload<'_> {
         })
     }
 
-    /// Adds the snapshot to the catalog, if all of it is still there.
-    fn add_to_catalog(&self, addition: &Addition<'_>) -> Result<(), StoreError> {
+    /// Adds the snapshot to the catalog, and updates the out-of-order flags. Fails if another
+    /// process has changed the snapshot's files.
+    fn add_to_catalog(&self, change: &CatalogChange<'_>) -> Result<(), StoreError> {
         let store = self.store;
         let epoch = self.parcel.epoch;
 
         // The catalog is read before the update, so that the marker file can be written first.
-        let mut known = store.catalog()?;
-        let recovered = self.recover_if_lost(&known);
-        known.add_missing(&recovered);
-        if addition.may_be_out_of_order && known.highest_above(epoch).is_some() {
+        let mut current = store.catalog()?;
+        let recovered = self.recover_if_lost(&current);
+        current.add_missing(&recovered);
+        if change.may_be_out_of_order && current.highest_above(epoch).is_some() {
             store.put(&out_of_order_marker(epoch), &[])?;
         }
 
-        let mut unmarked = BTreeSet::new();
+        let mut cleared_epochs = BTreeSet::new();
         store.update(&mut |catalog| {
             catalog.add_missing(&recovered);
             self.require_unchanged(catalog)?;
-            self.insert_into(catalog, addition)?;
+            self.insert_into(catalog, change)?;
 
             let is_highest = catalog.highest_above(epoch).is_none();
-            if is_highest && addition.is_first {
-                // A new highest epoch shows that the network was not reset: the marked epochs were
-                // only published late. This moves all marks out of the catalog.
-                unmarked.append(&mut catalog.out_of_order);
-            } else if !is_highest && addition.may_be_out_of_order {
+            if is_highest && change.is_new_epoch {
+                // A new highest epoch shows that the network was not reset: the flagged epochs were
+                // only published late. `append` leaves the catalog without flags.
+                cleared_epochs.append(&mut catalog.out_of_order);
+            } else if !is_highest && change.may_be_out_of_order {
                 catalog.out_of_order.insert(epoch);
             }
             Ok(())
         })?;
 
-        for epoch in unmarked {
-            // A leftover marker only keeps its epoch longer.
+        for epoch in cleared_epochs {
+            // A failure is harmless: a leftover marker only makes `prune` keep its epoch longer.
             let _ = store.remove(&out_of_order_marker(epoch));
         }
         Ok(())
     }
 
-    /// The entries that the store's files give, if `catalog` was lost. If the files cannot be
-    /// listed, the new catalog begins with this snapshot.
+    /// Rebuilds the entries from the store's files if `catalog` is blank, as it is after it was
+    /// lost. Returns no entries otherwise, or if the files cannot be listed.
     fn recover_if_lost(&self, catalog: &Catalog) -> Catalog {
         if catalog.is_blank()
             && let Ok(listing) = Listing::of(self.store)
@@ -608,10 +643,10 @@ impl Upload<'_> {
     fn insert_into(
         &self,
         catalog: &mut Catalog,
-        addition: &Addition<'_>,
+        change: &CatalogChange<'_>,
     ) -> Result<(), StoreError> {
         catalog.insert(self.entry()?);
-        if let Some(list) = addition.list {
+        if let Some(list) = change.list {
             catalog.insert_invalid_blobs(list.epoch(), list.digest());
         }
         if let Some((node, origin)) = self.enclosures.origin {

@@ -1,8 +1,8 @@
-//! Publishing to Walrus itself, by the HTTP interface of a publisher.
+//! Stores a snapshot as a blob on Walrus itself, through a *publisher*: a Walrus HTTP server that
+//! stores blobs for its clients.
 //!
-//! The snapshot is sent in one `PUT` request, which is repeated while the publisher is busy. An
-//! answer is judged by its body, not by its status alone, and the blob ID in it is compared with
-//! our own.
+//! The snapshot is sent in one `PUT` request, which is retried while the publisher is busy. The
+//! upload has succeeded only if the body of the reply has the snapshot's blob ID.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -27,39 +27,43 @@ use crate::remote::{code_and_message, text_of};
 use crate::secrets::Secrets;
 use crate::store::Snapshot;
 
-/// The variable that has the bearer token of publishers which want one.
-const TOKEN: &str = "WALRUS_PUBLISHER_TOKEN";
+/// The environment variable with the bearer token, for publishers that require one.
+const TOKEN_VARIABLE: &str = "WALRUS_PUBLISHER_TOKEN";
 
-/// Limit on a token, in bytes: servers accept no longer header.
-const MAX_TOKEN: usize = 16 << 10;
+/// The limit on a token, in bytes. Servers reject headers that are longer.
+const MAX_TOKEN_SIZE: usize = 16 << 10;
 
 /// Bytes that are read and sent at once.
-const PIECE: usize = 1 << 20;
+const PIECE_SIZE: usize = 1 << 20;
 
-/// How long the body is held back, so that a publisher can refuse its length before it is on its
-/// way.
-const HEAD_START: Duration = Duration::from_millis(200);
+/// The delay between the headers and the body. It lets a publisher reject the `Content-Length`
+/// before the body is sent.
+const BODY_DELAY: Duration = Duration::from_millis(200);
 
-/// Time without a byte from a publisher, which stores the blob on all nodes before it answers.
+/// How long to wait for data from a publisher. This is long, because a publisher stores the blob on
+/// all nodes before it replies.
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How often a busy publisher is asked.
-const TRIES: u32 = 8;
+/// How many times the request is sent to a busy publisher.
+const MAX_ATTEMPTS: u32 = 8;
 
-/// The pause before the second try. Each further one is twice as long.
+/// The pause before the first retry. It doubles with each further retry.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-/// Bytes of an answer that are read at most.
-const MAX_ANSWER: usize = 1 << 20;
+/// Reading a reply stops after this many bytes.
+const MAX_REPLY_SIZE: usize = 1 << 20;
 
-/// What a publisher did.
+/// How much of a reply an error message quotes.
+const MAX_QUOTED_CHARS: usize = 300;
+
+/// The result of storing a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored {
     /// Whether the blob was not on Walrus yet.
     pub is_new: bool,
-    /// The epoch of Walrus at which it expires.
+    /// The epoch at which the blob expires, if the publisher reports it.
     pub end_epoch: Option<u32>,
 }
 
@@ -68,14 +72,14 @@ pub struct Stored {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum PublisherError {
-    /// The same request may succeed later: a publisher that gave up waiting may even have stored
-    /// the blob.
+    /// A retry may succeed. If the publisher timed out, it may even have stored the blob.
     #[error("{0}")]
     Transient(String),
-    /// The publisher answered, and the answer is not what it must be.
+    /// The publisher reports another blob ID than the snapshot's, or that the blob is invalid.
     #[error("{0}")]
     Verdict(String),
-    /// The publisher refuses, or there is no way to it. The message says what to do.
+    /// The publisher refuses or cannot be reached, and a retry would not help. The message says
+    /// what to do.
     #[error("{0}")]
     Refused(String),
     /// The snapshot cannot be read, or the job was cancelled.
@@ -87,15 +91,15 @@ pub enum PublisherError {
 }
 
 impl PublisherError {
-    /// Whether the publisher answered, and the answer is not what it must be.
+    /// Whether the publisher reported a wrong or invalid blob, as opposed to a failed request.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         matches!(self, Self::Verdict(_))
     }
 }
 
-/// Has a publisher store a snapshot as a blob for `epochs` epochs of Walrus. `on_delay` is told why
-/// the publisher is asked again, when that happens for the first time.
+/// Asks `publisher` to store `snapshot` as a blob for `epochs` epochs. `on_delay` is called before
+/// the first retry, with the reason for it.
 ///
 /// # Errors
 ///
@@ -108,16 +112,17 @@ pub fn store_blob(
     progress: &Progress,
     on_delay: &dyn Fn(&str),
 ) -> Result<Stored, PublisherError> {
-    let variable = env::var_os(TOKEN).unwrap_or_default();
+    let variable = env::var_os(TOKEN_VARIABLE).unwrap_or_default();
     let variable = variable.to_string_lossy();
-    let token = without_scheme(&variable);
+    let token = bare_token(&variable);
     if token.is_some_and(|token| !is_valid_token(token)) {
         return Err(PublisherError::Refused(format!(
-            "{TOKEN} is not a bearer token: expected one word of ASCII characters, at most 16 KiB"
+            "{TOKEN_VARIABLE} is not a bearer token: expected one word of ASCII characters, at \
+             most 16 KiB"
         )));
     }
 
-    let request = Request {
+    let upload = Upload {
         publisher,
         name: without_secrets(publisher),
         token,
@@ -125,14 +130,14 @@ pub fn store_blob(
         epochs,
         progress,
     };
-    let runtime = runtime().map_err(|source| request.failed(source))?;
+    let runtime = runtime().map_err(|source| upload.io_error(source))?;
     let client = net::client(net::options().read_timeout(READ_TIMEOUT));
-    let client = client.map_err(|source| request.unreachable(source))?;
-    runtime.block_on(request.run(&client, on_delay))
+    let client = client.map_err(|source| upload.connection_error(source))?;
+    runtime.block_on(upload.run(&client, on_delay))
 }
 
-/// One snapshot on its way to one publisher.
-struct Request<'a> {
+/// The upload of one snapshot to one publisher.
+struct Upload<'a> {
     publisher: &'a Url,
     /// The publisher's address without a password, for errors.
     name: String,
@@ -142,7 +147,7 @@ struct Request<'a> {
     progress: &'a Progress,
 }
 
-/// What a publisher answers.
+/// A publisher's HTTP response.
 struct Reply {
     status: StatusCode,
     /// The pause that the publisher asks for.
@@ -150,23 +155,23 @@ struct Reply {
     body: Vec<u8>,
 }
 
-impl Request<'_> {
-    /// Sends the blob until the result is final, at most [`TRIES`] times.
+impl Upload<'_> {
+    /// Sends the blob, and retries after transient errors, for at most [`MAX_ATTEMPTS`] attempts.
     async fn run(
         &self,
         client: &Client,
         on_delay: &dyn Fn(&str),
     ) -> Result<Stored, PublisherError> {
-        let mut tries = 0;
+        let mut attempts = 0;
         let mut first_failure = None;
         loop {
-            tries += 1;
+            attempts += 1;
             let reply = self.send(client).await;
             let requested_pause = reply.as_ref().ok().and_then(|reply| reply.retry_after);
-            let result = reply.and_then(|reply| self.judge(&reply, first_failure.as_deref()));
+            let result = reply.and_then(|reply| self.parse_reply(&reply, first_failure.as_deref()));
 
             let reason = match result {
-                Err(PublisherError::Transient(reason)) if tries < TRIES => reason,
+                Err(PublisherError::Transient(reason)) if attempts < MAX_ATTEMPTS => reason,
                 result => return result,
             };
             if first_failure.is_none() {
@@ -174,11 +179,11 @@ impl Request<'_> {
                 first_failure = Some(reason);
             }
 
-            let default_pause = FIRST_PAUSE * 2_u32.pow(tries - 1);
-            let pause = requested_pause.unwrap_or(default_pause).min(LONGEST_PAUSE);
+            let default_pause = FIRST_PAUSE * 2_u32.pow(attempts - 1);
+            let pause = requested_pause.unwrap_or(default_pause).min(MAX_PAUSE);
             net::wait(sleep(pause), || self.progress.check())
                 .await
-                .map_err(|source| self.failed(source))?;
+                .map_err(|source| self.io_error(source))?;
         }
     }
 
@@ -189,7 +194,7 @@ impl Request<'_> {
         let sent = Arc::new(AtomicU64::new(0));
         let report_progress = || self.progress.advance(sent.swap(0, Ordering::Relaxed));
 
-        let body = self.body(&sent).map_err(|source| self.failed(source))?;
+        let body = self.body(&sent).map_err(|source| self.io_error(source))?;
         let mut request = client
             .put(self.upload_url())
             .header(CONTENT_LENGTH, self.snapshot.size);
@@ -205,8 +210,8 @@ impl Request<'_> {
         report_progress();
 
         // Waiting fails only if the job is cancelled.
-        let reply = waited.map_err(|source| self.failed(source))?;
-        reply.map_err(|source| self.unreachable(source))
+        let reply = waited.map_err(|source| self.io_error(source))?;
+        reply.map_err(|source| self.connection_error(source))
     }
 
     fn upload_url(&self) -> Url {
@@ -219,26 +224,31 @@ impl Request<'_> {
         url
     }
 
-    /// The bytes of the snapshot, counted in `sent`.
+    /// Creates the request body, which streams the snapshot and adds the size of each piece to
+    /// `sent`.
     fn body(&self, sent: &Arc<AtomicU64>) -> io::Result<Body> {
         let file = self.snapshot.file.try_clone()?;
         let sent = Arc::clone(sent);
-        let pieces = pieces(file, 0..self.snapshot.size, PIECE).inspect(move |piece| {
+        let pieces = pieces(file, 0..self.snapshot.size, PIECE_SIZE).inspect(move |piece| {
             let length = piece.as_ref().map_or(0, Bytes::len);
             sent.fetch_add(length as u64, Ordering::Relaxed);
         });
         let delayed = async {
-            sleep(HEAD_START).await;
+            sleep(BODY_DELAY).await;
             stream::iter(pieces)
         };
         Ok(Body::wrap_stream(delayed.flatten_stream()))
     }
 
-    /// Reads the result from the content of an answer, as an error can have the status 200.
-    /// `earlier` is the failure of the first attempt.
-    fn judge(&self, answer: &Reply, earlier: Option<&str>) -> Result<Stored, PublisherError> {
+    /// Converts a reply into the upload's result. Success is read from the body, because an error
+    /// can have the status 200. On a retry, `first_failure` says why the first attempt failed.
+    fn parse_reply(
+        &self,
+        reply: &Reply,
+        first_failure: Option<&str>,
+    ) -> Result<Stored, PublisherError> {
         let name = &self.name;
-        let status = answer.status;
+        let status = reply.status;
         if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             return Err(PublisherError::Refused(PROXY_PASSWORD.to_owned()));
         }
@@ -250,72 +260,90 @@ impl Request<'_> {
             )));
         }
 
-        let body: Value = serde_json::from_str(&text_of(&answer.body)).unwrap_or_default();
+        let body: Value = serde_json::from_str(&text_of(&reply.body)).unwrap_or_default();
         if !body["markedInvalid"].is_null() {
             // Nodes found the blob inconsistent, so nobody can read it.
             let message = format!("{name} reports that Walrus has marked this blob as invalid");
             return Err(PublisherError::Verdict(message));
         }
-        let Some((got, stored)) = stored_blob(&body) else {
-            return Err(self.refused(answer, &body["error"], earlier));
+        let Some((stored_id, stored)) = stored_blob(&body) else {
+            return Err(self.reply_error(reply, &body["error"], first_failure));
         };
 
         let expected = self.snapshot.blob_id;
-        if got != expected {
+        if stored_id != expected {
             let message = format!(
-                "{name} stored blob {got}, but the snapshot's blob ID is {expected}: check the \
-                 number of shards"
+                "{name} stored blob {stored_id}, but the snapshot's blob ID is {expected}: check \
+                 the number of shards"
             );
             return Err(PublisherError::Verdict(message));
         }
         Ok(stored)
     }
 
-    /// The error for an answer without a blob ID: the publisher refuses, or is busy.
-    fn refused(&self, answer: &Reply, error: &Value, earlier: Option<&str>) -> PublisherError {
+    /// The error for a reply without a blob ID: the publisher refuses, or is busy. `error` is the
+    /// field of that name in the reply's JSON, or null.
+    fn reply_error(
+        &self,
+        reply: &Reply,
+        error: &Value,
+        first_failure: Option<&str>,
+    ) -> PublisherError {
         let mut secrets = Secrets::of(self.publisher);
         secrets.add(self.token.unwrap_or_default());
         let reason = match error {
-            Value::Null => text_of(&answer.body),
+            Value::Null => text_of(&reply.body),
             error => code_and_message(error).join(": "),
         };
-        let reason: String = secrets.hide(&reason).chars().take(300).collect();
-        let mut message = format!("{} answered {}", self.name, answer.status);
+        let reason: String = secrets
+            .hide(&reason)
+            .chars()
+            .take(MAX_QUOTED_CHARS)
+            .collect();
+        let mut message = format!("{} answered {}", self.name, reply.status);
         if !reason.trim().is_empty() {
             message += &format!(": {}", reason.trim().replace('\n', "\\n"));
         }
 
-        if wants_token(answer.status, &reason) {
-            return PublisherError::Refused(match earlier {
-                Some(earlier) if self.token.is_some() => format!(
-                    "{earlier}; that attempt used up the single-use token ({message}): set \
-                     {TOKEN} to a new token and run the command again"
+        if wants_token(reply.status, &reason) {
+            return PublisherError::Refused(match first_failure {
+                Some(first_failure) if self.token.is_some() => format!(
+                    "{first_failure}; that attempt used up the single-use token ({message}): set \
+                     {TOKEN_VARIABLE} to a new token and run the command again"
                 ),
                 _ => format!(
-                    "{message}: set {TOKEN} to a valid, unused bearer token from the publisher's \
-                     operator"
+                    "{message}: set {TOKEN_VARIABLE} to a valid, unused bearer token from the \
+                     publisher's operator"
                 ),
             });
         }
-        match answer.status.as_u16() {
-            300..=399 => PublisherError::Refused(format!(
+
+        match reply.status {
+            status if status.is_redirection() => PublisherError::Refused(format!(
                 "{message}: an upload does not follow redirects, so use the publisher's final URL"
             )),
-            404 | 405 => PublisherError::Refused(format!(
-                "{message}: it is not a Walrus publisher, and may be an aggregator, which only \
+            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
+                PublisherError::Refused(format!(
+                    "{message}: it is not a Walrus publisher, and may be an aggregator, which only \
                  serves blobs; use a publisher's URL"
-            )),
-            429 | 502..=504 => PublisherError::Transient(message),
+                ))
+            }
+            StatusCode::TOO_MANY_REQUESTS
+            | StatusCode::BAD_GATEWAY
+            | StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::GATEWAY_TIMEOUT => PublisherError::Transient(message),
             _ => PublisherError::Refused(message),
         }
     }
 
-    fn failed(&self, source: io::Error) -> PublisherError {
+    fn io_error(&self, source: io::Error) -> PublisherError {
         let publisher = self.name.clone();
         PublisherError::Io { publisher, source }
     }
 
-    fn unreachable(&self, error: reqwest::Error) -> PublisherError {
+    /// The error for a request that got no reply. An [`Obstacle`] is a cause that a retry would not
+    /// fix, such as an unknown host.
+    fn connection_error(&self, error: reqwest::Error) -> PublisherError {
         let server = Server {
             host: &self.publisher[Position::BeforeHost..Position::AfterPort],
             plain_url: &format!("walrus+{}", self.name.replacen("https://", "http://", 1)),
@@ -324,7 +352,7 @@ impl Request<'_> {
         let message = |reason| format!("cannot reach {}: {reason}", self.name);
         match Obstacle::find(&error, &server) {
             Some(Obstacle(reason)) => PublisherError::Refused(message(reason)),
-            // Another attempt would wait as long again.
+            // `READ_TIMEOUT` has expired. Do not retry, because that would take as long again.
             None if error.is_timeout() && !error.is_connect() => {
                 PublisherError::Refused(message("no answer in 10 minutes".to_owned()))
             }
@@ -351,11 +379,11 @@ fn stored_blob(body: &Value) -> Option<(BlobId, Stored)> {
 }
 
 fn is_valid_token(token: &str) -> bool {
-    token.len() <= MAX_TOKEN && token.chars().all(|c| c.is_ascii_graphic())
+    token.len() <= MAX_TOKEN_SIZE && token.chars().all(|c| c.is_ascii_graphic())
 }
 
-/// Whether a publisher refuses because a token is missing or not valid. The status does not always
-/// tell: it can be that of a malformed request, a timeout or too many requests.
+/// Whether a publisher refuses because a token is missing or invalid. The message is searched too,
+/// because a publisher may report this as a malformed request, a timeout or too many requests.
 fn wants_token(status: StatusCode, message: &str) -> bool {
     let message = message.to_ascii_lowercase();
     let mentions_token = ["`authorization`", "the token", "jwt"]
@@ -364,9 +392,9 @@ fn wants_token(status: StatusCode, message: &str) -> bool {
     matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) || mentions_token
 }
 
-/// The token without the word `Bearer`, which people copy along from the header. None if the text
-/// is empty.
-fn without_scheme(token: &str) -> Option<&str> {
+/// Strips the word `Bearer`, which people copy from a header together with the token. Returns
+/// `None` if `token` is blank.
+fn bare_token(token: &str) -> Option<&str> {
     let token = token.trim();
     let token = match token.split_once(char::is_whitespace) {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim_start(),
@@ -375,7 +403,7 @@ fn without_scheme(token: &str) -> Option<&str> {
     (!token.is_empty()).then_some(token)
 }
 
-/// Sends `request`, and reads the answer, which is short.
+/// Sends `request`, and reads the reply up to about [`MAX_REPLY_SIZE`] bytes.
 async fn exchange(request: RequestBuilder) -> reqwest::Result<Reply> {
     let mut response = request.send().await?;
     let mut reply = Reply {
@@ -384,7 +412,7 @@ async fn exchange(request: RequestBuilder) -> reqwest::Result<Reply> {
         body: Vec::new(),
     };
 
-    while reply.body.len() < MAX_ANSWER
+    while reply.body.len() < MAX_REPLY_SIZE
         && let Some(piece) = response.chunk().await?
     {
         reply.body.extend_from_slice(&piece);

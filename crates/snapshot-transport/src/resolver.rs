@@ -1,7 +1,8 @@
 //! Resolves host names with few threads.
 //!
-//! The default resolver spawns a thread for each concurrent lookup, and panics if it cannot. glibc
-//! reserves 64 MiB of address space for each thread, so many mirrors would exceed a `ulimit -v`.
+//! reqwest's default resolver spawns a thread for each concurrent lookup, and panics if it cannot.
+//! glibc reserves 64 MiB of address space for each thread, so looking up many hosts at once would
+//! exceed a `ulimit -v`.
 
 use std::collections::VecDeque;
 use std::net::ToSocketAddrs as _;
@@ -13,12 +14,12 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// The number of lookups at a time, unless all of them are slow.
+/// The usual limit on worker threads. The pool exceeds it only if the queue stalls.
 const WORKERS: usize = 4;
 
-/// How long the queue may stand still before the pool gets another worker. A lookup cannot be
-/// interrupted, and names whose servers do not answer must not make another name time out.
-const STALL: Duration = Duration::from_millis(200);
+/// If jobs are waiting and no worker has taken one for this long, the pool adds a worker. A lookup
+/// cannot be interrupted, so a few hanging lookups would otherwise make all others time out.
+const STALL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Resolves on threads that the whole process shares.
 pub(crate) struct PooledResolver;
@@ -27,12 +28,15 @@ impl Resolve for PooledResolver {
     fn resolve(&self, name: Name) -> Resolving {
         static POOL: Pool = Pool::new();
 
-        Box::pin(async move { Ok(POOL.run(move || addresses_of(&name)).await??) })
+        Box::pin(async move {
+            let lookup_result = POOL.run(move || addresses_of(&name)).await?;
+            Ok(lookup_result?)
+        })
     }
 }
 
-/// Resolves on the thread of the event loop, for a job that has only one request. Such a job needs
-/// no second thread.
+/// Resolves without a second thread, by blocking the event loop. This suits a caller that has only
+/// one request.
 pub(crate) struct BlockingResolver;
 
 impl Resolve for BlockingResolver {
@@ -42,7 +46,7 @@ impl Resolve for BlockingResolver {
 }
 
 fn addresses_of(name: &Name) -> io::Result<Addrs> {
-    // The client replaces the port.
+    // Port 0 is a placeholder, which reqwest replaces.
     Ok(Box::new((name.as_str(), 0).to_socket_addrs()?))
 }
 
@@ -55,7 +59,7 @@ struct Queue {
     jobs: VecDeque<Job>,
     workers: usize,
     /// When a worker last took a job, or was added.
-    moved_at: Option<Instant>,
+    last_progress: Option<Instant>,
 }
 
 impl Pool {
@@ -63,7 +67,7 @@ impl Pool {
         Self(Mutex::new(Queue {
             jobs: VecDeque::new(),
             workers: 0,
-            moved_at: None,
+            last_progress: None,
         }))
     }
 
@@ -85,14 +89,15 @@ impl Pool {
         }));
 
         loop {
-            if let Ok(result) = timeout(STALL, &mut receiver).await {
+            if let Ok(result) = timeout(STALL_TIMEOUT, &mut receiver).await {
                 return result;
             }
             self.add_worker_if_stalled();
         }
     }
 
-    /// Runs `job` on another thread, or on this thread if the system allows no more.
+    /// Queues `job`, and starts a worker if there are fewer than [`WORKERS`]. If the system allows
+    /// no more threads, the calling thread acts as that worker.
     fn submit(&'static self, job: Job) {
         let mut queue = self.queue();
         queue.jobs.push_back(job);
@@ -109,17 +114,20 @@ impl Pool {
 
     fn add_worker_if_stalled(&'static self) {
         let mut queue = self.queue();
-        let is_stalled = queue.moved_at.is_some_and(|at| at.elapsed() >= STALL);
+        let is_stalled = queue
+            .last_progress
+            .is_some_and(|at| at.elapsed() >= STALL_TIMEOUT);
         if queue.jobs.is_empty() || !is_stalled {
             return;
         }
 
-        queue.moved_at = Some(Instant::now());
+        queue.last_progress = Some(Instant::now());
         if thread::Builder::new().spawn(|| self.work()).is_ok() {
             queue.workers += 1;
         }
     }
 
+    /// Runs jobs until the queue is empty.
     fn work(&self) {
         loop {
             let mut queue = self.queue();
@@ -127,7 +135,7 @@ impl Pool {
                 queue.workers -= 1;
                 return;
             };
-            queue.moved_at = Some(Instant::now());
+            queue.last_progress = Some(Instant::now());
             drop(queue);
             job();
         }

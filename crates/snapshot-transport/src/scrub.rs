@@ -1,22 +1,29 @@
-//! Notices a snapshot that has become corrupt in a store, without reading it on every run.
+//! Detects a snapshot that has become corrupt in a store, without reading it on every run.
+//!
+//! Next to each snapshot, a store has a metadata file with the hashes that verify the snapshot. The
+//! modification time of that file records the last verification.
 
 use std::time::{Duration, SystemTime};
 
 use snapshot_format::Epoch;
 
 use crate::catalog::Files;
-use crate::prune::is_sound;
+use crate::prune::is_snapshot_intact;
 use crate::store::{EpochFile, Listing, Store, StoreError};
 
-/// How long a verification lasts. With an hourly timer, the next one comes within a day.
+/// The time after which a snapshot is verified again. It is an hour less than a day, so that a
+/// command that runs hourly verifies at least once a day.
 const INTERVAL: Duration = Duration::from_secs(23 * 60 * 60);
 
-/// Returns false if it finds that the snapshot that the catalog lists for `epoch` is corrupt.
+/// Verifies the snapshot of `epoch`, unless it was verified in the last 23 hours and has not
+/// changed since. Returns `false` only if the snapshot is found to be corrupt. An epoch that the
+/// store's catalog does not list is skipped.
 ///
-/// The snapshot is read only if it was last verified 23 hours ago, or has changed since. The time
-/// of its metadata file records the verification, so that file is written again, except in a dry
-/// run. A corrupt snapshot is taken out of the catalog and loses its metadata file, which makes the
-/// next [`publish`](crate::publish()) send it again.
+/// Except in a dry run, the result is recorded in the store:
+///
+/// - If the snapshot is intact, its metadata file is rewritten to update the modification time.
+/// - If it is corrupt, its catalog entry and its metadata file are removed, so that the next
+///   [`publish`](crate::publish()) sends it again.
 ///
 /// # Errors
 ///
@@ -27,13 +34,14 @@ pub fn verify_daily(store: &dyn Store, epoch: Epoch, dry_run: bool) -> Result<bo
         return Ok(true);
     };
     let files = Files::of(epoch);
-    if is_verified(store, &files)? {
+    if is_recently_verified(store, &files)? {
         return Ok(true);
     }
 
     let listing = Listing::of(store)?;
-    let is_intact = is_sound(&listing, epoch, entry.blob_id)?;
+    let is_intact = is_snapshot_intact(&listing, epoch, entry.blob_id)?;
     if !is_intact {
+        // A file that newer software wrote may only look corrupt, so fail instead of removing it.
         EpochFile::Snapshot.require_known(store, &catalog, epoch)?;
         EpochFile::Metadata.require_known(store, &catalog, epoch)?;
     }
@@ -41,34 +49,43 @@ pub fn verify_daily(store: &dyn Store, epoch: Epoch, dry_run: bool) -> Result<bo
         return Ok(is_intact);
     }
 
-    if !is_intact {
+    if is_intact {
+        touch_metadata(&listing, epoch, &files)?;
+    } else {
         store.update(&mut |catalog| {
             catalog.remove(epoch);
             Ok(())
         })?;
-        // `publish` compares only the size and the attributes of a snapshot in a bucket.
+        // In a bucket, `publish` compares only a snapshot's size and attributes, so it would miss
+        // the corruption. It does notice a missing metadata file.
         store.remove(&files.metadata)?;
-    } else if let Some(metadata) = listing.metadata(epoch)? {
-        match store.put(&files.metadata, &metadata.to_bytes()) {
-            // A full disk only makes the next run verify again.
-            Err(error) if error.is_full() => {}
-            written => written?,
-        }
     }
     Ok(is_intact)
 }
 
+/// Rewrites the metadata file of `epoch`, to update its modification time.
+fn touch_metadata(listing: &Listing<'_>, epoch: Epoch, files: &Files) -> Result<(), StoreError> {
+    let Some(metadata) = listing.metadata(epoch)? else {
+        return Ok(());
+    };
+    match listing.store.put(&files.metadata, &metadata.to_bytes()) {
+        // A full disk only makes the next run verify again.
+        Err(error) if error.is_full() => Ok(()),
+        result => result,
+    }
+}
+
 /// Whether the snapshot was published or verified recently, and has not changed since.
-fn is_verified(store: &dyn Store, files: &Files) -> Result<bool, StoreError> {
-    let Some(verified) = store.modified(&files.metadata)? else {
+fn is_recently_verified(store: &dyn Store, files: &Files) -> Result<bool, StoreError> {
+    let Some(verified_at) = store.modified(&files.metadata)? else {
         return Ok(false);
     };
-    let Some(changed) = store.changed(&files.snapshot)? else {
+    let Some(changed_at) = store.changed(&files.snapshot)? else {
         return Ok(false);
     };
 
     // A time in the future, from a clock that was wrong, must not put off the verification.
-    let age = SystemTime::now().duration_since(verified);
+    let age = SystemTime::now().duration_since(verified_at);
     let is_recent = age.is_ok_and(|age| age < INTERVAL);
-    Ok(is_recent && changed <= verified)
+    Ok(is_recent && changed_at <= verified_at)
 }

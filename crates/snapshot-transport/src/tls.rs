@@ -4,14 +4,29 @@ use std::env;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use crate::net::{AUTHORITIES, lacks_authorities, read_text};
+use crate::net::{CA_FILE_VARIABLE, ca_file, lacks_ca_certificates, read_text};
 
-/// The message about `error`, if a retry would not help. `plain` is the URL with `http://`.
-pub(crate) fn explain(error: &Error, host: &str, plain: &str) -> Option<String> {
+const RENEW: &str = "the server's operator must renew it and reload the server, unless this \
+                     machine's clock is wrong";
+
+pub(crate) const CLIENT_CERTIFICATE: &str = "requires a TLS client certificate, which this tool \
+    cannot send: the server's operator must allow access without one";
+
+const REPLACE: &str = "the server's operator must replace it";
+
+/// This advice is better than setting `SSL_CERT_FILE`: it keeps the public CAs trusted, and also
+/// takes effect under `sudo` and systemd.
+const TRUST_PRIVATE: &str = "to trust a private CA or a self-signed certificate, copy it to \
+                             /usr/local/share/ca-certificates/NAME.crt and run \
+                             `sudo update-ca-certificates`";
+
+/// Explains `error`, or returns `None` if a retry may help. `plain_url` is the server's URL with
+/// `http://`, which is suggested if the server does not support TLS.
+pub(crate) fn explain(error: &Error, host: &str, plain_url: &str) -> Option<String> {
     match error {
         Error::InvalidCertificate(reason) => Some(explain_certificate(reason, host)),
         Error::InvalidMessage(_) => Some(format!(
-            "{host} does not support TLS: if it serves plain HTTP, use {plain}"
+            "{host} does not support TLS: if it serves plain HTTP, use {plain_url}"
         )),
         Error::AlertReceived(AlertDescription::UnrecognisedName) => Some(format!(
             "{host} has no TLS certificate for this host name: check the URL; if it is right, the \
@@ -45,12 +60,13 @@ pub(crate) fn explain(error: &Error, host: &str, plain: &str) -> Option<String> 
 
 fn explain_certificate(reason: &CertificateError, host: &str) -> String {
     let problem = match reason {
-        // A CA that was recreated under its old name has another key.
+        // A bad signature can also mean an unknown CA: one that was recreated under its old name,
+        // with a new key.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            if let Some(local_problem) = problem_with_authorities() {
+            if let Some(local_problem) = explain_local_ca_problem() {
                 return local_problem;
             }
-            unknown_issuer()
+            describe_unknown_issuer()
         }
         CertificateError::ExpiredContext { time, not_after } => {
             let days = time.as_secs().saturating_sub(not_after.as_secs()) / (24 * 60 * 60);
@@ -66,8 +82,10 @@ fn explain_certificate(reason: &CertificateError, host: &str) -> String {
              operator must replace the certificate"
                 .to_owned()
         }
-        CertificateError::NotValidForNameContext { presented, .. } => other_name(presented),
-        CertificateError::NotValidForName => other_name(&[]),
+        CertificateError::NotValidForNameContext { presented, .. } => {
+            describe_name_mismatch(presented)
+        }
+        CertificateError::NotValidForName => describe_name_mismatch(&[]),
         CertificateError::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => format!(
                 "is self-signed as a CA certificate (CA:TRUE), which a server must not use: the \
@@ -84,21 +102,9 @@ fn explain_certificate(reason: &CertificateError, host: &str) -> String {
     format!("the TLS certificate of {host} {problem}")
 }
 
-const RENEW: &str = "the server's operator must renew it and reload the server, unless this \
-                     machine's clock is wrong";
-
-pub(crate) const CLIENT_CERTIFICATE: &str = "requires a TLS client certificate, which this tool \
-    cannot send: the server's operator must allow access without one";
-
-const REPLACE: &str = "the server's operator must replace it";
-
-/// Unlike a variable, this keeps the public CAs, and also applies under `sudo` and systemd.
-const TRUST_PRIVATE: &str = "to trust a private CA or a self-signed certificate, copy it to \
-                             /usr/local/share/ca-certificates/NAME.crt and run \
-                             `sudo update-ca-certificates`";
-
-/// The verifier reports all of these causes alike: it found no path to a trusted CA.
-fn unknown_issuer() -> String {
+/// Describes a certificate that does not lead to a trusted CA. The verifier does not say why, so
+/// the text lists all likely causes.
+fn describe_unknown_issuer() -> String {
     const SEND_CHAIN: &str = "the server's operator must send a public CA's certificate with its \
                               intermediate certificates (fullchain.pem, not cert.pem)";
     const CAUSES: &str =
@@ -117,14 +123,14 @@ fn unknown_issuer() -> String {
     )
 }
 
-/// The variables that replace the system's CA certificates here.
+/// The environment variables that are set and that replace the system's CA certificates.
 fn overriding_variables() -> Vec<&'static str> {
-    let mut names = vec![AUTHORITIES, "SSL_CERT_DIR"];
+    let mut names = vec![CA_FILE_VARIABLE, "SSL_CERT_DIR"];
     names.retain(|name| env::var_os(name).is_some());
     names
 }
 
-fn no_authorities() -> String {
+fn explain_missing_ca_certificates() -> String {
     const INSTALL: &str = "install them, on Debian with `apt-get install ca-certificates`";
 
     let overrides = overriding_variables();
@@ -139,8 +145,9 @@ fn no_authorities() -> String {
     )
 }
 
-/// `presented` has the certificate's names as the verifier prints them: `DnsName("a.example")`.
-fn other_name(presented: &[String]) -> String {
+/// Describes a certificate that is for another host. `presented` has the certificate's names as the
+/// verifier prints them: `DnsName("a.example")`.
+fn describe_name_mismatch(presented: &[String]) -> String {
     /// A certificate of a CDN has hundreds of names.
     const MAX_NAMES: usize = 3;
 
@@ -160,15 +167,18 @@ fn other_name(presented: &[String]) -> String {
     )
 }
 
-/// Why this machine can trust no server at all, if that is so.
-fn problem_with_authorities() -> Option<String> {
-    let Some(path) = env::var_os(AUTHORITIES).filter(|path| !path.is_empty()) else {
-        return lacks_authorities().then(no_authorities);
+/// Explains why this machine can trust no server at all: its CA certificates are missing or
+/// unreadable. Returns `None` if it has neither problem.
+fn explain_local_ca_problem() -> Option<String> {
+    let Some(path) = ca_file() else {
+        return lacks_ca_certificates().then(explain_missing_ca_certificates);
     };
-    let error = read_text(path.as_ref()).err()?;
+    let Err(error) = read_text(&path) else {
+        return None;
+    };
     Some(format!(
-        "cannot read {}, which {AUTHORITIES} names: {error}; correct it, or run \
-         `unset {AUTHORITIES}` to use the system's CA certificates",
+        "cannot read {}, which {CA_FILE_VARIABLE} names: {error}; correct it, or run \
+         `unset {CA_FILE_VARIABLE}` to use the system's CA certificates",
         path.display()
     ))
 }

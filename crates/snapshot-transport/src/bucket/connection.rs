@@ -1,5 +1,6 @@
-//! The HTTP client that `object_store` uses in place of its own, which would follow redirects with
-//! the session token, and retry failures that last.
+//! The HTTP client through which the `object_store` library accesses buckets. The library's own
+//! client would reveal the session token by following redirects, and would retry permanent
+//! failures.
 //!
 //! The library calls [`Connector`] to create a [`Connection`], and sends every request through it.
 //! The connection decides which failures the library retries, and records in [`Observed`] what the
@@ -26,22 +27,24 @@ use super::settings::is_true;
 use crate::net;
 use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
 
-/// Time for one request and all of its answer, which may be some MiB over a slow line.
+/// The timeout for one request and its entire response, which may be several MiB over a slow line.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What the connections have learned, and the library does not pass on.
+/// Facts about the server's responses that the library does not report to its caller.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
     /// Whether any request has got an answer.
     has_answered: AtomicBool,
-    /// Why a request was first retried.
+    /// The reason for the first retry, which explains the delay to the operator.
     pub(super) delay: OnceLock<String>,
-    /// The region of the bucket, if a request went to another one.
+    /// The region of the bucket, if a request went to the wrong region.
     pub(super) region: OnceLock<String>,
 }
 
+/// Creates a [`Connection`] from the library's options.
 #[derive(Debug)]
 pub(super) struct Connector {
+    /// Whether requests are sent without credentials.
     pub(super) is_anonymous: bool,
     pub(super) observed: Arc<Observed>,
 }
@@ -49,22 +52,23 @@ pub(super) struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient> {
         let option = |key| options.get_config_value(&key);
-        let is_set = |key| option(key).is_some_and(|value| is_true(&value));
+        let is_enabled = |key| option(key).is_some_and(|value| is_true(&value));
 
         let mut client = net::options()
             .http1_only()
             .timeout(REQUEST_TIMEOUT)
-            .https_only(!is_set(Key::AllowHttp))
-            .tls_danger_accept_invalid_certs(is_set(Key::AllowInvalidCertificates));
+            .https_only(!is_enabled(Key::AllowHttp))
+            .tls_danger_accept_invalid_certs(is_enabled(Key::AllowInvalidCertificates));
         if self.is_anonymous {
             // There is no token that a redirect could reveal.
             client = client.redirect(Policy::default());
         }
 
-        // The library sets this timeout only for a metadata service, which provides the machine's
-        // credentials. A proxy must not see those.
-        let is_metadata = option(Key::ConnectTimeout).is_some_and(|limit| limit == "1s");
-        if is_metadata {
+        // The library also connects to the cloud's metadata service, to get the machine's
+        // credentials, which a proxy must not see. That client is recognized by its connect
+        // timeout, which the library sets for no other client.
+        let is_metadata_service = option(Key::ConnectTimeout).is_some_and(|limit| limit == "1s");
+        if is_metadata_service {
             client = client.connect_timeout(Duration::from_secs(1)).no_proxy();
         } else if let Some(proxy) = option(Key::ProxyUrl) {
             let excluded =
@@ -74,7 +78,7 @@ impl HttpConnector for Connector {
 
         Ok(HttpClient::new(Connection {
             client: HttpClient::new(net::client(client).map_err(local)?),
-            follows_proxy_variables: !is_metadata && option(Key::ProxyUrl).is_none(),
+            follows_proxy_variables: !is_metadata_service && option(Key::ProxyUrl).is_none(),
             observed: Arc::clone(&self.observed),
         }))
     }
@@ -83,6 +87,7 @@ impl HttpConnector for Connector {
 #[derive(Debug)]
 struct Connection {
     client: HttpClient,
+    /// Whether environment variables such as `HTTPS_PROXY` select the proxy.
     follows_proxy_variables: bool,
     observed: Arc<Observed>,
 }
@@ -103,26 +108,28 @@ impl Connection {
 
     /// Sends `request`, and waits for the start of the answer.
     ///
-    /// A server that has answered before may be restarting, so its failures are retried. Otherwise,
-    /// silence or an [`Obstacle`] is final.
+    /// A server that has answered before may be restarting, so its failures are retried. If it has
+    /// never answered, a timeout or an [`Obstacle`], such as an unknown host, is a permanent error.
     async fn execute(&self, request: HttpRequest, host: &str) -> Result<HttpResponse, HttpError> {
         let has_answered = self.observed.has_answered.load(Ordering::Relaxed);
         let scheme = request.uri().scheme_str().map(str::to_owned);
         // The answer to a write comes only after its body was uploaded.
         let is_write = !request.method().is_safe();
-        let patience = if has_answered && is_write {
+        let time_limit = if has_answered && is_write {
             REQUEST_TIMEOUT
         } else {
             net::SILENCE
         };
 
-        let Ok(result) = timeout(net::scaled(patience), self.client.execute(request)).await else {
-            let silence = Obstacle(format!("timed out waiting for {host}"));
+        let Ok(result) = timeout(net::scaled(time_limit), self.client.execute(request)).await
+        else {
+            let timed_out = Obstacle(format!("timed out waiting for {host}"));
             if has_answered {
-                return Err(HttpError::new(HttpErrorKind::Timeout, silence));
+                return Err(HttpError::new(HttpErrorKind::Timeout, timed_out));
             }
-            return Err(permanent(silence));
+            return Err(permanent(timed_out));
         };
+
         let error = match result {
             Ok(response) => return Ok(response),
             Err(error) => error,
@@ -160,15 +167,19 @@ impl Connection {
     /// library is going to retry.
     fn check_status(&self, response: &HttpResponse, host: &str) -> Result<(), HttpError> {
         let status = response.status();
-        match status.as_u16() {
-            407 => return Err(permanent(Obstacle(PROXY_PASSWORD.to_owned()))),
-            501 => return Err(permanent(NotImplemented)),
-            301 | 307 | 400 => {
+        match status {
+            StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+                return Err(permanent(Obstacle(PROXY_PASSWORD.to_owned())));
+            }
+            StatusCode::NOT_IMPLEMENTED => return Err(permanent(NotImplemented)),
+            StatusCode::MOVED_PERMANENTLY
+            | StatusCode::TEMPORARY_REDIRECT
+            | StatusCode::BAD_REQUEST => {
                 if let Some(region) = region_in(response) {
                     let _ = self.observed.region.set(region.to_owned());
                 }
             }
-            429 | 500.. => {
+            _ if status == StatusCode::TOO_MANY_REQUESTS || status.as_u16() >= 500 => {
                 let _ = self.observed.delay.set(format!("{host} answers {status}"));
             }
             _ => {}
@@ -199,10 +210,10 @@ fn region_in(response: &HttpResponse) -> Option<&str> {
         .to_str()
         .ok()?;
     // The region becomes a part of a host name.
-    let is_label = region
+    let is_dns_label = region
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || c == '-');
-    is_label.then_some(region)
+    is_dns_label.then_some(region)
 }
 
 impl HttpService for Connection {
