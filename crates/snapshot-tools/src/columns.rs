@@ -1,11 +1,12 @@
-//! Rows of all tables in one set of columns, for queries, spreadsheets and other programs. The
-//! columns are closed, and hold the first variant of each value.
+//! Rows of all tables in one set of columns, for queries, spreadsheets and other programs.
+//!
+//! The set of columns is fixed. It covers only the first variant (layout) of each table's values.
 
 use std::fmt;
 
 use serde::Serialize;
 use serde::ser::{SerializeMap as _, Serializer};
-use snapshot_format::{BlobId, Epoch, ObjectId, Record, Table, TransactionDigest};
+use snapshot_format::{BlobId, CommonFields, Epoch, ObjectId, Record, Table, TransactionDigest};
 
 use crate::closed::Row;
 
@@ -25,7 +26,7 @@ pub enum ColumnKind {
 /// The number of columns.
 pub const COLUMNS: usize = 12;
 
-/// The names and types of the columns. The names are those of `docs/format.md`, "Values".
+/// The names and types of the columns. `docs/format.md`, "Values", describes the fields.
 pub const NAMES: [(&str, ColumnKind); COLUMNS] = [
     ("table", ColumnKind::Text),
     ("key", ColumnKind::Text),
@@ -102,6 +103,7 @@ impl Columns {
     /// Puts a row into columns.
     #[must_use]
     pub fn new(key: ObjectId, record: &Record) -> Self {
+        // The first cell keeps the table, and the others are overwritten.
         let mut cells = [Cell::Table(record.table()); COLUMNS];
         let [_, rest @ ..] = &mut cells;
         *rest = Row::Object(key, *record).cells();
@@ -116,29 +118,32 @@ impl Columns {
 }
 
 impl Row {
-    /// The cells after the first column, which is [`Self::table`], in the order of [`NAMES`].
+    /// The cells in the order of [`NAMES`], without the first column. For that column, use
+    /// [`Self::table`].
     #[must_use]
     pub fn cells(&self) -> [Cell; COLUMNS - 1] {
-        let row = self.open().common();
+        let fields: CommonFields = self.open().common();
         let epoch = |epoch: Option<Epoch>| epoch.map_or(Cell::Null, Cell::Epoch);
         let flag = |flag: Option<bool>| flag.map_or(Cell::Null, Cell::Flag);
-        let digest = row.event.map(|event| event.tx_digest);
-        let number = row.event.map(|event| event.event_seq);
+        let tx_digest = fields.event.map(|event| event.tx_digest);
+        let event_seq = fields.event.map(|event| event.event_seq);
+        let key = match self {
+            Self::Object(key, _) => Cell::Object(*key),
+            Self::Mark(mark) => Cell::Blob(mark.blob_id),
+        };
+
         [
-            match self {
-                Self::Object(key, _) => Cell::Object(*key),
-                Self::Mark(mark) => Cell::Blob(mark.blob_id),
-            },
+            key,
             self.blob_id().map_or(Cell::Null, Cell::Blob),
-            epoch(row.registered_epoch),
-            epoch(row.certified_epoch),
-            epoch(row.start_epoch),
-            epoch(row.end_epoch),
-            flag(row.deletable),
-            flag(row.deleted),
-            row.storage_pool_id.map_or(Cell::Null, Cell::Object),
-            digest.map_or(Cell::Null, Cell::Transaction),
-            number.map_or(Cell::Null, Cell::Number),
+            epoch(fields.registered_epoch),
+            epoch(fields.certified_epoch),
+            epoch(fields.start_epoch),
+            epoch(fields.end_epoch),
+            flag(fields.deletable),
+            flag(fields.deleted),
+            fields.storage_pool_id.map_or(Cell::Null, Cell::Object),
+            tx_digest.map_or(Cell::Null, Cell::Transaction),
+            event_seq.map_or(Cell::Null, Cell::Number),
         ]
     }
 }
@@ -146,10 +151,10 @@ impl Row {
 /// Serializes the same object as [`Columns`].
 impl Serialize for Row {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let [(first, _), rest @ ..] = &NAMES;
+        let [(table_column, _), other_columns @ ..] = &NAMES;
         let mut map = serializer.serialize_map(Some(COLUMNS))?;
-        map.serialize_entry(first, &self.table())?;
-        for ((name, _), cell) in rest.iter().zip(self.cells()) {
+        map.serialize_entry(table_column, &self.table())?;
+        for ((name, _), cell) in other_columns.iter().zip(self.cells()) {
             map.serialize_entry(name, &cell)?;
         }
         map.end()

@@ -1,10 +1,13 @@
 //! Compares the fingerprints of several snapshots: which of them agree, and where the others
 //! differ.
 //!
-//! Only complete digests decide whether snapshots agree. Shortened ones serve to find the
-//! difference, as closely as the fingerprints show it. Fingerprints of different epochs are not
-//! compared with each other. If the format versions differ, their common tables decide which
-//! inputs agree.
+//! A *fingerprint* has a digest of each table. It also *examines* a range of keys with a common
+//! prefix. Depending on the size of that range, it has a short digest of each part of the range
+//! (one part for each next key byte), a short digest of each row, or the value of a single row.
+//!
+//! Only full-length digests decide whether snapshots agree. The short digests serve to locate a
+//! difference. Fingerprints of different epochs are not compared with each other. If the format
+//! versions differ, their common tables decide which inputs agree.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -43,7 +46,7 @@ pub struct VersionedEpoch {
     /// Inputs whose header contradicts another header.
     #[serde(rename = "headers")]
     pub any_headers: Vec<AnyHeaderOutlier>,
-    /// As `any_headers`, with only the fields of versions 1 and 2.
+    /// Like `any_headers`, but with only the fields of versions 1 and 2.
     #[serde(skip)]
     pub headers: Vec<HeaderOutlier>,
     /// Inputs whose header lacks a field that another input's header has.
@@ -51,8 +54,9 @@ pub struct VersionedEpoch {
     /// Whether the inputs have different format versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub versions_differ: bool,
-    /// If the versions differ: the newer inputs of the first group, grouped by the tables that the
-    /// older inputs lack, such as the marks. `None` if these agree.
+    /// A second vote, on the tables that older format versions lack, such as the marks. Only the
+    /// newer inputs in the first group of `vote` take part. `None` if they agree, or if all inputs
+    /// have the same version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub marks: Option<Vote>,
 }
@@ -79,7 +83,7 @@ pub struct VersionedGroup {
 }
 
 /// A table that differs between the first group, side `a`, and another group, side `b`. The keys in
-/// `located` are serialized as [`AnyTable::id`] converts them.
+/// `located` are serialized as object IDs or blob IDs, depending on the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VersionedDifference {
@@ -88,7 +92,7 @@ pub struct VersionedDifference {
     /// The inputs, one of each group, whose fingerprints locate the difference most closely.
     pub inputs: Sides<usize>,
     pub located: Located,
-    /// The fields that differ, in any variant, if the difference is in a [`Located::Row`].
+    /// The fields that differ if `located` is a [`Located::Row`]; otherwise empty.
     pub changes: Vec<AnyChange>,
 }
 
@@ -104,7 +108,8 @@ pub struct Unsaid {
 #[non_exhaustive]
 pub struct AnyHeaderOutlier {
     pub input: usize,
-    /// The other input: the first input of the first group, or else the first with these fields.
+    /// The input that `input` was compared with. This is the first input of the first group, or, if
+    /// its header lacks these fields, the first input that has them.
     pub reference: usize,
     /// The fields that differ. `b` is the value of this input.
     pub fields: Vec<AnyHeaderChange>,
@@ -131,7 +136,7 @@ pub enum Located {
     Ranges {
         prefix: Prefix,
         /// The parts that differ. Empty if the short digests of all parts are equal, by chance or
-        /// by intent.
+        /// through a deliberate collision.
         differing: Vec<RangeDifference>,
     },
     /// In the rows with these keys: those that only one side has, and those whose values differ.
@@ -139,8 +144,8 @@ pub enum Located {
         only: Sides<Vec<ObjectId>>,
         differ: Vec<ObjectId>,
     },
-    /// In the fields of one row. [`VersionedDifference::changes`] also has the fields of later
-    /// variants.
+    /// In the fields of one row. `fields` covers only the first variant (layout) of the table's
+    /// values, while [`VersionedDifference::changes`] covers all variants.
     Row {
         key: ObjectId,
         fields: Vec<FieldChange>,
@@ -180,6 +185,7 @@ impl VersionedEpoch {
 
 impl Serialize for VersionedDifference {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        /// A [`Located`] whose keys are converted to object IDs or blob IDs.
         #[derive(Serialize)]
         #[serde(tag = "found", rename_all = "snake_case")]
         enum WithIds<'a> {
@@ -194,6 +200,7 @@ impl Serialize for VersionedDifference {
             #[serde(untagged)]
             Other(&'a Located),
         }
+
         let ids = |keys: &[ObjectId]| keys.iter().map(|key| self.table.id(*key)).collect();
         let located = match &self.located {
             Located::Keys { only, differ } => WithIds::Keys {
@@ -206,6 +213,7 @@ impl Serialize for VersionedDifference {
             },
             other => WithIds::Other(other),
         };
+
         let mut fields = serializer.serialize_struct("TableDifference", 4)?;
         fields.serialize_field("table", &self.table)?;
         fields.serialize_field("rows", &self.rows)?;
@@ -215,24 +223,27 @@ impl Serialize for VersionedDifference {
     }
 }
 
-/// Compares fingerprints of any version. Returns one comparison for each epoch, and the epoch with
-/// the most inputs first. Inputs of unknown epoch are compared with the others if these are all of
-/// one epoch.
+/// Compares fingerprints of any version. Returns one comparison for each epoch, starting with the
+/// epoch that has the most inputs. If all known epochs are equal, inputs of unknown epoch are
+/// assumed to have that epoch too.
 #[must_use]
 pub fn compare_versioned(prints: &[VersionedFingerprint]) -> Vec<VersionedEpoch> {
-    let mut groups = by_epoch(prints.iter().enumerate(), |(_, print)| facts(print).epoch());
+    let members = prints
+        .iter()
+        .enumerate()
+        .map(|(input, print)| Member { input, print });
+    let mut groups = by_epoch(members, |member| member.header().epoch());
     largest_first(&mut groups);
     groups
         .iter()
-        .map(|it| of_epoch(it.key, &it.members, &count_inputs))
+        .map(|group| compare_epoch(group.key, &group.members, &rank_by_size))
         .collect()
 }
 
-/// Puts groups of inputs in order, the winner first, and returns whether that has a majority.
-type Count<'a> = &'a dyn Fn(&mut [Vec<usize>]) -> bool;
-
-/// Compares the `inputs` among `prints`, which the caller has found to be comparable. `count` puts
-/// groups of inputs in order, the winner first, and returns whether that has a majority.
+/// Compares the fingerprints at the indexes `inputs`, and lets the caller count the votes.
+///
+/// The caller must have checked that these inputs are comparable. `count` must sort groups of
+/// inputs so that the winner is first, and return whether the winner has a majority.
 #[doc(hidden)]
 #[must_use]
 pub fn compare_counting(
@@ -243,187 +254,239 @@ pub fn compare_counting(
 ) -> VersionedEpoch {
     let members: Vec<Member<'_>> = inputs
         .iter()
-        .filter_map(|input| Some((*input, prints.get(*input)?)))
+        .filter_map(|&input| prints.get(input).map(|print| Member { input, print }))
         .collect();
-    of_epoch(epoch, &members, &count)
+    compare_epoch(epoch, &members, &count)
 }
 
-/// The [`Count`] in which each input has one vote.
-fn count_inputs(groups: &mut [Vec<usize>]) -> bool {
+/// Sorts groups of inputs so that the winner is first, and returns whether it has a majority.
+type RankGroups<'a> = &'a dyn Fn(&mut [Vec<usize>]) -> bool;
+
+/// The [`RankGroups`] function that gives each input one vote.
+fn rank_by_size(groups: &mut [Vec<usize>]) -> bool {
     groups.sort_by_key(|group| Reverse(group.len()));
-    let all: usize = groups.iter().map(Vec::len).sum();
-    groups.first().is_some_and(|first| first.len() * 2 > all)
+    let total: usize = groups.iter().map(Vec::len).sum();
+    groups.first().is_some_and(|first| first.len() * 2 > total)
 }
 
-/// The index of an input, and its fingerprint.
-type Member<'a> = (usize, &'a VersionedFingerprint);
-
-/// The known fields of the header in a fingerprint.
-fn facts(print: &VersionedFingerprint) -> HeaderFacts {
-    let origin = match print.kind {
-        InputKind::Database => Origin::Assumed,
-        InputKind::File | InputKind::Stdin => Origin::Found,
-    };
-    HeaderFacts::of(print.versioned.map(|()| print.header), origin)
+/// An input that takes part in a comparison.
+#[derive(Clone, Copy)]
+struct Member<'a> {
+    /// The index in the caller's list of fingerprints.
+    input: usize,
+    print: &'a VersionedFingerprint,
 }
 
-fn of_epoch(epoch: Option<Epoch>, members: &[Member<'_>], count: Count<'_>) -> VersionedEpoch {
-    let versions_differ = by_key(members, |(_, print)| print.version()).len() > 1;
-    let (rows, first) = vote(members, count);
-    let all: Vec<HeaderFacts> = members.iter().map(|(_, print)| facts(print)).collect();
-    let mut unsaid = Vec::new();
-    for (&(input, _), facts) in members.iter().zip(&all) {
-        let fields = facts.unsaid(&all);
-        unsaid.push(Unsaid { input, fields });
+impl Member<'_> {
+    fn header(&self) -> HeaderFacts {
+        let origin = match self.print.kind {
+            InputKind::Database => Origin::Assumed,
+            InputKind::File | InputKind::Stdin => Origin::Found,
+        };
+        let header_with_version = self.print.versioned.map(|()| self.print.header);
+        HeaderFacts::of(header_with_version, origin)
     }
-    unsaid.retain(|unsaid| !unsaid.fields.is_empty());
+}
 
-    let leader = first.first().map(|(input, _)| *input);
-    let mut references: Vec<_> = members.iter().map(|(input, _)| *input).zip(all).collect();
-    references.sort_by_key(|(input, _)| Some(*input) != leader);
-    let headers = header_outliers(&references);
-    let closed = |outlier: &AnyHeaderOutlier| HeaderOutlier {
-        input: outlier.input,
-        fields: closed_differences(&outlier.fields),
-    };
+fn compare_epoch(
+    epoch: Option<Epoch>,
+    members: &[Member<'_>],
+    rank: RankGroups<'_>,
+) -> VersionedEpoch {
+    let versions_differ = by_key(members, |member| member.print.version()).len() > 1;
+    let (vote, first_group) = vote_on_common_tables(members, rank);
+
+    // Compare the other headers with a header from the first group, by moving it to the front.
+    let leader = first_group.first().map(|member| member.input);
+    let mut leader_first = members.to_vec();
+    leader_first.sort_by_key(|member| Some(member.input) != leader);
+    let any_headers = header_outliers(&leader_first);
+    let headers = any_headers
+        .iter()
+        .map(|outlier| HeaderOutlier {
+            input: outlier.input,
+            fields: closed_differences(&outlier.fields),
+        })
+        .collect();
+
     VersionedEpoch {
         epoch,
-        vote: rows,
-        headers: headers.iter().map(closed).collect(),
-        any_headers: headers,
-        unsaid,
+        vote,
+        any_headers,
+        headers,
+        unsaid: missing_header_fields(members),
         versions_differ,
-        marks: split_in_newer_tables(first, oldest_version(members), count),
+        marks: vote_on_newer_tables(first_group, oldest_version(members), rank),
     }
 }
 
-/// Compares each field of each header with the first of the `headers` that has this field.
-fn header_outliers(headers: &[(usize, HeaderFacts)]) -> Vec<AnyHeaderOutlier> {
-    let mut first_with: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut references: Vec<(usize, HeaderFacts)> = Vec::new();
+/// Lists the members whose header lacks a field that another member's header has.
+fn missing_header_fields(members: &[Member<'_>]) -> Vec<Unsaid> {
+    let headers: Vec<HeaderFacts> = members.iter().map(Member::header).collect();
+    let mut missing = Vec::new();
+    for (member, header) in members.iter().zip(&headers) {
+        let fields = header.unsaid(&headers);
+        if !fields.is_empty() {
+            missing.push(Unsaid {
+                input: member.input,
+                fields,
+            });
+        }
+    }
+    missing
+}
+
+/// Finds the headers that contradict another header. Each field is compared with its *reference*:
+/// the first of the `members` whose header has that field.
+fn header_outliers(members: &[Member<'_>]) -> Vec<AnyHeaderOutlier> {
+    let mut reference_by_field: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut references: Vec<Member<'_>> = Vec::new();
     let mut outliers = Vec::new();
-    for &(input, facts) in headers {
-        for &(reference, other) in &references {
-            let mut fields = other.changes(&facts);
-            fields.retain(|change| first_with.get(change.field) == Some(&reference));
+    for member in members {
+        let header = member.header();
+        for reference in &references {
+            let mut fields = reference.header().changes(&header);
+            fields.retain(|change| reference_by_field.get(change.field) == Some(&reference.input));
             if !fields.is_empty() {
                 outliers.push(AnyHeaderOutlier {
-                    input,
-                    reference,
+                    input: member.input,
+                    reference: reference.input,
                     fields,
                 });
             }
         }
 
-        let fields_before = first_with.len();
-        for (field, _) in facts.known() {
-            first_with.entry(field).or_insert(input);
+        // This member becomes the reference for the fields that no earlier member has.
+        let fields_before = reference_by_field.len();
+        for (field, _) in header.known() {
+            reference_by_field.entry(field).or_insert(member.input);
         }
-        if first_with.len() > fields_before {
-            references.push((input, facts));
+        if reference_by_field.len() > fields_before {
+            references.push(*member);
         }
     }
     outliers
 }
 
-/// The first vote that is not unanimous, among those `members` that are newer than the version in
-/// which all have `agreed`. Each round leaves out the oldest inputs, and so compares more tables.
-fn split_in_newer_tables(
+/// Checks whether `members`, which agree in the tables of `agreed_version`, also agree in the
+/// tables of newer versions. Returns the first vote that is not unanimous.
+///
+/// Each round drops the members with the oldest version, so that the rest share more tables.
+fn vote_on_newer_tables(
     mut members: Vec<Member<'_>>,
-    mut agreed: FormatVersion,
-    count: Count<'_>,
+    mut agreed_version: FormatVersion,
+    rank: RankGroups<'_>,
 ) -> Option<Vote> {
     loop {
-        members.retain(|(_, print)| print.version() > agreed);
+        members.retain(|member| member.print.version() > agreed_version);
         if members.is_empty() {
             return None;
         }
 
-        let (newer, _) = vote(&members, count);
-        if newer.groups.len() > 1 {
-            return Some(newer);
+        let (vote, _) = vote_on_common_tables(&members, rank);
+        if vote.groups.len() > 1 {
+            return Some(vote);
         }
-        agreed = oldest_version(&members);
+        agreed_version = oldest_version(&members);
     }
 }
 
 fn oldest_version(members: &[Member<'_>]) -> FormatVersion {
-    let versions = members.iter().map(|(_, print)| print.version());
+    let versions = members.iter().map(|member| member.print.version());
     versions.min().unwrap_or_default()
 }
 
 /// Groups inputs by their rows in the tables that all of them have. Also returns the members of the
 /// first group.
-fn vote<'a>(members: &[Member<'a>], count: Count<'_>) -> (Vote, Vec<Member<'a>>) {
+fn vote_on_common_tables<'a>(
+    members: &[Member<'a>],
+    rank: RankGroups<'_>,
+) -> (Vote, Vec<Member<'a>>) {
     let version = oldest_version(members);
-    let mut by_content = by_key(members.iter().copied(), |(_, print)| {
-        if print.version() == version {
-            print.content
+    let mut by_content = by_key(members.iter().copied(), |member| {
+        if member.print.version() == version {
+            member.print.content
         } else {
-            content_of(&print.tables, version)
+            content_of(&member.print.tables, version)
         }
     });
 
-    let inputs_of = |members: &[Member<'_>]| members.iter().map(|(input, _)| *input).collect();
-    let mut order: Vec<Vec<usize>> = by_content
+    // `rank` sorts lists of input indexes. Put the groups into the same order afterwards.
+    let inputs_of = |members: &[Member<'_>]| members.iter().map(|member| member.input).collect();
+    let mut ranking: Vec<Vec<usize>> = by_content
         .iter()
         .map(|group| inputs_of(&group.members))
         .collect();
-    let has_majority = count(&mut order);
+    let has_majority = rank(&mut ranking);
     by_content.sort_by_cached_key(|group| {
         let inputs = inputs_of(&group.members);
-        order.iter().position(|other| *other == inputs)
+        ranking.iter().position(|ranked| *ranked == inputs)
     });
 
-    let first = by_content.first().map_or(&[][..], |group| &group.members);
+    let first_group = match by_content.first() {
+        Some(group) => group.members.clone(),
+        None => Vec::new(),
+    };
     let groups = by_content.iter().map(|group| VersionedGroup {
         content: group.key,
         members: inputs_of(&group.members),
-        tables: tables(first, &group.members, version),
+        tables: differing_tables(&first_group, &group.members, version),
     });
     let vote = Vote {
         groups: groups.collect(),
         has_majority,
     };
-    (vote, first.to_vec())
+    (vote, first_group)
 }
 
-/// Finds the tables in which two groups differ, each with the closest place that any pair of their
-/// fingerprints shows.
-fn tables(
-    first: &[Member<'_>],
-    others: &[Member<'_>],
+/// Finds the tables in which two groups differ. The fingerprints in a group may examine different
+/// ranges, so this tries every pair, and uses the pair that locates the difference most closely.
+fn differing_tables(
+    group_a: &[Member<'_>],
+    group_b: &[Member<'_>],
     version: FormatVersion,
 ) -> Vec<VersionedDifference> {
     let mut differences = Vec::new();
     for table in AnyTable::of_version(version) {
-        let pairs = first
+        let pairs = group_a
             .iter()
-            .flat_map(|a| others.iter().map(move |b| (a, b)));
-        let located = pairs.filter_map(|((a, one), (b, other))| {
-            let (one, other) = (one.tables.get(table)?, other.tables.get(table)?);
-            if (one.rows, one.digest) == (other.rows, other.digest) {
-                return None;
-            }
-            let (located, changes) = match (&one.range, &other.range) {
-                (Some(one), Some(other)) if one.prefix == other.prefix => within(table, one, other),
-                _ => (Located::Unknown, Vec::new()),
-            };
-            Some(VersionedDifference {
-                table,
-                rows: Sides::new(one.rows, other.rows),
-                inputs: Sides::new(*a, *b),
-                located,
-                changes,
-            })
-        });
-        // Of several equally close results, this is the first.
-        differences.extend(located.min_by_key(|it| Reverse(closeness(&it.located))));
+            .flat_map(|a| group_b.iter().map(move |b| (a, b)));
+        // On a tie, `min_by_key` returns the first pair, whereas `max_by_key` returns the last.
+        let closest = pairs
+            .filter_map(|(a, b)| compare_table(table, a, b))
+            .min_by_key(|difference| Reverse(closeness(&difference.located)));
+        if let Some(difference) = closest {
+            differences.push(difference);
+        }
     }
     differences
 }
 
-/// How closely a result locates the difference: the higher, the closer.
+/// Compares one table of two inputs. Returns `None` if it is equal, or if an input lacks it.
+fn compare_table(table: AnyTable, a: &Member<'_>, b: &Member<'_>) -> Option<VersionedDifference> {
+    let table_a = a.print.tables.get(table)?;
+    let table_b = b.print.tables.get(table)?;
+    if table_a.rows == table_b.rows && table_a.digest == table_b.digest {
+        return None;
+    }
+
+    let (located, changes) = match (&table_a.range, &table_b.range) {
+        (Some(range_a), Some(range_b)) if range_a.prefix == range_b.prefix => {
+            locate_in_range(table, range_a, range_b)
+        }
+        _ => (Located::Unknown, Vec::new()),
+    };
+    Some(VersionedDifference {
+        table,
+        rows: Sides::new(table_a.rows, table_b.rows),
+        inputs: Sides::new(a.input, b.input),
+        located,
+        changes,
+    })
+}
+
+/// A sort key that is higher the more closely a difference is located. It compares the kind of
+/// result first, and then, for ranges, the length of the prefix.
 fn closeness(located: &Located) -> (u8, u8) {
     match located {
         Located::Unknown => (0, 0),
@@ -436,28 +499,33 @@ fn closeness(located: &Located) -> (u8, u8) {
 
 /// Locates the difference within a range that both fingerprints examine. If that range is a single
 /// row, also returns the fields that differ.
-fn within(table: AnyTable, one: &RangePrint, other: &RangePrint) -> (Located, Vec<AnyChange>) {
-    let prefix = one.prefix;
-    if (one.rows, one.digest) == (other.rows, other.digest) {
+fn locate_in_range(table: AnyTable, a: &RangePrint, b: &RangePrint) -> (Located, Vec<AnyChange>) {
+    let prefix = a.prefix;
+    if a.rows == b.rows && a.digest == b.digest {
         return (Located::Elsewhere { prefix }, Vec::new());
     }
-    if let (Part::Row(a), Part::Row(b), Some(key)) = (&one.part, &other.part, prefix.as_key())
-        && let (Ok(a), Ok(b)) = (AnyRow::new(table, key, a), AnyRow::new(table, key, b))
+
+    if let Some(key) = prefix.as_key()
+        && let (Part::Row(value_a), Part::Row(value_b)) = (&a.part, &b.part)
+        && let Ok(row_a) = AnyRow::new(table, key, value_a)
+        && let Ok(row_b) = AnyRow::new(table, key, value_b)
     {
-        let changes = a.changes(&b);
+        let changes = row_a.changes(&row_b);
         let fields = closed_changes(&changes);
         return (Located::Row { key, fields }, changes);
     }
 
-    let located = match (rows(table, one), rows(table, other)) {
-        (Some(a), Some(b)) => keys(&a, &b),
-        _ => ranges(one, other),
+    let located = match (row_digests(table, a), row_digests(table, b)) {
+        (Some(digests_a), Some(digests_b)) => differing_keys(&digests_a, &digests_b),
+        _ => differing_parts(a, b),
     };
     (located, Vec::new())
 }
 
-/// The digests of all rows by their keys; `None` if there are too many to be listed.
-fn rows(table: AnyTable, range: &RangePrint) -> Option<BTreeMap<ObjectId, RowDigest>> {
+type RowDigests = BTreeMap<ObjectId, RowDigest>;
+
+/// The digest of each row in `range`; `None` if there are too many for the fingerprint to list.
+fn row_digests(table: AnyTable, range: &RangePrint) -> Option<RowDigests> {
     match &range.part {
         Part::Ranges(_) => None,
         Part::Keys(rows) => Some(rows.iter().map(|row| (row.key, row.digest)).collect()),
@@ -468,49 +536,49 @@ fn rows(table: AnyTable, range: &RangePrint) -> Option<BTreeMap<ObjectId, RowDig
     }
 }
 
-fn keys(a: &BTreeMap<ObjectId, RowDigest>, b: &BTreeMap<ObjectId, RowDigest>) -> Located {
-    let only = |rows: &BTreeMap<ObjectId, _>, others: &BTreeMap<ObjectId, _>| {
-        let keys = rows.keys().filter(|key| !others.contains_key(*key));
-        keys.copied().collect()
-    };
-    let differ = a
+fn differing_keys(a: &RowDigests, b: &RowDigests) -> Located {
+    let only_in_a = a.keys().copied().filter(|key| !b.contains_key(key));
+    let only_in_b = b.keys().copied().filter(|key| !a.contains_key(key));
+    let changed = a
         .iter()
         .filter(|(key, digest)| b.get(*key).is_some_and(|other| other != *digest));
     Located::Keys {
-        only: Sides::new(only(a, b), only(b, a)),
-        differ: differ.map(|(key, _)| *key).collect(),
+        only: Sides::new(only_in_a.collect(), only_in_b.collect()),
+        differ: changed.map(|(key, _)| *key).collect(),
     }
 }
 
-fn ranges(one: &RangePrint, other: &RangePrint) -> Located {
-    let prefix = one.prefix;
-    let differing = (0..=u8::MAX).filter_map(|byte| {
-        let ((a, digest_a), (b, digest_b)) = (part(one, byte), part(other, byte));
-        // If one side lists its keys and the other has too many for that, the number of rows
-        // differs in some part.
-        let same_digest = digest_a.zip(digest_b).is_none_or(|(a, b)| a == b);
-        (a != b || !same_digest).then_some(RangeDifference {
-            prefix: prefix.child(byte)?,
-            rows: Sides::new(a, b),
-        })
-    });
-    Located::Ranges {
-        prefix,
-        differing: differing.collect(),
-    }
-}
-
-/// The number of rows in a part of a range, and their digest; `None` if the fingerprint lists the
-/// keys of the range, and so has no digests of its parts.
-fn part(range: &RangePrint, byte: u8) -> (u64, Option<PartDigest>) {
-    match &range.part {
-        Part::Ranges(parts) => {
-            let part = parts.iter().find(|part| part.byte == byte);
-            part.map_or((0, None), |part| (part.rows, Some(part.digest)))
+fn differing_parts(a: &RangePrint, b: &RangePrint) -> Located {
+    let prefix = a.prefix;
+    let mut differing = Vec::new();
+    for byte in 0..=u8::MAX {
+        let (rows_a, digest_a) = part_rows_and_digest(a, byte);
+        let (rows_b, digest_b) = part_rows_and_digest(b, byte);
+        // A side that lists its keys has no digests of parts. The row counts still reveal a
+        // difference then, because the other side has too many rows to list them.
+        let digests_differ = digest_a.is_some() && digest_b.is_some() && digest_a != digest_b;
+        let part_differs = rows_a != rows_b || digests_differ;
+        if part_differs && let Some(part_prefix) = prefix.child(byte) {
+            differing.push(RangeDifference {
+                prefix: part_prefix,
+                rows: Sides::new(rows_a, rows_b),
+            });
         }
+    }
+    Located::Ranges { prefix, differing }
+}
+
+/// The number of rows in `range` whose key has `byte` after the prefix, and their digest. The
+/// digest is `None` if there are no such rows, or if the fingerprint lists rows instead of parts.
+fn part_rows_and_digest(range: &RangePrint, byte: u8) -> (u64, Option<PartDigest>) {
+    match &range.part {
+        Part::Ranges(parts) => match parts.iter().find(|part| part.byte == byte) {
+            Some(part) => (part.rows, Some(part.digest)),
+            None => (0, None),
+        },
         Part::Keys(rows) => {
-            let is_in = |row: &&RowPrint| range.prefix.next_byte(&row.key) == Some(byte);
-            (rows.iter().filter(is_in).count() as u64, None)
+            let is_in_part = |row: &&RowPrint| range.prefix.next_byte(&row.key) == Some(byte);
+            (rows.iter().filter(is_in_part).count() as u64, None)
         }
         Part::Row(_) => (0, None),
     }

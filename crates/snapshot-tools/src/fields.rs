@@ -1,5 +1,8 @@
-//! The fields of a row in the first variant of its value, as closed types.
-//! [`AnyRow`](crate::row::AnyRow) has the fields of any variant.
+//! The names and values of a row's fields, as enums.
+//!
+//! These enums are *closed*: extending them would break the programs that match on them. So they
+//! cover only the first variant (layout) of each table's values. [`AnyRow`](crate::row::AnyRow) has
+//! the fields of any variant.
 
 use std::fmt;
 
@@ -41,20 +44,21 @@ pub struct Field {
 pub enum FieldValue {
     Blob(BlobId),
     Object(ObjectId),
-    /// `None` for the certification of an object that is not certified.
+    /// `None` for the `certified_epoch` of an object that is not certified.
     Epoch(Option<Epoch>),
     Flag(bool),
     Event(EventId),
 }
 
 impl FieldValue {
-    /// Converts `data`; `None` for a type that no first variant has.
+    /// Converts `data`; `None` if this enum cannot represent its type.
     pub(crate) const fn closed(data: FieldData) -> Option<Self> {
         match data {
             FieldData::Blob(id) => Some(Self::Blob(id)),
             FieldData::Object(id) => Some(Self::Object(id)),
             FieldData::Event(id) => Some(Self::Event(id)),
             FieldData::Epoch(epoch) => Some(Self::Epoch(Some(epoch))),
+            // The only optional field in a first variant is `certified_epoch`.
             FieldData::None => Some(Self::Epoch(None)),
             FieldData::Flag(flag) => Some(Self::Flag(flag)),
             _ => None,

@@ -1,6 +1,6 @@
 //! Selects rows by table, pool, end epoch and certification.
 
-use snapshot_format::{Epoch, ObjectId, Record, Table};
+use snapshot_format::{CommonFields, Epoch, ObjectId, Record, Table};
 
 use crate::any_row::AnyRow;
 use crate::closed::Row;
@@ -32,30 +32,47 @@ impl Filter {
     #[must_use]
     pub fn admits_any(&self, row: &AnyRow) -> bool {
         let fields = row.common();
-        let ends = |limit: Option<Epoch>, is_met: fn(&Epoch, &Epoch) -> bool| {
-            limit.is_none_or(|limit| fields.end_epoch.is_some_and(|end| is_met(&end, &limit)))
-        };
-        let is_object = matches!(row.table(), AnyTable::Objects(_)) && fields.blob_id.is_some();
-        let is_certified = is_object.then_some(fields.certified_epoch.is_some());
-        let is_table = |table: &Table| AnyTable::Objects(*table) == row.table();
-        let is_in_pools = || row.pool_id().is_some_and(|pool| self.pools.contains(&pool));
-
-        (self.tables.is_empty() || self.tables.iter().any(is_table))
-            && (self.pools.is_empty() || is_in_pools())
-            && ends(self.expiring_before, Epoch::lt)
-            && ends(self.expiring_after, Epoch::gt)
-            && (self.certified.is_none() || self.certified == is_certified)
+        self.admits_table(row.table())
+            && self.admits_pool(row)
+            && self.admits_end_epoch(fields.end_epoch)
+            && self.admits_certification(row.table(), &fields)
     }
 
-    /// As [`Self::admits_any`], for the first variant of a value.
+    /// Like [`Self::admits_any`], but takes a [`Row`].
     #[must_use]
     pub fn admits_row(&self, row: &Row) -> bool {
         self.admits_any(&row.open())
     }
 
-    /// As [`Self::admits_row`], for a row of the three tables.
+    /// Like [`Self::admits_any`], but takes the key and value of a blob object or pool.
     #[must_use]
     pub fn admits(&self, key: &ObjectId, record: &Record) -> bool {
         self.admits_row(&Row::Object(*key, *record))
+    }
+
+    fn admits_table(&self, table: AnyTable) -> bool {
+        let is_listed = matches!(table, AnyTable::Objects(table) if self.tables.contains(&table));
+        self.tables.is_empty() || is_listed
+    }
+
+    fn admits_pool(&self, row: &AnyRow) -> bool {
+        self.pools.is_empty() || row.pool_id().is_some_and(|pool| self.pools.contains(&pool))
+    }
+
+    fn admits_end_epoch(&self, end_epoch: Option<Epoch>) -> bool {
+        let Some(end_epoch) = end_epoch else {
+            return self.expiring_before.is_none() && self.expiring_after.is_none();
+        };
+        self.expiring_before.is_none_or(|limit| end_epoch < limit)
+            && self.expiring_after.is_none_or(|limit| end_epoch > limit)
+    }
+
+    fn admits_certification(&self, table: AnyTable, fields: &CommonFields) -> bool {
+        let Some(wants_certified) = self.certified else {
+            return true;
+        };
+        let is_blob_object = matches!(table, AnyTable::Objects(_)) && fields.blob_id.is_some();
+        let is_certified = fields.certified_epoch.is_some();
+        is_blob_object && is_certified == wants_certified
     }
 }

@@ -1,5 +1,7 @@
-//! Inputs grouped by what they have in common. Every command that says who agrees with whom groups
-//! in this way, so that they count the same inputs as agreeing and name them in the same order.
+//! Groups the inputs of a comparison by a key, such as their epoch or digest.
+//!
+//! All commands that compare snapshots use these functions, so that they form the same groups and
+//! list them in the same order.
 
 use std::cmp::Reverse;
 
@@ -33,17 +35,19 @@ pub fn by_key<K: PartialEq, T>(
     groups
 }
 
-/// Groups `members` by epoch. Members of unknown epoch are taken to be of the same epoch as the
-/// others, if those are all of one.
+/// Groups `members` by epoch. If all known epochs are equal, members of unknown epoch join that
+/// group. Otherwise they form a group with the key `None`.
 pub fn by_epoch<T>(
     members: impl IntoIterator<Item = T>,
     epoch: impl Fn(&T) -> Option<Epoch>,
 ) -> Vec<KeyGroup<Option<Epoch>, T>> {
     let members: Vec<T> = members.into_iter().collect();
-    let mut known = members.iter().filter_map(&epoch);
-    let first = known.next();
-    let only = first.filter(|first| known.all(|other| other == *first));
-    by_key(members, |member| epoch(member).or(only))
+    let mut known_epochs = members.iter().filter_map(&epoch);
+    let common_epoch = match known_epochs.next() {
+        Some(first) if known_epochs.all(|other| other == first) => Some(first),
+        _ => None,
+    };
+    by_key(members, |member| epoch(member).or(common_epoch))
 }
 
 /// Puts the largest groups first. Groups of the same size stay in their order.

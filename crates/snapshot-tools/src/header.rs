@@ -1,7 +1,7 @@
 //! Compares the headers of two snapshots.
 //!
-//! A field is compared only if both headers have it. One may lack it because its framing has no
-//! such field, or because it was unknown when the snapshot was made.
+//! A field is compared only if both headers have it. A header may lack a field because its framing
+//! has no such field, or because the value was unknown when the snapshot was made.
 
 use serde::Serialize;
 use snapshot_format::{CountedHeader, Epoch, FormatVersion, Header, SealedHeader, Versioned};
@@ -25,11 +25,11 @@ named! {
 pub enum Origin {
     /// The header was read from a snapshot file.
     Found,
-    /// The header was built from options, for the rows of a database, which has no header.
+    /// The input is a database, which has no header, so one was built from the command's options.
     Assumed,
 }
 
-/// The known fields of a header.
+/// A header and its origin, which together determine the fields that are known and can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeaderFacts {
     header: Versioned<Header>,
@@ -55,7 +55,8 @@ pub struct HeaderDifference {
     pub b: String,
 }
 
-/// Adds `version` to a `header` that comes without a summary, and so without counts.
+/// Attaches a format `version` to `header`. [`Versioned`] also holds row counts, which a header
+/// does not provide, so they are set to 0.
 pub(crate) fn in_version(header: Header, version: FormatVersion) -> Versioned<Header> {
     Versioned::from_counts(version, |_| 0).map(|_| header)
 }
@@ -77,7 +78,8 @@ impl HeaderFacts {
         self.header.version
     }
 
-    /// The epoch; `None` if it is unknown, for which 0 is the placeholder. Epoch 0 has no boundary.
+    /// The epoch; `None` if it is unknown. A header stores an unknown epoch as 0, which is
+    /// unambiguous because epoch 0 has no boundary.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         let epoch = self.header.epoch();
@@ -86,10 +88,10 @@ impl HeaderFacts {
 
     /// The fields in which two headers differ. A field that one of them lacks is left out.
     pub(crate) fn changes(&self, other: &Self) -> Vec<AnyHeaderChange> {
-        let others = other.known();
+        let other_fields = other.known();
         let mut changes = Vec::new();
         for (field, a) in self.known() {
-            if let Some((_, b)) = others.iter().find(|(name, _)| *name == field)
+            if let Some((_, b)) = other_fields.iter().find(|(name, _)| *name == field)
                 && a != *b
             {
                 let b = b.clone();
@@ -109,38 +111,51 @@ impl HeaderFacts {
     /// The fields that this header lacks and one of `others` has. They are not compared.
     #[must_use]
     pub fn unsaid(&self, others: &[Self]) -> Vec<&'static str> {
-        let has = |facts: &Self, field| facts.known().iter().any(|(name, _)| *name == field);
-        let all = self.header.fields().into_iter().map(|(field, _)| field);
-        all.filter(|field| !has(self, *field) && others.iter().any(|other| has(other, *field)))
-            .collect()
+        let mut missing = Vec::new();
+        for (field, _) in self.header.fields() {
+            if !self.has(field) && others.iter().any(|other| other.has(field)) {
+                missing.push(field);
+            }
+        }
+        missing
+    }
+
+    fn has(&self, field: &str) -> bool {
+        self.known().iter().any(|(name, _)| *name == field)
     }
 
     /// The names and values of the known fields.
     pub(crate) fn known(&self) -> Vec<(&'static str, String)> {
         let mut fields = self.header.fields();
-        // In a file, the placeholder is part of the bytes, so it differs from any other epoch.
+        // Skip an unknown epoch only for a database. In a file, the 0 is part of the snapshot's
+        // bytes, so it is compared like any other epoch.
         if self.epoch().is_none() && self.origin == Origin::Assumed {
             fields.retain(|(name, _)| *name != HeaderField::Epoch.as_str());
         }
-        let known = |(name, value): (_, Option<String>)| Some((name, value?));
-        fields.into_iter().filter_map(known).collect()
+        fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect()
     }
 }
 
-/// The `changes` in fields of versions 1 and 2.
+/// Converts `changes`, and skips the fields that [`HeaderField`] lacks. That enum is *closed*: it
+/// stays limited to the fields of versions 1 and 2.
 pub(crate) fn closed_differences(changes: &[AnyHeaderChange]) -> Vec<HeaderDifference> {
-    let closed = |change: &AnyHeaderChange| {
+    let to_closed = |change: &AnyHeaderChange| {
         Some(HeaderDifference {
             field: HeaderField::from_name(change.field)?,
             a: change.a.clone(),
             b: change.b.clone(),
         })
     };
-    changes.iter().filter_map(closed).collect()
+    changes.iter().filter_map(to_closed).collect()
 }
 
-/// Converts a header to the other framing. `None` for a chunk, which the counted framing cannot
-/// describe, and if the counted header would lack its event ID.
+/// Converts a header to the other framing.
+///
+/// Returns `None` for a sealed header that the counted framing cannot represent: it has no event
+/// ID, or it belongs to a chunk (one of several files into which a snapshot is split).
 #[must_use]
 pub fn reframed(header: &Header) -> Option<Header> {
     match header {

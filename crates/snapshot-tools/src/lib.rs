@@ -6,14 +6,19 @@
 //! - [`diff`] compares two snapshots row by row, and names the likely cause of the differences.
 //! - [`overview`] summarizes and checks snapshots for a report, with the counts of [`statistics`].
 //!
-//! Everything works in bounded memory on rows as they pass. Rows come as items of
+//! All of these process a stream of rows in bounded memory. Rows come as items of
 //! [`snapshot_format::VersionedDecoder`], or from anything that implements [`rows::Rows`]. Nothing
 //! here opens a file or a database, prints, or depends on a framing.
 //!
-//! The marks of format version 2 are a fourth table ([`table::AnyTable`]). Types whose names start
-//! with `Any`, such as [`row::AnyRow`], name fields by text, and so cover every variant of a value
-//! and every version of the header. The types in [`fields`] and [`columns`] are *closed*: they
-//! cannot grow without breaking released programs, so they hold only the first variant of a value.
+//! The marks of format version 2 count as a fourth table ([`table::AnyTable`]).
+//!
+//! The value of a row is an enum, and each *variant* is one layout of its fields. Walrus may add
+//! variants, so there are two families of types:
+//!
+//! - Types whose names start with `Any`, such as [`row::AnyRow`], identify fields by strings. They
+//!   cover every variant of a value and every version of the header.
+//! - The types in [`fields`] and [`columns`] are *closed*: extending them would break the programs
+//!   that use them. They cover only the first variant of a value.
 //!
 //! The [suffix `_versioned`](snapshot_format#names) means that a function supports every format
 //! version. To compare rows, use [`diff::diff_any`], which also supports every variant.

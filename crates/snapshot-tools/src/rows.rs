@@ -18,6 +18,9 @@ use crate::side::Sides;
 /// nothing, small enough to stay in the cache.
 const BATCH_BYTES: usize = 128 * 1024;
 
+/// Extra capacity of a batch, in bytes, for the last value, which may extend past [`BATCH_BYTES`].
+const BATCH_SLACK_BYTES: usize = 1024;
+
 /// Number of batches that may wait in a channel. Two more are in memory: the sender fills one, and
 /// the receiver reads another.
 const WAITING_BATCHES: usize = 2;
@@ -30,11 +33,11 @@ pub trait Rows {
     /// The error if the rows cannot be read.
     type Error;
 
-    /// The row at the cursor; `None` after the last row.
+    /// The row at the cursor; `None` after the last row of the three blob info tables.
     ///
     /// # Errors
     ///
-    /// If the rows cannot be read, or break off before the end of the snapshot.
+    /// If the rows cannot be read, or the snapshot is truncated.
     fn current(&mut self) -> Result<Option<Entry<'_>>, Self::Error>;
 
     /// Moves the cursor to the next row.
@@ -46,17 +49,17 @@ pub trait Rows {
     ///
     /// # Errors
     ///
-    /// As [`Self::current`].
+    /// If the rows cannot be read, or the snapshot is truncated.
     fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Self::Error> {
         Ok(None)
     }
 
-    /// The row at the cursor, of any section; `None` after the last row. A comparison calls only
-    /// this method and [`Self::advance`].
+    /// The row at the cursor, of any table including the marks; `None` after the last row. A
+    /// comparison calls only this method and [`Self::advance`].
     ///
     /// # Errors
     ///
-    /// As [`Self::current`].
+    /// If the rows cannot be read, or the snapshot is truncated.
     fn current_row(&mut self) -> Result<Option<RawRow<'_>>, Self::Error> {
         if let Some(mark) = self.current_mark()? {
             return Ok(Some(RawRow::from(&mark)));
@@ -65,8 +68,8 @@ pub trait Rows {
     }
 }
 
-/// The [`RowSender`] was dropped before it had read its snapshot to the end. The thread that had it
-/// knows the reason.
+/// The [`RowSender`] was dropped before it had read its snapshot to the end. The sending thread
+/// has the underlying error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the snapshot was not read to the end")]
 pub struct Interrupted;
@@ -82,7 +85,7 @@ struct Batch {
 struct BatchRow {
     section: SectionId,
     key: ObjectId,
-    /// The place of the value in [`Batch::values`].
+    /// The position of the value in [`Batch::values`].
     value: Range<usize>,
 }
 
@@ -131,8 +134,11 @@ pub fn channel() -> (RowSender, RowReceiver) {
 }
 
 impl RowSender {
-    /// Sends the next item of a decoder. Of the three tables, only the `wanted` ones are sent. The
-    /// sections after them are sent if this `is_last_pass` over the snapshot.
+    /// Sends the next item of a decoder.
+    ///
+    /// A snapshot may be read in several [`passes`]. Rows of the three blob info tables are sent
+    /// only if their table is `wanted` in this pass. Other rows, such as marks, must come last, so
+    /// they are sent only if `is_last_pass` is true.
     pub fn item(&mut self, item: &Item<'_>, wanted: &[Table], is_last_pass: bool) {
         if let Some(Event::Header(header)) = item.event() {
             self.send(Message::Header(*header));
@@ -146,18 +152,18 @@ impl RowSender {
             _ => is_last_pass,
         };
         if is_wanted {
-            self.row(&row);
+            self.push_row(&row);
         }
     }
 
-    /// Tells the receiver that the snapshot was read to its end and is sound. If the sender is
+    /// Tells the receiver that the snapshot was read to its end and is valid. If the sender is
     /// dropped without this call, the receiver fails with [`Interrupted`].
     pub fn finish(mut self) {
         self.flush();
         self.send(Message::End);
     }
 
-    fn row(&mut self, row: &RawRow<'_>) {
+    fn push_row(&mut self, row: &RawRow<'_>) {
         let Batch { values, rows } = &mut self.batch;
         let start = values.len();
         values.extend_from_slice(row.value());
@@ -174,7 +180,7 @@ impl RowSender {
     fn flush(&mut self) {
         if !self.batch.rows.is_empty() {
             let empty = Batch {
-                values: Vec::with_capacity(BATCH_BYTES + 1024),
+                values: Vec::with_capacity(BATCH_BYTES + BATCH_SLACK_BYTES),
                 rows: Vec::with_capacity(self.batch.rows.len()),
             };
             let full = mem::replace(&mut self.batch, empty);
@@ -184,7 +190,7 @@ impl RowSender {
 
     fn send(&self, message: Message) {
         // Sending fails if the receiver was dropped. The decoder still reads to the end, to find
-        // out whether the file is sound.
+        // out whether the file is valid.
         drop(self.channel.send(message));
     }
 }
@@ -209,8 +215,11 @@ impl RowReceiver {
             self.receive()?;
         }
         let Batch { values, rows } = &self.batch;
-        let row = rows.get(self.current);
-        Ok(row.map(|row| (row, values.get(row.value.clone()).unwrap_or_default())))
+        let Some(row) = rows.get(self.current) else {
+            return Ok(None);
+        };
+        let value = values.get(row.value.clone()).unwrap_or_default();
+        Ok(Some((row, value)))
     }
 
     fn receive(&mut self) -> Result<(), Interrupted> {
@@ -231,17 +240,14 @@ impl Rows for RowReceiver {
     type Error = Interrupted;
 
     fn current(&mut self) -> Result<Option<Entry<'_>>, Interrupted> {
-        Ok(match self.wait_for_row()? {
-            Some((
-                &BatchRow {
-                    section: SectionId::Table(table),
-                    key,
-                    ..
-                },
-                value,
-            )) => Some(Entry { table, key, value }),
-            _ => None,
-        })
+        let Some((row, value)) = self.wait_for_row()? else {
+            return Ok(None);
+        };
+        let SectionId::Table(table) = row.section else {
+            return Ok(None);
+        };
+        let key = row.key;
+        Ok(Some(Entry { table, key, value }))
     }
 
     fn advance(&mut self) {
@@ -249,14 +255,18 @@ impl Rows for RowReceiver {
     }
 
     fn current_mark(&mut self) -> Result<Option<InvalidBlob>, Interrupted> {
-        Ok(match self.wait_for_row()? {
-            Some((row, value)) if row.section == SectionId::Marks => {
-                // A later variant does not fit the result, and must not look like the end.
-                let mark = InvalidBlob::decode(BlobId::new(*row.key.as_bytes()), value);
-                Some(mark.map_err(|_| Interrupted)?)
-            }
-            _ => None,
-        })
+        let Some((row, value)) = self.wait_for_row()? else {
+            return Ok(None);
+        };
+        if row.section != SectionId::Marks {
+            return Ok(None);
+        }
+
+        // `InvalidBlob` cannot hold a mark with a newer layout. Fail in that case, because `None`
+        // would look like the end of the marks.
+        let blob_id = BlobId::new(*row.key.as_bytes());
+        let mark = InvalidBlob::decode(blob_id, value).map_err(|_| Interrupted)?;
+        Ok(Some(mark))
     }
 
     #[inline]
@@ -279,19 +289,21 @@ pub fn side_by_side<T: Send, R>(
     compare: impl FnOnce(&mut RowReceiver, &mut RowReceiver) -> R,
 ) -> io::Result<(Sides<T>, R)> {
     thread::scope(|scope| {
-        let (to_a, mut from_a) = channel();
-        let (to_b, mut from_b) = channel();
-        let a = thread::Builder::new().spawn_scoped(scope, move || a(to_a))?;
-        let b = thread::Builder::new().spawn_scoped(scope, move || b(to_b))?;
-        let result = compare(&mut from_a, &mut from_b);
-        // Dropping the receivers frees a sender that waits for room in its channel. Without this,
-        // `join` could wait for ever.
-        drop((from_a, from_b));
+        let (sender_a, mut receiver_a) = channel();
+        let (sender_b, mut receiver_b) = channel();
+        let reader_a = thread::Builder::new().spawn_scoped(scope, move || a(sender_a))?;
+        let reader_b = thread::Builder::new().spawn_scoped(scope, move || b(sender_b))?;
+        let result = compare(&mut receiver_a, &mut receiver_b);
+
+        // Dropping the receivers wakes a sender that waits for room in its channel. Without this,
+        // `join` could wait forever.
+        drop((receiver_a, receiver_b));
         let join = |reader: thread::ScopedJoinHandle<'_, T>| {
-            let read = reader.join();
-            read.unwrap_or_else(|panic| panic::resume_unwind(panic))
+            reader
+                .join()
+                .unwrap_or_else(|panic| panic::resume_unwind(panic))
         };
-        Ok((Sides::new(join(a), join(b)), result))
+        Ok((Sides::new(join(reader_a), join(reader_b)), result))
     })
 }
 
@@ -299,11 +311,12 @@ pub fn side_by_side<T: Send, R>(
 /// `wanted`. Each pass reads the whole snapshot and takes only the rows of the listed tables.
 #[must_use]
 pub fn passes(own: Framing, wanted: Framing) -> Vec<Vec<Table>> {
-    let place = |table| own.tag(table);
+    // A file has its tables in the order of their tags, and a pass can only move forward.
+    let precedes = |first, second| own.tag(first) < own.tag(second);
     let mut passes: Vec<Vec<Table>> = Vec::new();
     for table in wanted.tables() {
         match passes.last_mut() {
-            Some(pass) if pass.last().is_some_and(|last| place(*last) < place(table)) => {
+            Some(pass) if pass.last().is_some_and(|last| precedes(*last, table)) => {
                 pass.push(table);
             }
             _ => passes.push(vec![table]),

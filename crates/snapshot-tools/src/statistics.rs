@@ -1,4 +1,5 @@
-//! Counts and epoch ranges of the tables of a snapshot, in constant memory. `overview` judges them.
+//! Computes row counts and epoch ranges for each table of a snapshot, in constant memory.
+//! [`overview`](crate::overview) checks whether they are plausible.
 
 use std::collections::BTreeMap;
 
@@ -7,24 +8,24 @@ use snapshot_format::{CommonFields, Epoch, Event, Header, Item, SectionId, Table
 
 use crate::table::{PerAnyTable, Tables};
 
-/// Collects statistics from a snapshot's events.
+/// Collects statistics from the items that a decoder emits for a snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct Statistics {
     pub(crate) header: Option<Header>,
     tables: PerAnyTable<Tally>,
 }
 
-/// The rows of one table so far.
+/// The running totals of one table.
 #[derive(Clone, Debug, Default)]
 struct Tally {
     statistics: TableStatistics,
-    /// The number of rows with each length of value, from which the size in the file follows.
-    /// Values have few different lengths.
-    value_lens: BTreeMap<usize, u64>,
+    /// Used to compute the table's size in the file. The map stays small, because values have few
+    /// different lengths.
+    rows_by_value_len: BTreeMap<usize, u64>,
 }
 
 /// Statistics of one table: numbers of rows of each kind, and the range of each field with an
-/// epoch. Those about a field that the table does not have are `None`.
+/// epoch. A statistic is `None` if the table does not have the field that it describes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct TableStatistics {
@@ -70,7 +71,7 @@ impl Statistics {
             Some(Event::Header(header)) => self.header = Some(*header),
             Some(Event::SectionStart(table)) => {
                 let tally = self.tables.get_mut(SectionId::Table(table));
-                tally.statistics.begin(table);
+                tally.statistics.init_counts(table);
             }
             _ => {}
         }
@@ -79,12 +80,17 @@ impl Statistics {
         let Some((tally, row)) = self.tables.admit(item) else {
             return;
         };
-        *tally.value_lens.entry(row.value().len()).or_default() += 1;
+        *tally
+            .rows_by_value_len
+            .entry(row.value().len())
+            .or_default() += 1;
         tally.statistics.rows += 1;
+
         // Decoding cannot fail, since the decoder has validated the value.
         if let Ok(fields) = CommonFields::read(row.section, row.value()) {
             tally.statistics.add_epochs(&fields);
-            // Elsewhere, a field with the same name need not follow the same rules.
+            // States such as "expired" are defined only for the three blob info tables. In other
+            // tables, a field with the same name may mean something else.
             if let SectionId::Table(_) = row.section {
                 tally.statistics.add_state(&fields, epoch);
             }
@@ -94,13 +100,14 @@ impl Statistics {
     /// Returns the statistics of each table, including the marks. Call this after the last item.
     #[must_use]
     pub fn finish_versioned(self) -> Tables<TableStatistics> {
+        // The size of a row is the size of a snapshot with only that row, minus an empty snapshot.
         let entry_size = |value_len: usize| match &self.header {
             Some(header) => size(header, [value_len]) - size(header, []),
             None => 0,
         };
         self.tables.finish(|tally| TableStatistics {
             bytes: tally
-                .value_lens
+                .rows_by_value_len
                 .iter()
                 .map(|(len, rows)| entry_size(*len) * rows)
                 .sum(),
@@ -108,15 +115,15 @@ impl Statistics {
         })
     }
 
-    /// The epoch of the snapshot; 0 before the header came.
+    /// The epoch of the snapshot; 0 until the header has been added.
     pub(crate) fn epoch(&self) -> Epoch {
         self.header.map(|header| header.epoch()).unwrap_or_default()
     }
 }
 
 impl TableStatistics {
-    /// Sets the counts to zero that apply to the table.
-    fn begin(&mut self, table: Table) {
+    /// Starts the counts that apply to `table` at zero. The others stay `None`.
+    fn init_counts(&mut self, table: Table) {
         if table != Table::StoragePoolInfo {
             self.certified = Some(0);
             self.uncertified = Some(0);
@@ -138,29 +145,39 @@ impl TableStatistics {
         widen(&mut self.end_epoch, row.end_epoch);
     }
 
-    fn add_state(&mut self, row: &CommonFields, epoch: Epoch) {
-        let is_certified = row.blob_id.map(|_| row.certified_epoch.is_some());
-        count(&mut self.certified, is_certified);
-        count(&mut self.uncertified, is_certified.map(|yes| !yes));
-        count(&mut self.deletable, row.deletable);
-        count(&mut self.permanent, row.deletable.map(|yes| !yes));
-        count(&mut self.deleted, row.deleted);
-        count(&mut self.expired, row.end_epoch.map(|end| end <= epoch));
+    fn add_state(&mut self, row: &CommonFields, snapshot_epoch: Epoch) {
+        let is_blob_object = row.blob_id.is_some();
+        if is_blob_object {
+            let is_certified = row.certified_epoch.is_some();
+            count_if(&mut self.certified, is_certified);
+            count_if(&mut self.uncertified, !is_certified);
+        }
+        if let Some(is_deletable) = row.deletable {
+            count_if(&mut self.deletable, is_deletable);
+            count_if(&mut self.permanent, !is_deletable);
+        }
+        if let Some(is_deleted) = row.deleted {
+            count_if(&mut self.deleted, is_deleted);
+        }
+        if let Some(end_epoch) = row.end_epoch {
+            count_if(&mut self.expired, end_epoch <= snapshot_epoch);
+        }
     }
 }
 
-fn count(counter: &mut Option<u64>, yes: Option<bool>) {
-    if let Some(yes) = yes {
-        *counter.get_or_insert(0) += u64::from(yes);
-    }
+/// Starts `counter` at zero if it is `None`, and increments it if `condition` holds.
+fn count_if(counter: &mut Option<u64>, condition: bool) {
+    *counter.get_or_insert(0) += u64::from(condition);
 }
 
+/// Extends `range` to include `epoch`, if there is an epoch.
 pub(crate) fn widen(range: &mut Option<EpochRange>, epoch: Option<Epoch>) {
     if let Some(epoch) = epoch {
-        let (min, max) = range.map_or((epoch, epoch), |range| (range.min, range.max));
-        *range = Some(EpochRange {
-            min: min.min(epoch),
-            max: max.max(epoch),
+        let range = range.get_or_insert(EpochRange {
+            min: epoch,
+            max: epoch,
         });
+        range.min = range.min.min(epoch);
+        range.max = range.max.max(epoch);
     }
 }

@@ -1,12 +1,12 @@
-//! A macro for enums that are printed by name, and counts with a noun.
+//! Helpers for printing: the `named!` macro for enums, and [`Count`] for plurals.
 
 use std::fmt;
 
-/// Defines an enum whose variants are printed and serialized by name. List the variants in the
-/// order of their names, so that sorting them sorts the names.
+/// Defines an enum whose variants are printed and serialized by name. List the variants in
+/// alphabetical order, so that the derived `Ord` sorts by name.
 macro_rules! named {
-    ($(#[$of:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ }) => {
-        $(#[$of])*
+    ($(#[$attr:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ }) => {
+        $(#[$attr])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $name {
             $($(#[$doc])* $variant,)+

@@ -1,7 +1,9 @@
 //! Names the likely causes of the differences between two snapshots (`docs/divergence.md`, "What a
 //! difference means").
 //!
-//! Each cause explains some of the differing rows, and no row is explained twice.
+//! The two snapshots are the *sides* of the comparison. Their differing rows have already been
+//! counted by kind, in a [`VersionedSummary`]. This module turns those counts into a list of
+//! causes, a [`Reading`]. Each cause explains some of the rows, and no row is explained twice.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -15,11 +17,10 @@ use super::summary::{DiffSummary, KeyRun, VersionedSummary, closed_names};
 use crate::fields::FieldName;
 use crate::header::{AnyHeaderChange, HeaderField};
 use crate::side::{Side, Sides};
-use crate::statistics::EpochRange;
 
-/// The minimum number of rows from which a conclusion is drawn. Fewer rows may follow each other,
-/// or have no counterpart, by chance.
-const FEW_ROWS: u64 = 4;
+/// The minimum number of rows that count as evidence of a pattern. With fewer rows, a pattern such
+/// as consecutive missing keys may be chance.
+const MIN_EVIDENCE_ROWS: u64 = 4;
 
 /// The likely causes of all differences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -85,9 +86,9 @@ pub enum Cause {
         rows: u64,
     },
     /// A side has rows that garbage collection at earlier boundaries should have deleted, so its
-    /// node does not collect.
-    // Released JSON has one name for both kinds of garbage. The field `ended_earlier` distinguishes
-    // them.
+    /// node does not run garbage collection.
+    // To keep the JSON output stable, this shares its name with `GarbageNotCollected`. The field
+    // `ended_earlier` distinguishes the two.
     #[serde(rename = "garbage_not_collected")]
     CollectionDisabled {
         side: Side,
@@ -128,7 +129,7 @@ pub enum Cause {
         /// The number of rows, including those that such events registered or deleted.
         rows: u64,
     },
-    /// Rows have values that no events lead to.
+    /// Rows have values that no sequence of events can produce.
     Damaged {
         rows: u64,
         /// The number of rows that differ in a single bit.
@@ -169,7 +170,8 @@ pub enum Cause {
     },
     /// A side has marks that the majority does not have.
     WrongMarks { side: Side, rows: u64 },
-    /// A side has marked the same blobs by later events.
+    /// Both sides have marked the same blobs as invalid, but `side` missed the first such event
+    /// and recorded a later one.
     FirstMarkMissed {
         /// `None` if the order of the events is unknown.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,7 +183,7 @@ pub enum Cause {
     /// A side is a database that is at another event than the other side. The rows do not show
     /// this, so no [`Reading`] has it: only a caller that has opened the database can know.
     DifferentEvents { rows: u64 },
-    /// As [`Self::ImmutableChanged`], if a field is not in the first variant of a value.
+    /// Replaces [`Self::ImmutableChanged`] if [`FieldName`] lacks one of the fields.
     #[serde(rename = "immutable_changed")]
     AnyImmutableChanged {
         rows: u64,
@@ -189,10 +191,11 @@ pub enum Cause {
         table: Table,
         key: ObjectId,
     },
-    /// As [`Self::HeaderOnly`], if a field is not in versions 1 and 2.
+    /// Replaces [`Self::HeaderOnly`] if [`HeaderField`] lacks one of the fields.
     #[serde(rename = "header_only")]
     AnyHeaderOnly { fields: Vec<&'static str> },
-    /// As [`Self::DifferentVersions`], for other versions than 1 and 2. `side` has the older one.
+    /// Replaces [`Self::DifferentVersions`] if the versions are not 1 and 2. `side` has the older
+    /// version.
     #[serde(rename = "different_versions")]
     AnyDifferentVersions {
         side: Side,
@@ -202,7 +205,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// The cause that the sides have these format `versions`, which must differ.
+    /// Creates the cause for two sides with these format `versions`, which must differ.
     #[must_use]
     pub fn different_versions(versions: Sides<FormatVersion>) -> Self {
         let side = if versions.a < versions.b {
@@ -216,9 +219,10 @@ impl Cause {
         Self::AnyDifferentVersions { side, versions }
     }
 
-    /// Converts the cause to the variant with closed types, if those can represent it. Released
-    /// programs match on that variant.
-    fn closed(self) -> Self {
+    /// Converts an `Any...` cause, which names fields by strings, to its *closed* counterpart,
+    /// which names them by an enum. Programs written for earlier releases match only on the latter.
+    /// The cause is unchanged if the enum lacks one of its fields.
+    fn into_closed(self) -> Self {
         match self {
             Self::AnyImmutableChanged {
                 rows,
@@ -246,21 +250,24 @@ impl Cause {
     /// `majority`.
     #[must_use]
     pub fn with_majority(self, majority: Side) -> Self {
+        // The resulting cause always blames the minority.
         let side = majority.other();
         match self {
             Self::MarksOnOneSide {
-                side: has,
+                side: with_marks,
                 rows,
                 epoch,
-            } if has == majority => Self::MarksMissing {
+            } if with_marks == majority => Self::MarksMissing {
                 side,
                 rows,
                 epoch: Some(epoch),
             },
             Self::MarksOnOneSide { rows, .. } => Self::WrongMarks { side, rows },
             Self::MarksMissing {
-                side: lacks, rows, ..
-            } if lacks == majority => Self::WrongMarks { side, rows },
+                side: without_marks,
+                rows,
+                ..
+            } if without_marks == majority => Self::WrongMarks { side, rows },
             cause => cause,
         }
     }
@@ -355,8 +362,14 @@ impl VersionedSummary {
     /// Names the likely causes of the differences.
     #[must_use]
     pub fn reading(&self) -> Reading {
-        let mut causes = Vec::from_iter(self.different_versions());
-        causes.extend(self.causes().into_iter().map(Cause::closed));
+        let found = match &self.base.succession {
+            Some(succession) => self.causes_between_epochs(succession),
+            None => self.causes_in_same_epoch(),
+        };
+        let mut causes = Vec::new();
+        causes.extend(self.different_versions());
+        causes.extend(found.into_iter().map(Cause::into_closed));
+
         let explained: u64 = causes.iter().map(Cause::rows).sum();
         Reading {
             unexplained: self.differences().saturating_sub(explained),
@@ -366,142 +379,195 @@ impl VersionedSummary {
 
     fn different_versions(&self) -> Option<Cause> {
         let Sides { a, b } = self.versions;
-        let side = if a < b { Side::A } else { Side::B };
-        // A network switches to a newer version between two epochs.
-        let is_switch = self.base.succession.is_some_and(|it| it.earlier == side);
-        (a != b && !is_switch).then(|| Cause::different_versions(self.versions))
+        if a == b {
+            return None;
+        }
+
+        // A network upgrades its format between epochs, so an earlier snapshot may well have an
+        // older version.
+        let side_with_older_version = if a < b { Side::A } else { Side::B };
+        if let Some(succession) = self.base.succession
+            && succession.earlier == side_with_older_version
+        {
+            return None;
+        }
+        Some(Cause::different_versions(self.versions))
     }
 
-    fn causes(&self) -> Vec<Cause> {
-        if let Some(succession) = &self.base.succession {
-            return self.between_epochs(succession);
-        }
+    /// The causes if the snapshots have the same epoch, or if an epoch is unknown.
+    fn causes_in_same_epoch(&self) -> Vec<Cause> {
         let rows = self.differences();
         let fields: Vec<&str> = self.header.iter().map(|change| change.field).collect();
+        if rows == 0 && fields.is_empty() {
+            return Vec::new();
+        }
         if rows == 0 {
-            let header = (!fields.is_empty()).then_some(Cause::AnyHeaderOnly { fields });
-            return Vec::from_iter(header);
+            return vec![Cause::AnyHeaderOnly { fields }];
         }
         if self.has_nothing_in_common() {
             return vec![Cause::NothingInCommon { rows }];
         }
+
         let mut causes = Vec::new();
-        let cursor = [HeaderField::EventId, HeaderField::NextEventIndex];
-        if cursor.iter().any(|field| fields.contains(&field.as_str())) {
+        let differs = |field: HeaderField| fields.contains(&field.as_str());
+        if differs(HeaderField::EventId) || differs(HeaderField::NextEventIndex) {
             causes.push(Cause::DifferentCursors);
         }
+
+        let patterns = &self.base.patterns;
         for side in Side::ALL {
             causes.extend(self.uncollected_garbage(side));
         }
-        for (side, &rows) in self.base.patterns.unregistered.iter() {
+        for (side, &rows) in patterns.unregistered.iter() {
             if rows > 0 {
                 causes.push(Cause::RegistrationsMissing { side, rows });
             }
         }
-        if let rows @ 1.. = self.base.patterns.event_only {
-            causes.push(Cause::OtherEventOrder { rows });
+        if patterns.event_only > 0 {
+            causes.push(Cause::OtherEventOrder {
+                rows: patterns.event_only,
+            });
         }
-        // The number of rows that each side lacks for no known reason. Each cause from here on
-        // subtracts those that it explains.
-        let mut missing = Sides::default();
-        for side in Side::ALL {
-            causes.extend(self.lost(side, &mut missing[side]));
-        }
-        for side in Side::ALL {
-            let cause = self.after_boundary(side, &mut missing);
-            causes.extend(cause.or_else(|| self.behind(side.other(), &mut missing)));
-        }
-        let scattered = missing.iter().filter(|(_, rows)| **rows > 0);
-        causes.extend(scattered.map(|(side, &rows)| Cause::RowsMissing { side, rows }));
-        if let Some((table, key)) = self.base.patterns.first_odd {
+        causes.extend(self.missing_rows_and_events());
+
+        // A row is "odd" if no event turns one side's value into the other side's.
+        if let Some((table, key)) = patterns.first_odd {
             causes.push(Cause::Damaged {
-                rows: self.base.patterns.odd,
-                one_bit: self.base.patterns.one_bit,
+                rows: patterns.odd,
+                one_bit: patterns.one_bit,
                 table,
                 key,
             });
         }
-        causes.extend(self.of_marks());
+        causes.extend(self.mark_causes());
+        causes
+    }
+
+    /// The causes in which a side has lost rows, or has processed more events than the other side.
+    fn missing_rows_and_events(&self) -> Vec<Cause> {
+        let mut causes = Vec::new();
+        // The number of rows that each side lacks for no known reason.
+        let mut unexplained = Sides::default();
+        for side in Side::ALL {
+            causes.extend(self.bulk_losses(side, &mut unexplained[side]));
+        }
+
+        // If a side has processed more events, either it went too far, or the other side missed
+        // them.
+        for side in Side::ALL {
+            if let Some(cause) = self.taken_after_boundary(side, &mut unexplained) {
+                causes.push(cause);
+            } else if let Some(cause) = self.events_missing(side.other(), &mut unexplained) {
+                causes.push(cause);
+            }
+        }
+
+        for (side, &rows) in unexplained.iter() {
+            if rows > 0 {
+                causes.push(Cause::RowsMissing { side, rows });
+            }
+        }
         causes
     }
 
     /// The causes of marks that differ, except for marks from after the boundary.
-    fn of_marks(&self) -> Vec<Cause> {
-        let history = &self.history;
+    fn mark_causes(&self) -> Vec<Cause> {
         let mut causes = Vec::new();
-        for (side, missing) in history.marks.missing.iter() {
-            let Some(missing) = missing else { continue };
-            let (rows, epoch) = (history.missing_marks[side], missing.max);
-            // A node that was restored with a partial list has a few of the old marks.
-            let are_oldest = history.marks.present[side].is_none_or(|present| {
-                missing.min < present.min && (epoch <= present.min || rows >= FEW_ROWS)
-            });
-            causes.push(if are_oldest && history.missing_marks[side.other()] == 0 {
-                Cause::MarksMissing {
-                    side,
-                    rows,
-                    epoch: Some(epoch),
-                }
-            } else {
-                Cause::MarksOnOneSide {
-                    side: side.other(),
-                    rows,
-                    epoch,
-                }
+        for side in Side::ALL {
+            causes.extend(self.marks_missing(side));
+        }
+        for (side, &rows) in self.history.marked_later.iter() {
+            causes.push(Cause::FirstMarkMissed {
+                side: Some(side),
+                rows,
             });
         }
-        let later = history
-            .marked_later
-            .iter()
-            .map(|(side, rows)| (Some(side), *rows));
-        let changed = later.chain([(None, history.marked_differently)]);
-        causes.extend(changed.map(|(side, rows)| Cause::FirstMarkMissed { side, rows }));
+        causes.push(Cause::FirstMarkMissed {
+            side: None,
+            rows: self.history.marked_differently,
+        });
         causes.retain(|cause| cause.rows() > 0);
         causes
     }
 
-    /// The causes if the snapshots have different epochs.
-    fn between_epochs(&self, succession: &Succession) -> Vec<Cause> {
-        let found = &self.base.irregular;
-        let (rows, irregular, kept) = (self.differences(), found.rows(), self.base.kept());
-        if irregular >= FEW_ROWS && irregular > kept {
-            return vec![Cause::Unrelated {
+    /// Explains the marks that `side` lacks, if any. The cause blames `side` only if these are the
+    /// oldest marks, and the other side lacks none.
+    fn marks_missing(&self, side: Side) -> Option<Cause> {
+        let history = &self.history;
+        let missing_epochs = history.marks.missing[side]?;
+        let rows = history.missing_marks[side];
+
+        let are_oldest = history.marks.present[side].is_none_or(|present_epochs| {
+            let starts_earlier = missing_epochs.min < present_epochs.min;
+            let overlaps = missing_epochs.max > present_epochs.min;
+            // A node that was restored with a partial list of invalid blobs has a few of the old
+            // marks. So allow an overlap if enough marks are missing.
+            starts_earlier && (!overlaps || rows >= MIN_EVIDENCE_ROWS)
+        });
+        let other_side_has_all = history.missing_marks[side.other()] == 0;
+
+        if are_oldest && other_side_has_all {
+            Some(Cause::MarksMissing {
+                side,
                 rows,
-                irregular,
-                kept,
+                epoch: Some(missing_epochs.max),
+            })
+        } else {
+            Some(Cause::MarksOnOneSide {
+                side: side.other(),
+                rows,
+                epoch: missing_epochs.max,
+            })
+        }
+    }
+
+    /// The causes if the snapshots have different epochs. A difference is *regular* if events or
+    /// garbage collection between those epochs can explain it.
+    fn causes_between_epochs(&self, succession: &Succession) -> Vec<Cause> {
+        let irregular = &self.base.irregular;
+        let differing_rows = self.differences();
+        let common_rows = self.base.kept();
+        if irregular.rows() >= MIN_EVIDENCE_ROWS && irregular.rows() > common_rows {
+            return vec![Cause::Unrelated {
+                rows: differing_rows,
+                irregular: irregular.rows(),
+                kept: common_rows,
             }];
         }
-        let rows = rows - irregular - self.history.irregular_marks();
+
         let mut causes = Vec::new();
-        // Without rows, this cause says that only the headers differ.
-        if rows > 0 || self.differences() == 0 {
-            causes.push(Cause::DifferentEpochs { rows });
+        let regular_rows = differing_rows - irregular.rows() - self.history.irregular_marks();
+        let only_headers_differ = differing_rows == 0;
+        if regular_rows > 0 || only_headers_differ {
+            causes.push(Cause::DifferentEpochs { rows: regular_rows });
         }
-        let (lost, backdated, rewritten) = (&found.lost, &found.backdated, &found.rewritten);
-        causes.extend(lost.first.map(|(table, key)| Cause::LostRows {
-            side: succession.earlier.other(),
-            rows: lost.rows,
-            table,
-            key,
-        }));
-        causes.extend(backdated.first.map(|(table, key)| Cause::UnknownBefore {
-            side: succession.earlier,
-            epoch: succession.from,
-            rows: backdated.rows,
-            table,
-            key,
-        }));
-        causes.extend(
-            rewritten
-                .first
-                .map(|(table, key)| Cause::AnyImmutableChanged {
-                    rows: rewritten.rows,
-                    by_field: self.rewritten_fields.clone(),
-                    table,
-                    key,
-                }),
-        );
-        causes.extend(self.of_marks());
+
+        if let Some((table, key)) = irregular.lost.first {
+            causes.push(Cause::LostRows {
+                side: succession.earlier.other(),
+                rows: irregular.lost.rows,
+                table,
+                key,
+            });
+        }
+        if let Some((table, key)) = irregular.backdated.first {
+            causes.push(Cause::UnknownBefore {
+                side: succession.earlier,
+                epoch: succession.from,
+                rows: irregular.backdated.rows,
+                table,
+                key,
+            });
+        }
+        if let Some((table, key)) = irregular.rewritten.first {
+            causes.push(Cause::AnyImmutableChanged {
+                rows: irregular.rewritten.rows,
+                by_field: self.rewritten_fields.clone(),
+                table,
+                key,
+            });
+        }
+        causes.extend(self.mark_causes());
         causes
     }
 
@@ -510,129 +576,177 @@ impl VersionedSummary {
             let tables = self.base.tables.iter();
             tables.map(|(_, table)| table.rows[side]).sum()
         };
-        self.base.kept() == 0 && Side::ALL.into_iter().all(|side| rows(side) >= FEW_ROWS)
+        let common_rows = self.base.kept();
+        common_rows == 0 && rows(Side::A) >= MIN_EVIDENCE_ROWS && rows(Side::B) >= MIN_EVIDENCE_ROWS
     }
 
+    /// Explains the rows of `side` that garbage collection should have deleted, if any.
     fn uncollected_garbage(&self, side: Side) -> Option<Cause> {
-        let (rows, epoch) = (self.base.patterns.ended[side], self.base.epoch);
-        let ended_earlier = self.base.patterns.ended_earlier[side];
-        // Only garbage collection deletes pools. So a node that has deleted the pool of a row does
-        // collect.
-        let collects = ended_earlier == 0 || self.base.patterns.without_pool[side] > 0;
-        (rows > 0).then_some(if collects {
-            Cause::GarbageNotCollected { side, epoch, rows }
-        } else {
-            Cause::CollectionDisabled {
+        let patterns = &self.base.patterns;
+        let rows = patterns.ended[side];
+        if rows == 0 {
+            return None;
+        }
+
+        let epoch = self.base.epoch;
+        let ended_earlier = patterns.ended_earlier[side];
+        // Only garbage collection deletes pools, so a deleted pool shows that it is enabled.
+        let has_deleted_pools = patterns.without_pool[side] > 0;
+        if ended_earlier > 0 && !has_deleted_pools {
+            return Some(Cause::CollectionDisabled {
                 side,
                 epoch,
                 rows,
                 ended_earlier,
-            }
-        })
+            });
+        }
+        Some(Cause::GarbageNotCollected { side, epoch, rows })
     }
 
     /// Finds tables, ranges and pools that `side` has lost. Adds the number of its other missing
     /// rows to `unexplained`.
-    fn lost(&self, side: Side, unexplained: &mut u64) -> Vec<Cause> {
-        let mut missing = PerTable::from_fn(|table| self.base.patterns.missing[table][side]);
-        let mut in_pools = self.base.patterns.rows_of_missing_pools[side];
-        let mut causes = Vec::from_iter(self.incomplete_history(side, &mut missing, &mut in_pools));
+    fn bulk_losses(&self, side: Side, unexplained: &mut u64) -> Vec<Cause> {
+        let patterns = &self.base.patterns;
+        let mut missing = MissingRows {
+            by_table: PerTable::from_fn(|table| patterns.missing[table][side]),
+            in_missing_pools: patterns.rows_of_missing_pools[side],
+        };
+        let mut causes = Vec::new();
+        causes.extend(self.incomplete_history(side, &mut missing));
+
         for (table, summary) in self.base.tables.iter() {
-            let mut missing = missing[table];
-            // The objects in a lost pool are explained by its loss, so they count in the table of
-            // pools.
-            let rows = match table {
-                Table::StoragePoolInfo => missing + in_pools,
-                Table::PerObjectBlobInfo | Table::PerObjectPooledBlobInfo => missing,
+            let is_pool_table = table == Table::StoragePoolInfo;
+            let mut remaining = missing.by_table[table];
+            // A cause that explains lost pools also explains the objects in them.
+            let rows = if is_pool_table {
+                remaining + missing.in_missing_pools
+            } else {
+                remaining
             };
-            let lacks_some = summary.only[side.other()] > 0;
-            if rows > 0 && lacks_some && summary.rows[side] == 0 {
+            let is_only_empty_side = summary.rows[side] == 0 && summary.only[side.other()] > 0;
+            let missing_at_end = self.tails[table][side];
+
+            if rows > 0 && is_only_empty_side {
                 causes.push(Cause::TableEmpty { side, table, rows });
-                missing = 0;
-            } else if let Some(run) = self.tails[table][side]
-                && is_most_of(&run, missing)
-                // A scan of the pools that ends early does not lose the objects in them.
-                && (table != Table::StoragePoolInfo || run.rows == rows)
+                remaining = 0;
+            } else if let Some(run) = missing_at_end
+                && is_most_of(&run, remaining)
+                // A scan of the pool table that ends early loses pools, but not their objects. So
+                // it is the cause only if nothing but this run is missing.
+                && (!is_pool_table || run.rows == rows)
             {
                 causes.push(Cause::TableEndsEarly { side, table, run });
-                missing -= run.rows;
-            } else if table == Table::StoragePoolInfo {
-                if let pools @ 1.. = missing {
-                    causes.push(Cause::PoolsMissing { side, pools, rows });
-                    missing = 0;
+                remaining -= run.rows;
+            } else if is_pool_table {
+                if remaining > 0 {
+                    causes.push(Cause::PoolsMissing {
+                        side,
+                        pools: remaining,
+                        rows,
+                    });
+                    remaining = 0;
                 }
             } else if let Some(run) = summary.longest_run[side.other()]
-                && is_most_of(&run, missing)
+                && is_most_of(&run, remaining)
             {
                 causes.push(Cause::RangeMissing { side, table, run });
-                missing -= run.rows;
+                remaining -= run.rows;
             }
-            *unexplained += missing;
+            *unexplained += remaining;
         }
         causes
     }
 
-    /// Checks whether the pools or pooled objects that are missing on `side` are older than all
-    /// that it has, and takes them from the counts if so. `in_pools` counts the objects in missing
-    /// pools.
-    fn incomplete_history(
-        &self,
-        side: Side,
-        missing: &mut PerTable<u64>,
-        in_pools: &mut u64,
-    ) -> Option<Cause> {
-        let epoch = self.history.first_pool_epoch(side)?;
-        let are_old =
-            |epochs: Option<EpochRange>| epochs.is_some_and(|it| it.min < epoch && it.max <= epoch);
-        let if_old = |ages: &Ages, rows| if are_old(ages.missing[side]) { rows } else { 0 };
-        let pools = if_old(&self.history.pools, missing.storage_pool_info);
-        let inside = if_old(&self.history.pools, *in_pools);
-        let pooled = if_old(&self.history.pooled, missing.per_object_pooled_blob_info);
-        let rows = pools + inside + pooled;
-        (rows >= FEW_ROWS).then(|| {
-            missing.storage_pool_info -= pools;
-            missing.per_object_pooled_blob_info -= pooled;
-            *in_pools -= inside;
-            Cause::IncompleteHistory {
-                side,
-                pools,
-                rows,
-                epoch,
-            }
+    /// Checks whether the pools or pooled objects that `side` lacks are older than all that it has.
+    /// If so, subtracts them from `missing`.
+    fn incomplete_history(&self, side: Side, missing: &mut MissingRows) -> Option<Cause> {
+        let first_epoch = self.history.first_pool_epoch(side)?;
+        let lacks_only_old_rows = |ages: &Ages| {
+            ages.missing[side]
+                .is_some_and(|epochs| epochs.min < first_epoch && epochs.max <= first_epoch)
+        };
+
+        let mut pools = 0;
+        let mut in_missing_pools = 0;
+        let mut in_other_pools = 0;
+        if lacks_only_old_rows(&self.history.pools) {
+            pools = missing.by_table.storage_pool_info;
+            in_missing_pools = missing.in_missing_pools;
+        }
+        if lacks_only_old_rows(&self.history.pooled) {
+            in_other_pools = missing.by_table.per_object_pooled_blob_info;
+        }
+        let rows = pools + in_missing_pools + in_other_pools;
+        if rows < MIN_EVIDENCE_ROWS {
+            return None;
+        }
+
+        missing.by_table.storage_pool_info -= pools;
+        missing.by_table.per_object_pooled_blob_info -= in_other_pools;
+        missing.in_missing_pools -= in_missing_pools;
+        Some(Cause::IncompleteHistory {
+            side,
+            pools,
+            rows,
+            epoch: first_epoch,
         })
     }
 
-    /// Finds out whether `side` has processed events of the epoch that begins at the boundary.
-    /// These may also have deleted the rows that the side lacks, and changed others.
-    fn after_boundary(&self, side: Side, missing: &mut Sides<u64>) -> Option<Cause> {
+    /// Checks whether `side` has processed events after the boundary. Such events may have deleted
+    /// the rows that `side` lacks, so the cause takes those rows out of `unexplained`.
+    fn taken_after_boundary(&self, side: Side, unexplained: &mut Sides<u64>) -> Option<Cause> {
         let patterns = &self.base.patterns;
-        let evidence = patterns.later[side] + patterns.further_later[side];
-        (evidence > 0).then(|| Cause::TakenAfterBoundary {
+        let added_after_boundary = patterns.later[side];
+        let changed_after_boundary = patterns.further_later[side];
+        let evidence = added_after_boundary + changed_after_boundary;
+        if evidence == 0 {
+            return None;
+        }
+
+        let changed_at_any_time = patterns.further[side];
+        let possibly_deleted = mem::take(&mut unexplained[side]);
+        Some(Cause::TakenAfterBoundary {
             side,
             epoch: self.base.epoch,
             evidence,
-            rows: patterns.later[side] + patterns.further[side] + mem::take(&mut missing[side]),
+            rows: added_after_boundary + changed_at_any_time + possibly_deleted,
         })
     }
 
-    /// Finds out whether `side` lacks events that the other side has processed.
-    fn behind(&self, side: Side, missing: &mut Sides<u64>) -> Option<Cause> {
-        let evidence = self.base.patterns.further[side.other()];
-        (evidence > 0).then(|| {
-            // If each side lacks events of the other one, it is not known whose events explain the
-            // missing rows.
-            let only_this_side = self.base.patterns.further[side] == 0;
-            let explained = only_this_side.then(|| mem::take(missing).total());
-            Cause::EventsMissing {
-                side,
-                evidence,
-                rows: evidence + explained.unwrap_or_default(),
-            }
+    /// Checks whether `side` lacks events that the other side has processed. Takes the rows that
+    /// those events explain out of `unexplained`.
+    fn events_missing(&self, side: Side, unexplained: &mut Sides<u64>) -> Option<Cause> {
+        let rows_with_extra_event = self.base.patterns.further;
+        let evidence = rows_with_extra_event[side.other()];
+        if evidence == 0 {
+            return None;
+        }
+
+        // Missed registrations and deletions explain the rows that either side lacks. But if both
+        // sides have missed events, it is unknown which side is to blame for those rows.
+        let mut rows = evidence;
+        let both_missed_events = rows_with_extra_event[side] > 0;
+        if !both_missed_events {
+            rows += mem::take(unexplained).total();
+        }
+        Some(Cause::EventsMissing {
+            side,
+            evidence,
+            rows,
         })
     }
 }
 
-/// Whether a run is long enough to be a cause of the `missing` rows.
+/// The numbers of rows that one side lacks.
+struct MissingRows {
+    /// The rows of each table, except for those counted in `in_missing_pools`.
+    by_table: PerTable<u64>,
+    /// The pooled objects whose pool is missing too.
+    in_missing_pools: u64,
+}
+
+/// Whether a `run` of consecutive rows is long enough to be evidence, and accounts for between half
+/// and all of the `missing` rows.
 fn is_most_of(run: &KeyRun, missing: u64) -> bool {
-    (FEW_ROWS..=missing).contains(&run.rows) && run.rows * 2 >= missing
+    (MIN_EVIDENCE_ROWS..=missing).contains(&run.rows) && run.rows * 2 >= missing
 }
