@@ -106,7 +106,7 @@ impl DiskWatch {
         }
 
         let _checkpoint_guard = match checkpoint.name {
-            Some(name) => match self.locks.for_release(name) {
+            Some(name) => match self.locks.for_removal_ignoring_pin(name) {
                 Some(guard) => Some(guard),
                 // Another job is creating or removing the checkpoint. The next check tries again.
                 None => return Ok(()),

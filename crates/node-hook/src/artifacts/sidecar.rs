@@ -67,7 +67,7 @@ impl Artifacts {
         };
         let list = self.attempt_list(epoch, || {
             let list = all_invalid_blobs(view, epoch, &token.progress());
-            list.map_err(|error| token.or(Box::new(error)))
+            list.map_err(|error| token.cancellation_or(Box::new(error)))
         })?;
 
         let paths = Paths {

@@ -77,7 +77,7 @@ impl ArtifactLocks {
 
     /// Like [`for_removal`](Self::for_removal), but ignores the pin. This is for releasing space
     /// when the disk is nearly full.
-    pub(crate) fn for_release(&self, name: ArtifactName) -> Option<ArtifactGuard<'_>> {
+    pub(crate) fn for_removal_ignoring_pin(&self, name: ArtifactName) -> Option<ArtifactGuard<'_>> {
         self.try_lock(lock(&self.state), name)
     }
 

@@ -129,7 +129,7 @@ impl Pipeline {
         });
 
         let has_succeeded = derived.is_ok();
-        match derived.map_err(|error| token.or(error)) {
+        match derived.map_err(|error| token.cancellation_or(error)) {
             Ok(()) => {}
             Err(HookError::Stopped) => report::blob_id_cancelled(epoch),
             // The node's own snapshot writer has replaced the hook's file. That happens if the

@@ -11,7 +11,7 @@ use snapshot_format::{BlobId, InvalidBlob};
 
 use super::checker::{Checker, StepError};
 use super::report::Problem;
-use crate::objects::{Known, SORT_BUDGET, Sorted, groups};
+use crate::objects::{BlobFacts, SORT_BUDGET, Sorted, groups};
 use crate::plan::KeyRange;
 use crate::scan::{RangeScan, RowCursor as _};
 
@@ -26,7 +26,7 @@ impl Checker<'_> {
         };
         rows.advance(self)?;
 
-        let mut check_blob = |blob_id: &BlobId, tally: &Tally, _: &Known| {
+        let mut check_blob = |blob_id: &BlobId, tally: &Tally, _: &BlobFacts| {
             self.progress.check()?;
             rows.compare_before(Some(blob_id), self)?;
 

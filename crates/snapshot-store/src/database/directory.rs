@@ -22,7 +22,7 @@ pub(crate) const UNFINISHED_FILE: &str = "RESTORE-UNFINISHED";
 pub(crate) const UNFINISHED_FAMILY: &str = "restore_unfinished";
 
 /// The name of a restore's working directory, which is inside the database's directory.
-pub(crate) const WORKING: &str = snapshot_file::RestoreRecord::WORKING;
+pub(crate) const WORKING_DIR: &str = snapshot_file::RestoreRecord::WORKING;
 
 /// Refuses a directory that is not a database, with advice for the usual mistakes.
 pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
@@ -39,7 +39,7 @@ pub(super) fn require_database(path: &Path) -> Result<(), OpenError> {
     }
 
     // A working directory without `CURRENT` means that a restore has yet to create the database.
-    if exists(&path.join(WORKING)).map_err(unreadable(path))? {
+    if exists(&path.join(WORKING_DIR)).map_err(unreadable(path))? {
         return Err(OpenError::Unrestored { path: path.into() });
     }
     Err(OpenError::NotADatabase {
@@ -144,7 +144,7 @@ pub fn require_finished(path: &Path) -> Result<(), OpenError> {
 
 /// Whether a restore has added files to the database in `path`, or has begun to.
 pub(super) fn has_restored_files(path: &Path) -> io::Result<bool> {
-    Ok(exists(&path.join(WORKING))? || exists(&path.join(snapshot_file::RestoreRecord::FILE))?)
+    Ok(exists(&path.join(WORKING_DIR))? || exists(&path.join(snapshot_file::RestoreRecord::FILE))?)
 }
 
 /// Whether RocksDB's `RepairDB` has written the `manifest` of `path`, and no node has run since.

@@ -37,7 +37,7 @@ pub struct OpenOptions {
     pub allow_live: bool,
 }
 
-/// How damage to the write-ahead logs is treated (`docs/tables.md`, "The WAL").
+/// How damage to the write-ahead logs is treated (`docs/troubleshooting.md`, "The WAL").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WalRecovery {
     /// Any damage is an error. Only this mode guarantees that all rows are there. A record that a

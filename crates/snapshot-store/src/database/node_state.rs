@@ -32,7 +32,7 @@ const EVENT_CURSOR: &str = ColumnFamily::EventCursor.name();
 const LATEST_HANDLED: &str = ColumnFamily::LatestHandledEventIndex.name();
 
 /// The WAL recovery mode that a node uses.
-pub(crate) const AS_NODE: DBRecoveryMode = DBRecoveryMode::PointInTime;
+pub(crate) const NODE_RECOVERY_MODE: DBRecoveryMode = DBRecoveryMode::PointInTime;
 
 /// The column families that show which events a node has handled.
 pub(crate) const CURSOR_FAMILIES: [&str; 2] = [EVENT_CURSOR, LATEST_HANDLED];
@@ -188,7 +188,7 @@ pub(crate) fn open_existing(
 
     let names = existing.iter().map(String::as_str);
     let fallback_dir = None;
-    open_families(path, logs, AS_NODE, fallback_dir, names)
+    open_families(path, logs, NODE_RECOVERY_MODE, fallback_dir, names)
 }
 
 /// Opens the column families `names` of a stopped node's database for reading. Temporary files go

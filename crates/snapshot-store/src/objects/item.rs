@@ -1,5 +1,5 @@
 //! Encodes and decodes the [`Item`]s of the external sort that groups objects by blob ID. An item
-//! is either a blob object, or other facts that are [`Known`] about a blob.
+//! is either a blob object, or other facts about a blob ([`BlobFacts`]).
 //!
 //! In the sort's temporary files, each item has the blob ID, a *tag* byte with its kind and flags,
 //! and then these fields:
@@ -61,7 +61,7 @@ const LENGTHS: [u8; 256] = {
 
 /// Facts about a blob that its objects do not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct BlobFacts {
     /// If the blob is invalid: the epoch and the event in which that was reported.
     pub(crate) invalid: Option<(Epoch, EventId)>,
     /// Whether the node stores the blob's metadata.
@@ -78,7 +78,7 @@ pub(crate) enum Item {
         certified_epoch: Option<Epoch>,
         end_epoch: Epoch,
     },
-    Known(Known),
+    Facts(BlobFacts),
 }
 
 impl Item {
@@ -122,7 +122,7 @@ pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
             write_object_start(COUNTED, *certified_epoch, out);
             write_epoch(*end_epoch, out);
         }
-        Item::Known(known) => write_known(known, out),
+        Item::Facts(known) => write_facts(known, out),
     }
 }
 
@@ -153,7 +153,7 @@ fn write_object_start(kind: u8, certified: Option<Epoch>, out: &mut Vec<u8>) {
     write_epoch(certified.unwrap_or_default(), out);
 }
 
-fn write_known(known: &Known, out: &mut Vec<u8>) {
+fn write_facts(known: &BlobFacts, out: &mut Vec<u8>) {
     let invalid = if known.invalid.is_some() { INVALID } else { 0 };
     let has_metadata = if known.has_metadata { HAS_METADATA } else { 0 };
     out.push(KNOWN | invalid | has_metadata);
@@ -196,11 +196,11 @@ pub(super) fn read(input: &mut &[u8]) -> io::Result<(BlobId, Item)> {
         } else {
             None
         };
-        let known = Known {
+        let known = BlobFacts {
             invalid,
             has_metadata: has(HAS_METADATA),
         };
-        return Ok((blob_id, Item::Known(known)));
+        return Ok((blob_id, Item::Facts(known)));
     }
 
     let stored_epoch = read_epoch(input)?;
@@ -280,13 +280,13 @@ mod tests {
                 end_epoch: Epoch(5),
             };
             let pooled = BlobObject::Pooled { certified_epoch };
-            let known = Known {
+            let known = BlobFacts {
                 invalid: certified_epoch.map(|epoch| (epoch, event)),
                 has_metadata: certified_epoch != Some(Epoch(0)),
             };
             let permanent = BlobObject::Permanent(permanent);
             let [a, b, c] = [permanent, deletable, pooled].map(Item::Object);
-            for item in [a, b, c, Item::counted(permanent), Item::Known(known)] {
+            for item in [a, b, c, Item::counted(permanent), Item::Facts(known)] {
                 let mut bytes = Vec::new();
                 write(&blob_id, &item, &mut bytes);
                 assert!((SHORTEST..=LONGEST).contains(&bytes.len()));

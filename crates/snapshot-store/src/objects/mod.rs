@@ -1,6 +1,6 @@
 //! Sorts blob objects by blob ID in bounded memory, so that the objects of each blob can be counted
-//! for `aggregate_blob_info`. Other facts about a blob ([`Known`]), such as its mark, can be sorted
-//! along with them. Nothing here touches a database.
+//! for `aggregate_blob_info`. Other facts about a blob ([`BlobFacts`]), such as its mark, can be
+//! sorted along with them. Nothing here touches a database.
 //!
 //! This is an external merge sort. A [`Sorter`] collects [items](Item) in memory. Whenever its
 //! budget is used up, it sorts them and appends them to an anonymous temporary file, as a *run*.
@@ -25,7 +25,7 @@ use node_tables::Tally;
 use snapshot_file::publish;
 use snapshot_format::BlobId;
 
-pub(crate) use item::{Item, Known};
+pub(crate) use item::{BlobFacts, Item};
 use merge::merge;
 pub(crate) use sorted::{Checksum, Sorted, prefix};
 use sorted::{FIRST_BYTES, Place, Run, first_byte, sort};
@@ -130,12 +130,12 @@ pub(crate) fn groups<E>(
     part: &Range<usize>,
     budget: usize,
     map_error: impl Fn(io::Error) -> E,
-    mut on_group: impl FnMut(&BlobId, &Tally, &Known) -> Result<(), E>,
+    mut on_group: impl FnMut(&BlobId, &Tally, &BlobFacts) -> Result<(), E>,
 ) -> Result<(), E> {
     // The blob ID whose items are being collected, and the summary of its items so far.
     let mut current: Option<BlobId> = None;
     let mut tally = Tally::default();
-    let mut known = Known::default();
+    let mut known = BlobFacts::default();
 
     merge(sorted, part, budget, map_error, |blob_id, item| {
         if let Some(finished) = &current
@@ -143,7 +143,7 @@ pub(crate) fn groups<E>(
         {
             on_group(finished, &tally, &known)?;
             tally = Tally::default();
-            known = Known::default();
+            known = BlobFacts::default();
         }
         current = Some(*blob_id);
 
@@ -153,7 +153,7 @@ pub(crate) fn groups<E>(
                 certified_epoch,
                 end_epoch,
             } => tally.add(&item::expand_counted(certified_epoch, end_epoch)),
-            Item::Known(facts) => {
+            Item::Facts(facts) => {
                 known.invalid = known.invalid.or(facts.invalid);
                 known.has_metadata |= facts.has_metadata;
             }
@@ -253,7 +253,7 @@ mod tests {
             BlobObject::Pooled { certified_epoch },
             item::expand_counted(certified_epoch, end_epoch),
         ];
-        let known = Known {
+        let known = BlobFacts {
             invalid: None,
             has_metadata: true,
         };
@@ -280,7 +280,7 @@ mod tests {
 
         // These items are pushed in order, so each of their runs covers a narrow range of blob IDs.
         for (id, (_, has_metadata)) in expected.iter_mut().step_by(2) {
-            sorter.push(id, &Item::Known(known)).unwrap();
+            sorter.push(id, &Item::Facts(known)).unwrap();
             *has_metadata = true;
         }
         let sorted = sorter.finish().unwrap();

@@ -107,7 +107,7 @@ fn replace_by_copy(log: &Path, temporary: &Path, owner: Owner) -> io::Result<()>
 /// Each new file is a hard link to the log's copy in `backup_dir`, the backup of the old database.
 /// If the restore fails or is killed before its switch, that backup is deleted, but the links
 /// remain.
-pub(super) fn keep_complete(
+pub(super) fn save_uncut_logs(
     lock: &TargetLock,
     cuts: &[Cut],
     backup_dir: &Path,

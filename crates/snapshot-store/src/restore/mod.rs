@@ -163,8 +163,8 @@ pub fn recover(
 
     // Remove a leftover working directory that no running restore uses. A failure to lock the
     // target is ignored here, because the next stage reports it.
-    if staging::is_left(&target).map_err(cannot("read", &target))?
-        && !staging::is_held(&target)?
+    if staging::has_working_dir(&target).map_err(cannot("read", &target))?
+        && !staging::is_restore_running(&target)?
         && let Ok(lock) = TargetLock::take(&target)
     {
         // This may remove only part of the directory. The last stage then adds a warning.

@@ -22,7 +22,7 @@ use super::examine::sample::BlobSample;
 use super::examine::target::{self, Target};
 use super::options::RestoreOptions;
 use super::report::{Action, READING, RestoreReport};
-use super::source::{Counts, Source};
+use super::source::{AnomalyCounts, Source};
 use super::tables::{Built, Tables, Work};
 use super::target_lock::TargetLock;
 use super::verified::{Run, Verified};
@@ -280,7 +280,7 @@ impl Plan {
         let epoch = source.header().epoch();
         let length = source.length().unwrap_or_default();
 
-        let mut counts = Counts::default();
+        let mut counts = AnomalyCounts::default();
         progress.enter(READING, length);
         let snapshot = source.read(Hashing::FileAndContent, progress, |row| {
             // A sample of the target's blobs shows whether the snapshot is from the same network.

@@ -15,7 +15,7 @@ use super::examine::stale;
 use super::examine::target::Target;
 use super::install::record;
 use super::report::{Action, AggregateSummary, RestoreReport, RestoreWarning};
-use super::source::Counts;
+use super::source::AnomalyCounts;
 use super::target_lock::{self, TargetLock};
 use super::workdir::renames;
 
@@ -42,7 +42,7 @@ impl Run {
     pub(super) fn decide(
         mut self,
         snapshot: Versioned<SnapshotSummary>,
-        counts: Counts,
+        counts: AnomalyCounts,
         progress: &Progress,
     ) -> Result<Verified, RestoreError> {
         let target = &self.target;
@@ -56,7 +56,7 @@ impl Run {
         // A repeated restore finds the same rows, marks and header in the target. It writes no
         // tables, so it ignores the `work_findings`, which only prevent writing.
         let has_tables_already = preflight.findings.is_empty()
-            && target.holds(&snapshot, marks.listed(), preflight.resume, progress)
+            && target.is_already_restored(&snapshot, marks.listed(), preflight.resume, progress)
             && !previous.is_some_and(|previous| marks.removes_marks_of(previous))
             && !stale::was_restored_with_other_header(target, &snapshot, progress);
         if has_tables_already {
@@ -138,7 +138,7 @@ fn emptied_sections(
 #[derive(Debug)]
 pub struct Verified {
     pub(super) snapshot: Versioned<SnapshotSummary>,
-    pub(super) counts: Counts,
+    pub(super) counts: AnomalyCounts,
     pub(super) run: Run,
 }
 

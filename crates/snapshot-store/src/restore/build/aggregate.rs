@@ -15,7 +15,7 @@ use snapshot_format::BlobId;
 use super::sst::{SstDir, SstFile, SstWriter};
 use crate::database::OpenError;
 use crate::limits;
-use crate::objects::{Checksum, Known, SORT_BUDGET, Sorted, groups};
+use crate::objects::{BlobFacts, Checksum, SORT_BUDGET, Sorted, groups};
 use crate::restore::error::{RestoreError, cannot};
 use crate::restore::report::AggregateSummary;
 use node_tables::{BlobInfo, ColumnFamily, Tally};
@@ -110,7 +110,7 @@ impl Rebuilt {
         let mut row = Vec::new();
         let mut unreported_objects = 0;
 
-        let write_row = |blob_id: &BlobId, tally: &Tally, known: &Known| {
+        let write_row = |blob_id: &BlobId, tally: &Tally, known: &BlobFacts| {
             progress.check().map_err(&sort_failed)?;
             row.clear();
             self.build_row(*blob_id, tally, known)?
@@ -136,7 +136,7 @@ impl Rebuilt {
         &mut self,
         blob_id: BlobId,
         tally: &Tally,
-        known: &Known,
+        known: &BlobFacts,
     ) -> Result<BlobInfo, RestoreError> {
         let mut row = tally
             .row_of_known(known.invalid)

@@ -23,13 +23,13 @@ use super::aggregate::{Rebuilt, sort_error};
 use super::sst::{SstDir, SstFile, SstWriter};
 use crate::database::OpenError;
 use crate::limits;
-use crate::objects::{Item, Known, SORT_BUDGET, Sorted, Sorter};
+use crate::objects::{BlobFacts, Item, SORT_BUDGET, Sorted, Sorter};
 use crate::restore::error::{RestoreError, cannot};
-use crate::restore::examine::preflight::{Preflight, too_little_space, yet_needed};
+use crate::restore::examine::preflight::{Preflight, space_needed_after_rows, too_little_space};
 use crate::restore::examine::previous::Previous;
 use crate::restore::examine::target::Target;
 use crate::restore::report::{AGGREGATING, BUILDING, RestoreWarning};
-use crate::restore::source::{Counts, Source};
+use crate::restore::source::{AnomalyCounts, Source};
 use crate::restore::state;
 
 /// The size of a part, in bytes of rows. Each part becomes an SST file that must be synced, so
@@ -109,7 +109,7 @@ pub(in crate::restore) struct Written {
     pub(in crate::restore) files: Vec<SstFile>,
     /// The blob objects and marks, sorted by blob ID.
     sorted: Sorted,
-    pub(in crate::restore) counts: Counts,
+    pub(in crate::restore) counts: AnomalyCounts,
 }
 
 /// Reads and verifies the snapshot, while other threads write its tables into the directory `path`.
@@ -206,12 +206,12 @@ impl SstWorker<'_> {
         let target = self.target;
         let mut writer = SstWriter::new(self.dir);
         let mut sorter = Sorter::new(path, SORT_BUDGET / target.options.threads());
-        let mut counts = Counts::default();
+        let mut counts = AnomalyCounts::default();
 
         while let Some(mut part) = self.next_part() {
             // A snapshot that is read from a stream has no known length, so check for each part
             // that the disk still has space for the derived tables.
-            let needed_bytes = yet_needed(part.offset);
+            let needed_bytes = space_needed_after_rows(part.offset);
             if let Some(finding) = too_little_space(&target.path, needed_bytes) {
                 return Err(finding.into());
             }
@@ -286,11 +286,11 @@ impl SstWorker<'_> {
 }
 
 fn sort_mark(mark: &InvalidBlob, sorter: &mut Sorter<'_>) -> io::Result<()> {
-    let known = Known {
+    let known = BlobFacts {
         invalid: Some((mark.epoch, mark.event_id)),
         has_metadata: false,
     };
-    sorter.push(&mark.blob_id, &Item::Known(known))
+    sorter.push(&mark.blob_id, &Item::Facts(known))
 }
 
 /// Rows of one table that become a file.
@@ -413,7 +413,7 @@ pub(in crate::restore) fn write_derived_tables(
     Ok(rebuilt)
 }
 
-/// Sorts the [`Known`] facts about blobs by blob ID: which blobs are invalid, and whose metadata
+/// Sorts the [`BlobFacts`] by blob ID: which blobs are invalid, and whose metadata
 /// the node stores. The facts come from the list of invalid blobs and the previous database.
 fn sort_known_blobs(
     marks: MarkSource<'_>,
@@ -432,7 +432,7 @@ fn sort_known_blobs(
             if !marks.retains_previous_mark(blob_id) {
                 known.invalid = None;
             }
-            sorter.push(blob_id, &Item::Known(known))
+            sorter.push(blob_id, &Item::Facts(known))
         })?;
     }
     sorter.finish()

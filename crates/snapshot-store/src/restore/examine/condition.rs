@@ -192,7 +192,7 @@ impl Database {
 /// The condition of `path` if it has no database. `None` if it has a database or stray files, which
 /// the caller must examine.
 fn condition_without_database(path: &Path) -> Result<Option<Condition>, RestoreError> {
-    let is_restore_running = staging::is_held(path)?;
+    let is_restore_running = staging::is_restore_running(path)?;
     if is_restore_running {
         return Ok(Some(Condition::Restoring));
     }
@@ -205,7 +205,7 @@ fn condition_without_database(path: &Path) -> Result<Option<Condition>, RestoreE
         return Ok(None);
     }
     let was_restore_killed =
-        staging::is_left(path).map_err(&unreadable)? || legacy::is_unnamed(path)?;
+        staging::has_working_dir(path).map_err(&unreadable)? || legacy::is_between_renames(path)?;
     if was_restore_killed {
         return Ok(Some(Condition::Unnamed));
     }

@@ -13,7 +13,7 @@ use rocksdb_logs::{DamagedPart, Fault, WalError};
 use snapshot_file::filesystem::parent;
 
 use super::startup;
-use crate::database::node_state::{AS_NODE, open_families};
+use crate::database::node_state::{NODE_RECOVERY_MODE, open_families};
 use crate::database::{Logs, OpenError, damaged_files, manifest_if_stopped};
 use crate::files::{logs_in, numbered_files};
 use crate::restore::state::is_replaced;
@@ -323,7 +323,13 @@ fn replay_wal(db: &Path) -> Opens {
         .max_by_key(|family| family.log_number)
         .map(|family| family.name.as_str());
     let fallback_dir = None;
-    match open_families(db, &Logs::Own, AS_NODE, fallback_dir, last_flushed) {
+    match open_families(
+        db,
+        &Logs::Own,
+        NODE_RECOVERY_MODE,
+        fallback_dir,
+        last_flushed,
+    ) {
         Ok(_) => Opens::Yes,
         Err(OpenError::AheadOfLogs { .. }) => Opens::No,
         Err(_) => Opens::Unknown,

@@ -260,11 +260,11 @@ pub fn needed_space(length: u64) -> u64 {
     // of 80 bytes needs only 77 bytes in a sort file, and a row of about 100 bytes.
     length
         .saturating_add(sort_files_size(length))
-        .saturating_add(yet_needed(length))
+        .saturating_add(space_needed_after_rows(length))
 }
 
 /// The part of [`needed_space`] that is still needed after the snapshot's rows have been written.
-pub(in crate::restore) fn yet_needed(length: u64) -> u64 {
+pub(in crate::restore) fn space_needed_after_rows(length: u64) -> u64 {
     let aggregate = max_objects(length).saturating_mul(AGGREGATE_ROW_BYTES);
     let margin = length / 16;
     let other_rocksdb_files = 16 * MIB;

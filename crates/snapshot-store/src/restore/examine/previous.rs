@@ -27,7 +27,7 @@ use super::preflight::Preflight;
 use super::target_wal::TargetWal;
 use crate::database::node_state::{next_index, open_families, started_epoch};
 use crate::database::{self, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
-use crate::objects::Known;
+use crate::objects::BlobFacts;
 use crate::origin::{lacks_marks, last_restore};
 use crate::restore::report::{READING_METADATA, RestoreWarning};
 use crate::restore::state::{self, METADATA, StateRow, is_shard_status, node_wide_families};
@@ -389,7 +389,7 @@ impl Previous {
         &self,
         warnings: &mut Vec<RestoreWarning>,
         progress: &Progress,
-        mut on_blob: impl FnMut(&BlobId, Known) -> io::Result<()>,
+        mut on_blob: impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
     ) -> io::Result<()> {
         let aggregate =
             self.scan_blobs(AGGREGATE, warnings, progress, &mut |blob_id, mut known| {
@@ -414,7 +414,7 @@ impl Previous {
         family: &'static str,
         warnings: &mut Vec<RestoreWarning>,
         progress: &Progress,
-        on_blob: &mut impl FnMut(&BlobId, Known) -> io::Result<()>,
+        on_blob: &mut impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
     ) -> io::Result<Scanned> {
         let mut scanned = self.scan_once(family, progress, on_blob)?;
         if scanned.error.is_some() {
@@ -437,7 +437,7 @@ impl Previous {
         &self,
         family: &str,
         progress: &Progress,
-        on_blob: &mut impl FnMut(&BlobId, Known) -> io::Result<()>,
+        on_blob: &mut impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
     ) -> io::Result<Scanned> {
         let mut scanned = Scanned::default();
         let Some(handle) = self.db.cf_handle(family) else {
@@ -462,7 +462,7 @@ impl Previous {
             }
             // Every key that a node writes here is a blob ID.
             if let Ok(key) = key.try_into() {
-                let known = decode_known(family, value);
+                let known = decode_facts(family, value);
                 scanned.unreadable_rows += u64::from(known.is_none());
                 // Even a blob with an unreadable row gets a row in the new table, so that the node
                 // eventually deletes its data.
@@ -595,9 +595,9 @@ fn is_corruption(error: &OpenError) -> bool {
 
 /// Decodes from a `row` of `family` whether the blob is invalid, and whether its metadata is
 /// stored. Returns `None` if the row cannot be decoded.
-fn decode_known(family: &str, row: &[u8]) -> Option<Known> {
+fn decode_facts(family: &str, row: &[u8]) -> Option<BlobFacts> {
     if family == METADATA {
-        return Some(Known {
+        return Some(BlobFacts {
             invalid: None,
             has_metadata: true,
         });
@@ -608,11 +608,11 @@ fn decode_known(family: &str, row: &[u8]) -> Option<Known> {
         BlobInfo::V2(row) => row,
     };
     Some(match row {
-        BlobInfoV2::Invalid { epoch, event } => Known {
+        BlobInfoV2::Invalid { epoch, event } => BlobFacts {
             invalid: Some((epoch, event)),
             has_metadata: false,
         },
-        BlobInfoV2::Valid(row) => Known {
+        BlobInfoV2::Valid(row) => BlobFacts {
             invalid: None,
             has_metadata: row.is_metadata_stored,
         },

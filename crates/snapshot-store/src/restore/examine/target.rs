@@ -172,7 +172,7 @@ impl Target {
 
     /// Whether the database already holds everything that a restore would write: the tables of
     /// `snapshot`, the `listed` invalid blobs, and the event cursor `resume`.
-    pub(in crate::restore) fn holds(
+    pub(in crate::restore) fn is_already_restored(
         &self,
         snapshot: &Versioned<SnapshotSummary>,
         listed: &[InvalidBlob],
@@ -416,7 +416,7 @@ impl Target {
             return Ok(());
         }
 
-        let keeping = old_database::try_keeping(lock, &mut preflight.work_findings)?;
+        let keeping = old_database::plan_backup(lock, &mut preflight.work_findings)?;
         preflight.backup = Some(keeping.place);
         preflight.needed += keeping.bytes_to_copy;
 
@@ -514,7 +514,7 @@ fn find_write_obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
         };
         return Ok(Some(obstacle.at(dir)));
     }
-    let is_other_restore_running = staging::is_held(target)?;
+    let is_other_restore_running = staging::is_restore_running(target)?;
     if is_other_restore_running {
         return Ok(Some(Obstacle::Busy.at(dir)));
     }

@@ -13,7 +13,7 @@ use rocksdb_logs::{Cut, Extract, Keep, LaterLogs, LogSizes, Loss, Manifest};
 use snapshot_file::Progress;
 
 use super::preflight::Preflight;
-use crate::database::node_state::{AS_NODE, CURSOR_FAMILIES};
+use crate::database::node_state::{CURSOR_FAMILIES, NODE_RECOVERY_MODE};
 use crate::database::{self, Examined, Logs, OpenError, OpenOptions, OpenWarning, WalRecovery};
 use crate::restore::logs::LogLengths;
 use crate::restore::report::RestoreWarning;
@@ -128,13 +128,13 @@ impl TargetWal {
 
     /// The mode in which RocksDB accepts [`Self::logs`].
     pub(super) fn recovery_mode(&self) -> DBRecoveryMode {
-        // In the mode that a node uses, `AS_NODE`, RocksDB refuses a column family that has flushed
-        // since an incomplete last record. That record has not been cut off yet.
+        // In the mode that a node uses, `NODE_RECOVERY_MODE`, RocksDB refuses a column family that
+        // has flushed since an incomplete last record. That record has not been cut off yet.
         let is_torn_tail = self.loss.as_ref().is_some_and(|loss| loss.is_torn_tail);
         if is_torn_tail && self.has_flushed_after_loss() {
             return DBRecoveryMode::TolerateCorruptedTailRecords;
         }
-        AS_NODE
+        NODE_RECOVERY_MODE
     }
 
     /// Frees the memory of the extract. RocksDB replays the original logs from then on.

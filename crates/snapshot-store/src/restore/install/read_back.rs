@@ -17,7 +17,7 @@ use crate::objects::Checksum;
 use crate::restore::build::aggregate::Rebuilt;
 use crate::restore::error::{RestoreError, cannot};
 use crate::restore::report::CHECKING;
-use crate::restore::source::Counts;
+use crate::restore::source::AnomalyCounts;
 use crate::writer::{CreateOptions, create_versioned, digest_like};
 
 /// Verifies in one pass that `database` contains the rows that the restore wrote.
@@ -100,7 +100,7 @@ fn digest_with_actual_counts(
 pub(in crate::restore) fn check(
     database: &Database,
     snapshot: &Versioned<SnapshotSummary>,
-    counts: &Counts,
+    counts: &AnomalyCounts,
     rebuilt: &Rebuilt,
     options: &CheckOptions,
     progress: &Progress,

@@ -169,7 +169,7 @@ impl<'a> WorkingCopy<'a> {
         // untruncated logs into the target until the switch has succeeded.
         let mut complete_logs = Vec::new();
         if self.target.options.keep_old {
-            complete_logs = logs::keep_complete(staging.lock(), cuts, &staging.path.join(OLD))?;
+            complete_logs = logs::save_uncut_logs(staging.lock(), cuts, &staging.path.join(OLD))?;
             staging.remove_after_switch(complete_logs.clone());
         }
 

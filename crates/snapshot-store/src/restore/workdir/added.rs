@@ -16,7 +16,7 @@ use snapshot_file::filesystem;
 use twox_hash::XxHash3_64;
 
 use super::legacy;
-use crate::database::WORKING;
+use crate::database::WORKING_DIR;
 use crate::files::{if_exists, numbered_files};
 
 /// The name of the journal in the working directory.
@@ -50,7 +50,7 @@ pub(super) fn record(working: &Path, from: &Path, names: &[String]) -> io::Resul
 /// `target`. RocksDB numbers its files, and that restore used the numbers from `first_file_number`
 /// on.
 pub(super) fn find(target: &Path, first_file_number: u64) -> io::Result<BTreeSet<OsString>> {
-    let path = target.join(WORKING).join(JOURNAL);
+    let path = target.join(WORKING_DIR).join(JOURNAL);
     let Some(journal) = if_exists(fs::read(path))? else {
         return legacy::added_files(target, first_file_number);
     };

@@ -182,7 +182,7 @@ pub(in crate::restore) fn obstacle(target: &Path) -> Result<Option<Finding>, Res
 
 /// Whether a swap stopped between its two renames, so that `target` does not exist and its database
 /// is in the sibling directory.
-pub(in crate::restore) fn is_unnamed(target: &Path) -> Result<bool, RestoreError> {
+pub(in crate::restore) fn is_between_renames(target: &Path) -> Result<bool, RestoreError> {
     let keep_old = false;
     let leftover = find_leftover(target, keep_old).map_err(cannot("read", target))?;
     Ok(matches!(leftover, Leftover::BetweenRenames(_)))

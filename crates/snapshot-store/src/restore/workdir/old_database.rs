@@ -1,7 +1,7 @@
 //! Makes a backup of the database whose tables are replaced, so that the operator can go back to
 //! it. `target` is the directory of that database.
 //!
-//! 1. [`try_keeping`] checks in advance that a backup is possible.
+//! 1. [`plan_backup`] checks in advance that a backup is possible.
 //! 2. [`keep`] links or copies the database's files into the working directory of the restore,
 //!    which is inside `target`.
 //! 3. After the switch, [`rename`] moves the backup to `<name>.old`, where `<name>` is the last
@@ -148,7 +148,7 @@ fn create_trial_dir(target: &Path) -> io::Result<PathBuf> {
 }
 
 /// The plan for a backup.
-pub(in crate::restore) struct Keeping {
+pub(in crate::restore) struct BackupPlan {
     /// The final path of the backup.
     pub(in crate::restore) place: PathBuf,
     /// The total size of the files that must be copied instead of linked.
@@ -157,15 +157,15 @@ pub(in crate::restore) struct Keeping {
 
 /// Tests the rename and the hard links that a backup of the locked database needs. Adds anything
 /// that would prevent the backup to `findings`.
-pub(in crate::restore) fn try_keeping(
+pub(in crate::restore) fn plan_backup(
     lock: &TargetLock,
     findings: &mut Vec<Finding>,
-) -> Result<Keeping, RestoreError> {
+) -> Result<BackupPlan, RestoreError> {
     let target = lock.directory()?;
     try_place_and_links(target, findings).map_err(cannot("prepare to keep", target))
 }
 
-fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result<Keeping> {
+fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result<BackupPlan> {
     let place = choose_backup_path(target)?;
     if exists(&place)? {
         findings.push(Obstacle::Kept.at(&place));
@@ -185,7 +185,7 @@ fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result
     }
     let to_copy = files.link_others(&trial);
     fs::remove_dir_all(&trial)?;
-    Ok(Keeping {
+    Ok(BackupPlan {
         place,
         bytes_to_copy: total_size(&to_copy)?,
     })

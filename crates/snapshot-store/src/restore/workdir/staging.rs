@@ -31,7 +31,7 @@ use std::time::Duration;
 use rocksdb_logs::{Manifest, TableFiles};
 
 use super::{added, old_database, renames};
-use crate::database::{OpenError, WORKING};
+use crate::database::{OpenError, WORKING_DIR};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
 use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
 use crate::restore::report::RestoreWarning;
@@ -74,12 +74,12 @@ pub(in crate::restore) struct Staging {
 /// Whether `file` is inside the working directory of `target`, so that the cleanup would delete it.
 pub(in crate::restore) fn contains(target: &Path, file: &Path) -> bool {
     file.canonicalize()
-        .is_ok_and(|file| file.starts_with(target.join(WORKING)))
+        .is_ok_and(|file| file.starts_with(target.join(WORKING_DIR)))
 }
 
 /// Whether a restore to `target` is running.
-pub(in crate::restore) fn is_held(target: &Path) -> Result<bool, RestoreError> {
-    let marker = target.join(WORKING).join(MARKER);
+pub(in crate::restore) fn is_restore_running(target: &Path) -> Result<bool, RestoreError> {
+    let marker = target.join(WORKING_DIR).join(MARKER);
     let unreadable = cannot("read", &marker);
     let file = match if_exists(File::open(&marker)) {
         Ok(Some(file)) => file,
@@ -96,13 +96,13 @@ pub(in crate::restore) fn is_held(target: &Path) -> Result<bool, RestoreError> {
 }
 
 /// Whether a killed restore has left its working directory in `target`.
-pub(in crate::restore) fn is_left(target: &Path) -> io::Result<bool> {
-    exists(&target.join(WORKING))
+pub(in crate::restore) fn has_working_dir(target: &Path) -> io::Result<bool> {
+    exists(&target.join(WORKING_DIR))
 }
 
 /// Returns the backup that an earlier restore left in the working directory after its switch.
 pub(in crate::restore) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
-    let path = target.join(WORKING);
+    let path = target.join(WORKING_DIR);
     let marker = fs::read_to_string(path.join(MARKER)).ok()?;
     let manifest = rocksdb_logs::read_manifest(target).ok()?;
 
@@ -116,7 +116,7 @@ pub(in crate::restore) fn unrenamed_database(target: &Path) -> Option<PathBuf> {
 /// Returns an obstacle if another user's killed restore left a working directory in `target` that
 /// this user may not remove.
 pub(in crate::restore) fn find_foreign_leftover(target: &Path) -> Option<Finding> {
-    let path = target.join(WORKING);
+    let path = target.join(WORKING_DIR);
     let error = filesystem::require_writable_dir(&path).err()?;
     let is_empty = fs::read_dir(&path).is_ok_and(|mut files| files.next().is_none());
     if error.kind() != io::ErrorKind::PermissionDenied || is_empty {
@@ -200,7 +200,7 @@ impl Staging {
     /// Removes what a killed run left in the target, and makes the working directory.
     pub(in crate::restore) fn make(lock: Arc<TargetLock>) -> Result<Self, RestoreError> {
         let target = lock.directory()?;
-        let path = target.join(WORKING);
+        let path = target.join(WORKING_DIR);
 
         if let Cleared::Partly(_) = clear(&lock)? {
             set_aside(&path).map_err(cannot("remove or rename", &path))?;
@@ -370,7 +370,7 @@ pub(in crate::restore) enum Cleared {
 pub(in crate::restore) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreError> {
     let target = lock.directory()?;
     let unreadable = cannot("read", target);
-    if !is_left(target).map_err(&unreadable)? {
+    if !has_working_dir(target).map_err(&unreadable)? {
         return Ok(Cleared::Completely);
     }
 
@@ -400,7 +400,7 @@ pub(in crate::restore) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreErr
 
 /// The text of the [`MARKER`] in `target`; empty if there is none.
 fn read_marker(target: &Path) -> io::Result<String> {
-    let marker = if_exists(fs::read_to_string(target.join(WORKING).join(MARKER)))?;
+    let marker = if_exists(fs::read_to_string(target.join(WORKING_DIR).join(MARKER)))?;
     Ok(marker.unwrap_or_default())
 }
 
@@ -416,7 +416,7 @@ fn read_manifest_if_any(target: &Path) -> Result<Option<Manifest>, RestoreError>
 /// Removes the working directory. After a switch, the old database is moved out of it first.
 fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), RestoreError> {
     let target = lock.directory()?;
-    let path = target.join(WORKING);
+    let path = target.join(WORKING_DIR);
     let old = path.join(OLD);
     if is_switched && exists(&old).map_err(cannot("read", &old))? {
         old_database::rename(&old, lock)?;
@@ -451,7 +451,7 @@ fn remove_closed_tree(path: &Path) -> io::Result<()> {
 /// Renames a working directory that cannot be removed. It may contain the old database, so only
 /// the operator deletes it afterwards.
 fn set_aside(path: &Path) -> io::Result<()> {
-    let numbered = |number: u32| path.with_file_name(format!("{WORKING}.{number}"));
+    let numbered = |number: u32| path.with_file_name(format!("{WORKING_DIR}.{number}"));
     let mut number = 1;
     while exists(&numbered(number))? {
         number += 1;
@@ -469,7 +469,7 @@ pub(in crate::restore) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
     let mut warnings = Vec::new();
     for entry in entries.filter_map(Result::ok) {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with(WORKING) || name.contains(".log.before-restore") {
+        if name.starts_with(WORKING_DIR) || name.contains(".log.before-restore") {
             let path = entry.path();
             let old = path.join(OLD);
             let has_backup = old.join("CURRENT").exists();
@@ -484,7 +484,7 @@ pub(in crate::restore) fn leftovers(target: &Path) -> Vec<RestoreWarning> {
 /// it valid, and otherwise removes it.
 fn move_or_remove_record(lock: &TargetLock, has_current: bool) -> Result<(), RestoreError> {
     let target = lock.directory()?;
-    let path = target.join(WORKING);
+    let path = target.join(WORKING_DIR);
     let unreadable = cannot("read", target);
     let record = path.join(RestoreRecord::FILE);
 
