@@ -1,5 +1,8 @@
-//! The peers that have no vote. In a pipe, each line stands alone and names them all. A terminal
-//! names each of them once, together with the peers that have the same reason.
+//! Shortens what `status` prints on a terminal about *absent* peers, which cannot be reached or
+//! have no snapshot of the epoch.
+//!
+//! In a pipe, each line must stand alone, so several messages name all absent peers. On a terminal,
+//! those names are removed from the messages, and printed once, grouped by reason.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -11,12 +14,14 @@ use crate::error::{CliError, FailureKind};
 use crate::output::{Escaped, group_by_answer, write_prose};
 use crate::peers::Absence;
 
-const UNUSABLE: &str = "cannot use the peer ";
+/// The start of the context of an [`unusable_peer`] error. The peer's name follows.
+const UNUSABLE_PEER_PREFIX: &str = "cannot use the peer ";
 
 #[derive(Default)]
 pub(super) struct AbsentPeers {
-    /// The clauses with which a line in a pipe names them.
+    /// The text that names these peers in a message: one clause for each, joined by semicolons.
     clauses: String,
+    /// The peers' names, grouped by the reason for their absence.
     groups: Vec<(Vec<String>, Absence)>,
 }
 
@@ -28,7 +33,8 @@ impl AbsentPeers {
         }
     }
 
-    /// An escaped `sentence` without the clauses that name these peers.
+    /// Returns `sentence` without the clauses that name these peers. The sentence must already be
+    /// [`Escaped`], as the clauses are.
     pub(super) fn omitted_from(&self, sentence: &str) -> String {
         if self.groups.is_empty() {
             return sentence.to_owned();
@@ -43,8 +49,9 @@ impl Display for AbsentPeers {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (names, absence) in &self.groups {
             let predicate = match absence {
-                // The error about these peers names them, with the cause.
+                // A separate error names these peers and the cause.
                 Absence::Unreachable => continue,
+                // `Absence` displays the singular. The remaining arms are its plurals.
                 _ if names.len() == 1 => absence.to_string(),
                 Absence::Late => "do not have this epoch yet".to_owned(),
                 Absence::NotListed => "do not list this epoch".to_owned(),
@@ -58,7 +65,7 @@ impl Display for AbsentPeers {
     }
 }
 
-/// For example, "A, B and C".
+/// Joins `names` as in "A, B and C".
 pub(super) fn listed(names: &[String], conjunction: &str) -> String {
     match names {
         [others @ .., last] if !others.is_empty() => {
@@ -69,19 +76,16 @@ pub(super) fn listed(names: &[String], conjunction: &str) -> String {
 }
 
 pub(super) fn unusable_peer(peer: impl Display, cause: String) -> CliError {
-    CliError::new(FailureKind::Transport, cause).context(format!("{UNUSABLE}{peer}"))
+    CliError::new(FailureKind::Transport, cause).context(format!("{UNUSABLE_PEER_PREFIX}{peer}"))
 }
 
-/// The same `errors`, with one for all peers that are unusable for the same cause.
+/// Merges the [`unusable_peer`] errors that have the same cause. Other errors are unchanged.
 pub(super) fn merge_unusable_peers(errors: Vec<CliError>) -> Vec<CliError> {
     let mut merged = Vec::new();
     let mut causes = Vec::new();
     for error in errors {
-        match error
-            .context
-            .as_ref()
-            .and_then(|text| text.strip_prefix(UNUSABLE))
-        {
+        let context = error.context.as_ref();
+        match context.and_then(|text| text.strip_prefix(UNUSABLE_PEER_PREFIX)) {
             Some(peer) => causes.push((peer.to_owned(), error.cause.to_string())),
             None => merged.push(error),
         }

@@ -34,7 +34,8 @@ Exit codes:
   2  invalid command line
   3  unchecked: nothing to compare with, or something cannot be read";
 
-/// Unlike other commands, `status` needs the configuration even if options name the chain.
+/// The help of `--config`. Unlike other commands, `status` needs the node's configuration even if
+/// other options name the chain.
 const CONFIG_HELP: &str = "The node's walrus-node.yaml, which names the storage path, the network \
     and its full nodes [default without --snapshot-dir: /opt/walrus/config/walrus-node.yaml]";
 
@@ -91,8 +92,10 @@ pub(crate) struct StatusArgs {
 }
 
 impl StatusArgs {
-    /// Finds the node and its peers. A refused peers file is only a source that fails, so its error
-    /// is returned as a value.
+    /// Finds the node and its peers.
+    ///
+    /// If the peers file is unusable, its error is returned as `Ok(Some(_))`, because `status`
+    /// continues as it does when a peer fails.
     pub(super) fn resolve(&mut self, out: &mut Output) -> Result<Option<CliError>> {
         self.installation = match &self.snapshot_dir {
             Some(dir) => Installation::of_snapshots(&self.chain, dir)?,
@@ -101,32 +104,36 @@ impl StatusArgs {
         Ok(self.installation.read_peers(&self.peer, out).err())
     }
 
-    /// The options that give `bootstrap` these `peers`. There are none if it reads the same file as
-    /// this run, and accepts every line.
+    /// The `--peer` options for a suggested `bootstrap` command that should use `peers`. None are
+    /// needed if that command reads the same peers file as this run, and accepts every line.
     pub(super) fn bootstrap_peer_options(&self, peers: &[Location]) -> String {
         let node = &self.installation;
         let reads_file = node.peers_file.used().is_some() && node.chain.config_option().is_some();
-        if node.peers.is_empty() || (reads_file && node.peers.iter().all(can_be_peer)) {
+        let is_file_enough = reads_file && node.peers.iter().all(can_be_peer);
+        if node.peers.is_empty() || is_file_enough {
             return String::new();
         }
         location_options("--peer", peers)
     }
 
-    /// The option that names the database in another command, unless the configuration does.
+    /// The `--db` option for a suggested command. It is empty if that command finds the database in
+    /// the configuration, and has the placeholder `DIR` if the path is unknown.
     pub(super) fn db_option(&self) -> String {
         let node = &self.installation;
-        let is_storage_path = self.snapshot_dir.is_none();
+        let uses_storage_path = self.snapshot_dir.is_none();
+        // The storage path may have only a symlink to the snapshots of a database elsewhere.
         let is_linked = node.snapshots.parent() != Some(&node.db);
-        if is_storage_path && !is_linked && node.chain.config_option().is_some() {
+        if uses_storage_path && !is_linked && node.chain.config_option().is_some() {
             String::new()
-        } else if is_storage_path || node.has_database() {
+        } else if uses_storage_path || node.has_database() {
             format!(" --db {}", quoted_path(&node.db))
         } else {
             " --db DIR".to_owned()
         }
     }
 
-    /// The options, other than the chain's, that repeat this run's verdict.
+    /// The options for a suggested `status` command that repeats this run. The caller adds the
+    /// options of [`ChainArgs`].
     pub(super) fn as_options(&self) -> String {
         let mut options = location_options("--peer", &self.peer);
         for (name, path) in [

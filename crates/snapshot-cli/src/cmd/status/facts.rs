@@ -1,7 +1,11 @@
-//! Everything that the verdict depends on, as plain data.
+//! Everything that the verdict of `status` depends on, as plain data.
 //!
-//! The chain, the peers and the reference file are the sources. Whatever they say about a snapshot
-//! becomes a [`Claim`], and each claim is later compared with the node's snapshot of that epoch.
+//! The chain, the peers and the reference file (a list of other nodes' hashes) are the *sources*.
+//! Whatever they say about a snapshot becomes a [`Claim`], and each claim is later compared with
+//! the node's snapshot of that epoch.
+//!
+//! An answer is *cached* if an earlier run saved it, and its source fails in this run. It is
+//! *forgeable* if it came over an unauthenticated channel, such as `http://`.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -15,11 +19,13 @@ use crate::recovery::plan::ChainView;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    /// The epoch of the newest snapshot that the node wrote from its present tables.
+    /// The epoch of the node's newest snapshot. Snapshots from before a restore do not count.
     pub(super) epoch: Option<Epoch>,
-    /// The epoch of the restored tables, or the chain's epoch during the restore if that is later.
+    /// The epoch in which the node was restored: the epoch of the restored tables, or the chain's
+    /// epoch at that time if it is later.
     pub(super) restored: Option<Epoch>,
-    /// The epoch of the restored snapshot, if that snapshot stands in for one of the node's own.
+    /// The epoch of the snapshot that the node was restored from, if that snapshot is compared in
+    /// place of a snapshot that the node wrote.
     pub(super) restored_snapshot: Option<Epoch>,
     /// The days since the newest snapshot, or else since the restore.
     pub(super) age: u64,
@@ -32,9 +38,9 @@ pub(super) struct Facts {
     pub(super) has_chain_failed: bool,
     /// The chain as `bootstrap` would see it.
     pub(super) chain_for_plan: ChainView,
-    /// The answers of this run, which are all that `bootstrap` would have.
+    /// The peers' answers in this run. `bootstrap` has no cache, so it would see only these.
     pub(super) peers: Peers,
-    /// The same peers, with the last answer of each store that fails.
+    /// The same peers, with the cached answer of each peer that fails.
     pub(super) peers_with_cache: Peers,
     pub(super) peers_file: PeersFile,
     pub(super) reference: Reference,
@@ -42,14 +48,15 @@ pub(super) struct Facts {
     pub(super) claims: Vec<Claim>,
     /// The marks of invalid blobs in the node's epoch, if they were compared.
     pub(super) marks: Option<MarkFacts>,
-    /// Whether the state cannot be saved, so that a late answer will never be compared.
+    /// Whether this run cannot save the node's digests for later runs, so that a source's late
+    /// answer will never be compared.
     pub(super) is_state_lost: bool,
 }
 
 /// Whether the node's newest snapshot describes its database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum DatabaseState {
-    /// The database has reached the snapshot, or only snapshots are judged.
+    /// No problem is known: the database has reached the snapshot, or it is not checked.
     #[default]
     Unsuspected,
     /// The database is older than the snapshot, or lost. The text says which.
@@ -57,6 +64,7 @@ pub(super) enum DatabaseState {
     Unreadable,
 }
 
+/// Whether the reference file was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Reference {
     #[default]
@@ -75,27 +83,30 @@ pub(super) struct ChainFacts {
     pub(super) vote: Option<ChainVote>,
 }
 
-/// The vote of the chain's epoch, once it has begun.
+/// The committee's vote on the snapshot of the chain's current epoch. The quorum and the weights
+/// are numbers of shards.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct ChainVote {
     pub(super) quorum: u32,
-    /// `None` if the node has no snapshot of the chain's epoch.
+    /// The weight of this node's blob ID; `None` if the node has no snapshot of the chain's epoch.
     pub(super) own_weight: Option<u16>,
     pub(super) weights: Vec<Weight>,
 }
 
+/// The number of shards that have voted for a blob ID.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Weight {
     pub(super) blob_id: BlobId,
     pub(super) weight: u16,
 }
 
+/// How the node's marks compare with the peers' lists of invalid blobs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MarkFacts {
-    /// The count, in which a peer that failed has its list of an earlier run.
+    /// The result of counting the nodes that have each mark. Cached lists count too.
     pub(super) count: MarkCount,
-    /// The number of peers on whose word the missing marks win in this run; `None` if any of them
-    /// needs a cached or a forgeable answer.
+    /// The smallest number of peers that confirm any of the marks that the node lacks. `None` if
+    /// such a mark has a majority only with cached or forgeable answers.
     pub(super) confirming_peers: Option<usize>,
     /// Whether newer software wrote a list that cannot be read.
     pub(super) has_newer_list: bool,
@@ -107,7 +118,7 @@ pub(super) struct Claim {
     pub(super) epoch: Epoch,
     pub(super) id: SnapshotId,
     pub(super) source: Claimant,
-    /// `None` if the node's snapshot of that epoch was not looked at.
+    /// How this snapshot compares with the node's snapshot of that epoch; `None` until compared.
     #[serde(skip)]
     pub(super) rows: Option<Rows>,
     /// Whether the source failed in this run, and made the claim in an earlier one.
@@ -123,9 +134,10 @@ pub(super) enum Claimant {
     Reference(String),
 }
 
-/// A value that identifies a snapshot. A blob ID is for a number of shards.
+/// A value that identifies a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum SnapshotId {
+    /// A blob ID, and the number of shards for which it was computed.
     Blob(BlobId, u16),
     Content(ContentDigest),
     File(Digest),
@@ -135,15 +147,17 @@ pub(super) enum SnapshotId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rows {
     Equal,
-    /// The blob IDs cannot show it, for example because the framings or format versions differ.
+    /// The hashes do not show whether the rows differ, for example because the framings or format
+    /// versions differ.
     Unknown,
     Different,
 }
 
 impl Facts {
-    /// Adds a claim for each vote of the peers. A store that fails has its `last` ballot.
-    pub(super) fn add_claims_of_peers(&mut self, last: &LastBallots) {
-        let peers = self.peers.or_cached(last);
+    /// Adds a claim for each snapshot that a peer lists, and sets `peers_with_cache`. A peer that
+    /// fails is represented by its `cached` answer.
+    pub(super) fn add_claims_of_peers(&mut self, cached: &LastBallots) {
+        let peers = self.peers.or_cached(cached);
         for epoch in peers.epochs() {
             for vote in peers.snapshots(epoch).votes() {
                 let Some(snapshot) = vote.value else {
@@ -171,9 +185,10 @@ impl Facts {
             .with_own_vote(Some(Rows::Equal))
     }
 
-    /// The peers' snapshot of `epoch` that a repair may install, and the number of its holders.
+    /// The peers' snapshot of `epoch` that a repair may install, and how many peers have it.
     pub(super) fn winner_for_repair(&self, epoch: Epoch) -> Option<(Snapshot, usize)> {
-        // The node is a voter, or each side of a tie would be told to install the other's rows.
+        // This node counts as a voter that supports none of the peers' snapshots. Otherwise each
+        // side of a tie would be told to install the other side's rows.
         let count = self
             .peers
             .without_forgeable_votes()
@@ -183,7 +198,7 @@ impl Facts {
         Some((*winner, count.holders(|snapshot| snapshot == winner).len()))
     }
 
-    /// Whether a repair may install the node's own rows of `epoch` again. Remembered and forgeable
+    /// Whether a repair may install the node's own rows of `epoch` again. Cached and forgeable
     /// votes do not count.
     pub(super) fn own_rows_win_for_repair(&self, epoch: Epoch) -> bool {
         if let Some(certification) = self.certification(epoch) {
@@ -204,6 +219,7 @@ impl Facts {
             .is_some_and(|marks| marks.count.is_uncertain)
     }
 
+    /// The chain's claim about `epoch`, if it has certified a snapshot.
     pub(super) fn certification(&self, epoch: Epoch) -> Option<&Claim> {
         self.claims_about(epoch)
             .find(|claim| claim.source == Claimant::Chain)
@@ -230,15 +246,18 @@ impl Facts {
             .max()
     }
 
-    /// Whether the network can have reached `epoch`. The full node may lag at a boundary. Later
-    /// epochs belong to another network, or to Testnet before it was redeployed.
+    /// Whether the network can have reached `epoch`.
+    ///
+    /// One epoch beyond the chain's is allowed, because the Sui full node that reports the chain's
+    /// epoch may lag at a boundary. Later epochs belong to another network, or to Testnet before it
+    /// was redeployed.
     pub(super) fn is_possible(&self, epoch: Epoch) -> bool {
         let chain = self.chain.as_ref();
         chain.is_none_or(|chain| epoch.0 <= chain.epoch.0.saturating_add(1))
     }
 
-    /// The largest number of shards for which the node's blob ID is computed. A peer could name one
-    /// for which that takes hours.
+    /// The largest number of shards for which the node's blob ID is computed. Without a limit, a
+    /// peer could name so many shards that the computation takes hours.
     pub(super) fn max_shards(&self) -> u16 {
         self.n_shards().max(ShardCount::MAINNET.get())
     }
@@ -262,23 +281,30 @@ impl ChainFacts {
         let Some(vote) = &self.vote else {
             return true;
         };
-        let weights = vote.weights.iter().map(|cast| cast.weight);
-        let remaining = weights.fold(self.n_shards, u16::saturating_sub);
+        let remaining = self.weights().fold(self.n_shards, u16::saturating_sub);
         u32::from(weight) + u32::from(remaining) >= vote.quorum
     }
 
-    /// Whether more than a third of the shards have voted. Fewer may be operators who have opted
-    /// in on their own: the others could form a quorum without any of them.
+    /// Whether more than a third of the shards have voted, which suggests that the network
+    /// certifies snapshots. Fewer votes may come from operators who have opted in on their own.
     pub(super) fn has_broad_vote(&self) -> bool {
-        let weights = self.vote.iter().flat_map(|vote| &vote.weights);
-        let voted: u32 = weights.map(|cast| u32::from(cast.weight)).sum();
+        let voted: u32 = self.weights().map(u32::from).sum();
         voted > u32::from(self.n_shards) / 3
     }
 
+    /// Whether any blob ID can still reach a quorum.
     pub(super) fn can_certify(&self) -> bool {
-        let weights = self.vote.iter().flat_map(|vote| &vote.weights);
-        let leading = weights.map(|cast| cast.weight).max();
-        self.can_win(leading.unwrap_or(0))
+        let leading = self.weights().max().unwrap_or(0);
+        self.can_win(leading)
+    }
+
+    /// The number of shards that have voted for each blob ID.
+    fn weights(&self) -> impl Iterator<Item = u16> {
+        let weights = match &self.vote {
+            Some(vote) => vote.weights.as_slice(),
+            None => &[],
+        };
+        weights.iter().map(|cast| cast.weight)
     }
 }
 
@@ -288,7 +314,6 @@ impl Claim {
             epoch,
             id,
             source,
-
             rows: None,
             is_cached: false,
         }

@@ -1,7 +1,8 @@
 //! `status`: compares the node's snapshot with the chain, with peers and with a reference file.
 //!
-//! The chain, each peer's store and the reference file are the *sources*. A *claim* is a source's
-//! statement that the snapshot of an epoch has a certain blob ID or digest.
+//! The chain, each peer's store and the reference file (`--reference`, which lists other nodes'
+//! hashes) are the *sources*. A *claim* is a source's statement that the snapshot of an epoch has a
+//! certain blob ID or digest.
 //!
 //! An *artifact* is a snapshot or a checkpoint in the node's directory. Its *record* has its
 //! digests and blob IDs, which the claims are compared with.
@@ -10,7 +11,9 @@
 //! after the node has deleted the artifact. It also *caches* each source's last answer, so that an
 //! outage of that source neither starts nor ends the verdict `differs`.
 //!
-//! A run has these stages:
+//! The *textfile* has the verdict as Prometheus metrics, for node_exporter to collect.
+//!
+//! A run, which is a [`Check`], has these stages:
 //!
 //! 1. `node` lists the node's artifacts, and loads their saved records.
 //! 2. `gather` reads the sources, and compares their claims with the records. The result is the
@@ -43,7 +46,7 @@ use self::facts::Facts;
 use self::gather::other::DOWNLOAD;
 use self::gather::{Check, last_ballots, position};
 use self::node::database;
-use self::planning::readiness::{Readiness, readiness};
+use self::planning::readiness::{Readiness, assess_readiness};
 use self::print::explain::{self, Explanation};
 use self::print::report::Report;
 use self::print::textfile::{Gauges, Textfile};
@@ -56,18 +59,19 @@ use crate::output::{Output, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.as_watch {
-        require_state_outside(&args)?;
-        let refusal = args.resolve(out)?;
-        return watch::run(Check::open(&args, out)?, refusal, out);
+        require_state_outside_database(&args)?;
+        let peers_file_error = args.resolve(out)?;
+        return watch::run(Check::open(&args, out)?, peers_file_error, out);
     }
 
+    // Opening the textfile withdraws an earlier success, so it precedes every step that can fail.
     let textfile = match &args.textfile {
         Some(path) => Some(Textfile::open(path, args.node_name.as_deref(), out)?),
         None => None,
     };
-    require_state_outside(&args)?;
-    let refusal = match args.resolve(out) {
-        Ok(refusal) => refusal,
+    require_state_outside_database(&args)?;
+    let peers_file_error = match args.resolve(out) {
+        Ok(peers_file_error) => peers_file_error,
         Err(error) if error.exit == Exit::Usage => return Err(error),
         Err(error) => {
             return report_without_node(&Verdict::default(), vec![error], textfile.as_ref(), out);
@@ -77,55 +81,72 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         Ok(check) => check,
         Err(error) if error.exit == Exit::Usage => return Err(error),
         Err(error) => {
-            let (verdict, error) = judge_unlisted(&args, error);
-            let errors = refusal.into_iter().chain([error]).collect();
+            let (verdict, error) = judge_without_node(&args, error);
+            let errors = peers_file_error.into_iter().chain([error]).collect();
             return report_without_node(&verdict, errors, textfile.as_ref(), out);
         }
     };
 
+    // `at_one_moment` repeats `judge` if the node removes an artifact in the meantime.
     let (verdict, mut errors) = check.at_one_moment(judge, out)?;
-    errors.extend(refusal);
-    let readiness = readiness(&check.facts, &args.installation.peers, &check);
+    errors.extend(peers_file_error);
+    report_with_node(&mut check, &verdict, errors, textfile.as_ref(), out)
+}
+
+/// Writes the metrics, prints the verdict with its warnings, and explains any difference.
+fn report_with_node(
+    check: &mut Check<'_>,
+    verdict: &Verdict,
+    errors: Vec<CliError>,
+    textfile: Option<&Textfile>,
+    out: &mut Output,
+) -> Result<()> {
+    let peers = &check.args.installation.peers;
+    let readiness = assess_readiness(&check.facts, peers, check);
     cancellable_progress().check()?;
     let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
     // The verdict is printed even if the textfile cannot be written.
-    let mut written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
+    let mut metrics_result = write_metrics(textfile, verdict.status, &gauges, out);
 
-    let mut report = Report::new(&check.facts, &verdict, Some(&check.node), errors, out);
+    let mut report = Report::new(&check.facts, verdict, Some(&check.node), errors, out);
     check.node.warn_of_replaced_snapshot(verdict.compared, out);
     check.node.skipped.mention(verdict.status, out);
     // These risks do not change the verdict, but will matter later.
     if let Readiness::NotRecoverable(warning) = &readiness {
         out.warn(report.absent.omitted_from(warning));
     }
-    if !check.node.database.is_withheld && database::lacks_marks(&check.node.db) {
-        explain::warn_of_missing_list(&check, &verdict, out);
+    let may_read_database = !check.node.database.is_withheld;
+    if may_read_database && database::lacks_marks(&check.node.db) {
+        explain::warn_of_missing_list(check, verdict, out);
     }
     report.print(out)?;
 
     if verdict.status == Status::Agrees
         && let Ok(download) = check.node.state_dir.file(DOWNLOAD)
     {
-        // The download explained a difference that no longer exists.
+        // An earlier run may have downloaded a snapshot to explain a difference that is now gone.
         let _ = fs::remove_file(download);
     }
-    report.explanation = Explanation::new(&mut check, &verdict, out);
+
+    report.explanation = Explanation::new(check, verdict, out);
     if readiness == Readiness::Recoverable && !check.failed_downloads.is_empty() {
-        // The download has shown more than the header did.
-        let readiness = self::readiness(&check.facts, &args.installation.peers, &check);
+        // The first assessment read only a snapshot's header. The explanation may since have failed
+        // to download that snapshot in full.
+        let readiness = assess_readiness(&check.facts, peers, check);
         if let Readiness::NotRecoverable(warning) = &readiness {
             out.warn(warning);
             let gauges = Gauges::new(&check.facts, verdict.status, &readiness);
-            written = write_metrics(textfile.as_ref(), verdict.status, &gauges, out);
+            metrics_result = write_metrics(textfile, verdict.status, &gauges, out);
         }
     }
+
     out.line(&report.explanation)?;
     report.repeat_verdict(out)?;
     out.json_result(&report)?;
-    written
+    metrics_result
 }
 
-fn require_state_outside(args: &StatusArgs) -> Result<()> {
+fn require_state_outside_database(args: &StatusArgs) -> Result<()> {
     match &args.state {
         Some(dir) => require_outside_database(dir, "--state"),
         None => Ok(()),
@@ -153,8 +174,9 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliErr
     Ok((verdict, errors))
 }
 
-/// The verdict on a node whose snapshots cannot even be listed, and the `error` with all advice.
-fn judge_unlisted(args: &StatusArgs, mut error: CliError) -> (Verdict, CliError) {
+/// Returns the verdict on a node whose snapshots cannot be listed because of `error`. Also returns
+/// that error, possibly with more advice.
+fn judge_without_node(args: &StatusArgs, mut error: CliError) -> (Verdict, CliError) {
     if position::is_disk_emptied(args, &error) {
         let verdict = Verdict {
             status: Status::Behind,
@@ -164,7 +186,8 @@ fn judge_unlisted(args: &StatusArgs, mut error: CliError) -> (Verdict, CliError)
         return (verdict, error);
     }
 
-    // No run has seen a database there, so the node may have another path on this host.
+    // No earlier run has seen a database at the configured storage path. If that path is missing,
+    // it may be valid only inside the node's container.
     let is_about_storage_path = args.snapshot_dir.is_none() && error.kind == FailureKind::Snapshot;
     let node = &args.installation;
     let is_missing = matches!(node.db.try_exists(), Ok(false));
@@ -174,18 +197,19 @@ fn judge_unlisted(args: &StatusArgs, mut error: CliError) -> (Verdict, CliError)
     (Verdict::default(), error)
 }
 
+/// Writes the metrics and prints the verdict if the node or its snapshots were not found.
 fn report_without_node(
     verdict: &Verdict,
     errors: Vec<CliError>,
     textfile: Option<&Textfile>,
     out: &mut Output,
 ) -> Result<()> {
-    let written = write_metrics(textfile, verdict.status, &Gauges::default(), out);
+    let metrics_result = write_metrics(textfile, verdict.status, &Gauges::default(), out);
     let mut report = Report::new(&Facts::default(), verdict, None, errors, out);
     report.print(out)?;
     report.repeat_verdict(out)?;
     out.json_result(&report)?;
-    written
+    metrics_result
 }
 
 fn write_metrics(
@@ -201,14 +225,15 @@ fn write_metrics(
     textfile.write(status, gauges, out)
 }
 
-/// Withdraws the last verdict from the textfile of a `status` command line that cannot be parsed.
+/// Withdraws an earlier success from the textfile when the command line of `status` cannot be
+/// parsed, so that monitoring notices the failure.
 pub(crate) fn withdraw_verdict(out: &mut Output) {
     let words: Vec<String> = env::args_os()
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
 
-    // Opening the textfile withdraws the verdict. The mistake may be the path itself, so no other
-    // kind of file is replaced.
+    // Opening the textfile withdraws the verdict. The path itself may be mistyped, so only a
+    // `.prom` file is overwritten.
     if let Some(path) = value_of("--textfile", &words)
         && path.ends_with(".prom")
         && words.iter().any(|word| word == "status")

@@ -1,8 +1,13 @@
-//! The verdict, as a pure function of the facts (`docs/operations.md`, "Verdicts").
+//! Decides the verdict of `status`, as a pure function of the facts (`docs/operations.md`,
+//! "Verdicts").
+//!
+//! The *sources* are the chain, the peers and the reference file, which lists other nodes' hashes.
+//! A *claim* is a source's hash for the snapshot of one epoch. If a source fails, its claims from
+//! an earlier run are used, and are called *cached*.
 //!
 //! 1. Find the newest epoch in which the node's rows are known to be equal to the network's rows,
 //!    or to be different. The snapshot that the node was restored from counts only if it differs.
-//! 2. Find what differs there, if anything does, and whether a repair may install it.
+//! 2. Find out whether rows or marks differ there, and whether a repair may install the other rows.
 //! 3. Take the first status that applies: `differs`, `behind`, `agrees`, `pending`, `unchecked`.
 //!
 //! The chain alone decides an epoch that it has certified. In any other epoch, every line of the
@@ -11,7 +16,7 @@
 //!
 //! | question | peers that are voters | votes that count |
 //! | --- | --- | --- |
-//! | Does the node differ? | those with this epoch | also the last vote of a peer that fails |
+//! | Does the node differ? | those with this epoch | the votes of this run, and cached votes |
 //! | Does the node agree? | all named peers | the votes of this run |
 //! | May it be repaired? | all named peers | the authenticated votes of this run |
 
@@ -24,8 +29,8 @@ use super::facts::{Claim, Claimant, DatabaseState, Facts, Reference, Rows, Snaps
 use super::wording::{self, Due};
 use crate::peers::{Absence, Peers};
 
-/// Two epochs of Mainnet, in days.
-const MAX_AGE: u64 = 30;
+/// Without a chain, a node is behind if its snapshot is older than this: about two Mainnet epochs.
+const MAX_AGE_DAYS: u64 = 30;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -52,11 +57,12 @@ pub(super) struct Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Difference {
     Rows {
+        /// The snapshot from which the node's rows differ.
         other: SnapshotId,
         /// Whether `other` is certified or wins, so that the node can be repaired with it.
         is_winner: bool,
     },
-    /// The rows are right, but the node lacks marks that win.
+    /// The rows are right, but the node lacks marks that most nodes have.
     Marks,
 }
 
@@ -78,11 +84,12 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
             Difference::Marks => wording::lacks_marks(facts),
         };
         (Status::Differs, reason)
-    } else if let Some(ours) = facts.epoch {
-        status_with_snapshot(facts, ours, compared)
+    } else if let Some(own_epoch) = facts.epoch {
+        status_with_snapshot(facts, own_epoch, compared)
     } else {
         status_without_snapshot(facts)
     };
+
     // A database that cannot be read may be behind, so only a failure is certain.
     let is_failure = matches!(status, Status::Differs | Status::Behind);
     if facts.database == DatabaseState::Unreadable && !is_failure {
@@ -98,27 +105,31 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
     }
 }
 
-/// The status of a node whose newest snapshot is from the epoch `ours`, and the reason for it.
-fn status_with_snapshot(facts: &Facts, ours: Epoch, compared: Option<Epoch>) -> (Status, String) {
-    if let Some(reason) = overdue(facts) {
+/// The status of a node whose newest snapshot is from `own_epoch`, and the reason for it.
+fn status_with_snapshot(
+    facts: &Facts,
+    own_epoch: Epoch,
+    compared: Option<Epoch>,
+) -> (Status, String) {
+    if let Some(reason) = why_behind(facts) {
         return (Status::Behind, format!("is behind: {reason}"));
     }
-    if compared == Some(ours) && is_confirmed(facts, ours) {
-        return (Status::Agrees, wording::agrees(facts, ours));
+    if compared == Some(own_epoch) && is_confirmed(facts, own_epoch) {
+        return (Status::Agrees, wording::agrees(facts, own_epoch));
     }
-    match answer_due(facts, ours) {
-        Some(due) => (Status::Pending, wording::pending(facts, ours, due)),
-        None => (Status::Unchecked, wording::unchecked(facts, ours)),
+    match answer_due(facts, own_epoch) {
+        Some(due) => (Status::Pending, wording::pending(facts, own_epoch, due)),
+        None => (Status::Unchecked, wording::unchecked(facts, own_epoch)),
     }
 }
 
-/// The status of a node that has no snapshot of its present tables, and the reason for it.
+/// The status of a node that has written no snapshot, or none since its restore, and the reason.
 fn status_without_snapshot(facts: &Facts) -> (Status, String) {
     if facts.restored.is_none() {
-        let reason = overdue(facts).unwrap_or_else(|| "it has no snapshot".to_owned());
+        let reason = why_behind(facts).unwrap_or_else(|| "it has no snapshot".to_owned());
         return (Status::Behind, format!("is behind: {reason}"));
     }
-    if let Some(reason) = overdue(facts) {
+    if let Some(reason) = why_behind(facts) {
         let reason = format!("is behind: it has no snapshot since its restore, and {reason}");
         return (Status::Behind, reason);
     }
@@ -127,13 +138,14 @@ fn status_without_snapshot(facts: &Facts) -> (Status, String) {
 }
 
 fn newest_comparison(facts: &Facts) -> Option<Comparison> {
-    // A claim has `rows` if the node has a record of that epoch.
+    // `claim.rows` is set once the claim has been compared with the node's snapshot of its epoch.
     let evaluated = facts.claims.iter().filter(|claim| claim.rows.is_some());
     let epochs: BTreeSet<Epoch> = evaluated.map(|claim| claim.epoch).collect();
 
     for epoch in epochs.into_iter().rev() {
         let rows = compare_with_network(facts, epoch);
-        // Only a snapshot that the node has written can show that its tables are right.
+        // Only a snapshot that the node has written can show that its tables are right. Earlier
+        // epochs describe the tables that the restore replaced, so the search ends here.
         if facts.restored_snapshot == Some(epoch) && rows == Rows::Equal {
             return None;
         }
@@ -146,7 +158,7 @@ fn newest_comparison(facts: &Facts) -> Option<Comparison> {
 
 fn difference_in(facts: &Facts, comparison: Comparison) -> Option<Difference> {
     if comparison.rows == Rows::Different {
-        return other_rows(facts, comparison.epoch);
+        return difference_in_rows(facts, comparison.epoch);
     }
 
     // Marks are compared only in the node's newest epoch.
@@ -159,7 +171,7 @@ fn difference_in(facts: &Facts, comparison: Comparison) -> Option<Difference> {
 
 /// Compares the node's snapshot of `epoch` with the network's.
 ///
-/// A source that failed counts with what it said before, so that a failure changes no result.
+/// Cached claims count too, so that the failure of a source changes no result.
 pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
     let claims = facts.deciding(epoch);
     if claims.is_empty() {
@@ -174,6 +186,7 @@ pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
     if !facts.is_certified(epoch) {
         results.push(compare_with_peers(facts, &facts.peers_with_cache, epoch));
     }
+    // The worst result decides: `Equal` < `Unknown` < `Different`.
     results.into_iter().max().unwrap_or(Rows::Unknown)
 }
 
@@ -182,7 +195,8 @@ fn compare_with_peers(facts: &Facts, peers: &Peers, epoch: Epoch) -> Rows {
     if votes.has_majority(|rows| *rows == Rows::Equal) {
         return Rows::Equal;
     }
-    // A snapshot that cannot be compared may be on the node's side.
+    // The node differs only if at least half of the answers are known to have other rows. A
+    // snapshot that cannot be compared may have the node's rows.
     if votes
         .among_answers()
         .has_majority(|rows| *rows != Rows::Different)
@@ -192,31 +206,31 @@ fn compare_with_peers(facts: &Facts, peers: &Peers, epoch: Epoch) -> Rows {
     Rows::Different
 }
 
-/// Whether the answers of this run show that the node's snapshot of `ours` is right. Success is
-/// never reported because something could not be seen.
-fn is_confirmed(facts: &Facts, ours: Epoch) -> bool {
-    let mut claims = facts.claims_about(ours);
+/// Whether the answers of this run show that the node's snapshot of `own_epoch` is right. An
+/// unreadable source or list must never cause the verdict `agrees`.
+fn is_confirmed(facts: &Facts, own_epoch: Epoch) -> bool {
+    let mut claims = facts.claims_about(own_epoch);
     let has_fresh_support = claims.any(|claim| !claim.is_cached && claim.is(Rows::Equal));
     if !has_fresh_support || facts.are_marks_uncertain() {
         return false;
     }
-    if facts.is_certified(ours) {
+    if facts.is_certified(own_epoch) {
         return true;
     }
     facts.reference != Reference::Unread
-        && compare_with_peers(facts, &facts.peers, ours) == Rows::Equal
+        && compare_with_peers(facts, &facts.peers, own_epoch) == Rows::Equal
 }
 
-/// The snapshot of `epoch` from which the node differs.
-fn other_rows(facts: &Facts, epoch: Epoch) -> Option<Difference> {
+/// Chooses the snapshot of `epoch` to report the node's difference from, preferably the winner.
+fn difference_in_rows(facts: &Facts, epoch: Epoch) -> Option<Difference> {
     let mut different = facts.deciding(epoch);
     different.retain(|claim| claim.is(Rows::Different));
 
     let winner = facts
         .winner_for_repair(epoch)
         .map(|(snapshot, _)| SnapshotId::from(snapshot));
-    let wins = |claim: &&&Claim| claim.source == Claimant::Chain || Some(claim.id) == winner;
-    if let Some(claim) = different.iter().find(wins) {
+    let wins = |claim: &Claim| claim.source == Claimant::Chain || Some(claim.id) == winner;
+    if let Some(claim) = different.iter().find(|claim| wins(claim)) {
         return Some(Difference::Rows {
             other: claim.id,
             is_winner: true,
@@ -237,51 +251,52 @@ fn lacks_marks(facts: &Facts) -> bool {
     marks.is_some_and(|marks| !marks.count.missing.is_empty())
 }
 
-/// The reason to think that the node has missed an epoch boundary.
-pub(super) fn overdue(facts: &Facts) -> Option<String> {
+/// Says why the node is behind, if it is: its database lags, or it has missed an epoch boundary.
+pub(super) fn why_behind(facts: &Facts) -> Option<String> {
     if let DatabaseState::Behind(lag) = &facts.database {
         return Some(lag.clone());
     }
 
-    let ours = facts.epoch.or(facts.restored)?;
-    let answered = facts.claims.iter().filter(|claim| !claim.is_cached);
-    if let Some(latest) = answered.max_by_key(|claim| claim.epoch)
-        && latest.epoch > ours
+    let own_epoch = facts.epoch.or(facts.restored)?;
+    let fresh_claims = facts.claims.iter().filter(|claim| !claim.is_cached);
+    if let Some(latest) = fresh_claims.max_by_key(|claim| claim.epoch)
+        && latest.epoch > own_epoch
     {
         return Some(format!("{} has epoch {}", latest.source, latest.epoch));
     }
 
     match &facts.chain {
-        // One epoch is no sign yet: the node writes its snapshot some time after the boundary.
-        Some(chain) if chain.epoch.0.saturating_sub(ours.0) >= 2 => {
+        // A lag of one epoch is normal: the node writes its snapshot some time after the boundary.
+        Some(chain) if chain.epoch.0.saturating_sub(own_epoch.0) >= 2 => {
             Some(format!("the chain is in epoch {}", chain.epoch))
         }
-        None if facts.age > MAX_AGE && facts.epoch.is_none() => {
+        None if facts.age > MAX_AGE_DAYS && facts.epoch.is_none() => {
             Some(format!("the restore was {} days ago", facts.age))
         }
-        None if facts.age > MAX_AGE => {
+        None if facts.age > MAX_AGE_DAYS => {
             Some(format!("its newest snapshot is {} days old", facts.age))
         }
         _ => None,
     }
 }
 
-/// The source that can be expected to answer about `ours`, if that answer can then be compared.
-fn answer_due(facts: &Facts, ours: Epoch) -> Option<Due> {
-    let previous = Epoch(ours.0.saturating_sub(1));
-    if facts.is_certified(ours) || !can_compare_next_answer(facts, previous) {
+/// The source whose answer about `own_epoch` is still expected. `None` if there is no such source,
+/// or if its answer could not be compared.
+fn answer_due(facts: &Facts, own_epoch: Epoch) -> Option<Due> {
+    let previous = Epoch(own_epoch.0.saturating_sub(1));
+    if facts.is_certified(own_epoch) || !can_compare_next_answer(facts, previous) {
         return None;
     }
 
     if let Some(chain) = &facts.chain {
         // Some networks certify nothing, even if a few of their operators vote.
         let certifies_snapshots = facts.is_certified(previous) || chain.has_broad_vote();
-        if certifies_snapshots && chain.epoch == ours && chain.can_certify() {
+        if certifies_snapshots && chain.epoch == own_epoch && chain.can_certify() {
             return Some(Due::Chain);
         }
     }
 
-    let absent = facts.peers.absent(ours);
+    let absent = facts.peers.absent(own_epoch);
     if absent.iter().any(|(_, absence)| *absence == Absence::Late) {
         return Some(Due::Peers);
     }
@@ -291,13 +306,15 @@ fn answer_due(facts: &Facts, ours: Epoch) -> Option<Due> {
     None
 }
 
-/// Whether waiting can help. If it cannot, the node must not stay `pending` forever.
+/// Whether a future answer about the epoch after `previous` could be compared. If not, waiting
+/// cannot help, and the node must not stay `pending` forever.
 fn can_compare_next_answer(facts: &Facts, previous: Epoch) -> bool {
     if facts.reference == Reference::Unread || facts.is_state_lost {
         return false;
     }
 
-    // The restored file may have had another framing or version than the node's own snapshots.
+    // The check below predicts from the previous epoch. A restored file allows no prediction,
+    // because it may have another framing or version than the node's own snapshots.
     if facts.restored_snapshot == Some(previous) {
         return true;
     }

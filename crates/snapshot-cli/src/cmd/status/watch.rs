@@ -2,7 +2,8 @@
 //! which hosts that were set up with release 0.1 still run.
 //!
 //! 1. For each of the node's snapshots and checkpoints, it prints the content digest, saves that
-//!    in the file `digest_epoch_<N>`, and compares it with the sources.
+//!    in the file `digest_epoch_<N>`, and compares it with the *sources*: the chain, the peers and
+//!    the reference file. Each digest or blob ID that a source reports is a *claim*.
 //! 2. If nothing has failed, it also asks for the verdict, which covers epochs whose files the node
 //!    has deleted.
 //!
@@ -19,14 +20,18 @@ use super::facts::{DatabaseState, Rows, SnapshotId};
 use super::gather::Check;
 use super::node::Node;
 use super::print::report::why_unchecked;
-use super::verdict::{Status, overdue, verdict};
+use super::verdict::{Status, verdict, why_behind};
 use crate::error::{CliError, Result};
 use crate::output::{Escaped, Output};
 
-/// `refusal` is the error of the peers file.
-pub(super) fn run(mut check: Check<'_>, refusal: Option<CliError>, out: &mut Output) -> Result<()> {
+pub(super) fn run(
+    mut check: Check<'_>,
+    peers_file_error: Option<CliError>,
+    out: &mut Output,
+) -> Result<()> {
+    // `at_one_moment` repeats `find_errors` if the node removes a listed file in the meantime.
     let mut errors = check.at_one_moment(find_errors, out)?;
-    errors.extend(refusal);
+    errors.extend(peers_file_error);
     for error in &errors {
         out.error(error);
     }
@@ -44,7 +49,8 @@ fn find_errors(check: &mut Check<'_>, out: &mut Output) -> Result<Vec<CliError>>
     }
 
     errors.extend(check.check_database(out).err());
-    // The script has only ever needed access to the snapshots, so the warning must do.
+    // The script needs access only to the snapshots, so an unreadable database is not an error. A
+    // warning about it has already been printed.
     if check.facts.database == DatabaseState::Unreadable {
         check.facts.database = DatabaseState::Unsuspected;
     }
@@ -52,8 +58,8 @@ fn find_errors(check: &mut Check<'_>, out: &mut Output) -> Result<Vec<CliError>>
     let has_source = !check.facts.claims.is_empty() || check.facts.chain.is_some();
     let can_judge = errors.is_empty() && has_source;
     if can_judge {
-        errors.extend(judge(check, out));
-    } else if let Some(reason) = overdue(&check.facts) {
+        errors.extend(errors_from_verdict(check, out));
+    } else if let Some(reason) = why_behind(&check.facts) {
         // A missed boundary or a lost database is reported even without a verdict.
         let message = format!("this node is behind: {reason}");
         errors.push(CliError::unexpected(message));
@@ -68,7 +74,7 @@ fn examine_all(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
     let mut errors = Vec::new();
     for (epoch, path) in check.node.present.clone() {
         if let Err(error) = examine(check, epoch, &path, out) {
-            // The node removes an artifact that is superseded.
+            // The node may just have replaced this file with a newer one, which is not an error.
             let is_gone = matches!(path.try_exists(), Ok(false));
             if !is_gone {
                 errors.push(error);
@@ -78,7 +84,8 @@ fn examine_all(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
     errors
 }
 
-/// Derives the digest of one artifact, writes it to its digest file, and compares it.
+/// Derives the digest of one snapshot or checkpoint, writes it to its digest file, and compares it
+/// with the claims.
 fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -> Result<()> {
     check.update(epoch, out)?;
     let record = &check.node.saved[&epoch].record;
@@ -99,23 +106,28 @@ fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -
     }
 
     if let Some(&expected) = different.first() {
-        return Err(mismatch(path.display(), record.own(expected), expected));
+        return Err(mismatch(
+            path.display(),
+            record.own_value(expected),
+            expected,
+        ));
     }
 
     let sources_have_only_other_epochs = claims.is_empty() && !check.facts.claims.is_empty();
-    let compared = if !equal.is_empty() {
+    let comparison_note = if !equal.is_empty() {
         ", as expected"
     } else if sources_have_only_other_epochs {
         ", which the reference does not list"
     } else {
         ""
     };
-    let before = if is_saved { " (derived before)" } else { "" };
-    out.line(format_args!("epoch {epoch}: {content}{compared}{before}"))
+    let saved_note = if is_saved { " (derived before)" } else { "" };
+    out.line(format_args!(
+        "epoch {epoch}: {content}{comparison_note}{saved_note}"
+    ))
 }
 
-/// Turns the verdict into errors.
-fn judge(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
+fn errors_from_verdict(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
     let mut errors = Vec::new();
     if let Err(error) = check.compare(out) {
         errors.push(error);
@@ -136,7 +148,7 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError> {
         let record = check.node.record(epoch);
         for claim in check.facts.deciding(epoch) {
             if claim.is(Rows::Different) {
-                let own = record.and_then(|record| record.own(claim.id));
+                let own = record.and_then(|record| record.own_value(claim.id));
                 errors.push(mismatch(format!("epoch {epoch}"), own, claim.id));
             }
         }
@@ -152,12 +164,16 @@ struct DigestPair {
     expected: ContentDigest,
 }
 
-/// Compares a past epoch of which only the digest file is left, as after an upgrade from release
-/// 0.1. Only the latest such epoch counts, and only if the verdict has not `compared` a later one.
+/// Compares the claims with the digest file of a past epoch. After an upgrade from release 0.1,
+/// that file may be all that is left of the epoch.
+///
+/// Only the latest such epoch counts. It must be later than `compared`, the epoch that the verdict
+/// is based on.
 fn compare_digest_files(check: &Check<'_>, compared: Option<Epoch>) -> Option<CliError> {
     let node = &check.node;
     let newest = check.facts.epoch?;
-    // The file of a later epoch shows that the epochs have started again.
+    // A digest file from after the node's newest snapshot means that the network has restarted its
+    // epochs, so the files may describe the previous network.
     if read_digest_file(node, Epoch(newest.0.saturating_add(1))).is_some() {
         return None;
     }

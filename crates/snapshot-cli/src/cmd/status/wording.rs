@@ -1,4 +1,8 @@
-//! The reason for each verdict, in an operator's words.
+//! Phrases the reason for each verdict of `status`. Most phrases complete "this node ...".
+//!
+//! The *sources* are the chain, the peers and the reference file, which lists other nodes' hashes.
+//! A *claim* is a source's hash for the snapshot of one epoch. It is *cached* if it comes from an
+//! earlier run, because the source fails now.
 
 use snapshot_format::Epoch;
 
@@ -24,16 +28,16 @@ pub(super) fn agrees(facts: &Facts, epoch: Epoch) -> String {
     claims.retain(|claim| !claim.is_cached || claim.source == Claimant::Chain);
     format!(
         "agrees with {}",
-        sources(facts, epoch, &claims, Rows::Equal)
+        describe_sources(facts, epoch, &claims, Rows::Equal)
     )
 }
 
 pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
     let claims = facts.deciding(epoch);
-    let mut sources = sources(facts, epoch, &claims, Rows::Different);
+    let mut sources = describe_sources(facts, epoch, &claims, Rows::Different);
     if claims
         .iter()
-        .any(|claim| is_differing_line(claim) && claim.is_cached)
+        .any(|claim| is_differing_reference_line(claim) && claim.is_cached)
     {
         sources += " (the reference has no entry now, so its lines are remembered from an earlier \
                     run: to clear them, write a correct line into it, or omit --reference)";
@@ -45,10 +49,11 @@ pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
         "differs"
     };
 
-    // A catalog gives the number of shards with each blob ID, but the reference does not.
+    // A blob ID depends on the number of shards. Peers state that number, but the reference does
+    // not, so a wrongly assumed number could be the cause of the difference.
     let has_other_blob_id = claims
         .iter()
-        .any(|claim| is_differing_line(claim) && claim.id.blob().is_some());
+        .any(|claim| is_differing_reference_line(claim) && claim.id.blob().is_some());
     if has_other_blob_id && facts.are_shards_assumed() {
         return format!(
             "{differs} from {sources}, assuming {} shards; for another number, pass --n-shards",
@@ -58,7 +63,7 @@ pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
     format!("{differs} from {sources}")
 }
 
-fn is_differing_line(claim: &Claim) -> bool {
+fn is_differing_reference_line(claim: &Claim) -> bool {
     claim.is_of_reference() && claim.is(Rows::Different)
 }
 
@@ -71,17 +76,17 @@ pub(super) fn lacks_marks(facts: &Facts) -> String {
     )
 }
 
-pub(super) fn pending(facts: &Facts, ours: Epoch, due: Due) -> String {
+pub(super) fn pending(facts: &Facts, epoch: Epoch, due: Due) -> String {
     let waiting_for = match due {
         Due::Chain => "the chain has not certified this epoch yet".to_owned(),
         Due::Reference => "the reference does not have this epoch yet".to_owned(),
-        Due::Peers => missing_answers(facts, ours).unwrap_or_default(),
+        Due::Peers => missing_answers(facts, epoch).unwrap_or_default(),
     };
     format!("is pending: {waiting_for}")
 }
 
-/// Says what each source has in place of a usable answer about `ours`.
-pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
+/// Says for each source why it gives no usable answer about `epoch`.
+pub(super) fn unchecked(facts: &Facts, epoch: Epoch) -> String {
     if facts.are_marks_uncertain() {
         return "a list that cannot be read may have a mark that this node lacks".to_owned();
     }
@@ -105,7 +110,7 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
     if let Some(epoch) = facts.newest_in_reference() {
         parts.push(format!("the reference has epoch {epoch}"));
     }
-    for claim in facts.claims_about(ours) {
+    for claim in facts.claims_about(epoch) {
         if claim.is_of_peer() && claim.is(Rows::Different) {
             parts.push(format!("{} has other rows", claim.source));
         } else if claim.is_of_peer() && claim.is(Rows::Unknown) {
@@ -115,7 +120,7 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
             ));
         }
     }
-    parts.extend(missing_answers(facts, ours));
+    parts.extend(missing_answers(facts, epoch));
 
     if parts.is_empty() {
         return "no chain, peer or reference has a snapshot".to_owned();
@@ -127,33 +132,36 @@ pub(super) fn unchecked(facts: &Facts, ours: Epoch) -> String {
 pub(super) fn no_winner(
     facts: &Facts,
     epoch: Epoch,
-    own: &DigestRecord,
+    record: &DigestRecord,
     is_on_terminal: bool,
 ) -> String {
     let mut claims = facts.claims_about(epoch);
-    // The reference cannot be outvoted, so the count among the peers may not be the cause.
-    if let Some(line) = claims.find(|claim| is_differing_line(claim)) {
+    // A differing line of the reference causes `differs` whatever the peers say, so advice about
+    // peers might not help.
+    if let Some(line) = claims.find(|claim| is_differing_reference_line(claim)) {
         let advice = "the lines of a reference are not votes, so either side may be wrong: ask for \
                       the other snapshot, and compare the two (docs/operations.md, \"Without \
                       peers\")";
-        // The same rows have another SHA-256 in another framing, or when they are compressed.
+        // A value that looks like a content digest may be a file's SHA-256. That hash differs even
+        // for the same rows, if the file is compressed or has another framing.
         if matches!(line.id, SnapshotId::Content(_)) {
             return format!("{advice}; {MAY_BE_SHA256}");
         }
         return advice.to_owned();
     }
 
-    let retry = if is_on_terminal {
+    // On a terminal, the unreachable peers have already been named.
+    let retry_advice = if is_on_terminal {
         advice::ON_UNREADABLE.to_owned()
     } else {
         advice::on_unreachable(&facts.peers)
     };
-    let mut steps = advice::on_absent_peers(&facts.peers, epoch, retry);
-    let downloaded = own.diffs.iter().map(|diff| diff.version);
+    let mut steps = advice::on_absent_peers(&facts.peers, epoch, retry_advice);
+    let downloaded_versions = record.diffs.iter().map(|diff| diff.version);
     steps.extend(advice::on_versions(
         &facts.peers,
         epoch,
-        downloaded.chain([own.version]),
+        downloaded_versions.chain([record.version]),
     ));
     let mut answers = facts.peers.answers();
     if answers.any(|answer| !answer.location.is_authenticated()) {
@@ -169,15 +177,16 @@ pub(super) fn no_winner(
     )
 }
 
-/// Names the sources among `claims` whose snapshot of `epoch` has these `rows`.
-fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String {
+/// Names the sources of those `claims` whose comparison with the node gave the result `rows`,
+/// followed by the peers that have no vote in `epoch`.
+fn describe_sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String {
     if facts.is_certified(epoch) {
         return "the certified snapshot".to_owned();
     }
 
     let mut matching = claims.to_vec();
     matching.retain(|claim| claim.is(rows));
-    // The other claims are lines of the reference.
+    // The chain has no claim here, so a claim that is not a peer's is a line of the reference.
     let (peers, lines): (Vec<&Claim>, Vec<&Claim>) =
         matching.iter().partition(|claim| claim.is_of_peer());
     let voters = facts.peers_with_cache.snapshots(epoch).votes().len();
@@ -206,9 +215,10 @@ fn sources(facts: &Facts, epoch: Epoch, claims: &[&Claim], rows: Rows) -> String
 /// How many peers have no vote in `epoch`, and why; `None` if all have one.
 fn missing_answers(facts: &Facts, epoch: Epoch) -> Option<String> {
     let absences = absences(facts, epoch);
-    let count = facts.peers.snapshots(epoch);
-    let voters = count.votes().len();
-    let how_many = match voters - count.values().count() {
+    let snapshots = facts.peers.snapshots(epoch);
+    let voters = snapshots.votes().len();
+    let answers = snapshots.values().count();
+    let how_many = match voters - answers {
         0 => return None,
         1 if voters == 1 => "the only peer's answer is".to_owned(),
         1 => format!("1 of {voters} answers is"),

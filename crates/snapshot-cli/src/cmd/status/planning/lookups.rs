@@ -1,4 +1,5 @@
-//! Downloads the lists and headers that a plan needs, when `status` asks for them.
+//! The downloads that `status` needs to predict whether a recovery with `bootstrap` would succeed:
+//! the peers' lists of invalid blobs, and the headers of snapshots.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,14 +16,15 @@ use crate::recovery::plan::PlannedSnapshot;
 #[derive(Clone)]
 pub(crate) enum Delivery {
     Likely,
-    /// No mirror has sent its header in the short time that `status` waits.
+    /// No mirror (download location) has sent the header in the short time that `status` waits.
     Slow,
-    /// With the cause.
+    /// The download has failed, for this reason.
     Failed(String),
 }
 
+/// Answers questions that may need the network. Tests supply fixed answers.
 pub(crate) trait Lookups {
-    /// The lists of `epoch` that the peers name in this run.
+    /// The lists of invalid blobs that the peers currently publish for `epoch`.
     fn lists(&self, epoch: Epoch) -> Lists;
 
     /// The format version of `snapshot`, if it can be found out.
@@ -36,26 +38,27 @@ pub(crate) trait Lookups {
     fn has_all_marks(&self, snapshot: &PlannedSnapshot, peers: &Peers) -> Result<bool> {
         let epoch = snapshot.epoch;
         let lists = &self.lists(epoch);
-        let has_list = plan_list(
-            PeerLists {
-                peers,
-                epoch,
-                lists,
-            },
-            &ExistingMarks::default(),
-        )
-        .map(|plan| plan.list.as_ref().is_some_and(InvalidBlobs::is_complete));
-
-        // The version is asked last, because it can cost a request.
-        if matches!(has_list, Ok(true))
-            || self.version(snapshot).is_some_and(FormatVersion::has_marks)
-        {
+        let votes = PeerLists {
+            peers,
+            epoch,
+            lists,
+        };
+        let has_complete_list = plan_list(votes, &ExistingMarks::default())
+            .map(|plan| plan.list.as_ref().is_some_and(InvalidBlobs::is_complete));
+        if matches!(has_complete_list, Ok(true)) {
             return Ok(true);
         }
-        has_list
+
+        // A snapshot that includes the marks needs no list, so an error about the lists does not
+        // matter then. This check comes last, because it can cost a request.
+        if self.version(snapshot).is_some_and(FormatVersion::has_marks) {
+            return Ok(true);
+        }
+        has_complete_list
     }
 
-    /// Whether a recovery from these `peers` prints a command that adds one peer's complete list.
+    /// Whether one of the `peers` has a complete list that `bootstrap` would suggest adding. It
+    /// makes that suggestion if too few peers have a complete list to form a majority.
     fn suggests_complete_list(&self, epoch: Epoch, peers: &Peers) -> bool {
         let lists = &self.lists(epoch);
         let votes = PeerLists {

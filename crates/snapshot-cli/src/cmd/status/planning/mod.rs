@@ -1,8 +1,8 @@
 //! Works out what `bootstrap` would do for this node, without running it.
 //!
 //! `readiness` checks whether the node could recover from a lost disk. `repair` chooses the
-//! commands for a node that differs. Both use the planner in `crate::recovery`, and get the lists
-//! and headers that they need through `lookups`.
+//! commands for a node that differs. Both use the planner in `crate::recovery`, and download lists
+//! of invalid blobs and snapshot headers through `lookups`.
 
 pub(super) mod lookups;
 pub(super) mod readiness;

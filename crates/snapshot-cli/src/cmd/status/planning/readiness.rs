@@ -1,7 +1,7 @@
 //! Whether the node could be rebuilt if it lost its disk now.
 //!
-//! This asks for the plan of `bootstrap` with the named peers and no other option. It changes no
-//! verdict.
+//! `status` computes the plan that `bootstrap` would follow with the same peers and no other
+//! option. The result is a warning and a metric. It does not change the verdict.
 
 use snapshot_format::Epoch;
 use snapshot_transport::Location;
@@ -18,16 +18,21 @@ use crate::recovery::plan::{PlanOptions, PlannedSnapshot, plan};
 pub(crate) enum Readiness {
     NoPeers,
     Recoverable,
-    /// With the warning that says why not.
+    /// The text is a warning that gives the reason.
     NotRecoverable(String),
 }
 
-/// `named` are all values of `--peer`, which may include the node's own store.
-pub(crate) fn readiness(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Readiness {
+/// Checks whether a recovery would succeed. `named_peers` are all stores that the operator has
+/// named, which may include the node's own store.
+pub(crate) fn assess_readiness(
+    facts: &Facts,
+    named_peers: &[Location],
+    lookups: &impl Lookups,
+) -> Readiness {
     if facts.peers.is_empty() {
         return Readiness::NoPeers;
     }
-    match obstacle(facts, named, lookups) {
+    match why_not_recoverable(facts, named_peers, lookups) {
         None => Readiness::Recoverable,
         Some(cause) => Readiness::NotRecoverable(format!(
             "a lost disk could not be recovered from the peers, because {cause}"
@@ -36,12 +41,16 @@ pub(crate) fn readiness(facts: &Facts, named: &[Location], lookups: &impl Lookup
 }
 
 /// Why `bootstrap` would not create a complete database of this epoch or the one before.
-fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option<String> {
+fn why_not_recoverable(
+    facts: &Facts,
+    named_peers: &[Location],
+    lookups: &impl Lookups,
+) -> Option<String> {
     if facts.peers_file.is_refused() {
         return Some("`bootstrap` refuses the peers file: correct it before any repair".to_owned());
     }
     let peers = &facts.peers;
-    if let Some(rejected) = named.iter().find(|peer| !can_be_peer(peer)) {
+    if let Some(rejected) = named_peers.iter().find(|peer| !can_be_peer(peer)) {
         return Some(format!(
             "{} cannot be a proof: name an operator's store, with https://",
             Escaped(rejected)
@@ -50,20 +59,7 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
 
     let current = current_epoch(facts);
     let previous = Epoch(current.0.saturating_sub(1));
-    let version_of = |snapshot: &_, _| lookups.version(snapshot);
-    let planned = plan(
-        peers,
-        &facts.chain_for_plan,
-        &PlanOptions::default(),
-        version_of,
-    );
-    let mut candidates = Vec::new();
-    if let Ok(plan) = planned
-        && let Some(expected) = plan.expected
-    {
-        candidates = plan.snapshots;
-        candidates.retain(|snapshot| (previous..=expected.epoch).contains(&snapshot.epoch));
-    }
+    let candidates = planned_snapshots(facts, previous, lookups);
     if candidates.is_empty() {
         let mut causes = advice::causes(peers, current);
         if causes.is_empty() {
@@ -83,9 +79,10 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
     if matches!(lookups.has_all_marks(&snapshot, peers), Ok(true)) {
         return None;
     }
+
     let epoch = snapshot.epoch;
     let lists = &lookups.lists(epoch);
-    let votes = PeerLists {
+    let peer_lists = PeerLists {
         peers,
         epoch,
         lists,
@@ -93,11 +90,28 @@ fn obstacle(facts: &Facts, named: &[Location], lookups: &impl Lookups) -> Option
     Some(format!(
         "at most half of them deliver a complete list of invalid blobs for epoch {epoch}: {}; tell \
          their operators",
-        missing_lists(votes).join("; ")
+        missing_lists(peer_lists).join("; ")
     ))
 }
 
-/// The snapshot that `bootstrap` would end up with, or why none of the `candidates` is delivered.
+/// The snapshots that `bootstrap` would try, in order. Leaves out those before the epoch `oldest`,
+/// and any newer than `plan.expected`, because they have no download location.
+fn planned_snapshots(facts: &Facts, oldest: Epoch, lookups: &impl Lookups) -> Vec<PlannedSnapshot> {
+    let options = PlanOptions::default();
+    let version_of = |snapshot: &PlannedSnapshot, _mirrors| lookups.version(snapshot);
+    let Ok(plan) = plan(&facts.peers, &facts.chain_for_plan, &options, version_of) else {
+        return Vec::new();
+    };
+    let Some(expected) = plan.expected else {
+        return Vec::new();
+    };
+
+    let mut snapshots = plan.snapshots;
+    snapshots.retain(|snapshot| (oldest..=expected.epoch).contains(&snapshot.epoch));
+    snapshots
+}
+
+/// The first of the `candidates` that can be downloaded, or the reasons why none can.
 fn first_delivered(
     candidates: &[PlannedSnapshot],
     lookups: &impl Lookups,
@@ -118,12 +132,15 @@ fn first_delivered(
 }
 
 /// Names each peer that does not deliver a complete list, with the reason.
-fn missing_lists(votes: PeerLists<'_>) -> Vec<String> {
-    let absent = votes.peers.absent(votes.epoch);
-    let mut causes = votes.describe_failures();
-    for vote in votes.peers.lists(votes.epoch).votes() {
+fn missing_lists(peer_lists: PeerLists<'_>) -> Vec<String> {
+    let absent = peer_lists.peers.absent(peer_lists.epoch);
+    let mut causes = peer_lists.describe_failures();
+    for vote in peer_lists.peers.lists(peer_lists.epoch).votes() {
         let peer = Escaped(&vote.voter);
-        let list = vote.value.and_then(|digest| votes.lists.read.get(&digest));
+        // A peer's vote is the digest of its list.
+        let list = vote
+            .value
+            .and_then(|digest| peer_lists.lists.read.get(&digest));
         if let Some((_, absence)) = absent.iter().find(|(name, _)| *name == vote.voter) {
             causes.push(format!("{peer} {absence}"));
         } else if vote.value.is_none() {
@@ -135,7 +152,7 @@ fn missing_lists(votes: PeerLists<'_>) -> Vec<String> {
     causes
 }
 
-/// The network's epoch, as well as it is known.
+/// The best estimate of the network's current epoch.
 fn current_epoch(facts: &Facts) -> Epoch {
     if let Some(chain) = &facts.chain {
         return chain.epoch;

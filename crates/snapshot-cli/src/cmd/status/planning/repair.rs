@@ -1,9 +1,12 @@
 //! The commands that repair a node that differs: stop the node, run `bootstrap`, start the node,
 //! and update the verdict.
 //!
-//! Each goal has a few candidates for the options of `bootstrap`. The first one whose plan reaches
-//! the goal is printed. Every candidate uses all peers, so that `bootstrap` counts again, and
-//! excludes older epochs, which might win after a peer has gone down.
+//! A repair either replaces wrong rows or adds missing marks. This module tries a few sets of
+//! options on the planner of `bootstrap`, and chooses the first that would install the right
+//! snapshot.
+//!
+//! Every set names all peers, so that `bootstrap` counts their votes again. It also excludes older
+//! epochs, whose snapshots might win after a peer has gone down.
 
 use std::path::Path;
 
@@ -21,13 +24,15 @@ use crate::input::location_options;
 use crate::peers::Peers;
 use crate::recovery::plan::{Authority, PlanOptions, PlannedSnapshot, plan};
 
-/// The textfile of `blob-snapshot-status.service`.
+/// The metrics file that `blob-snapshot-status.service` writes.
 const SERVICE_TEXTFILE: &str = "/var/lib/blob-snapshot/blob-snapshot.prom";
 
+/// A run of `bootstrap` that is expected to succeed.
 pub(crate) struct Repair {
     options: PlanOptions,
     peers: Vec<Location>,
-    /// The number of peers that prove the rows; `None` if the chain does, or the node's own file.
+    /// The number of peers that confirm the rows. `None` if the snapshot is certified, or is the
+    /// node's own.
     pub(crate) confirming_peers: Option<usize>,
     pub(crate) marks: MarksAfterRepair,
 }
@@ -39,6 +44,7 @@ pub(crate) enum MarksAfterRepair {
     All,
     /// The repair prints a second command, which adds one peer's complete list.
     Suggested,
+    /// No complete list is available.
     Missing,
 }
 
@@ -48,48 +54,58 @@ pub(crate) struct Repairs<'a, L> {
     lookups: &'a L,
     /// All peers that `bootstrap` accepts.
     peers: Peers,
-    from: &'a [Location],
+    /// The additional download locations of `--from`.
+    mirrors: &'a [Location],
 }
 
 impl<'a, L: Lookups> Repairs<'a, L> {
-    pub(crate) fn new(facts: &'a Facts, lookups: &'a L, from: &'a [Location]) -> Self {
+    pub(crate) fn new(facts: &'a Facts, lookups: &'a L, mirrors: &'a [Location]) -> Self {
         let peers = facts.peers.only(can_be_peer);
         Self {
             facts,
             lookups,
             peers,
-            from,
+            mirrors,
         }
     }
 
     /// The repair that installs the snapshot that has won `epoch`, or a later winner.
     pub(crate) fn of_rows(&self, epoch: Epoch) -> Option<Repair> {
-        let exactly = |authority| self.options(authority, epoch);
-        let or_later = |authority| PlanOptions {
+        let only_epoch = |authority| self.options(authority, epoch);
+        let epoch_or_later = |authority| PlanOptions {
             epoch: None,
             min_epoch: Some(epoch),
-            ..exactly(authority)
+            ..only_epoch(authority)
         };
 
         let mut candidates = Vec::new();
         if self.facts.is_certified(epoch) {
-            candidates.extend([or_later(Authority::Chain), exactly(Authority::Chain)]);
-            // A private network has no aggregator, so the operator must name a mirror.
-            let from = vec![mirror_to_fill_in()];
+            candidates.extend([
+                epoch_or_later(Authority::Chain),
+                only_epoch(Authority::Chain),
+            ]);
+            // Certified snapshots are downloaded from the network's public aggregator by default. A
+            // private network has none, so the operator must name a mirror.
+            let from = vec![placeholder_mirror()];
             candidates.push(PlanOptions {
                 from,
-                ..or_later(Authority::Chain)
+                ..epoch_or_later(Authority::Chain)
             });
         }
-        candidates.extend([or_later(Authority::Peers), exactly(Authority::Peers)]);
+        candidates.extend([
+            epoch_or_later(Authority::Peers),
+            only_epoch(Authority::Peers),
+        ]);
         candidates
             .into_iter()
-            .find_map(|options| self.toward_winner(options))
+            .find_map(|options| self.repair_with_winner(options))
     }
 
-    /// The repair that adds the marks of `epoch`, and keeps the rows in the node's record `own`.
+    /// The repair that adds the marks of `epoch`, and keeps the node's rows. `own` has the blob IDs
+    /// of the node's snapshot.
     pub(crate) fn of_marks(&self, epoch: Epoch, own: &DigestRecord) -> Option<Repair> {
-        // Another file with these rows may have another cursor, or marks of its own.
+        // Prefer a peer's copy of the node's own file. Another file with the same rows may have
+        // another event cursor, or marks of its own.
         for listed in self.peers.snapshots(epoch).values() {
             let blob_id = listed.blob_id;
             if own.has_blob_id(blob_id, listed.n_shards)
@@ -102,7 +118,9 @@ impl<'a, L: Lookups> Repairs<'a, L> {
                     shards,
                     is_certified: false,
                 };
-                return self.installing(&snapshot, self.options(authority, epoch), None);
+                let options = self.options(authority, epoch);
+                let confirming_peers = None;
+                return self.feasible_repair(&snapshot, options, confirming_peers);
             }
         }
 
@@ -110,10 +128,11 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         if !self.has_winner_with_own_rows(epoch) {
             return None;
         }
-        self.toward_winner(self.options(Authority::Peers, epoch))
+        self.repair_with_winner(self.options(Authority::Peers, epoch))
     }
 
-    /// Whether a source lists a snapshot for [`Self::of_marks`], even if it cannot be installed.
+    /// Whether a peer lists the node's own file, or the winner has the node's rows.
+    /// [`Self::of_marks`] needs such a snapshot, but may still be unable to install it.
     pub(crate) fn is_own_snapshot_listed(&self, epoch: Epoch, own: &DigestRecord) -> bool {
         let votes = self.facts.peers.snapshots(epoch);
         let has_own_file = votes
@@ -135,7 +154,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         PlanOptions {
             authority,
             epoch: Some(epoch),
-            from: self.from.to_vec(),
+            from: self.mirrors.to_vec(),
             ..PlanOptions::default()
         }
     }
@@ -151,10 +170,11 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         }
     }
 
-    /// The repair with these `options`, if their plan has only winners. `bootstrap` counts without
-    /// this node, so its own winner may be only one side of a tie.
-    fn toward_winner(&self, options: PlanOptions) -> Option<Repair> {
-        let version_of = |snapshot: &_, _| self.lookups.version(snapshot);
+    /// The repair with these `options`, if every snapshot that `bootstrap` might install is the
+    /// [`Self::winner`] of its epoch. `bootstrap` does not count this node's vote, so its majority
+    /// may be only one side of a tie.
+    fn repair_with_winner(&self, options: PlanOptions) -> Option<Repair> {
+        let version_of = |snapshot: &PlannedSnapshot, _mirrors| self.lookups.version(snapshot);
         let plan = plan(
             &self.peers,
             &self.facts.chain_for_plan,
@@ -174,11 +194,12 @@ impl<'a, L: Lookups> Repairs<'a, L> {
             let (_, holders) = self.facts.winner_for_repair(snapshot.epoch)?;
             confirming_peers = Some(holders);
         }
-        self.installing(&snapshot, options, confirming_peers)
+        self.feasible_repair(&snapshot, options, confirming_peers)
     }
 
-    /// The repair, unless it would fail at `snapshot` or its lists after the node was stopped.
-    fn installing(
+    /// The repair that installs `snapshot`. Returns `None` if the snapshot is too old, or if it or
+    /// its lists of invalid blobs are unavailable: the operator would stop the node in vain.
+    fn feasible_repair(
         &self,
         snapshot: &PlannedSnapshot,
         options: PlanOptions,
@@ -188,6 +209,7 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         if chain.why_too_old(snapshot.epoch).is_some() {
             return None;
         }
+
         let marks = if self.lookups.has_all_marks(snapshot, &self.peers).ok()? {
             MarksAfterRepair::All
         } else if self
@@ -198,7 +220,9 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         } else {
             MarksAfterRepair::Missing
         };
-        if options.from != [mirror_to_fill_in()]
+
+        let are_mirrors_known = options.from != [placeholder_mirror()];
+        if are_mirrors_known
             && let Delivery::Failed(_) = self.lookups.delivery(snapshot, &options.from)
         {
             return None;
@@ -266,19 +290,20 @@ pub(crate) fn bootstrap_command(args: &StatusArgs, options: &str) -> String {
 }
 
 /// The placeholder for a mirror that the operator must name.
-fn mirror_to_fill_in() -> Location {
+fn placeholder_mirror() -> Location {
     Location::Directory("MIRROR".into())
 }
 
 /// The command that updates the verdict after the repair.
 fn refresh_command(args: &StatusArgs) -> String {
-    // Only the service can clear its own failure and its metrics.
-    let of_service = Path::new(SERVICE_TEXTFILE);
+    // If the systemd service monitors this node, restart it. A manual run would clear neither its
+    // failed state nor its metrics.
+    let service_textfile = Path::new(SERVICE_TEXTFILE);
     let has_other_textfile = args
         .textfile
         .as_ref()
-        .is_some_and(|path| path != of_service);
-    if of_service.exists() && !has_other_textfile {
+        .is_some_and(|path| path != service_textfile);
+    if service_textfile.exists() && !has_other_textfile {
         return "sudo systemctl restart blob-snapshot-status".to_owned();
     }
 

@@ -1,4 +1,7 @@
-//! Explains a verdict: shows the rows or marks that differ, and suggests the repair.
+//! Explains a verdict of `status`: shows the rows or marks that differ, and suggests the repair.
+//!
+//! If the rows differ, this downloads the *other snapshot*, which the chain or other nodes have,
+//! and compares it with the node's snapshot row by row.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
@@ -25,34 +28,34 @@ use crate::output::{
 use crate::recovery::plan::ChainView;
 
 /// How long the download of the other snapshot may take.
-const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The number of missing marks that the text shows.
-const MAX_MARKS: usize = 10;
+const MAX_SHOWN_MARKS: usize = 10;
 
+// In these two texts, "one" is a snapshot: they follow the verdict that the node has none.
 const NO_SNAPSHOT: &str =
     "a running node writes one at the next epoch boundary, unless it is catching up";
 const NO_SNAPSHOT_SINCE_RESTORE: &str = "a restored node writes one at the next epoch boundary \
     after it has caught up (docs/recovery.md, \"Start the node\")";
 const SAME_ROWS: &str = "the tables that both snapshots have are equal, and only the framings or \
-                         format versions differ, so no repair is needed";
+    format versions differ, so no repair is needed";
 const REPAIR: &str = "to repair the node and keep its slivers, run:";
-const REPAIR_IF_ROWS: &str = "the rows were not compared. If both snapshots have the same format \
-                              version, run these commands to repair the node and keep its slivers:";
+const REPAIR_IF_SAME_VERSION: &str = "the rows were not compared. If both snapshots have the same \
+    format version, run these commands to repair the node and keep its slivers:";
 const MARKS_UNCONFIRMED: &str = "a repair is printed once the peers that have these marks deliver \
-                                 their lists over an authenticated channel: try again, or ask \
-                                 their operators";
+    their lists over an authenticated channel: try again, or ask their operators";
 const ROWS_UNCONFIRMED: &str = "a repair is printed once more than half of the nodes confirm this \
-                                node's rows in one run, over an authenticated channel: try again, \
-                                or ask the operators of the missing peers";
-const NO_PLAN: &str = "no repair is printed, because it would fail now: `bootstrap` needs the \
-                       snapshot, its lists of invalid blobs, and for a certified epoch a full node \
-                       with https://; try again when the warnings are gone";
-const NO_MIRROR: &str = "no peer has this node's own snapshot, and another node's file could \
-                         change more than the marks: restore the node's own file with a confirmed \
-                         list (docs/recovery.md, \"Without peers\")";
+    node's rows in one run, over an authenticated channel: try again, or ask the operators of the \
+    missing peers";
+const REPAIR_WOULD_FAIL: &str = "no repair is printed, because it would fail now: `bootstrap` \
+    needs the snapshot, its lists of invalid blobs, and for a certified epoch a full node with \
+    https://; try again when the warnings are gone";
+const NO_PEER_HAS_OWN_SNAPSHOT: &str = "no peer has this node's own snapshot, and another node's \
+    file could change more than the marks: restore the node's own file with a confirmed list \
+    (docs/recovery.md, \"Without peers\")";
 const FEW_LISTS: &str = "too few peers deliver a complete list, so the repair is only the first \
-                         step, and prints how to add a list that another operator confirms; ";
+    step, and prints how to add a list that another operator confirms; ";
 
 /// The number of operators below which a shared error is too likely.
 const ENOUGH_OPERATORS: usize = 3;
@@ -63,12 +66,13 @@ pub(crate) struct Explanation {
     /// The invalid blobs that most nodes have marked, and this node has not.
     missing_marks: Vec<BlobId>,
     advice: Option<String>,
+    /// The shell commands of the repair.
     repair: Vec<String>,
-    /// The number of peers on whose word the repair rests.
+    /// The number of peers that confirm what the repair installs; `None` if it relies on no peer.
     #[serde(skip)]
     confirming_peers: Option<usize>,
-    /// The step without which the repair fails. A terminal repeats it next to the commands, because
-    /// the warning has scrolled away by then.
+    /// A warning about a step that must precede the repair. On a terminal, it is repeated next to
+    /// the commands, because it has scrolled away by then.
     #[serde(skip)]
     precondition: Option<String>,
 }
@@ -80,62 +84,53 @@ impl Explanation {
                 Self::of_rows(check, epoch, other, is_winner, out)
             }
             (Some(epoch), Some(Difference::Marks)) => Self::of_marks(check, epoch, out),
-            // The warning about the database has the advice.
-            _ if matches!(check.facts.database, DatabaseState::Behind(_)) => Self::default(),
-            _ if verdict.status == Status::Behind
-                && check.facts.epoch.is_none()
-                && check.facts.restored.is_some() =>
-            {
-                Self {
-                    advice: Some(NO_SNAPSHOT_SINCE_RESTORE.to_owned()),
-                    ..Self::default()
-                }
-            }
-            _ if verdict.status == Status::Behind && check.facts.epoch.is_none() => Self {
-                advice: Some(advice_without_snapshot(check)),
+            _ => Self {
+                advice: advice_without_snapshot(check, verdict.status),
                 ..Self::default()
             },
-            _ => Self::default(),
         }
     }
 
+    /// Explains how the node's rows differ from the snapshot `other_id`. A repair is suggested only
+    /// if that snapshot `is_winner`: it is certified, or most nodes have it.
     fn of_rows(
         check: &mut Check<'_>,
         epoch: Epoch,
-        id: SnapshotId,
+        other_id: SnapshotId,
         is_winner: bool,
         out: &mut Output,
     ) -> Self {
         if !check.args.no_diff
-            && let Some(other) = check.other(epoch, id)
+            && let Some(other) = check.other(epoch, other_id)
         {
-            let failure = other.diff(&mut check.node, TIMEOUT, out);
+            let failure = other.diff(&mut check.node, DOWNLOAD_TIMEOUT, out);
             check.failed_downloads.extend(failure);
-            // A state that cannot be saved was reported with the verdict.
+            // Save the comparison for later runs. If saving is impossible, that was already
+            // reported with the verdict.
             let _ = check.node.save(out);
         }
 
-        let own = &check.node.saved[&epoch].record;
+        let record = &check.node.saved[&epoch].record;
         let mut explanation = Self {
-            diff: own.diff(id).cloned(),
+            diff: record.diff(other_id).cloned(),
             ..Self::default()
         };
 
-        if own.matches(id) || own.matches_in_older_version(id) {
+        if record.matches(other_id) || record.matches_in_older_version(other_id) {
             explanation.advice = Some(SAME_ROWS.to_owned());
             return explanation;
         }
         if !is_winner {
-            let advice = wording::no_winner(&check.facts, epoch, own, out.shares_terminal());
+            let advice = wording::no_winner(&check.facts, epoch, record, out.shares_terminal());
             explanation.advice = Some(advice);
             return explanation;
         }
 
-        // A certified blob ID gives `differs` even if no mirror has sent that snapshot's header. It
-        // may then be only the format version that differs.
-        let may_be_other_version = own.needs_header(id);
+        // The node differs from a certified blob ID even if that snapshot's header could not be
+        // downloaded. In that case, the rows may be equal, and only the format versions differ.
+        let may_be_other_version = record.needs_header(other_id);
         let advice = if may_be_other_version {
-            REPAIR_IF_ROWS
+            REPAIR_IF_SAME_VERSION
         } else {
             REPAIR
         };
@@ -157,10 +152,10 @@ impl Explanation {
                 .iter()
                 .map(|(blob_id, _)| *blob_id)
                 .collect(),
-            advice: Some(MARKS_UNCONFIRMED.to_owned()),
             ..Self::default()
         };
         if marks.confirming_peers.is_none() {
+            explanation.advice = Some(MARKS_UNCONFIRMED.to_owned());
             return explanation;
         }
         if !check.facts.own_rows_win_for_repair(epoch) {
@@ -168,17 +163,17 @@ impl Explanation {
             return explanation;
         }
 
-        let own = &check.node.saved[&epoch].record;
+        let record = &check.node.saved[&epoch].record;
         let repairs = repairs(check);
-        match repairs.of_marks(epoch, own) {
+        match repairs.of_marks(epoch, record) {
             Some(mut repair) => {
                 repair.confirming_peers = marks.confirming_peers;
                 explanation.suggest(&repair, REPAIR, check, out);
             }
-            None if repairs.is_own_snapshot_listed(epoch, own) => {
+            None if repairs.is_own_snapshot_listed(epoch, record) => {
                 explanation.advice = Some(why_no_repair(&check.facts.chain_for_plan, epoch));
             }
-            None => explanation.advice = Some(NO_MIRROR.to_owned()),
+            None => explanation.advice = Some(NO_PEER_HAS_OWN_SNAPSHOT.to_owned()),
         }
         explanation
     }
@@ -194,14 +189,16 @@ impl Explanation {
     ) {
         self.advice = Some(format!(
             "{}{introduction}",
-            caution(repair.confirming_peers)
+            trust_caution(repair.confirming_peers)
         ));
         self.confirming_peers = repair.confirming_peers;
         self.repair = repair.commands(check.args);
+
         if let Some(placeholders) = explain_placeholders(&self.repair.join(" ")) {
             out.warn(format_args!("before you run the repair, {placeholders}"));
         }
-        // Only `--peer` keeps `bootstrap` from reading the file, and no peer is left to name.
+        // `bootstrap` rejects a peers file with an unacceptable peer. The repair normally bypasses
+        // that file with `--peer`, which is impossible if no peer is acceptable.
         if let Some(path) = check.args.installation.peers_file.used()
             && !repair.has_peers()
             && !check.args.installation.peers.iter().all(can_be_peer)
@@ -211,21 +208,22 @@ impl Explanation {
                 Escaped(path)
             ));
         }
-        self.precondition = warn_of_earlier_database(check, out);
+        self.precondition = warn_of_leftover_backup(check, out);
     }
 
-    /// On a terminal, the condition of a repair is a paragraph of its own.
+    /// Writes `advice`. On a terminal, the [`trust_caution`] at its start becomes a separate
+    /// paragraph, and the precondition follows that paragraph.
     fn write_advice(&self, mut advice: &str, f: &mut Formatter<'_>) -> fmt::Result {
-        let caution = caution(self.confirming_peers);
+        let caution = trust_caution(self.confirming_peers);
         if stdout_is_terminal()
             && let Some(confirming_peers) = self.confirming_peers
             && let Some(introduction) = advice.strip_prefix(&caution)
         {
-            let condition = caution.trim_end_matches("; ");
+            let paragraph = caution.trim_end_matches("; ");
             if confirming_peers < ENOUGH_OPERATORS {
-                writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, condition))?;
+                writeln!(f, "{BlankLine}{}", Emphasized(Tone::Caution, paragraph))?;
             } else {
-                write_prose!(f, "{BlankLine}{condition}")?;
+                write_prose!(f, "{BlankLine}{paragraph}")?;
             }
             advice = introduction;
         }
@@ -238,24 +236,40 @@ impl Explanation {
     }
 }
 
-fn advice_without_snapshot(check: &Check<'_>) -> String {
+/// The advice for a node that is behind and has no snapshot; `None` for any other node.
+fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> {
+    let facts = &check.facts;
+    if status != Status::Behind || facts.epoch.is_some() {
+        return None;
+    }
+    // The warning about the database already has the advice.
+    if matches!(facts.database, DatabaseState::Behind(_)) {
+        return None;
+    }
+    if facts.restored.is_some() {
+        return Some(NO_SNAPSHOT_SINCE_RESTORE.to_owned());
+    }
+    // The snapshot directory has entries that were skipped because of their names.
     if !check.node.skipped.is_empty() {
-        return HOW_TO_RENAME.to_owned();
+        return Some(HOW_TO_RENAME.to_owned());
     }
-    match Procedure::of(&check.node.db) {
-        // A node that has caught up no longer records how it began.
-        repair @ Procedure::DryRun => {
-            let repair =
-                repair.advice(|options| quoted_command(&bootstrap_command(check.args, options)));
-            format!("{NO_SNAPSHOT}; if it started on an empty disk, {repair}")
-        }
-        other => {
-            format!("no usable database was found: {other}; as for the snapshot, {NO_SNAPSHOT}")
-        }
+
+    // A dry run is the recovery procedure for a database with no known damage.
+    let procedure = Procedure::of(&check.node.db);
+    if procedure != Procedure::DryRun {
+        return Some(format!(
+            "no usable database was found: {procedure}; as for the snapshot, {NO_SNAPSHOT}"
+        ));
     }
+    // A node that has caught up no longer records whether it started on an empty disk.
+    let repair =
+        procedure.advice(|options| quoted_command(&bootstrap_command(check.args, options)));
+    Some(format!(
+        "{NO_SNAPSHOT}; if it started on an empty disk, {repair}"
+    ))
 }
 
-/// Why there is no repair although a source lists the right snapshot of `epoch`.
+/// Why there is no repair although the chain or a peer lists the right snapshot of `epoch`.
 fn why_no_repair(chain: &ChainView, epoch: Epoch) -> String {
     let cause = if chain.expired.contains(&epoch) {
         chain.describe_expiry()
@@ -267,7 +281,7 @@ fn why_no_repair(chain: &ChainView, epoch: Epoch) -> String {
             "no repair is printed: {cause}; wait for a newer snapshot, or name operators who \
              publish one with --peer"
         ),
-        None => NO_PLAN.to_owned(),
+        None => REPAIR_WOULD_FAIL.to_owned(),
     }
 }
 
@@ -275,8 +289,9 @@ fn repairs<'a>(check: &'a Check<'a>) -> Repairs<'a, Check<'a>> {
     Repairs::new(&check.facts, check, &check.args.from)
 }
 
-/// The beginning of the advice on a repair that only this number of peers prove.
-fn caution(confirming_peers: Option<usize>) -> String {
+/// The prefix of a repair's advice, which says how many operators the repair trusts. It is empty if
+/// the repair relies on no peer.
+fn trust_caution(confirming_peers: Option<usize>) -> String {
     let Some(confirming_peers) = confirming_peers else {
         return String::new();
     };
@@ -297,16 +312,16 @@ fn caution(confirming_peers: Option<usize>) -> String {
 pub(crate) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &mut Output) {
     let advice = match repair_of_missing_list(check, verdict) {
         Some(repair) => {
-            warn_of_earlier_database(check, out);
+            warn_of_leftover_backup(check, out);
             let command = quoted_command(&repair.bootstrap(check.args));
-            let limit = if repair.marks == MarksAfterRepair::All {
+            let caveat = if repair.marks == MarksAfterRepair::All {
                 ""
             } else {
                 FEW_LISTS
             };
             format!(
-                "{limit}{}stop the node, and run {command}",
-                caution(repair.confirming_peers)
+                "{caveat}{}stop the node, and run {command}",
+                trust_caution(repair.confirming_peers)
             )
         }
         None => "repair it with all your peers, once most of them agree and have published a \
@@ -323,8 +338,8 @@ pub(crate) fn warn_of_missing_list(check: &Check<'_>, verdict: &Verdict, out: &m
 fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair> {
     let facts = &check.facts;
     let epoch = facts.epoch.or(facts.restored)?;
-    let lists = facts.peers.lists(epoch).values().count();
-    if lists == 0 {
+    let peers_with_list = facts.peers.lists(epoch).values().count();
+    if peers_with_list == 0 {
         return None;
     }
 
@@ -334,16 +349,21 @@ fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair
         Status::Pending if facts.epoch.is_none() => repairs(check).of_rows(epoch)?,
         _ => return None,
     };
-    // Such a repair would leave the node as it is, and every later run would print it again.
+    // A repair without the marks would change nothing, and every later run would suggest it again.
     if repair.marks == MarksAfterRepair::Missing {
         return None;
     }
-    repair.confirming_peers = Some(lists.min(repair.confirming_peers.unwrap_or(lists)));
+
+    // The repair relies on both the rows and the lists, so the smaller number of peers counts.
+    repair.confirming_peers = match repair.confirming_peers {
+        Some(peers_with_rows) => Some(peers_with_rows.min(peers_with_list)),
+        None => Some(peers_with_list),
+    };
     Some(repair)
 }
 
-/// Returns the warning, if there is one.
-fn warn_of_earlier_database(check: &Check<'_>, out: &mut Output) -> Option<String> {
+/// Warns if the backup from an earlier repair is in the way of a new one. Returns that warning.
+fn warn_of_leftover_backup(check: &Check<'_>, out: &mut Output) -> Option<String> {
     let backup = database::earlier_database(&check.node.db)?;
     let warning = format!(
         "delete or rename {} before the repair: an earlier --keep-old left it",
@@ -359,14 +379,14 @@ impl Display for Explanation {
             BlankLine.fmt(f)?;
         }
         for line in self.diff.iter().flat_map(|diff| &diff.lines) {
-            // The state of `status` stores rows and causes as one list of lines.
+            // Rows and causes are saved as one list of lines, so only the text tells them apart.
             if line.starts_with("likely cause") || line.starts_with("cause unknown") {
                 write_prose!(f, "{BlankLine}{}", Escaped(line))?;
             } else {
                 writeln!(f, "{}", DiffLine(Escaped(line)))?;
             }
         }
-        for blob_id in self.missing_marks.iter().take(MAX_MARKS) {
+        for blob_id in self.missing_marks.iter().take(MAX_SHOWN_MARKS) {
             writeln!(f, "no mark for the invalid blob {blob_id}")?;
         }
         if let Some(advice) = &self.advice {

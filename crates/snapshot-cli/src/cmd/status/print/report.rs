@@ -1,8 +1,11 @@
 //! The result of `status`, as text and JSON.
 //!
-//! Building the [`Report`] also sets the exit code, and prints the errors and warnings that go with
-//! the verdict, so that they come before the result. On a terminal, errors that explain the verdict
-//! follow it instead, because they are its evidence and its next step.
+//! The report shows how the node compares with each *claim*: a hash that a *source* (the chain, a
+//! peer or the reference file) gives for the snapshot of an epoch.
+//!
+//! Building the [`Report`] also sets the exit code, and prints the errors and warnings, so that
+//! they come before the verdict. On a terminal, errors that explain the verdict follow it instead,
+//! because they say what to do next.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -11,9 +14,9 @@ use snapshot_format::{BlobId, ContentDigest, Epoch, FormatVersion};
 
 use super::explain::Explanation;
 use crate::cmd::status::absent::{AbsentPeers, listed, merge_unusable_peers};
-use crate::cmd::status::facts::{ChainFacts, DatabaseState, Facts, Reference, Rows};
+use crate::cmd::status::facts::{ChainFacts, Claimant, DatabaseState, Facts, Reference, Rows};
 use crate::cmd::status::node::Node;
-use crate::cmd::status::record::DigestRecord;
+use crate::cmd::status::record::{Diff, DigestRecord};
 use crate::cmd::status::verdict::{Status, Verdict};
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::output::{
@@ -33,20 +36,24 @@ pub(crate) struct Report {
     /// The epoch that the first line is about.
     #[serde(skip)]
     shown_epoch: Option<Epoch>,
+    /// The epoch of the node's newest snapshot.
     epoch: Option<Epoch>,
     node: Option<NodeReport>,
     chain: Option<ChainFacts>,
     peers_file: Option<String>,
+    /// The newest epoch that could be compared.
     compared_epoch: Option<Epoch>,
     comparisons: Vec<Comparison>,
-    /// Its text is printed later than the rest.
+    /// The caller sets and prints this after the verdict, because it may need a download.
     #[serde(flatten)]
     pub(crate) explanation: Explanation,
     disputed_marks: Vec<Dispute>,
     problems: Vec<String>,
-    /// Empty unless the result and the messages share a terminal.
+    /// The peers without a vote, which are listed once instead of in every message. Empty unless
+    /// both stdout and stderr are a terminal.
     #[serde(skip)]
     pub(crate) absent: AbsentPeers,
+    /// The errors to print after the verdict.
     #[serde(skip)]
     errors_below: Vec<CliError>,
     /// The number of lines on the terminal before the verdict.
@@ -62,6 +69,7 @@ struct NodeReport {
     rows: u64,
 }
 
+/// A source's hash or mark (`value`), and the node's value of the same `kind` (`own`).
 #[derive(Serialize)]
 struct Comparison {
     source: String,
@@ -72,7 +80,7 @@ struct Comparison {
 }
 
 impl Report {
-    /// Also sets the exit code, and prints the warnings and `errors`.
+    /// Builds the report, sets the exit code, and prints the warnings and `errors`.
     pub(crate) fn new(
         facts: &Facts,
         verdict: &Verdict,
@@ -119,23 +127,23 @@ impl Report {
         {
             // Missing marks come first, because they are the cause of the verdict.
             comparisons = missing_marks(facts, epoch);
-            comparisons.extend(compare(facts, epoch, record, status, out));
+            comparisons.extend(compare_claims(facts, epoch, record, status, out));
         }
 
-        let node = facts.epoch.and_then(record_of).map(|record| NodeReport {
+        let node_report = facts.epoch.and_then(record_of).map(|record| NodeReport {
             blob_id: record.blob_id(facts.n_shards()),
             content: record.content,
             version: record.version,
             rows: record.rows,
         });
 
-        // The vote on chain is about the chain's epoch, so no other snapshot has a weight in it.
+        // The node's blob ID can have votes on chain only if it is from the chain's current epoch.
         let mut chain = facts.chain.clone();
-        if let Some(own) = node.as_ref().and_then(|node| node.blob_id)
+        if let Some(own_id) = node_report.as_ref().and_then(|node| node.blob_id)
             && let Some(chain) = &mut chain
             && Some(chain.epoch) == facts.epoch
         {
-            weigh_own_blob_id(chain, own, out);
+            weigh_own_blob_id(chain, own_id, out);
         }
 
         Self {
@@ -143,17 +151,16 @@ impl Report {
             reason,
             shown_epoch,
             epoch: facts.epoch,
-            node,
+            node: node_report,
             chain,
             peers_file: facts.peers_file.used(),
             compared_epoch: verdict.compared,
             comparisons,
             explanation: Explanation::default(),
-            disputed_marks: facts
-                .marks
-                .iter()
-                .flat_map(|marks| marks.count.disputed.clone())
-                .collect(),
+            disputed_marks: match &facts.marks {
+                Some(marks) => marks.count.disputed.clone(),
+                None => Vec::new(),
+            },
             problems,
             absent,
             errors_below,
@@ -234,29 +241,31 @@ impl Report {
     }
 }
 
-/// The error of a node that is unchecked although its own snapshot was read.
+/// Returns an error that says why the node is unchecked, and what to do. Returns `None` for any
+/// other `status`, or if `reason` is empty, which means that another error ended the comparison.
 pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Option<CliError> {
     if status != Status::Unchecked || reason.is_empty() {
         return None;
     }
-    // That file's own error has the cause and the fix.
+    // The error about the peers file already gives the cause and the fix.
     if facts.peers_file.is_refused() {
         return None;
     }
 
-    let has_support = facts.epoch.is_some_and(|ours| {
-        let mut claims = facts.claims_about(ours);
+    let any_source_agrees = facts.epoch.is_some_and(|epoch| {
+        let mut claims = facts.claims_about(epoch);
         claims.any(|claim| claim.is(Rows::Equal))
     });
     let has_newer_list = facts
         .marks
         .as_ref()
         .is_some_and(|marks| marks.has_newer_list);
-    let without_sources = format!(
+    let advice_without_sources = format!(
         "{}; if no other operator publishes snapshots, use --reference: see docs/operations.md, \
          \"Without peers\"",
         facts.peers_file.how_to_name_peers()
     );
+
     let (problem, advice) = if facts.database == DatabaseState::Unreadable {
         (
             "the database cannot be read, so the node may not have the rows of its snapshot",
@@ -277,14 +286,17 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
             "the marks of invalid blobs cannot be judged",
             "try again, or ask the operators whose lists cannot be downloaded",
         )
-    } else if has_support && !facts.peers.is_empty() {
+    } else if any_source_agrees && !facts.peers.is_empty() {
         (
             "too few answers confirm this node",
             "more than half of the nodes must agree, and every named peer counts: try again, or \
              ask the operators of the missing peers, and replace any peer that has retired",
         )
     } else if facts.peers.is_empty() && facts.reference == Reference::NotGiven {
-        ("there is nothing to compare with", without_sources.as_str())
+        (
+            "there is nothing to compare with",
+            advice_without_sources.as_str(),
+        )
     } else if facts.peers.is_empty() {
         (
             "there is nothing to compare with",
@@ -301,7 +313,7 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
     Some(CliError::new(FailureKind::Trust, message).advise(advice))
 }
 
-/// Prints an `error`, which is only a warning if there is a verdict.
+/// Prints `error` as an error if the node is unchecked, and otherwise as a warning.
 fn print_problem(error: CliError, status: Status, out: &mut Output) {
     if status == Status::Unchecked {
         out.error(&error.with_exit(Exit::Unusable));
@@ -311,7 +323,7 @@ fn print_problem(error: CliError, status: Status, out: &mut Output) {
 }
 
 /// Lists the claims that decided about `epoch`, and warns of those that need attention.
-fn compare(
+fn compare_claims(
     facts: &Facts,
     epoch: Epoch,
     record: &DigestRecord,
@@ -331,38 +343,19 @@ fn compare(
         if !equal && status == Status::Agrees {
             out.warn(format!("the peer {source} is outvoted: tell its operator"));
         }
-        if let Some(diff) = record.diff(claim.id).filter(|diff| equal && !diff.same) {
-            let older = diff.version.min(record.version);
-            let newer = diff.version.max(record.version);
-            let mut omitted = joined(added_sections(older, newer), " or ");
-            if !omitted.is_empty() {
-                omitted = format!(", so {omitted} is not compared");
-            }
-            out.warn(format!(
-                "{source} has the same rows in another format version{omitted}: upgrade the node \
-                 that writes version {older}, or check its activation epoch"
-            ));
-        }
-        if let Some(diff) = record.diff(claim.id)
-            && equal
-            && !diff.lacking_fields.is_empty()
-        {
-            out.warn(format!(
-                "{source} agrees on the rows, but cannot vouch for the header fields that its \
-                 snapshot lacks: {}",
-                diff.lacking_fields.join(", ")
-            ));
+        if equal && let Some(diff) = record.diff(claim.id) {
+            warn_of_partial_agreement(source, diff, record.version, out);
         }
         comparisons.push(Comparison {
             source: source.to_string(),
             kind: record.kind_of(claim.id),
             value: claim.id.to_string(),
-            own: record.own(claim.id),
+            own: record.own_value(claim.id),
             equal,
         });
     }
 
-    // A content digest has no header with which the node's could be compared.
+    // The missing cursor matters only for a download. A content digest comes without a header.
     if status == Status::Agrees && has_compared_download && !record.has_cursor {
         out.warn(format!(
             "this node's snapshot of epoch {epoch} has no event cursor, so the rest of the header \
@@ -372,36 +365,69 @@ fn compare(
     comparisons
 }
 
-/// A comparison for each mark that the node lacks, with each peer that has it. A peer with other
-/// rows is unequal already.
+/// Warns of what could not be compared with a downloaded snapshot that has the node's rows.
+fn warn_of_partial_agreement(
+    source: &Claimant,
+    diff: &Diff,
+    own_version: FormatVersion,
+    out: &mut Output,
+) {
+    // Snapshots with equal rows are the `same` unless their format versions differ.
+    if !diff.same {
+        let older = diff.version.min(own_version);
+        let newer = diff.version.max(own_version);
+        let mut omitted = joined(added_sections(older, newer), " or ");
+        if !omitted.is_empty() {
+            omitted = format!(", so {omitted} is not compared");
+        }
+        out.warn(format!(
+            "{source} has the same rows in another format version{omitted}: upgrade the node \
+             that writes version {older}, or check its activation epoch"
+        ));
+    }
+    if !diff.lacking_fields.is_empty() {
+        out.warn(format!(
+            "{source} agrees on the rows, but cannot vouch for the header fields that its \
+             snapshot lacks: {}",
+            diff.lacking_fields.join(", ")
+        ));
+    }
+}
+
+/// Returns a comparison for each mark that the node lacks, and each peer that has that mark. Peers
+/// with other rows are left out, because they are already reported as different.
 fn missing_marks(facts: &Facts, epoch: Epoch) -> Vec<Comparison> {
+    let Some(marks) = &facts.marks else {
+        return Vec::new();
+    };
     let with_same_rows: Vec<String> = facts
         .claims_about(epoch)
         .filter(|claim| claim.is(Rows::Equal) && !claim.is_cached)
         .map(|claim| claim.source.to_string())
         .collect();
-    facts
-        .marks
-        .iter()
-        .flat_map(|marks| &marks.count.missing)
-        .flat_map(|(blob_id, peers)| peers.iter().map(move |peer| (peer, blob_id)))
-        .filter(|(peer, _)| with_same_rows.contains(peer))
-        .map(|(peer, blob_id)| Comparison {
-            source: peer.clone(),
-            kind: "mark",
-            value: blob_id.to_string(),
-            own: None,
-            equal: false,
-        })
-        .collect()
+
+    let mut comparisons = Vec::new();
+    for (blob_id, peers) in &marks.count.missing {
+        for peer in peers.iter().filter(|peer| with_same_rows.contains(peer)) {
+            comparisons.push(Comparison {
+                source: peer.clone(),
+                kind: "mark",
+                value: blob_id.to_string(),
+                own: None,
+                equal: false,
+            });
+        }
+    }
+    comparisons
 }
 
-/// Finds the weight of the blob ID `own`, and warns if it can no longer reach a quorum.
-fn weigh_own_blob_id(chain: &mut ChainFacts, own: BlobId, out: &mut Output) {
+/// Records in `chain` how many shards have voted for the node's blob ID, and warns if that ID can
+/// no longer reach a quorum.
+fn weigh_own_blob_id(chain: &mut ChainFacts, own_id: BlobId, out: &mut Output) {
     let Some(vote) = &mut chain.vote else {
         return;
     };
-    let cast = vote.weights.iter().find(|cast| cast.blob_id == own);
+    let cast = vote.weights.iter().find(|cast| cast.blob_id == own_id);
     let weight = cast.map_or(0, |cast| cast.weight);
     vote.own_weight = Some(weight);
     if chain.can_win(weight) {
@@ -429,16 +455,16 @@ impl Display for Report {
             BlankLine.fmt(f)?;
         }
 
-        let own = self.node.as_ref().and_then(|node| node.blob_id);
+        let own_id = self.node.as_ref().and_then(|node| node.blob_id);
         if let Some(node) = &self.node
             && self.shown_epoch == self.epoch
         {
-            let id = own.map_or("unknown".to_owned(), |id| id.to_string());
+            let id = own_id.map_or("unknown".to_owned(), |id| id.to_string());
             let rows = grouped_rows(node.rows);
             writeln!(f, "blob ID {id}, format version {}, {rows}", node.version)?;
         }
         if let Some(chain) = &self.chain {
-            write_vote(chain, own, f)?;
+            write_vote(chain, own_id, f)?;
         }
 
         self.write_other_values(f)?;
@@ -446,8 +472,8 @@ impl Display for Report {
     }
 }
 
-/// Writes the weights of the vote on chain, if one has begun. `own` is the node's blob ID.
-fn write_vote(chain: &ChainFacts, own: Option<BlobId>, f: &mut Formatter<'_>) -> fmt::Result {
+/// Writes the weights of the vote on chain, if one has begun.
+fn write_vote(chain: &ChainFacts, own_id: Option<BlobId>, f: &mut Formatter<'_>) -> fmt::Result {
     let Some(vote) = &chain.vote else {
         return Ok(());
     };
@@ -459,7 +485,11 @@ fn write_vote(chain: &ChainFacts, own: Option<BlobId>, f: &mut Formatter<'_>) ->
     if let Some(weight) = vote.own_weight {
         writeln!(f, "  {weight:>4} for this node's blob ID")?;
     }
-    for cast in vote.weights.iter().filter(|cast| Some(cast.blob_id) != own) {
+    for cast in vote
+        .weights
+        .iter()
+        .filter(|cast| Some(cast.blob_id) != own_id)
+    {
         writeln!(f, "  {:>4} for {}", cast.weight, cast.blob_id)?;
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Writes the metrics of `status` for node_exporter's textfile collector.
+//! Writes the Prometheus metrics of `status` to a *textfile*. node_exporter's textfile collector
+//! exports all `.prom` files in one directory.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
@@ -27,7 +28,7 @@ const STATUSES: [Status; 5] = [
     Status::Unchecked,
 ];
 
-/// The values next to the verdict. A value that is unknown has no series.
+/// The metrics other than the verdict. An unknown value is left out of the file.
 #[derive(Default)]
 pub(crate) struct Gauges {
     node_epoch: Option<Epoch>,
@@ -35,6 +36,12 @@ pub(crate) struct Gauges {
     last_certified_epoch: Option<Epoch>,
     is_repaired: bool,
     recoverable: Option<u64>,
+}
+
+struct Gauge {
+    name: &'static str,
+    help: &'static str,
+    value: Option<u64>,
 }
 
 impl Gauges {
@@ -53,41 +60,40 @@ impl Gauges {
         }
     }
 
-    /// The name, help and value of each gauge.
-    fn series(&self) -> [(&'static str, &'static str, Option<u64>); 6] {
+    fn all(&self) -> [Gauge; 6] {
         let number = |epoch: Option<Epoch>| epoch.map(|epoch| u64::from(epoch.0));
         let now = UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs());
         [
-            (
-                "blob_snapshot_node_epoch",
-                "Epoch of the newest snapshot.",
-                number(self.node_epoch),
-            ),
-            (
-                "blob_snapshot_chain_epoch",
-                "Current epoch on chain.",
-                number(self.chain_epoch),
-            ),
-            (
-                "blob_snapshot_last_certified_epoch",
-                "Certified on chain.",
-                number(self.last_certified_epoch),
-            ),
-            (
-                "blob_snapshot_last_run_timestamp_seconds",
-                "Unix time.",
-                now,
-            ),
-            (
-                "blob_snapshot_repaired",
-                "1 while pending after a repair.",
-                Some(self.is_repaired.into()),
-            ),
-            (
-                "blob_snapshot_recoverable",
-                "1 if a lost disk could be recovered from the peers.",
-                self.recoverable,
-            ),
+            Gauge {
+                name: "blob_snapshot_node_epoch",
+                help: "Epoch of the newest snapshot.",
+                value: number(self.node_epoch),
+            },
+            Gauge {
+                name: "blob_snapshot_chain_epoch",
+                help: "Current epoch on chain.",
+                value: number(self.chain_epoch),
+            },
+            Gauge {
+                name: "blob_snapshot_last_certified_epoch",
+                help: "Certified on chain.",
+                value: number(self.last_certified_epoch),
+            },
+            Gauge {
+                name: "blob_snapshot_last_run_timestamp_seconds",
+                help: "Unix time.",
+                value: now,
+            },
+            Gauge {
+                name: "blob_snapshot_repaired",
+                help: "1 while pending after a repair.",
+                value: Some(self.is_repaired.into()),
+            },
+            Gauge {
+                name: "blob_snapshot_recoverable",
+                help: "1 if a lost disk could be recovered from the peers.",
+                value: self.recoverable,
+            },
         ]
     }
 }
@@ -99,9 +105,11 @@ pub(crate) struct Textfile {
 }
 
 impl Textfile {
-    /// Replaces the success of an earlier run with `unchecked`, so that it does not outlast a run
-    /// that fails or is killed. A verdict that alerts stays: otherwise each run would resolve the
-    /// alert.
+    /// Opens the textfile, and sets its verdict to `unchecked`, so that an earlier success does not
+    /// outlast a run that fails or is killed.
+    ///
+    /// The verdicts `differs` and `behind` stay. Otherwise each run would briefly resolve their
+    /// alerts.
     pub(crate) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
         require_outside_database(path, "--textfile")?;
         let file = Self {
@@ -109,19 +117,20 @@ impl Textfile {
             node_label: node.map(|name| format!("node=\"{}\"", escape_label(name))),
         };
 
-        let old = read_if_small(path);
-        let was = |status| old.contains(&format!("{} 1\n", file.status_series(status)));
-        let is_alerting = was(Status::Differs) || was(Status::Behind);
+        let old_text = read_if_small(path);
+        let had_status = |status| old_text.contains(&format!("{} 1\n", file.status_series(status)));
+        let is_alerting = had_status(Status::Differs) || had_status(Status::Behind);
         // A stream or a device must get only the final verdict.
-        let is_file =
-            OutputPath::of(path.into()).file().is_some() && (path.is_file() || !path.exists());
-        if is_file && !is_alerting {
+        let is_stream = OutputPath::of(path.into()).file().is_none();
+        let is_regular_file = !is_stream && (path.is_file() || !path.exists());
+        if is_regular_file && !is_alerting {
             // A failure is reported when the verdict is written.
             let _ = file.write(Status::Unchecked, &Gauges::default(), out);
         }
         Ok(file)
     }
 
+    /// Warns if another textfile in the directory has the same metrics and labels, because
     /// node_exporter keeps only the first of two equal series.
     pub(crate) fn warn_of_duplicate(&self, out: &mut Output) {
         let Ok(entries) = fs::read_dir(self.path.with_file_name(".")) else {
@@ -154,7 +163,8 @@ impl Textfile {
         let mut file = destination.begin(force)?;
         file.write_all(text.as_bytes())?;
         if let Some(plain) = file.uncompressed()? {
-            // node_exporter runs as another user. A file system without modes rejects this.
+            // node_exporter runs as another user, so everyone must be able to read the file. An
+            // error is ignored, because some file systems have no permissions.
             let _ = plain.set_permissions(Permissions::from_mode(0o644));
         }
         warn_of(&file.commit()?, out);
@@ -172,7 +182,7 @@ impl Textfile {
             Some(label) => format!("{{{label}}}"),
             None => String::new(),
         };
-        for (name, help, value) in gauges.series() {
+        for Gauge { name, help, value } in gauges.all() {
             if let Some(value) = value {
                 text += &heading(name, help);
                 text += &format!("{name}{labels} {value}\n");
@@ -201,7 +211,7 @@ fn escape_label(value: &str) -> String {
         .replace('\n', r"\n")
 }
 
-/// The text of a small, regular file; otherwise nothing.
+/// Reads a small, regular file. Returns an empty string for anything else, or after an error.
 fn read_if_small(path: &Path) -> String {
     match fs::metadata(path) {
         Ok(file) if file.is_file() && file.len() < MAX_SIZE => {
