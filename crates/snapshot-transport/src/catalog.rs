@@ -1,14 +1,16 @@
-//! The names and largest sizes of a store's files, and the list of its epochs
-//! (`docs/publishing.md`, "What a store keeps").
+//! The catalog of a store, which lists the published snapshots by epoch. This module also defines
+//! the names and size limits of a store's files (`docs/publishing.md`, "What a store keeps").
 //!
-//! The operator of the store writes that list. From a mirror it is only a hint. From a peer it is
-//! that operator's vote.
+//! The store's operator writes the catalog. If the store is used as a mirror, which is an untrusted
+//! source of downloads, its catalog only helps to find files. If the store is a peer, the blob IDs
+//! in its catalog are that operator's votes.
 //!
-//! An epoch is *out of order* if it was published after a higher one. Either it came late, or the
-//! network was reset and counts from the start again, so `prune` keeps it.
+//! An epoch is *out of order* if it was published after a higher epoch. It may just have been late.
+//! But it may also be the latest epoch of a network that was reset, so `prune` does not delete it.
 //!
-//! An epoch is *newer* if its snapshot has a format version that this release does not know. It is
-//! listed like any other, but has no [`Origin`].
+//! The catalog also records each snapshot's [`Origin`]: the node's file from which it was
+//! published. If a snapshot has a newer format version than this release knows, its origin cannot
+//! be parsed, and is preserved as a [`StoredOrigin`].
 
 mod document;
 
@@ -31,17 +33,17 @@ pub const MAX_CATALOG: usize = 4 << 20;
 /// Limit on the metadata of a blob, in bytes: enough for the largest number of shards.
 pub(crate) const MAX_METADATA: usize = 5 << 20;
 
-/// Limit on a list of invalid blobs, in bytes: enough for 200,000, where a network has a few. It is
-/// small because all sources may send one at the same time.
+/// Limit on a list of invalid blobs, in bytes. It allows 200,000 blobs, while a real network has
+/// only a few. It is no higher because a fetch may receive a list from every source at once.
 #[doc(hidden)]
 pub const MAX_LIST: usize = 16 << 20;
 
-/// Limit on a certificate, in bytes: enough for thousands of signers. All sources may send one at
-/// the same time.
+/// Limit on a certificate, in bytes. It allows thousands of signers. It is no higher because a
+/// fetch may receive a certificate from every source at once.
 pub(crate) const MAX_CERTIFICATE: usize = 4 << 20;
 
-/// The empty file that marks `epoch` as published out of order, so that a rebuilt catalog keeps the
-/// mark.
+/// The name of the empty file which records that `epoch` was published out of order. A lost catalog
+/// is rebuilt from the files, and would otherwise lose that fact.
 pub(crate) fn out_of_order_marker(epoch: Epoch) -> String {
     format!("{epoch}/OUT_OF_ORDER")
 }
@@ -51,8 +53,9 @@ pub(crate) fn out_of_order_marker(epoch: Epoch) -> String {
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Files {
     pub snapshot: String,
-    /// The metadata of the snapshot's blob, which lets rows be verified one by one.
+    /// The metadata of the snapshot's blob, whose hashes let a download be verified piece by piece.
     pub metadata: String,
+    /// The committee's signatures on the snapshot.
     pub certificate: String,
     /// The list of invalid blobs.
     pub list: String,
@@ -74,7 +77,7 @@ impl Files {
     }
 }
 
-/// What a store says that it holds, by epoch.
+/// The snapshots and lists of invalid blobs that a store says it holds, by epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     entries: BTreeMap<Epoch, CatalogEntry>,
@@ -82,13 +85,15 @@ pub struct Catalog {
     pub(crate) out_of_order: BTreeSet<Epoch>,
     /// The snapshots that each node has published, by the node's ID.
     nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
-    /// The newer epochs that each node has published. Such a node is in `nodes` too.
-    newer: BTreeMap<String, BTreeMap<Epoch, StoredOrigin>>,
+    /// Like `nodes`, but for snapshots with a newer format version than this release knows. Every
+    /// node in this map also has an entry in `nodes`, which may be empty.
+    newer_origins: BTreeMap<String, BTreeMap<Epoch, StoredOrigin>>,
+    /// The JSON fields that a later release has added, which are written back unchanged.
     unknown: UnknownFields,
 }
 
-/// The file from which a node published a snapshot, so that the node can recognize the snapshot
-/// without reading it.
+/// Describes the local file from which a node published a snapshot. A later run can then recognize
+/// that file as published without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Origin {
@@ -109,14 +114,18 @@ impl From<&Origin> for StoredOrigin {
 }
 
 impl StoredOrigin {
-    fn is_newer(&self) -> bool {
+    fn has_newer_version(&self) -> bool {
         let is_older = |known: &FormatVersion| known.number() < self.version;
         FormatVersion::ALL.iter().all(is_older)
     }
 
-    /// This origin as [`Catalog::to_json`] writes it: a digest of a known version is in lowercase.
+    /// Returns this origin in the form that [`Catalog::to_json`] writes. If the format version is
+    /// known, that converts the digest to lowercase.
     fn normalized(self) -> Self {
-        self.parse().as_ref().map_or(self, Self::from)
+        match self.parse() {
+            Some(origin) => Self::from(&origin),
+            None => self,
+        }
     }
 
     fn parse(&self) -> Option<Origin> {
@@ -128,7 +137,7 @@ impl StoredOrigin {
     }
 }
 
-/// Why a document is no [`Catalog`].
+/// Why a document is not a readable [`Catalog`].
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct CatalogError(Fault);
@@ -152,11 +161,11 @@ impl CatalogError {
 }
 
 impl Catalog {
-    /// Reads a catalog. [`Self::to_json`] writes back what a later release has added to it.
+    /// Parses a catalog. Fields that a later release has added are preserved for [`Self::to_json`].
     ///
     /// # Errors
     ///
-    /// If the document is too long, is no catalog, has a later format, or lists an epoch twice.
+    /// If the document is too long, is not a catalog, has a later format, or lists an epoch twice.
     pub fn from_json(document: &[u8]) -> Result<Self, CatalogError> {
         let mut catalog = Self::from_mirror(document)?;
         catalog.unknown =
@@ -164,15 +173,15 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Reads a catalog that is not written back, and skips its unknown fields. A hostile mirror
-    /// could fill the memory with them.
+    /// Parses only the known fields of a catalog, which is enough if it will not be written back.
+    /// An untrusted mirror could exhaust this machine's memory with unknown fields.
     pub(crate) fn from_mirror(document: &[u8]) -> Result<Self, CatalogError> {
         if document.len() > MAX_CATALOG {
             let reason = format!("it is larger than the limit of {} MiB", MAX_CATALOG >> 20);
             return Err(CatalogError::invalid(reason));
         }
         let json = plain_text(document);
-        // A later format may have any other fields, so this comes first.
+        // Check the format first, because a later format may not parse as a `KnownDocument`.
         if let Some(format) = newer_format(&json) {
             return Err(CatalogError(Fault::Newer(format)));
         }
@@ -183,19 +192,19 @@ impl Catalog {
             return Err(CatalogError::invalid(reason));
         }
 
-        let twice = |epoch| CatalogError::invalid(format!("epoch {epoch} is listed twice"));
+        let listed_twice = |epoch| CatalogError::invalid(format!("epoch {epoch} is listed twice"));
         let mut catalog = Self {
             out_of_order: document.out_of_order,
             ..Self::default()
         };
         for entry in document.snapshots {
             if catalog.insert(entry).is_some() {
-                return Err(twice(entry.epoch));
+                return Err(listed_twice(entry.epoch));
             }
         }
         for ListEntry { epoch, digest } in document.invalid_blobs {
             if catalog.insert_invalid_blobs(epoch, digest).is_some() {
-                return Err(twice(epoch));
+                return Err(listed_twice(epoch));
             }
         }
         for (node, origins) in document.nodes {
@@ -212,7 +221,7 @@ impl Catalog {
         let mut known = BTreeMap::new();
         let mut newer = BTreeMap::new();
         for (epoch, stored) in origins {
-            if stored.is_newer() {
+            if stored.has_newer_version() {
                 newer.insert(epoch, stored);
                 continue;
             }
@@ -223,16 +232,16 @@ impl Catalog {
         }
 
         if !newer.is_empty() {
-            self.newer.insert(node.clone(), newer);
+            self.newer_origins.insert(node.clone(), newer);
         }
         self.nodes.insert(node, known);
         Ok(())
     }
 
-    /// The document, oldest epoch first.
+    /// Serializes the catalog, oldest epoch first.
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
-        let mut nodes = self.newer.clone();
+        let mut nodes = self.newer_origins.clone();
         for (node, origins) in &self.nodes {
             let stored = origins
                 .iter()
@@ -257,15 +266,22 @@ impl Catalog {
     #[doc(hidden)]
     #[must_use]
     pub fn newer_version(&self, epoch: Epoch) -> Option<u32> {
-        let origin = self.newer.values().find_map(|origins| origins.get(&epoch));
+        let origin = self
+            .newer_origins
+            .values()
+            .find_map(|origins| origins.get(&epoch));
         origin.map(|origin| origin.version)
     }
 
-    /// The epochs that `node` has published, including the newer ones.
+    /// The epochs that `node` has published, including those with a newer format version.
     #[doc(hidden)]
     pub fn epochs_of(&self, node: &str) -> impl Iterator<Item = Epoch> + use<'_> {
         let known = self.nodes.get(node).into_iter().flat_map(BTreeMap::keys);
-        let newer = self.newer.get(node).into_iter().flat_map(BTreeMap::keys);
+        let newer = self
+            .newer_origins
+            .get(node)
+            .into_iter()
+            .flat_map(BTreeMap::keys);
         known.chain(newer).copied()
     }
 
@@ -274,14 +290,14 @@ impl Catalog {
         self.entries.insert(entry.epoch, entry)
     }
 
-    /// Takes out the entry of an epoch, with its list of invalid blobs.
+    /// Removes everything that the catalog records about `epoch`, and returns its entry.
     pub fn remove(&mut self, epoch: Epoch) -> Option<CatalogEntry> {
         self.invalid_blobs.remove(&epoch);
         self.out_of_order.remove(&epoch);
         for origins in self.nodes.values_mut() {
             origins.remove(&epoch);
         }
-        self.newer.retain(|_, origins| {
+        self.newer_origins.retain(|_, origins| {
             origins.remove(&epoch);
             !origins.is_empty()
         });
@@ -313,33 +329,38 @@ impl Catalog {
             .map(|(node, origins)| (node.as_str(), origins))
     }
 
-    /// Forgets that `node` publishes to this store, and returns its snapshots. They stay listed. If
-    /// the node has published in a later format version, it stays with those snapshots.
+    /// Forgets that `node` publishes to this store, and returns its origins. The snapshots' entries
+    /// stay in the catalog.
+    ///
+    /// Origins with a newer format version are not removed. A node that has any stays listed.
     pub fn remove_node(&mut self, node: &str) -> BTreeMap<Epoch, Origin> {
         let origins = self.nodes.remove(node).unwrap_or_default();
-        if self.newer.contains_key(node) {
+        if self.newer_origins.contains_key(node) {
             self.add_node(node);
         }
         origins
     }
 
-    /// Gives all snapshots of the node `former` to `node`, and forgets the former ID.
+    /// Changes a node's ID from `former` to `node`, and moves its origins to the new ID.
     #[doc(hidden)]
     pub fn rename_node(&mut self, former: &str, node: &str) {
-        if let Some(newer) = self.newer.remove(former) {
-            self.newer.entry(node.to_owned()).or_default().extend(newer);
+        if let Some(newer) = self.newer_origins.remove(former) {
+            self.newer_origins
+                .entry(node.to_owned())
+                .or_default()
+                .extend(newer);
         }
         let origins = self.remove_node(former);
         self.add_node(node).extend(origins);
         self.unknown.rename_node(former, node);
     }
 
-    /// Whether the catalog names no epoch, as after it was lost.
+    /// Whether the catalog names no epoch, which is the case if the store's catalog file was lost.
     pub(crate) fn is_blank(&self) -> bool {
         self.epochs().next().is_none() && self.out_of_order.is_empty()
     }
 
-    /// Notes the digest of an epoch's list of invalid blobs, and returns the one that it replaces.
+    /// Sets the digest of an epoch's list of invalid blobs, and returns the one that it replaces.
     pub fn insert_invalid_blobs(
         &mut self,
         epoch: Epoch,
@@ -365,7 +386,7 @@ impl Catalog {
         self.out_of_order.extend(&other.out_of_order);
     }
 
-    /// All epochs of which the store has something.
+    /// The epochs that have a snapshot or a list of invalid blobs. An epoch may appear twice.
     pub(crate) fn epochs(&self) -> impl Iterator<Item = Epoch> {
         let lists = self.invalid_blobs.keys();
         self.entries.keys().chain(lists).copied()
@@ -381,8 +402,10 @@ impl Catalog {
         self.out_of_order.iter().copied()
     }
 
-    /// The highest epoch, if publishing this snapshot would be out of order. Publishing a listed
-    /// one again is not.
+    /// Checks whether publishing `blob_id` for `epoch` would be out of order. If so, returns the
+    /// catalog's highest epoch.
+    ///
+    /// A snapshot that was published in order can be published again without becoming out of order.
     #[must_use]
     pub fn ahead_of(&self, epoch: Epoch, blob_id: BlobId) -> Option<Epoch> {
         let is_listed = self

@@ -1,7 +1,12 @@
-//! Classifies the errors of `object_store`, and explains them in one sentence.
+//! Classifies the errors of `object_store`, the library that accesses cloud buckets, and explains
+//! each error in one sentence.
 //!
-//! The library keeps the provider's answer only in the message of an error's last cause: the HTTP
-//! status, then the body, which is XML with a `Code` and a `Message`. `answer` extracts that text.
+//! The library has no fields for the cloud provider's HTTP response. It puts the response into the
+//! message of the error's last cause, so the functions here parse that text, the *answer*:
+//!
+//! ```text
+//! 403 Forbidden: <Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>
+//! ```
 
 use std::error::Error as StdError;
 use std::iter;
@@ -43,12 +48,16 @@ const REJECTS_HEADER: [&str; 11] = [
 /// Part of the library's message when Amazon answers that the bucket is in another region.
 const OTHER_REGION: &str = "redirect without LOCATION";
 
-/// The answer 501, which the library would retry.
+/// How much of an answer without an error code is quoted in an explanation.
+const MAX_QUOTED_CHARS: usize = 500;
+
+/// The HTTP status 501. `connection.rs` returns this error in place of the response, because the
+/// library would retry the request.
 #[derive(Debug, thiserror::Error)]
 #[error("501 Not Implemented")]
 pub(super) struct NotImplemented;
 
-/// Turns an error of this machine into one of the library.
+/// Wraps a local error, which did not come from the provider, in the error type of the library.
 pub(crate) fn local(error: impl StdError + Send + Sync + 'static) -> Error {
     Error::Generic {
         store: "local",
@@ -61,20 +70,21 @@ pub(crate) fn is_absent(error: &Error) -> bool {
     if !matches!(error, Error::NotFound { .. }) {
         return false;
     }
-    let answer = answer(error);
+    let answer = answer_text(error);
     !NO_BUCKET.contains(&element(&answer, "Code"))
 }
 
 /// Whether the same request may succeed soon.
 pub(crate) fn is_transient(error: &Error) -> bool {
-    let answer = answer(error);
+    let answer = answer_text(error);
     let status: Option<u16> = answer.get(..3).and_then(|digits| digits.parse().ok());
     if let Some(status) = status {
         return matches!(status, 408 | 429 | 500 | 502..) || is_interrupted(&answer);
     }
 
-    // Without a status, the connection failed. `connection.rs` marks the failures that last.
-    !is_own(error) && !answer.contains(OTHER_REGION)
+    // Without a status, the connection failed. That is transient, unless `connection.rs` has ruled
+    // out a retry, or the request went to the wrong region.
+    !is_raised_by_connection(error) && !answer.contains(OTHER_REGION)
 }
 
 /// Whether the `answer` says that the request did not reach the store completely.
@@ -85,18 +95,18 @@ fn is_interrupted(answer: &str) -> bool {
 /// Whether the store has answered with the status 400. The library does not retry that, although
 /// some of its causes are transient.
 pub(crate) fn is_bad_request(error: &Error) -> bool {
-    answer(error).starts_with("400")
+    answer_text(error).starts_with("400")
 }
 
 /// Whether the store does not understand a request, or one of its headers.
 pub(crate) fn is_unsupported(error: &Error) -> bool {
     matches!(error, Error::NotImplemented { .. })
         || last_cause(error).is::<NotImplemented>()
-        || (is_bad_request(error) && may_reject_header(&answer(error)))
+        || (is_bad_request(error) && may_reject_header(&answer_text(error)))
 }
 
-/// Whether an `answer` with the status 400 can be about a header. Stores use that status for many
-/// other causes, such as an expired token, and name those in the code.
+/// Whether an `answer` with the status 400 may mean that the store rejects a header. Stores also
+/// use that status for other causes, such as an expired token, but then the code names the cause.
 fn may_reject_header(answer: &str) -> bool {
     let code = element(answer, "Code");
     if code.is_empty() {
@@ -109,11 +119,13 @@ fn may_reject_header(answer: &str) -> bool {
 
 /// Whether the store has no space left, or its quota is used up.
 pub(crate) fn is_full(error: &Error) -> bool {
-    says_full(&answer(error))
+    says_full(&answer_text(error))
 }
 
-/// An answer may repeat the bucket's name, such as `quota-snapshots`. So only its code and the
-/// whole words of its message count.
+/// Whether `answer` reports a full store or an exceeded quota.
+///
+/// The answer may contain a bucket name such as `quota-snapshots`. So "quota" counts only in the
+/// code, or as a whole word of the message.
 fn says_full(answer: &str) -> bool {
     let code = element(answer, "Code").to_ascii_lowercase();
     let message = if code.is_empty() {
@@ -129,20 +141,20 @@ fn says_full(answer: &str) -> bool {
         || message.contains("cap exceeded")
 }
 
-/// The provider's own words if it answered, else the last cause. The library's other messages
-/// repeat each other.
+/// Explains `error` with the provider's answer, or with the last cause if there was no answer. The
+/// error's other causes are omitted, because they repeat each other.
 pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
-    if is_own(error) {
+    if is_raised_by_connection(error) {
         return secrets.hide(&last_cause(error).to_string());
     }
-    let answer = secrets.hide(&answer(error));
+    let answer = secrets.hide(&answer_text(error));
     if answer.contains(OTHER_REGION) {
         return "the bucket is in another region: set AWS_REGION to it".to_owned();
     }
 
     let code = element(&answer, "Code");
     let text = if code.is_empty() {
-        answer.chars().take(500).collect()
+        answer.chars().take(MAX_QUOTED_CHARS).collect()
     } else {
         // Azure appends lines with the ID and the time of the request.
         let message = element(&answer, "Message").split("\nRequestId:").next();
@@ -153,9 +165,10 @@ pub(super) fn explain(error: &Error, secrets: &Secrets) -> String {
             message.unwrap_or_default()
         ))
     };
-    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let text = text.trim_end_matches([':', ' ', '.']);
-    format!("{text}{}", advice(&answer, code))
+
+    let one_line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let sentence = one_line.trim_end_matches([':', ' ', '.']);
+    format!("{sentence}{}", advice(&answer, code))
 }
 
 /// What to do about an `answer` with the error `code`, to be appended to the message.
@@ -181,15 +194,16 @@ fn advice(answer: &str, code: &str) -> &'static str {
     }
 }
 
-/// Whether the error is from `connection.rs`, and not from the library.
-fn is_own(error: &Error) -> bool {
+/// Whether the error was created by this crate's HTTP client in `connection.rs`, and not by the
+/// library. An [`Obstacle`] is a connection failure that a retry would not fix.
+fn is_raised_by_connection(error: &Error) -> bool {
     last_cause(error).is::<Obstacle>() || last_cause(error).is::<NotImplemented>()
 }
 
-/// The HTTP status and the body of the provider's answer. Without an answer, this is the message of
-/// the last cause, or empty if that is one of our own errors.
-fn answer(error: &Error) -> String {
-    if is_own(error) {
+/// The HTTP status and the body of the provider's answer. If the provider did not answer, this is
+/// the message of the last cause. It is empty for an error that `connection.rs` raised.
+fn answer_text(error: &Error) -> String {
+    if is_raised_by_connection(error) {
         return String::new();
     }
     let message = last_cause(error).to_string();
@@ -201,7 +215,7 @@ fn last_cause(error: &Error) -> &(dyn StdError + 'static) {
     causes.last().unwrap_or(error)
 }
 
-/// The text of the first XML element `name`, or nothing.
+/// The text of the first XML element `name`. It is empty if there is no such element.
 fn element<'a>(xml: &'a str, name: &str) -> &'a str {
     xml_element(xml, name).unwrap_or_default()
 }

@@ -1,4 +1,5 @@
-//! Opens buckets of cloud providers with `object_store`, and follows a bucket to its region.
+//! Opens a bucket at Amazon S3, Google Cloud or Azure with the library `object_store`. If S3
+//! answers that the bucket is in another region, the requests are sent there.
 //!
 //! `settings` and `profile` find the credentials, `connection` sends the library's requests, and
 //! `error` explains its errors.
@@ -28,18 +29,21 @@ pub use self::settings::ignored_settings;
 use self::settings::{Access, Settings};
 use crate::net;
 
-/// How long the metadata service may take to provide credentials: it is on the same machine.
+/// The time limit for getting credentials from the instance metadata service of a cloud machine. It
+/// is short because that service is local.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(1500);
 
+/// A client for the files under one prefix of a bucket.
 pub(crate) struct Bucket {
     store: Box<dyn ObjectStore>,
     /// Replaces `store` once the provider has named another region for the bucket.
     relocated: OnceCell<Box<dyn ObjectStore>>,
     settings: Settings,
+    /// Facts that the HTTP client records about its requests, such as the bucket's real region.
     observed: Arc<Observed>,
-    /// What the names of all files begin with.
+    /// The path inside the bucket under which all files are stored.
     pub(crate) prefix: Path,
-    /// Whose credentials are used, for error messages.
+    /// A description of the credentials in use, for error messages.
     access: String,
 }
 
@@ -80,7 +84,7 @@ impl Bucket {
         let (mut settings, access) = Settings::read(url, retries)?;
         let access = match access {
             Access::Decided(description) => description,
-            Access::Undecided => use_machine_role_or_nothing(&mut settings),
+            Access::Undecided => choose_machine_role_or_anonymous(&mut settings),
         };
 
         let observed = Arc::default();
@@ -123,12 +127,12 @@ impl Bucket {
         Ok(self.relocated.get_or_init(|| store).as_ref())
     }
 
-    /// The path of a file. `/` stands between the directories of its `name`.
+    /// The path in the bucket of the file `name`, whose directories are separated by `/`.
     pub(crate) fn path(&self, name: &str) -> Path {
         name.split('/').fold(self.prefix.clone(), Path::join)
     }
 
-    /// Why a request was first retried, if one was.
+    /// The failure that caused the first retry; `None` if no request has been retried.
     pub(crate) fn delay(&self) -> Option<&String> {
         self.observed.delay.get()
     }
@@ -163,8 +167,9 @@ fn build_store(settings: &Settings, observed: Arc<Observed>) -> Result<Box<dyn O
     }
 }
 
-/// Decides the access to an S3 bucket for which no credentials are configured, and describes it.
-fn use_machine_role_or_nothing(settings: &mut Settings) -> String {
+/// Chooses how to access an S3 bucket if no credentials are configured: with this machine's AWS
+/// role if it has one, and otherwise anonymously. Returns a description for error messages.
+fn choose_machine_role_or_anonymous(settings: &mut Settings) -> String {
     if has_machine_role(settings) {
         return "with the credentials of this machine's role".to_owned();
     }
@@ -183,7 +188,8 @@ fn has_machine_role(settings: &Settings) -> bool {
     };
 
     runtime.block_on(async {
-        let Ok(store) = build_client!(AmazonS3Builder, settings, 0, Arc::default()) else {
+        let retries = 0;
+        let Ok(store) = build_client!(AmazonS3Builder, settings, retries, Arc::default()) else {
             return false;
         };
         let credentials = timeout(METADATA_TIMEOUT, store.credentials().get_credential()).await;

@@ -1,5 +1,5 @@
-//! Credentials and settings of S3 as Amazon's own tools keep them: `~/.aws/credentials` and
-//! `~/.aws/config`.
+//! Reads an AWS *profile*: a named set of S3 credentials and settings, which Amazon's tools keep in
+//! `~/.aws/credentials` and `~/.aws/config`.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -14,7 +14,7 @@ pub(super) struct Profile {
     pub(super) name: String,
     /// Empty if the files have no such profile.
     pub(super) settings: BTreeMap<String, String>,
-    /// The files that exist but cannot be read, each with the reason.
+    /// A warning for each file that exists but cannot be read.
     pub(super) unreadable: Vec<String>,
 }
 
@@ -25,7 +25,8 @@ const ACCESS_KEY: [&str; 3] = [
     "aws_session_token",
 ];
 
-/// The settings of a web identity. The first one is required.
+/// The settings of a web identity, which is a token that AWS exchanges for the credentials of a
+/// role. The first setting is required.
 const WEB_IDENTITY: [&str; 3] = ["web_identity_token_file", "role_arn", "role_session_name"];
 
 /// Settings by which a profile gets its credentials from a login, a program or another profile.
@@ -51,12 +52,14 @@ impl Profile {
         let credentials_path = path_of("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
         let credentials = read_or_empty(&credentials_path, &mut unreadable);
 
-        // Later sections override earlier ones.
+        // Later sections override earlier ones. The header is `[profile NAME]` or `[default]` in
+        // the config file, and `[NAME]` in the credentials file.
         let mut settings = section(&config, &format!("profile {name}"));
         if name == "default" {
             settings.extend(section(&config, &name));
         }
         settings.extend(section(&credentials, &name));
+        // `services = NAME` refers to a section with the endpoints of individual AWS services.
         if let Some(services) = settings.get("services") {
             settings.extend(section(&config, &format!("services {services}")));
         }
@@ -72,10 +75,11 @@ impl Profile {
         self.settings.get(name).map(String::as_str)
     }
 
-    /// The profile's own access key or web identity, under the names of the environment variables
-    /// for them.
+    /// The access key or web identity in the profile, as pairs of name and value. Each name is the
+    /// lowercase name of the equivalent environment variable, which starts with `aws_`.
     pub(super) fn credentials(&self) -> Option<Vec<(String, String)>> {
-        // With a role, the profile's own key is only the means to assume that role.
+        // If the profile names a role, its access key serves only to assume that role, and must not
+        // be used for the bucket.
         let has_role = self.get("role_arn").is_some();
         let names = if has_role { WEB_IDENTITY } else { ACCESS_KEY };
         let required = names[0];
@@ -129,8 +133,8 @@ fn read_or_empty(path: &Path, unreadable: &mut Vec<String>) -> Vec<u8> {
     }
 }
 
-/// The settings below `[name]`. A setting without a value starts a group of indented settings, so
-/// this one is named `s3.endpoint_url`:
+/// Parses the section `[name]` of `file`. A key without a value starts a group of indented
+/// settings, whose names get that key as a prefix. This example defines `s3.endpoint_url`:
 ///
 /// ```text
 /// s3 =
@@ -138,19 +142,19 @@ fn read_or_empty(path: &Path, unreadable: &mut Vec<String>) -> Vec<u8> {
 /// ```
 fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
-    let mut is_inside = false;
+    let mut is_in_section = false;
     // Empty outside a group, and like `s3.` inside.
-    let mut group = String::new();
-    let mut indentation_of_group = 0;
+    let mut group_prefix = String::new();
+    let mut group_indentation = 0;
 
     for line in String::from_utf8_lossy(file).lines() {
         if let Some(header) = line.trim().strip_prefix('[') {
             let header = header.split(']').next().unwrap_or_default();
-            is_inside = header.split_whitespace().eq(name.split_whitespace());
-            group.clear();
+            is_in_section = header.split_whitespace().eq(name.split_whitespace());
+            group_prefix.clear();
             continue;
         }
-        if !is_inside {
+        if !is_in_section {
             continue;
         }
         let Some((key, value)) = parse_setting(line) else {
@@ -158,14 +162,14 @@ fn section(file: &[u8], name: &str) -> BTreeMap<String, String> {
         };
 
         let indentation = line.len() - line.trim_start().len();
-        if indentation <= indentation_of_group {
-            group.clear();
+        if indentation <= group_indentation {
+            group_prefix.clear();
         }
         if !value.is_empty() {
-            settings.insert(format!("{group}{key}"), value.to_owned());
-        } else if group.is_empty() {
-            group = format!("{key}.");
-            indentation_of_group = indentation;
+            settings.insert(format!("{group_prefix}{key}"), value.to_owned());
+        } else if group_prefix.is_empty() {
+            group_prefix = format!("{key}.");
+            group_indentation = indentation;
         }
     }
     settings
@@ -178,7 +182,7 @@ fn parse_setting(line: &str) -> Option<(String, &str)> {
     }
     let (key, value) = line.split_once('=')?;
 
-    // A comment needs a space before it, because an access key may have these characters.
+    // A comment needs a space before it, because an access key may contain `#` or `;`.
     let value = value.split(" #").next().unwrap_or_default();
     let value = value.split(" ;").next().unwrap_or_default();
     Some((key.trim().to_ascii_lowercase(), value.trim()))
@@ -203,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn profile_group_ends_in_an_indented_section() {
+    fn profile_group_ends_even_if_the_whole_section_is_indented() {
         let file = b"[default]\n  s3 =\n    endpoint_url = x\n  region = eu-west-1\n";
         assert_eq!(
             format!("{:?}", section(file, "default")),

@@ -1,8 +1,9 @@
-//! The credentials, region and endpoint of a bucket, from where the provider's own tools take them
-//! (`docs/publishing.md`).
+//! Collects the credentials, region and endpoint of a bucket for the library `object_store`. They
+//! come from the same places as for the cloud provider's own tools (`docs/publishing.md`).
 //!
-//! The settings start as the provider's environment variables. For S3, the profile in `~/.aws` then
-//! fills the gaps. Finally, the values are validated, because `object_store` panics for some.
+//! The provider's environment variables are read first. For S3, the profile in `~/.aws` then
+//! supplies the missing settings. Finally, the values are validated, because some invalid values
+//! make the library panic.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -30,8 +31,8 @@ const IGNORED: [(&str, &str); 5] = [
     ("ignore_configured_endpoint_urls", "unset the endpoint URLs"),
 ];
 
-/// Settings of the library, each with a variable or a setting of the profile that stands in for it.
-/// The first one found counts.
+/// Pairs of a library setting and its fallback. If the setting has no value, the fallback is looked
+/// up in the environment variables, and then in the profile. Earlier pairs take precedence.
 const FALLBACKS: [(&str, &str); 9] = [
     ("aws_region", "aws_default_region"),
     ("aws_region", "region"),
@@ -51,17 +52,18 @@ const GOOGLE_KEY_FILES: [&str; 3] = [
     "google_application_credentials",
 ];
 
+/// The configuration of one bucket's client.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) url: Url,
     pub(super) retries: usize,
-    /// By the names of their environment variables in lower case.
+    /// The value of each setting, keyed by the lowercase name of its environment variable.
     pub(super) values: BTreeMap<String, String>,
 }
 
 /// Which credentials the requests to a bucket use.
 pub(super) enum Access {
-    /// The settings decide it. The text describes the credentials, for error messages.
+    /// The settings determine the credentials. The text describes them, for error messages.
     Decided(String),
     /// No credentials for S3 are configured, so only this machine's AWS role can provide any.
     Undecided,
@@ -84,6 +86,7 @@ impl Settings {
         if url.scheme() == "az"
             && let Some(signature) = url.query()
         {
+            // The query of an Azure URL is a shared access signature (SAS), which grants access.
             settings.set("azure_storage_sas_key", signature);
         }
         let access = if url.scheme() == "s3" {
@@ -99,13 +102,15 @@ impl Settings {
         if settings.has_http_endpoint() {
             settings.set("allow_http", "true");
         }
-        // Files are removed one by one, which all stores support.
+        // Not all S3-compatible stores can delete several files in one request.
         settings.set("aws_disable_bulk_delete", "true");
         Ok((settings, access))
     }
 
-    /// Describes the access to a bucket of Google or Azure, whose variables start with `prefix`.
-    /// Fails if a key file cannot be read, which the library would report without its path.
+    /// Describes the credentials for a Google or Azure bucket, for error messages. The provider's
+    /// variables start with `prefix`.
+    ///
+    /// Fails if a key file cannot be read, because the library's error would not name the file.
     fn describe_credentials(&self, prefix: &str) -> Result<String, String> {
         if self.is_anonymous() {
             return Ok(format!(
@@ -131,6 +136,8 @@ impl Settings {
                 .map_err(|error| format!("cannot read {path}, which {variable} names: {error}"))?;
             return Ok(format!("with the key in {path}, which {variable} names"));
         }
+
+        // No variable provides credentials, so an error gets this hint instead of a description.
         Ok(format!("a public bucket needs {prefix}SKIP_SIGNATURE=true"))
     }
 
@@ -207,10 +214,10 @@ impl Settings {
     ///
     /// Such requests go to `BUCKET.example.com`, not to `example.com/BUCKET`. Amazon's tools add
     /// the bucket to the endpoint's host. The library expects it to be there already, and would
-    /// otherwise use the prefix as the bucket.
+    /// otherwise send a path whose first directory the server takes for the bucket.
     fn choose_addressing(&mut self, profile: &Profile) {
-        const VIRTUAL: &str = "aws_virtual_hosted_style_request";
-        let wants_virtual = match self.get(VIRTUAL) {
+        const VIRTUAL_HOSTED: &str = "aws_virtual_hosted_style_request";
+        let wants_virtual = match self.get(VIRTUAL_HOSTED) {
             Some(value) => is_true(value),
             None => profile.get("s3.addressing_style") == Some("virtual"),
         };
@@ -226,19 +233,20 @@ impl Settings {
         let bucket = self.url.host_str().unwrap_or_default();
         let is_in_host = domain.is_some_and(|domain| domain.starts_with(&format!("{bucket}.")));
         let is_in_path = endpoint.path().trim_matches('/') == bucket;
-        // Unlike the profile's setting, the variable is the library's own. An operator who sets it
-        // may have added the bucket already, as the library expects.
-        if self.is_true(VIRTUAL) && (is_in_host || is_in_path) {
+        // The variable `VIRTUAL_HOSTED` belongs to the library, not to Amazon's tools. An operator
+        // who sets it may have put the bucket into the endpoint already, as the library expects.
+        if self.is_true(VIRTUAL_HOSTED) && (is_in_host || is_in_path) {
             return;
         }
 
-        // If the bucket cannot be added to the host, the library puts it into the path.
+        // If the bucket cannot be added to the host, turn virtual hosting off. The library then
+        // puts the bucket into the path.
         let host = domain.map(|domain| format!("{bucket}.{domain}"));
         let is_virtual = match host {
             Some(host) => endpoint.set_host(Some(&host)).is_ok(),
             None => false,
         };
-        self.set(VIRTUAL, &is_virtual.to_string());
+        self.set(VIRTUAL_HOSTED, &is_virtual.to_string());
         self.set(
             "aws_endpoint_url_s3",
             endpoint.as_str().trim_end_matches('/'),
@@ -252,7 +260,7 @@ impl Settings {
         Url::parse(endpoint).ok()
     }
 
-    /// Adds the region and the endpoints that the variables leave open, as Amazon's own tools do.
+    /// Fills in the region and the endpoints from [`FALLBACKS`], as Amazon's own tools do.
     fn add_profile(&mut self, profile: &Profile) -> Result<(), String> {
         for (name, fallback) in FALLBACKS {
             let value = self
@@ -289,13 +297,13 @@ impl Settings {
             return Ok(Access::Decided(description.to_owned()));
         }
         if self.has("aws_web_identity_token_file") {
-            return self.credentials_of("AWS_WEB_IDENTITY_TOKEN_FILE");
+            return self.checked_access("AWS_WEB_IDENTITY_TOKEN_FILE");
         }
 
         let name = &profile.name;
         if let Some(credentials) = profile.credentials() {
             self.values.extend(credentials);
-            return self.credentials_of(&format!("the profile {name:?}"));
+            return self.checked_access(&format!("the profile {name:?}"));
         }
         if profile.has_external_credentials() {
             return Err(format!(
@@ -310,10 +318,10 @@ impl Settings {
         }
 
         let has_full_uri = self.has("aws_container_credentials_full_uri");
-        if self.has("aws_container_credentials_relative_uri")
-            || (has_full_uri && self.has("aws_container_authorization_token_file"))
-        {
-            return self.credentials_of("this container's role");
+        let has_relative_uri = self.has("aws_container_credentials_relative_uri");
+        let has_token_file = self.has("aws_container_authorization_token_file");
+        if has_relative_uri || (has_full_uri && has_token_file) {
+            return self.checked_access("this container's role");
         }
         if has_full_uri {
             let message = "AWS_CONTAINER_CREDENTIALS_FULL_URI needs a token file, as \
@@ -324,13 +332,15 @@ impl Settings {
         Ok(Access::Undecided)
     }
 
-    /// Describes the credentials from `origin`. Fails if they are an incomplete web identity.
-    fn credentials_of(&self, origin: &str) -> Result<Access, String> {
+    /// Returns the access with the credentials from `origin`. If they are a web identity, which is
+    /// a token that AWS exchanges for a role's credentials, checks the role and the token file.
+    fn checked_access(&self, origin: &str) -> Result<Access, String> {
         if let Some(path) = self.get("aws_web_identity_token_file") {
-            // The library would use the machine's role instead, or retry reading the token.
+            // Without a role, the library would silently use the machine's role instead.
             if !self.has("aws_role_arn") {
                 return Err("a web identity needs a role: set AWS_ROLE_ARN".to_owned());
             }
+            // The library would retry reading an unreadable token file.
             File::open(path)
                 .map_err(|error| format!("cannot read {path}, which {origin} names: {error}"))?;
         }
@@ -361,15 +371,18 @@ pub fn ignored_settings(location: &Location) -> Vec<String> {
     }
     let profile = Profile::read();
     let mut warnings = profile.unreadable.clone();
-    for (name, instead) in IGNORED {
+    for (profile_key, advice) in IGNORED {
         // A variable overrides the profile, and the warning names the one that is in effect.
-        let variable = format!("AWS_{}", name.to_ascii_uppercase());
+        let variable = format!("AWS_{}", profile_key.to_ascii_uppercase());
         let (name, value) = match env::var(&variable) {
-            Ok(value) => (&*variable, value),
-            Err(_) => (name, profile.get(name).unwrap_or_default().to_owned()),
+            Ok(value) => (variable.as_str(), value),
+            Err(_) => (
+                profile_key,
+                profile.get(profile_key).unwrap_or_default().to_owned(),
+            ),
         };
         if !value.is_empty() && !value.eq_ignore_ascii_case("false") {
-            warnings.push(format!("the AWS setting {name} is ignored: {instead}"));
+            warnings.push(format!("the AWS setting {name} is ignored: {advice}"));
         }
     }
     warnings
@@ -384,7 +397,7 @@ fn is_secret(name: &str) -> bool {
     matches!(last_word, Some("key" | "secret" | "token"))
 }
 
-/// Whether the library can use a setting: it panics for one that it cannot use.
+/// Whether `value` is valid for the setting `name`. An invalid value would make the library panic.
 fn is_usable(name: &str, value: &str) -> bool {
     let is_address = name.ends_with("endpoint") || name.contains("endpoint_url");
     // Despite its name, Azure's setting is a boolean.

@@ -1,8 +1,11 @@
-//! A catalog as it is written in JSON, with the fields that only a later release knows.
+//! The JSON form of a store's catalog, which lists the snapshots that the store holds.
 //!
-//! Operators upgrade on different days, so several releases may write one catalog. Each keeps the
-//! fields that it does not know, for as long as the entry that they belong to. A new field must
-//! be a string if its number does not fit `u64`, `i64` or `f64`, because such a number is rounded.
+//! Operators upgrade on different days, so several releases may write the same catalog. Each
+//! release therefore preserves the fields that it does not know, until their entry is removed.
+//! [`UnknownFields`] holds those fields between reading and writing.
+//!
+//! If you add a numeric field that does not fit `u64`, `i64` or `f64`, store it as a string. Older
+//! releases would round the number when they write it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,37 +25,41 @@ const KNOWN_FIELDS: [&str; 5] = [
     "nodes",
 ];
 
-/// A catalog whose snapshots, lists and origins have the types `S`, `L` and `O`.
+/// The top-level JSON object. It is generic so that its entries can be parsed with or without their
+/// unknown fields.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Document<S, L, O> {
+pub(super) struct Document<Snapshot, List, Origin> {
     pub(super) format: String,
-    pub(super) snapshots: Vec<S>,
-    /// Release 0.1 ignores these when it reads a catalog, and leaves them out when it writes one.
+    pub(super) snapshots: Vec<Snapshot>,
+    /// The lists of invalid blobs. Release 0.1 drops this field when it rewrites a catalog.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    pub(super) invalid_blobs: Vec<L>,
+    pub(super) invalid_blobs: Vec<List>,
+    /// The epochs that were published after a higher epoch.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) out_of_order: BTreeSet<Epoch>,
-    /// Release 0.2 ignores these when it reads a catalog, and leaves them out when it writes one.
+    /// For each node ID, the files from which that node published its snapshots. Release 0.2 drops
+    /// this field when it rewrites a catalog.
     #[serde(default = "BTreeMap::new", skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) nodes: BTreeMap<String, BTreeMap<Epoch, O>>,
+    pub(super) nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
 }
 
 /// A catalog without its unknown fields.
 pub(super) type KnownDocument = Document<CatalogEntry, ListEntry, StoredOrigin>;
 
+/// A catalog whose entries include their unknown fields.
 type ExtendedDocument =
     Document<Extended<CatalogEntry>, Extended<ListEntry>, Extended<StoredOrigin>>;
 
-/// What a store says of one epoch's snapshot. Its files have the names of [`Files`](crate::Files).
+/// A catalog's description of one epoch's snapshot. [`Files`](crate::Files) has the file names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct CatalogEntry {
     pub epoch: Epoch,
     pub size: u64,
     pub blob_id: BlobId,
-    /// The number of shards that the ID is for.
+    /// The number of shards for which the blob ID was computed.
     pub n_shards: u16,
-    /// Whether a certificate lies beside it.
+    /// Whether the store also has a certificate for the snapshot.
     pub certified: bool,
 }
 
@@ -63,7 +70,9 @@ pub(super) struct ListEntry {
     pub(super) digest: InvalidBlobsDigest,
 }
 
-/// An origin of any format version. A later version may have another digest, or none.
+/// The JSON form of an [`Origin`](crate::Origin), which describes the file from which a node
+/// published a snapshot. The types are loose because a later snapshot format may have another kind
+/// of content digest, or none.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct StoredOrigin {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,20 +85,22 @@ pub(super) struct StoredOrigin {
 /// The `format` of a catalog, if it has a later version than [`FORMAT`].
 pub(super) fn newer_format(json: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
-    struct Probe {
+    struct FormatOnly {
         format: String,
     }
 
-    let Probe { format } = serde_json::from_slice(json).ok()?;
-    let (name, known) = FORMAT.rsplit_once('-')?;
-    let version = format.strip_prefix(name)?.strip_prefix('-')?;
-    let is_newer = version.parse::<u32>().ok()? > known.parse().ok()?;
+    let FormatOnly { format } = serde_json::from_slice(json).ok()?;
+    let (name, known_version) = FORMAT.rsplit_once('-')?;
+    let found_version = format.strip_prefix(name)?.strip_prefix('-')?;
+    let found_version: u32 = found_version.parse().ok()?;
+    let known_version: u32 = known_version.parse().ok()?;
+    let is_newer = found_version > known_version;
     is_newer.then_some(format)
 }
 
 type Fields = Map<String, Value>;
 
-/// A JSON object, of which this release knows the fields of `T`.
+/// A JSON object, split into the fields of `T` and the fields that this release does not know.
 #[derive(Serialize, Deserialize)]
 struct Extended<T> {
     #[serde(flatten)]
@@ -105,14 +116,16 @@ impl<T> Extended<T> {
     }
 }
 
-/// The unknown fields of a catalog. An entry's fields are found by the file that the entry
-/// describes, so another file of the same epoch does not inherit them.
+/// The fields of a catalog that this release does not know.
+///
+/// Each key has both the epoch and the identity of a file, such as its blob ID. So if an epoch's
+/// file is replaced, the new entry does not inherit the fields of the old entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct UnknownFields {
     top_level: Fields,
     snapshots: BTreeMap<(Epoch, BlobId), Fields>,
     lists: BTreeMap<(Epoch, InvalidBlobsDigest), Fields>,
-    /// By the node's ID, because the origins of two nodes may differ only in unknown fields.
+    /// Keyed by node ID, because the origins of two nodes may differ only in unknown fields.
     origins: BTreeMap<String, OriginFields>,
 }
 
@@ -136,38 +149,38 @@ impl UnknownFields {
             insert_unless_empty(&mut fields.lists, (known.epoch, known.digest), unknown);
         }
         for (node, origins) in document.nodes {
-            let mut of_node = OriginFields::new();
+            let mut node_fields = OriginFields::new();
             for (epoch, Extended { known, unknown }) in origins {
-                insert_unless_empty(&mut of_node, (epoch, known.normalized()), unknown);
+                insert_unless_empty(&mut node_fields, (epoch, known.normalized()), unknown);
             }
-            if !of_node.is_empty() {
-                fields.origins.insert(node, of_node);
+            if !node_fields.is_empty() {
+                fields.origins.insert(node, node_fields);
             }
         }
         Ok(fields)
     }
 
-    /// Moves the fields of the origins of `former` to `node`.
-    pub(super) fn rename_node(&mut self, former: &str, node: &str) {
-        if let Some(moved) = self.origins.remove(former) {
-            let of_node = self.origins.entry(node.to_owned()).or_default();
-            of_node.extend(moved);
+    /// Moves the unknown fields of a node's origins to the node's new ID.
+    pub(super) fn rename_node(&mut self, old_id: &str, new_id: &str) {
+        if let Some(moved) = self.origins.remove(old_id) {
+            let node_fields = self.origins.entry(new_id.to_owned()).or_default();
+            node_fields.extend(moved);
         }
     }
 
-    /// The JSON of `document`, with these fields in their places.
+    /// Serializes `document`, with each unknown field added back to its object.
     pub(super) fn write(&self, document: KnownDocument) -> Vec<u8> {
-        let snapshot = |entry: CatalogEntry| {
+        let extend_snapshot = |entry: CatalogEntry| {
             Extended::new(entry, self.snapshots.get(&(entry.epoch, entry.blob_id)))
         };
-        let list = |entry: ListEntry| {
+        let extend_list = |entry: ListEntry| {
             let unknown = self.lists.get(&(entry.epoch, entry.digest));
             Extended::new(entry, unknown)
         };
-        let node = |(node, origins): (String, BTreeMap<Epoch, StoredOrigin>)| {
-            let of_node = self.origins.get(&node);
+        let extend_node = |(node, origins): (String, BTreeMap<Epoch, StoredOrigin>)| {
+            let node_fields = self.origins.get(&node);
             let origins = origins.into_iter().map(|(epoch, origin)| {
-                let unknown = of_node.and_then(|fields| fields.get(&(epoch, origin.clone())));
+                let unknown = node_fields.and_then(|fields| fields.get(&(epoch, origin.clone())));
                 (epoch, Extended::new(origin, unknown))
             });
             (node, origins.collect())
@@ -175,10 +188,18 @@ impl UnknownFields {
 
         let extended: ExtendedDocument = Document {
             format: document.format,
-            snapshots: document.snapshots.into_iter().map(snapshot).collect(),
-            invalid_blobs: document.invalid_blobs.into_iter().map(list).collect(),
+            snapshots: document
+                .snapshots
+                .into_iter()
+                .map(extend_snapshot)
+                .collect(),
+            invalid_blobs: document
+                .invalid_blobs
+                .into_iter()
+                .map(extend_list)
+                .collect(),
             out_of_order: document.out_of_order,
-            nodes: document.nodes.into_iter().map(node).collect(),
+            nodes: document.nodes.into_iter().map(extend_node).collect(),
         };
         let mut json = serde_json::to_vec_pretty(&Extended::new(extended, Some(&self.top_level)))
             .expect("all keys are strings or numbers");
@@ -187,7 +208,8 @@ impl UnknownFields {
     }
 }
 
-/// A catalog without unknown fields must equal the one that it was written from.
+/// Inserts `fields` unless there are none. Empty entries would make a catalog that was written and
+/// read back compare unequal to the original.
 fn insert_unless_empty<K: Ord>(all: &mut BTreeMap<K, Fields>, key: K, fields: Fields) {
     if !fields.is_empty() {
         all.insert(key, fields);

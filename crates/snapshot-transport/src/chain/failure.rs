@@ -1,11 +1,12 @@
-//! Why a full node gave no usable answer, and what corrects that.
+//! Classifies and describes the failures of calls to a *full node*, which is a server that reports
+//! the state of the Sui chain.
 
 use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
 
-/// How far the latest checkpoint of a full node may be from the local clock. Sui makes several
-/// checkpoints per second.
+/// The largest accepted difference between the local clock and the time of a full node's latest Sui
+/// checkpoint. A Sui checkpoint is like a block, and the chain adds several per second.
 const MAX_LAG: Duration = Duration::from_secs(10 * 60);
 
 /// The kind of a full node's failure, by which a caller can choose its advice.
@@ -14,8 +15,8 @@ const MAX_LAG: Duration = Duration::from_secs(10 * 60);
 pub enum ChainFault {
     /// The provider requires an API key, or rejects the given one.
     Denied,
-    /// The endpoint does not serve the ledger service. Some providers answer like this without an
-    /// API key.
+    /// The endpoint does not serve Sui's gRPC ledger service. Some providers also give this answer
+    /// if the API key is missing.
     NoService,
     /// The full node is overloaded or lags, or the provider limits the rate. The call was retried.
     Unavailable,
@@ -25,16 +26,18 @@ pub enum ChainFault {
     Other,
 }
 
+/// A failed call to a full node.
 pub(super) struct Failure {
     pub(super) fault: ChainFault,
-    /// Has no path, password or header of the endpoint, and no text from the server, which may
-    /// repeat a token.
+    /// The explanation for the operator. It must not reveal an API token, so it never includes the
+    /// endpoint's path, password or headers, or any text from the server.
     pub(super) message: String,
     /// The pause that the server asks for.
     pub(super) retry_after: Option<Duration>,
 }
 
 impl ChainFault {
+    /// Creates a failure of this kind with `message`.
     pub(super) fn because(self, message: impl Into<String>) -> Failure {
         Failure {
             fault: self,
@@ -50,6 +53,7 @@ impl From<String> for Failure {
     }
 }
 
+// The kinds and messages that HTTP and gRPC statuses share.
 const DENIED: (ChainFault, &str) = (
     ChainFault::Denied,
     "access denied: the provider's API key is missing or wrong",
@@ -62,7 +66,7 @@ const RATE_LIMIT: (ChainFault, &str) = (ChainFault::Unavailable, "rate limit exc
 const UNAVAILABLE: (ChainFault, &str) = (ChainFault::Unavailable, "the node is unavailable");
 
 impl Failure {
-    pub(super) fn of_http(status: StatusCode) -> Self {
+    pub(super) fn from_http_status(status: StatusCode) -> Self {
         let (fault, meaning) = match status.as_u16() {
             401..=403 => DENIED,
             429 => RATE_LIMIT,
@@ -72,7 +76,7 @@ impl Failure {
         fault.because(format!("HTTP status {}: {meaning}", status.as_u16()))
     }
 
-    pub(super) fn of_grpc(status: u8) -> Self {
+    pub(super) fn from_grpc_status(status: u8) -> Self {
         let (fault, meaning) = match status {
             // DEADLINE_EXCEEDED
             4 => (ChainFault::Unavailable, "the node timed out"),
@@ -91,26 +95,31 @@ impl Failure {
     }
 }
 
-/// Rejects an answer from a node that lags, which returns old state without an error. `checkpoint`
-/// is the time of its latest checkpoint since 1970, and `date` is the server's clock, which shows
-/// whether the local clock is wrong.
-pub(super) fn check_age(checkpoint: Duration, date: Option<SystemTime>) -> Result<(), Failure> {
+/// Fails unless a full node's latest Sui checkpoint is close to the local time. A full node that
+/// lags would otherwise go unnoticed, because it returns old state without an error.
+///
+/// `checkpoint_time` counts from 1970. `server_clock` is the `Date` header of the answer, which
+/// shows whether the full node lags or the local clock is wrong.
+pub(super) fn check_age(
+    checkpoint_time: Duration,
+    server_clock: Option<SystemTime>,
+) -> Result<(), Failure> {
     let since_1970 = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).ok();
     let now = since_1970(SystemTime::now()).unwrap_or_default();
-    let is_near = |time: Duration| time.abs_diff(checkpoint) <= MAX_LAG;
-    let minutes = now.abs_diff(checkpoint).as_secs() / 60;
-    if is_near(now) {
+    let is_near_checkpoint = |time: Duration| time.abs_diff(checkpoint_time) <= MAX_LAG;
+    let minutes = now.abs_diff(checkpoint_time).as_secs() / 60;
+    if is_near_checkpoint(now) {
         return Ok(());
     }
-    if checkpoint > now {
+    if checkpoint_time > now {
         return Err(ChainFault::Clock.because(format!(
             "the clock of this machine is {minutes} minutes behind the chain"
         )));
     }
 
     let age = format!("its latest checkpoint is {minutes} minutes old");
-    Err(match date.and_then(since_1970) {
-        Some(server) if is_near(server) => ChainFault::Clock.because(format!(
+    Err(match server_clock.and_then(since_1970) {
+        Some(server) if is_near_checkpoint(server) => ChainFault::Clock.because(format!(
             "the clock of this machine is {minutes} minutes ahead of the server and the chain"
         )),
         Some(_) => ChainFault::Unavailable.because(format!("the node lags: {age}")),

@@ -1,5 +1,5 @@
-//! Unary gRPC calls to the ledger service of a Sui full node
-//! (`docs/adr/0009-grpc-over-reqwest.md`).
+//! A minimal gRPC client for the ledger service of a Sui *full node*, which is a server that
+//! reports the state of the chain (`docs/adr/0009-grpc-over-reqwest.md`).
 //!
 //! A call is one HTTP/2 `POST` request. Each direction carries one Protocol Buffers message after a
 //! 5-byte prefix, and the call's status is in the trailers.
@@ -41,6 +41,7 @@ pub(super) struct FullNode<'a> {
     timeout: Duration,
     /// When all calls must have ended.
     deadline: Option<Instant>,
+    /// Whether any request has received an HTTP response. If so, a broken connection is retried.
     has_answered: Cell<bool>,
 }
 
@@ -74,13 +75,13 @@ impl<'a> FullNode<'a> {
         })
     }
 
-    /// Calls `method`, and passes the answer to `read`. Both are repeated while the node is
-    /// unavailable.
+    /// Calls `method`, and passes the answer to `parse`. Retries if the call or `parse` fails with
+    /// [`ChainFault::Unavailable`].
     pub(super) async fn call<T>(
         &self,
         method: &str,
         request: &[u8],
-        read: impl Fn(Answer) -> Result<T, Failure>,
+        parse: impl Fn(Answer) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let end = self.end_of_call();
         let mut last_failure = Failure::from("no answer within the timeout".to_owned());
@@ -88,7 +89,7 @@ impl<'a> FullNode<'a> {
             let Ok(answer) = timeout_at(end, self.call_once(method, request)).await else {
                 break;
             };
-            match answer.and_then(&read) {
+            match answer.and_then(&parse) {
                 Err(failure) if failure.fault == ChainFault::Unavailable => last_failure = failure,
                 result => return result,
             }
@@ -105,9 +106,13 @@ impl<'a> FullNode<'a> {
 
     /// When a call that starts now must have ended.
     fn end_of_call(&self) -> Instant {
-        // A longer limit could overflow.
-        let end = Instant::now() + self.timeout.min(Duration::from_secs(u32::MAX.into()));
-        self.deadline.map_or(end, |deadline| deadline.min(end))
+        // Cap the timeout, because adding a huge duration to an `Instant` would overflow.
+        let timeout = self.timeout.min(Duration::from_secs(u32::MAX.into()));
+        let end = Instant::now() + timeout;
+        match self.deadline {
+            Some(deadline) => deadline.min(end),
+            None => end,
+        }
     }
 
     async fn call_once(&self, method: &str, request: &[u8]) -> Result<Answer, Failure> {
@@ -122,7 +127,9 @@ impl<'a> FullNode<'a> {
             ..failure
         };
         if !response.status().is_success() {
-            return Err(with_retry_after(Failure::of_http(response.status())));
+            return Err(with_retry_after(Failure::from_http_status(
+                response.status(),
+            )));
         }
 
         let body = self.read_body(response).await?;
@@ -132,10 +139,11 @@ impl<'a> FullNode<'a> {
             return Err(ChainFault::NoService.because("the answer has no gRPC status"));
         };
         if status != OK && status != NOT_FOUND {
-            return Err(with_retry_after(Failure::of_grpc(status)));
+            return Err(with_retry_after(Failure::from_grpc_status(status)));
         }
 
-        // Behind a load balancer, each call may reach another node, which may lag.
+        // This header says how recent the node's state is. Check it in every answer, because a load
+        // balancer may send each call to a different node.
         if let Some(time) = parse_header(&headers, "x-sui-timestamp-ms") {
             check_age(Duration::from_millis(time), date)?;
         }
@@ -161,7 +169,10 @@ impl<'a> FullNode<'a> {
             .header(CONTENT_TYPE, "application/grpc")
             .header(TE, "trailers")
             .body([&frame_prefix(message)[..], message].concat());
-        request.send().await.map_err(|error| self.explain(error))
+        request
+            .send()
+            .await
+            .map_err(|error| self.connection_failure(error))
     }
 
     /// Reads the body and the trailers of `response`.
@@ -170,19 +181,21 @@ impl<'a> FullNode<'a> {
             .collect()
             .await;
         body.map_err(|error| match error.downcast::<reqwest::Error>() {
-            Ok(error) => self.explain(*error),
+            Ok(error) => self.connection_failure(*error),
+            // The only other error comes from `Limited`.
             Err(_) => "the answer exceeds the limit of 4 MiB".to_owned().into(),
         })
     }
 
-    /// The failure of a connection.
-    fn explain(&self, error: reqwest::Error) -> Failure {
+    /// Classifies and describes a connection error.
+    fn connection_failure(&self, error: reqwest::Error) -> Failure {
+        // First look for an obstacle: a cause that a retry would not fix, such as a TLS error.
         let host = &self.url[Position::BeforeHost..Position::AfterPort];
-        let uses_proxy = self.url.scheme() == "https";
+        let may_use_proxy = self.url.scheme() == "https";
         let server = Server {
             host,
             plain_url: &format!("http://{host}"),
-            proxied_scheme: uses_proxy.then_some("https"),
+            proxied_scheme: may_use_proxy.then_some("https"),
         };
         if let Some(Obstacle(message)) = Obstacle::find(&error, &server) {
             return message.into();
@@ -214,7 +227,7 @@ fn message_in(body: &[u8]) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// The bytes before an uncompressed message: a flag and the length.
+/// The prefix of a gRPC message: the byte 0 for "uncompressed", and then the length.
 fn frame_prefix(message: &[u8]) -> [u8; 5] {
     let [a, b, c, d] = (message.len() as u32).to_be_bytes();
     [0, a, b, c, d]

@@ -6,7 +6,7 @@ use prost::Message;
 pub(super) struct GetServiceInfoResponse {
     #[prost(string, optional, tag = "1")]
     pub(super) chain_id: Option<String>,
-    /// The time of the latest checkpoint.
+    /// The time of the latest Sui checkpoint, which shows how recent the server's state is.
     #[prost(message, optional, tag = "5")]
     pub(super) timestamp: Option<Timestamp>,
 }
@@ -71,7 +71,7 @@ pub(super) struct TypeOrigin {
 }
 
 impl Object {
-    /// The object's fields in BCS.
+    /// The object's fields in BCS, the binary encoding that Sui uses.
     pub(super) fn into_contents(self) -> Result<Vec<u8>, String> {
         required(self.contents.and_then(|bcs| bcs.value), "contents")
     }
@@ -81,7 +81,7 @@ pub(super) fn decode<M: Message + Default>(message: &[u8]) -> Result<M, String> 
     M::decode(message).map_err(|error| format!("the answer is invalid: {error}"))
 }
 
-/// The value of a field that a correct answer has.
+/// Returns the value of `field`, or an error if the answer lacks it.
 pub(super) fn required<T>(field: Option<T>, name: &str) -> Result<T, String> {
     field.ok_or_else(|| format!("the answer does not have the field {name}"))
 }

@@ -1,11 +1,12 @@
-//! Reads the certified snapshots of a Walrus network from Sui full nodes (`docs/chain.md`).
+//! Reads the certified snapshots of a Walrus network from Sui *full nodes*, which are servers that
+//! report the state of the chain (`docs/chain.md`).
 //!
 //! The full nodes are asked in order, until one answers all of these calls:
 //!
 //! 1. Its service information shows that it belongs to the right chain and does not lag.
-//! 2. The network's *system object* names the contract's package and the inner state.
-//! 3. The package shows whether the contract has a *snapshot state*, which lists the certified
-//!    snapshots. If so, that object is read.
+//! 2. The network's *system object* leads to the objects of steps 3 and 4.
+//! 3. The *package* is the code of the Walrus contract. It shows whether the contract has a
+//!    *snapshot state*, which lists the certified snapshots. If so, that object is read.
 //! 4. The *inner state* has the current epoch, the number of shards and how long events are kept.
 
 mod failure;
@@ -83,8 +84,8 @@ pub struct ChainState {
     pub snapshots: Option<SnapshotState>,
 }
 
-/// Why the chain could not be read. No message has a path, password or header of an endpoint, which
-/// may be a token.
+/// Why the chain could not be read. The messages never include an endpoint's path, password or
+/// headers, because those may contain an API token.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what the variants are")]
@@ -107,21 +108,21 @@ pub enum ChainError {
 }
 
 impl Chain {
-    /// The chain of `network`, read from `endpoints` in this order, or else from the network's
-    /// public full node.
+    /// Creates a reader for the state of `network`. `endpoints` are the URLs of full nodes, in the
+    /// order in which they are asked. If there are none, the network's public full node is used.
     ///
     /// # Errors
     ///
     /// If an endpoint is not a URL, or a private network has no endpoint.
     pub fn new(network: Network, endpoints: &[String]) -> Result<Self, ChainError> {
-        let mut texts: Vec<&str> = endpoints.iter().map(String::as_str).collect();
-        if texts.is_empty() {
-            let public = public(network).ok_or(ChainError::NoEndpoint(network))?;
-            texts.push(public.full_node);
+        let mut url_texts: Vec<&str> = endpoints.iter().map(String::as_str).collect();
+        if url_texts.is_empty() {
+            let public = public_network(network).ok_or(ChainError::NoEndpoint(network))?;
+            url_texts.push(public.full_node);
         }
 
         let mut urls = Vec::new();
-        for (index, text) in texts.into_iter().enumerate() {
+        for (index, text) in url_texts.into_iter().enumerate() {
             match Url::parse(text) {
                 Ok(url) if matches!(url.scheme(), "http" | "https") => urls.push(url),
                 // The error has only the number, because the text may contain a token.
@@ -144,9 +145,12 @@ impl Chain {
         Self { deadline, ..self }
     }
 
-    /// Adds a header, written as `NAME: VALUE`. Only the first endpoint gets it, because a token
-    /// belongs to one provider, and a network's public full node never does. Quotes around the line
-    /// or the value are removed: some tools pass them on.
+    /// Adds an HTTP header, written as `NAME: VALUE`, which typically carries an API token.
+    ///
+    /// A token belongs to one provider, so the header is sent only to the first endpoint. If that
+    /// endpoint is a network's public full node, the header is not sent at all.
+    ///
+    /// Quotes around the line, the name or the value are removed, because some tools leave them in.
     ///
     /// # Errors
     ///
@@ -155,7 +159,8 @@ impl Chain {
         let (name, value) = unquoted(line).split_once(':').ok_or(ChainError::Header)?;
         let name = unquoted(name);
         // gRPC allows fewer characters in a name than HTTP.
-        if name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c)) {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if !name.chars().all(is_allowed) {
             return Err(ChainError::Header);
         }
         let name = HeaderName::try_from(name).map_err(|_| ChainError::Header)?;
@@ -178,10 +183,11 @@ impl Chain {
         })
     }
 
-    /// The public aggregator of the network; `None` for a private network.
+    /// The network's public aggregator, which is an HTTP server for downloading blobs; `None` for a
+    /// private network.
     #[must_use]
     pub fn aggregator(&self) -> Option<Location> {
-        Url::parse(public(self.network)?.aggregator)
+        Url::parse(public_network(self.network)?.aggregator)
             .ok()
             .map(Location::Walrus)
     }
@@ -196,11 +202,11 @@ impl Chain {
         self.read_reporting(progress, &mut |_| {})
     }
 
-    /// As [`Self::read`], and calls `on_fault` for each endpoint that is given up.
+    /// Like [`Self::read`], but also calls `on_fault` for each endpoint that fails.
     ///
     /// # Errors
     ///
-    /// As [`Self::read`].
+    /// The same as for [`Self::read`].
     pub fn read_reporting(
         &self,
         progress: &Progress,
@@ -208,10 +214,10 @@ impl Chain {
     ) -> Result<ChainState, ChainError> {
         let runtime = net::runtime()?;
         let mut causes = String::new();
-        let mut headers = self.headers.clone();
+        let mut unsent_headers = self.headers.clone();
         for (url, host) in self.endpoints.iter().zip(self.hosts()) {
             // Only the first endpoint gets the headers: `take` leaves none for the others.
-            let headers = std::mem::take(&mut headers);
+            let headers = std::mem::take(&mut unsent_headers);
             let reading = self.read_endpoint(url, &headers);
             match runtime.block_on(net::wait(reading, || progress.check()))? {
                 Ok(state) => return Ok(state),
@@ -227,8 +233,10 @@ impl Chain {
         })
     }
 
-    /// Reads with the path of `url`, which may be a provider's token, and then without it, as a
-    /// storage node does.
+    /// Reads the state from one endpoint.
+    ///
+    /// The path of `url` may be a provider's API token, so the full URL is tried first. If the
+    /// server rejects it, the URL is tried without its path, which is how a storage node uses it.
     async fn read_endpoint(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
         let mut root = url.clone();
         root.set_path("/");
@@ -246,14 +254,15 @@ impl Chain {
         }
     }
 
+    /// Makes the calls that the module comment lists, to exactly this `url`.
     async fn read_from(&self, url: &Url, headers: &HeaderMap) -> Result<ChainState, Failure> {
         let node = &FullNode::new(url, headers, self.timeout, self.deadline.map(Into::into))?;
         node.call("GetServiceInfo", &[], |answer| self.check_service(answer))
             .await?;
 
-        // A migration of the contract moves the inner state. If that happens between the calls, the
-        // inner state is missing, and everything is read once more.
-        for _ in 0..2 {
+        // Migrating the contract to a new version changes the object ID of the inner state. If that
+        // happens between these calls, the inner state is not found, so try a second time.
+        for _attempt in 0..2 {
             let system = read_system(node, *self.network.system_object()).await?;
             let snapshots = read_snapshots(node, &system).await?;
             if let Some(inner) = read_inner_state(node, &system).await? {
@@ -270,9 +279,11 @@ impl Chain {
 
     /// Rejects a full node of another chain, and one that lags.
     fn check_service(&self, answer: Answer) -> Result<(), Failure> {
-        let message = answer.message.ok_or_else(|| Failure::of_grpc(NOT_FOUND))?;
+        let message = answer
+            .message
+            .ok_or_else(|| Failure::from_grpc_status(NOT_FOUND))?;
         let info: GetServiceInfoResponse = decode(&message)?;
-        if let Some(public) = public(self.network)
+        if let Some(public) = public_network(self.network)
             && required(info.chain_id, "chain_id")? != public.chain_id
         {
             return Err(ChainFault::Other.because(format!(
@@ -310,32 +321,33 @@ fn is_public_full_node(url: &Url) -> bool {
         .any(|public| Url::parse(public.full_node).is_ok_and(is_same_host))
 }
 
-fn public(network: Network) -> Option<&'static PublicNetwork> {
+fn public_network(network: Network) -> Option<&'static PublicNetwork> {
     PUBLIC_NETWORKS
         .iter()
         .find(|public| public.network == network)
 }
 
-/// Requests the fields `paths` of an object. `None` if the object does not exist.
+/// Requests the given `fields` of a Sui object. Returns `None` if the object does not exist.
 async fn get_object(
     node: &FullNode<'_>,
     id: ObjectId,
-    paths: &[&str],
+    fields: &[&str],
 ) -> Result<Option<Object>, Failure> {
-    let paths = paths.iter().map(|path| (*path).to_owned()).collect();
+    let paths = fields.iter().map(|field| (*field).to_owned()).collect();
     let request = GetObjectRequest {
         object_id: id.to_string(),
         read_mask: Some(FieldMask { paths }),
     };
 
-    let read = |answer: Answer| {
+    let parse = |answer: Answer| {
         let Some(message) = answer.message else {
             return Ok(None);
         };
         let response: GetObjectResponse = decode(&message)?;
         Ok(Some(required(response.object, "object")?))
     };
-    node.call("GetObject", &request.encode_to_vec(), read).await
+    node.call("GetObject", &request.encode_to_vec(), parse)
+        .await
 }
 
 fn missing(what: &str) -> Failure {
@@ -345,7 +357,8 @@ fn missing(what: &str) -> Failure {
 async fn read_system(node: &FullNode<'_>, id: ObjectId) -> Result<System, Failure> {
     let object = get_object(node, id, &["object_type", "contents"]).await?;
     let object = object.ok_or_else(|| missing(&format!("system object {id}")))?;
-    if !required(object.object_type.as_ref(), "object_type")?.ends_with("::system::System") {
+    let object_type = required(object.object_type.as_ref(), "object_type")?;
+    if !object_type.ends_with("::system::System") {
         return Err(format!("{id} is not the system object of a Walrus network").into());
     }
     System::decode(id, &object.into_contents()?).map_err(|error| error.to_string().into())
@@ -368,9 +381,10 @@ async fn read_snapshots(
     node: &FullNode<'_>,
     system: &System,
 ) -> Result<Option<SnapshotState>, Failure> {
-    let package = get_object(node, system.package_id, &["package.type_origins"]).await?;
-    let package = package.ok_or_else(|| missing("package of the contract"))?;
-    let Some(key_package) = package_of_key(required(package.package, "package")?)? else {
+    let object = get_object(node, system.package_id, &["package.type_origins"]).await?;
+    let object = object.ok_or_else(|| missing("package of the contract"))?;
+    let package = required(object.package, "package")?;
+    let Some(key_package) = package_defining_key_type(package)? else {
         return Ok(None);
     };
 
@@ -381,11 +395,13 @@ async fn read_snapshots(
     Ok(Some(state.map_err(|error| error.to_string())?))
 }
 
-/// The version of the contract that introduced the key of the snapshot state, if any did.
+/// Finds the package ID that is needed to compute the object ID of the snapshot state. Returns
+/// `None` if the contract has no snapshot state.
 ///
-/// The snapshot state is a dynamic field, whose object ID is derived from the type of its key. That
-/// type is named after the package that first defined it.
-fn package_of_key(package: Package) -> Result<Option<ObjectId>, Failure> {
+/// The snapshot state is a Sui *dynamic field*: an object that is stored under a key, and whose ID
+/// depends on the full name of the key's type. Each version of the contract has its own package ID,
+/// and a type's name includes the ID of the version that first defined the type.
+fn package_defining_key_type(package: Package) -> Result<Option<ObjectId>, Failure> {
     if package.type_origins.is_empty() {
         // Every version of the contract defines types.
         return Err(missing("type origins of the contract"));

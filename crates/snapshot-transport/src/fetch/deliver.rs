@@ -1,8 +1,9 @@
-//! Gets one candidate into its file.
+//! Downloads one snapshot to its output file. A [`Candidate`] describes the snapshot: it has the
+//! expected blob ID, and says where each source stores that blob.
 //!
-//! If the file is that blob already, nothing is downloaded. Otherwise the blob is downloaded to
-//! `<path>.part`, checked by the caller, and renamed into place. After a failure, the partial file
-//! stays if the next run can use it.
+//! If the output file already has that blob ID, nothing is downloaded. Otherwise the blob is
+//! downloaded to the partial file `<path>.part`, checked by the caller, and renamed into place.
+//! After a failure, the partial file stays if the next run can use it.
 
 use std::fs::{self, File};
 use std::io;
@@ -18,7 +19,11 @@ use super::select::Candidate;
 use super::session::{Arrived, Identity, Session};
 
 impl Session<'_> {
-    /// Downloads a blob into `part`: by rows if that is possible, and otherwise as a whole.
+    /// Downloads a blob into the partial file `part`, and verifies it against its blob ID.
+    ///
+    /// The blob's `metadata` has a hash for each *row* of its erasure-coding matrix. With those
+    /// hashes and a source that serves byte ranges, each row is verified as it arrives. Otherwise
+    /// the blob is verified as a whole, after the download.
     pub(super) fn arrive(
         &self,
         candidate: &Candidate,
@@ -32,24 +37,27 @@ impl Session<'_> {
             return self.arrive_by_rows(candidate, metadata, part);
         }
 
-        // The metadata proves the number of shards, which the caller may have assumed.
+        // The candidate's number of shards may be an assumption. Use the number in the metadata,
+        // which was verified against the blob ID.
         let mut candidate = candidate.clone();
         candidate.shards = metadata.shards();
         self.arrive_as_whole(&candidate, Some(metadata.length()), part)
     }
 
-    /// Fetches a blob to the file at `path`, unless it is there already. Calls `finish` before the
-    /// file is renamed into place, and returns its result with the warnings of the rename.
+    /// Fetches a blob to the file at `path`, unless it is there already.
+    ///
+    /// `check` examines the verified blob, and can reject it, before the file is renamed into
+    /// place. Returns the result of `check`, and the warnings of the rename.
     pub(super) fn deliver<T>(
         &self,
         candidate: &Candidate,
         path: &Path,
         replace: Replace,
-        finish: impl FnOnce(Arrived) -> Result<T, FetchError>,
+        check: impl FnOnce(Arrived) -> Result<T, FetchError>,
     ) -> Result<(T, Vec<PublishWarning>), FetchError> {
         let metadata = self.metadata(candidate)?;
         if let Some(existing) = self.find_existing(candidate, metadata.as_ref(), path)? {
-            return Ok((finish(existing)?, Vec::new()));
+            return Ok((check(existing)?, Vec::new()));
         }
 
         // Dropping `part` removes its file, unless it is kept or committed.
@@ -57,19 +65,21 @@ impl Session<'_> {
         let arrived = match self.arrive(candidate, metadata.as_ref(), &part) {
             Ok(arrived) => arrived,
             Err(error) => {
-                // The next run continues with the bytes that have arrived. Those may be from an
-                // attempt at a newer snapshot.
-                let is_refused = matches!(error, FetchError::Unfit(_));
-                let has_useful_bytes = self.progress.done() > 0 && !is_refused;
-                if has_useful_bytes || part.leftover > 0 {
+                // Keep the file if the next run can resume from it. That includes bytes that were
+                // there before this attempt, which may belong to a newer snapshot.
+                let is_unusable = matches!(error, FetchError::Unfit(_));
+                let has_useful_bytes = self.progress.done() > 0 && !is_unusable;
+                let has_earlier_bytes = part.leftover > 0;
+                if has_useful_bytes || has_earlier_bytes {
+                    // This unlocks the file, and leaves it on disk.
                     part.abandon();
                 }
                 return Err(error);
             }
         };
 
-        let finished = match finish(arrived) {
-            Ok(finished) => finished,
+        let checked = match check(arrived) {
+            Ok(checked) => checked,
             Err(error) => {
                 // The next run can use the complete download, unless it is not a valid snapshot.
                 if !matches!(error, FetchError::Unsound { .. }) {
@@ -81,10 +91,10 @@ impl Session<'_> {
 
         if self.options.keep_partial {
             part.keep();
-            return Ok((finished, Vec::new()));
+            return Ok((checked, Vec::new()));
         }
         let warnings = part.commit()?;
-        Ok((finished, warnings))
+        Ok((checked, warnings))
     }
 
     /// Checks whether the file at `path` is the blob already: an earlier run may have been killed
@@ -103,7 +113,7 @@ impl Session<'_> {
         if !existing.is_file() || has_other_size {
             return Ok(None);
         }
-        // Unreadable counts as absent: replacing it will report the missing permission.
+        // Treat an unreadable file as absent. The attempt to replace it will report the error.
         let Ok(file) = File::open(path) else {
             return Ok(None);
         };
@@ -113,7 +123,9 @@ impl Session<'_> {
             return Ok(None);
         };
 
-        let found = self.announce(candidate, &prefix, size, metadata.is_some())?;
+        // Report the snapshot to the caller, who can read its verified bytes through `prefix`.
+        let can_verify_rows = metadata.is_some();
+        let found = self.announce(candidate, &prefix, size, can_verify_rows)?;
         Ok(Some(Arrived {
             found,
             prefix,
@@ -129,6 +141,7 @@ impl Session<'_> {
         let decoded = decode_versioned(reader, Hashing::FileAndContent, self.progress, |_| {});
         let summary = match decoded {
             Ok(summary) => summary,
+            // The content is invalid, as opposed to unreadable.
             Err(error) if error.is_verdict() => {
                 return Err(FetchError::unsound(arrived.found.blob_id, error));
             }

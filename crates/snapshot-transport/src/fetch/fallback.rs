@@ -1,48 +1,65 @@
-//! Tries one snapshot after another, newest first, until one is delivered.
+//! Chooses which snapshot a fetch downloads, and falls back to older snapshots if that fails.
 //!
-//! The proof decides which snapshots there are: one blob ID from the caller, the blob IDs in
-//! `FetchOptions::certified`, or the epochs for which mirrors have a certificate.
+//! The snapshots to try depend on the proof. They are the caller's single blob ID, the blob IDs in
+//! `FetchOptions::certified`, or the epochs for which a source has a certificate, which is a
+//! statement signed by the committee. The sources, also called mirrors, are not trusted.
 //!
-//! If the options allow it, a snapshot that is unusable or that no source delivers gives way to the
-//! next older one. A source whose failure may pass is not asked for that, because it may still have
-//! the newer one. It does not hold the other sources back, either.
+//! If a snapshot is unusable or no source delivers it, the next older snapshot is tried, provided
+//! that the options allow this. A source that failed only temporarily is not asked for the older
+//! snapshot, because it may still have the newer one. The other sources are asked regardless.
 
-use snapshot_format::Epoch;
+use snapshot_format::{BlobId, Epoch};
 use snapshot_trust::{Committee, ShardCount, Threshold};
 
 use super::interface::{Event, FetchError, Proof, Refusal, are_permanent};
 use super::select::Candidate;
 use super::session::Session;
 
-/// The number of certified snapshots that are tried. The chain keeps a year of them.
+/// The maximum number of certified snapshots to try. The chain lists a year's worth.
 const MAX_CERTIFIED: usize = 10;
 
 impl Session<'_> {
-    /// Calls `deliver` with one snapshot after another, the newest first, until one is delivered.
+    /// Calls `deliver`, which downloads a snapshot, for each acceptable snapshot until it succeeds.
+    /// The newest snapshot comes first.
+    ///
+    /// A failed snapshot gets two kinds of retry: `despite_caches` bypasses HTTP caches that may be
+    /// stale, and `despite_other_sources` asks the sources one at a time.
     pub(super) fn with_best<T>(
         &self,
         deliver: impl Fn(&Candidate) -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
+        // Start a stage of the progress display that has no bytes to count.
         self.enter("asking", 0);
         self.require_source()?;
 
         let deliver = |candidate: &Candidate| self.despite_caches(|| deliver(candidate));
         match &self.options.proof {
-            Proof::BlobId { blob_id, shards } if self.options.certified.is_empty() => self
-                .despite_other_sources(|| {
-                    let candidate = self.wait_for_result(self.mirrors.locate(*blob_id, *shards))?;
-                    deliver(&candidate)
-                }),
-            Proof::BlobId { shards, .. } => self.with_certified_by_chain(*shards, deliver),
+            Proof::BlobId { blob_id, shards } if self.options.certified.is_empty() => {
+                self.try_blob_id(*blob_id, *shards, deliver)
+            }
+            Proof::BlobId { shards, .. } => self.try_certified_blob_ids(*shards, deliver),
             Proof::Certificate {
                 committees,
                 threshold,
-            } => self.with_certified_by_committee(committees, *threshold, deliver),
+            } => self.try_certificates(committees, *threshold, deliver),
         }
     }
 
-    /// Tries the blob IDs that the caller vouches for, on the word of the chain or of peers.
-    fn with_certified_by_chain<T>(
+    /// Tries the single blob ID that the caller gave.
+    fn try_blob_id<T>(
+        &self,
+        blob_id: BlobId,
+        shards: ShardCount,
+        deliver: impl Fn(&Candidate) -> Result<T, FetchError>,
+    ) -> Result<T, FetchError> {
+        self.despite_other_sources(|| {
+            let candidate = self.wait_for_result(self.mirrors.locate(blob_id, shards))?;
+            deliver(&candidate)
+        })
+    }
+
+    /// Tries the blob IDs in `FetchOptions::certified`, which come from the chain or from peers.
+    fn try_certified_blob_ids<T>(
         &self,
         shards: ShardCount,
         deliver: impl Fn(&Candidate) -> Result<T, FetchError>,
@@ -62,7 +79,7 @@ impl Session<'_> {
     }
 
     /// Tries the epochs for which the mirrors may have a certificate.
-    fn with_certified_by_committee<T>(
+    fn try_certificates<T>(
         &self,
         committees: &[Committee],
         threshold: Threshold,
@@ -71,7 +88,7 @@ impl Session<'_> {
         let choices = self.wait(self.mirrors.choices(committees))?;
         self.require_source()?;
         if choices.is_empty() {
-            return Err(self.nothing_to_choose(committees));
+            return Err(self.no_choice_error(committees));
         }
 
         self.first_delivered(choices.into_iter(), |epoch, committee| {
@@ -81,7 +98,8 @@ impl Session<'_> {
         })
     }
 
-    /// Tries `choices` in order, and reports each epoch whose snapshot is unusable.
+    /// Calls `deliver` for each of `choices` until it succeeds, and reports each epoch that is
+    /// skipped. A choice is an epoch with its blob ID or its committee.
     fn first_delivered<C, T>(
         &self,
         choices: impl Iterator<Item = (Epoch, C)>,
@@ -91,6 +109,8 @@ impl Session<'_> {
         for (epoch, choice) in choices {
             let reason = match deliver(epoch, choice) {
                 Err(FetchError::Unfit(reason)) => reason,
+                // No source delivered the snapshot. If a failure is temporary and no fallback is
+                // possible, the next arm returns the error unchanged.
                 Err(FetchError::Sources { sources, .. } | FetchError::Nothing { sources })
                     if are_permanent(&sources) || self.can_fall_back() =>
                 {
@@ -110,7 +130,7 @@ impl Session<'_> {
             self.mirrors.readmit_for_older();
         }
 
-        // Only the chain's list can have had no choice at all.
+        // `choices` was empty, which happens only if no certified blob ID has an accepted epoch.
         if refused.is_empty() {
             return Err(FetchError::NotCertified);
         }
@@ -121,35 +141,38 @@ impl Session<'_> {
         self.options.fallback && self.mirrors.has_source_for_older()
     }
 
-    /// Says why there is no snapshot to choose: no committee is of the wanted epoch, or no source
-    /// has a wanted one.
-    fn nothing_to_choose(&self, committees: &[Committee]) -> FetchError {
+    /// Explains why there is no epoch to try: either the caller gave no committee for the wanted
+    /// epoch, or no source has an acceptable snapshot.
+    fn no_choice_error(&self, committees: &[Committee]) -> FetchError {
         let options = self.options;
         let wanted = options.epoch.or(options.min_epoch).or(options.max_epoch);
-        let given = committees.iter().map(Committee::epoch).max();
+        let newest_given = committees.iter().map(Committee::epoch).max();
         let has_committee = |epoch| {
             committees
                 .iter()
                 .any(|committee| committee.epoch() == epoch)
         };
-        if let (Some(given), Some(wanted)) = (given, wanted)
+        if let Some(given) = newest_given
+            && let Some(wanted) = wanted
             && !has_committee(wanted)
         {
             return FetchError::OtherCommittee { given, wanted };
         }
-        self.nothing()
+        self.no_snapshot_error()
     }
 
-    fn nothing(&self) -> FetchError {
+    fn no_snapshot_error(&self) -> FetchError {
         let sources = self.mirrors.failures();
         FetchError::Nothing { sources }
     }
 
-    /// Fails if every source was given up: nobody can say then whether there is a certificate.
+    /// Fails with the sources' errors if all sources have failed. It is then unknown whether a
+    /// certificate exists, so the error must not blame a missing certificate.
     fn require_source(&self) -> Result<(), FetchError> {
-        let all_are_lost = (0..self.mirrors.len()).all(|index| self.mirrors.get(index).is_none());
-        if all_are_lost {
-            return Err(self.nothing());
+        let all_have_failed =
+            (0..self.mirrors.len()).all(|index| self.mirrors.get(index).is_none());
+        if all_have_failed {
+            return Err(self.no_snapshot_error());
         }
         Ok(())
     }

@@ -1,4 +1,8 @@
-//! The interface of a fetch: its options, events, result and errors.
+//! The options, events, result and errors of a fetch.
+//!
+//! A fetch downloads a snapshot from untrusted *sources*, also called *mirrors*, and verifies it
+//! against a proof. A source is a store or an *aggregator*, which is a Walrus HTTP server that
+//! serves blobs by their ID.
 
 use std::io;
 use std::num::NonZeroUsize;
@@ -30,27 +34,28 @@ pub struct FetchOptions {
     pub min_epoch: Option<Epoch>,
     /// The newest epoch that is accepted, if a certificate or the chain is the proof.
     pub max_epoch: Option<Epoch>,
-    /// Take an older epoch if the newest one is unusable.
+    /// Whether to try an older epoch if the newest snapshot is unusable.
     pub fallback: bool,
     /// The index of the first event that the node can still fetch. A snapshot from which the node
     /// would resume at an earlier event is rejected.
     pub first_available_event: Option<u64>,
     /// The number of concurrent requests to each source.
     pub parallel: NonZeroUsize,
-    /// The minimum speed in bytes per second. A slower source's ranges go to a faster source.
+    /// The minimum speed in bytes per second. If a source is slower, the byte ranges that it was
+    /// asked for are requested from a faster source.
     pub min_speed: u64,
     /// How often in a row a failing source is retried, after increasing pauses. The count restarts
     /// when the source sends a byte.
     pub retries: u32,
     /// The time limit of the entire fetch.
     pub timeout: Option<Duration>,
-    /// The disk space in bytes that the caller needs besides the download, for a snapshot of a
-    /// given size. It is checked before the download.
+    /// Computes from a snapshot's size how many bytes of disk space the caller needs in addition to
+    /// the download. The free space is checked before the download.
     pub extra_space: fn(u64) -> u64,
     /// Whether the complete download keeps the name `<path>.part`, for a caller that reads it
     /// through [`Event::Found`] and then removes it. No file at `path` is created or replaced.
     pub keep_partial: bool,
-    /// The role in which the sources are queried.
+    /// Whether the sources are read as mirrors, or as peers, which are asked only for a catalog.
     pub(super) role: Role,
 }
 
@@ -60,8 +65,8 @@ pub struct FetchOptions {
 pub enum Proof {
     /// The snapshot's blob ID for a number of shards, from a source that the caller trusts.
     BlobId { blob_id: BlobId, shards: ShardCount },
-    /// A certificate that a mirror stores next to the snapshot. Only snapshots of these committees'
-    /// epochs are accepted.
+    /// A certificate: the committee's signatures, which a mirror stores next to the snapshot. A
+    /// snapshot is accepted only if `committees` includes the committee of its epoch.
     Certificate {
         committees: Vec<Committee>,
         threshold: Threshold,
@@ -71,15 +76,15 @@ pub enum Proof {
 impl FetchOptions {
     pub(super) fn accepts(&self, epoch: Epoch) -> bool {
         self.epoch.is_none_or(|only| only == epoch)
-            && self.min_epoch.is_none_or(|least| least <= epoch)
-            && self.max_epoch.is_none_or(|most| most >= epoch)
+            && self.min_epoch.is_none_or(|min| epoch >= min)
+            && self.max_epoch.is_none_or(|max| epoch <= max)
     }
 
     /// The default options for fetching a snapshot that satisfies `proof` from `sources`.
     #[must_use]
     pub fn new(sources: Vec<Location>, proof: Proof) -> Self {
         /// Enough to hide the latency of a mirror.
-        const PARALLEL: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
+        const PARALLEL: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not zero");
         /// At this speed, the snapshot of Mainnet takes an hour.
         const MIN_SPEED: u64 = 64 << 10;
         /// With the pauses between them, these take a quarter of a minute.
@@ -114,8 +119,8 @@ pub enum Event<'a> {
     Refused { epoch: Epoch, reason: &'a Refusal },
     /// A source does not answer, and is asked again.
     Delayed(&'a SourceFailure),
-    /// An aggregator has not started its answer for some seconds. Behind a cold cache, it can take
-    /// minutes.
+    /// An aggregator has been silent for some seconds. If the blob is not in its cache, the answer
+    /// can take minutes.
     Waiting { source_name: &'a str },
     /// A source has failed, and is no longer used for this snapshot.
     Lost(&'a SourceFailure),
@@ -137,9 +142,11 @@ pub struct Found {
     pub size: u64,
     pub header: Header,
     pub version: FormatVersion,
-    /// Whether each row of the blob's erasure-coding matrix can be verified as it is downloaded.
-    /// If not, the snapshot is verified only after its download, so the result of
-    /// [`find`](crate::find) is unverified.
+    /// Whether the snapshot can be verified piece by piece during its download. The pieces are the
+    /// rows of the blob's erasure-coding matrix, not table rows.
+    ///
+    /// If this is false, verification needs the entire file. [`find`](crate::find) downloads only
+    /// the start, so its result is then unverified.
     pub rows: bool,
     /// The number of shards that signed the certificate, if a certificate is the proof.
     pub signed: Option<u16>,
@@ -155,7 +162,7 @@ pub struct Fetched {
     pub summary: SnapshotSummary,
     /// The number of marks of invalid blobs in the snapshot.
     pub marks: u64,
-    /// As `summary`, with the format version and the counts of all sections.
+    /// Like `summary`, but with the format version and the counts of all sections.
     pub summary_versioned: Versioned<SnapshotSummary>,
     /// The number of bytes that were reused from the output file, or from an earlier run's partial
     /// download.
@@ -166,7 +173,7 @@ pub struct Fetched {
     pub warnings: Vec<PublishWarning>,
 }
 
-/// A fetched list of invalid blobs, with the weight of its certificate.
+/// A fetched list of invalid blobs, with the number of shards that signed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedInvalidBlobs {
@@ -184,7 +191,7 @@ pub struct FetchedInvalidBlobs {
 pub enum FetchError {
     #[error("no mirror was given")]
     NoSource,
-    #[error("no mirror has a matching snapshot{}", listed(.sources))]
+    #[error("no mirror has a matching snapshot{}", list_failures(.sources))]
     Nothing { sources: Vec<SourceFailure> },
     #[error(
         "the chain has no unexpired certified snapshot for the requested epochs, or no mirror \
@@ -196,15 +203,17 @@ pub enum FetchError {
         "the committee of epoch {wanted} is required, but the newest one given is for epoch {given}"
     )]
     OtherCommittee { given: Epoch, wanted: Epoch },
-    #[error("no usable snapshot{}", refusals(.0))]
+    /// Every snapshot that was tried is unusable, each for the given reason.
+    #[error("no usable snapshot{}", list_refusals(.0))]
     Refused(Vec<(Epoch, Refusal)>),
     #[error("the snapshot is unusable: {0}")]
     Unfit(Refusal),
-    #[error("no mirror delivered blob {blob_id}{}", listed(.sources))]
+    #[error("no mirror delivered blob {blob_id}{}", list_failures(.sources))]
     Sources {
         blob_id: BlobId,
         sources: Vec<SourceFailure>,
     },
+    /// The download has the expected blob ID, but cannot be decoded as a snapshot.
     #[error("blob {blob_id} {}", why_undecodable(.source))]
     Unsound {
         blob_id: BlobId,
@@ -239,7 +248,7 @@ pub enum FetchError {
 pub enum Refusal {
     #[error("no committee was given for this epoch")]
     NoCommittee,
-    #[error("no valid certificate{}", listed(.0))]
+    #[error("no valid certificate{}", list_failures(.0))]
     Certificate(Vec<SourceFailure>),
     /// The first events after the snapshot are no longer available.
     #[error(
@@ -251,7 +260,7 @@ pub enum Refusal {
     /// contradicts its proof. The message has the details.
     #[error("{0}")]
     Contradiction(String),
-    #[error("it could not be fetched{}", listed(.0))]
+    #[error("it could not be fetched{}", list_failures(.0))]
     Sources(Vec<SourceFailure>),
 }
 
@@ -277,7 +286,7 @@ impl FetchError {
     pub fn is_verdict(&self) -> bool {
         match self {
             Self::Unsound { .. } | Self::InvalidBlobs { .. } => true,
-            Self::Sources { sources, .. } => are_wrong(sources),
+            Self::Sources { sources, .. } => failed_due_to_wrong_data(sources),
             Self::Unfit(refusal) => refusal.is_verdict(),
             Self::Refused(refusals) => refusals.iter().all(|(_, refusal)| refusal.is_verdict()),
             _ => false,
@@ -286,15 +295,18 @@ impl FetchError {
 }
 
 impl Refusal {
+    /// Whether the data was invalid, as opposed to unavailable.
     fn is_verdict(&self) -> bool {
         match self {
-            Self::Certificate(sources) | Self::Sources(sources) => are_wrong(sources),
+            Self::Certificate(sources) | Self::Sources(sources) => {
+                failed_due_to_wrong_data(sources)
+            }
             _ => true,
         }
     }
 }
 
-/// The snapshot's format version, if `error` says that it is a later one.
+/// The snapshot's format version, if `error` says that the version is too new for this release.
 pub(super) const fn newer_version(error: &ReadError) -> Option<u32> {
     match error {
         ReadError::Decode(error) => error.newer_version(),
@@ -310,12 +322,12 @@ fn why_undecodable(error: &ReadError) -> &'static str {
     }
 }
 
-/// Whether a source sent wrong data, and no other source may still deliver the right ones.
-fn are_wrong(sources: &[SourceFailure]) -> bool {
+/// Whether at least one source sent wrong data, and no source failed only temporarily.
+fn failed_due_to_wrong_data(sources: &[SourceFailure]) -> bool {
     are_permanent(sources) && sources.iter().any(|failure| failure.reason.is_wrong())
 }
 
-/// Whether no source can deliver the snapshot later, either.
+/// Whether all failures are permanent, so that a later run would fail too.
 pub(super) fn are_permanent(sources: &[SourceFailure]) -> bool {
     !sources.iter().any(|failure| failure.reason.may_pass())
 }
@@ -329,7 +341,7 @@ fn after_colon(parts: impl Iterator<Item = String>) -> String {
     format!(": {}", parts.join("; "))
 }
 
-fn listed(sources: &[SourceFailure]) -> String {
+fn list_failures(sources: &[SourceFailure]) -> String {
     after_colon(sources.iter().map(|failure| {
         // The reason may quote what the source sent, which must not add lines to the message.
         let reason = with_causes(&failure.reason).replace('\n', "\\n");
@@ -337,9 +349,9 @@ fn listed(sources: &[SourceFailure]) -> String {
     }))
 }
 
-/// Lists why epochs were refused. A reason that several share is shown once, with `N` for their
-/// epoch.
-fn refusals(refusals: &[(Epoch, Refusal)]) -> String {
+/// Lists why epochs were refused, and groups the epochs that have the same reason. A reason may
+/// contain a file name, so the epoch in that name is replaced with `N` before comparing.
+fn list_refusals(refusals: &[(Epoch, Refusal)]) -> String {
     let mut groups: Vec<SameReason<'_>> = Vec::new();
     for (epoch, refusal) in refusals {
         let file_name = format!("{epoch}/snapshot_epoch_{epoch}");
@@ -363,7 +375,7 @@ struct SameReason<'a> {
     epochs: Vec<Epoch>,
     /// The refusal of the first epoch.
     first: &'a Refusal,
-    /// Its text, with `N` for the epoch.
+    /// The refusal's message, with `N` for the epoch in file names.
     reason: String,
 }
 
