@@ -1,15 +1,18 @@
-//! Reuses the cached claims of a chain or a reference that fails. Nothing here does I/O.
+//! Reuses the last answer of the chain or the reference file if that source fails. Nothing here
+//! does I/O.
 //!
-//! A source that fails for one run must neither start nor end `differs`. For the peers, see
-//! `last_ballots`.
+//! An answer consists of *claims*: statements that the snapshot of an epoch has a certain blob ID
+//! or digest. `status` caches them between runs, so that an outage neither causes nor clears the
+//! verdict `differs`. The module `last_ballots` does the same for the peers.
 
 use snapshot_format::Epoch;
 
 use crate::cmd::status::facts::{Claim, Claimant, Facts, Reference, Rows};
 use crate::cmd::status::record::DigestRecord;
 
-/// Adds to `facts` each `earlier` claim about `epoch` that still counts. Then compares all
-/// claims about that epoch with the node's `record`, and returns those to remember.
+/// Adds to `facts` the claims of an `earlier` run about `epoch` that still count. Then compares all
+/// claims about that epoch with the node's digests in `record`. Returns the claims to cache for the
+/// next run.
 pub(crate) fn merge_cached_claims(
     facts: &mut Facts,
     epoch: Epoch,
@@ -44,8 +47,8 @@ pub(crate) fn compare_claims(facts: &mut Facts, epoch: Epoch, record: &DigestRec
 
 /// Whether a `claim` of an earlier run stands in for its source in this run.
 fn still_counts(claim: &Claim, facts: &Facts, record: &DigestRecord) -> bool {
-    // An emptied file, and a full node that has not seen the certification yet, answer without an
-    // error. Their silence must not clear `differs`.
+    // A source can omit a claim without failing: the reference file may have been emptied, or the
+    // Sui full node may not have seen the certification yet. That must not clear `differs`.
     let contradicts_node = record.rows_of(claim) == Rows::Different;
 
     match &claim.source {

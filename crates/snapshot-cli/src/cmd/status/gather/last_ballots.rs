@@ -1,7 +1,9 @@
-//! Keeps the last ballot of each peer's store between runs.
+//! Caches the last ballot of each peer between runs of `status`.
 //!
-//! A store that fails counts with that ballot, so that an outage neither starts nor ends `differs`.
-//! A store that answers replaces all of it, and so withdraws what it no longer lists.
+//! A *ballot* has a peer's votes: for each epoch, the blob ID of its snapshot and the digest of its
+//! list of invalid blobs. If a peer's store cannot be read, its cached ballot counts instead, so
+//! that an outage neither causes nor clears the verdict `differs`. A new answer replaces the whole
+//! ballot, which withdraws any vote that the store no longer lists.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +25,8 @@ struct SavedBallots {
     ballots: LastBallots,
 }
 
+/// Loads the cached ballots. Discards them if the node has since moved to an earlier epoch or to
+/// another network.
 pub(crate) fn load(node: &Node, facts: &Facts) -> LastBallots {
     let mut saved = node
         .state_dir
@@ -45,11 +49,11 @@ pub(crate) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
         return Ok(());
     }
 
-    // A catalog can list any number of epochs, but only those near the node's can be compared.
+    // A store can list any number of epochs, but only those near the node's can be compared.
     let mut ballots = facts.peers_with_cache.ballots();
-    let ours = facts.epoch.or(facts.restored).unwrap_or(Epoch(0));
+    let node_epoch = facts.epoch.or(facts.restored).unwrap_or(Epoch(0));
     for ballot in ballots.values_mut() {
-        ballot.retain_epochs(|epoch| epoch.0.abs_diff(ours.0) < SAVED_EPOCHS);
+        ballot.retain_epochs(|epoch| epoch.0.abs_diff(node_epoch.0) < SAVED_EPOCHS);
     }
 
     let network = node.network.clone();
@@ -57,7 +61,8 @@ pub(crate) fn save(node: &Node, facts: &Facts, out: &mut Output) -> Result<()> {
     node.state_dir.save(FILE, &node.key, &saved, out)
 }
 
-/// Releases 0.3 and 0.4 kept the peers' votes with each of the node's records.
+/// Reads the ballots from the state of releases 0.3 and 0.4, which store the peers' votes in
+/// [`STATE_FILE`], in one record for each epoch.
 fn from_release_0_4(node: &Node) -> SavedBallots {
     #[derive(Deserialize)]
     struct OldRecord {
@@ -99,7 +104,11 @@ fn from_release_0_4(node: &Node) -> SavedBallots {
                     .insert(epoch, Snapshot { blob_id, n_shards });
             }
         }
-        for vote in record.marks.into_iter().flat_map(|marks| marks.votes) {
+
+        let Some(marks) = record.marks else {
+            continue;
+        };
+        for vote in marks.votes {
             if let Some(ballot) = saved.ballots.get_mut(&vote.voter)
                 && let Some(digest) = vote.value
             {

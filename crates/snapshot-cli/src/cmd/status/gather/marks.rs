@@ -1,11 +1,11 @@
 //! Compares the node's marks of invalid blobs with the peers' lists, in format version 1.
 //!
 //! A snapshot of that version does not have the marks, so two nodes with equal snapshots can still
-//! differ in them. Each peer publishes its marks as a list, and its catalog has that list's digest.
+//! differ in them. Each peer publishes its marks as a list, together with that list's digest.
 //!
 //! 1. Collect the digest of each peer's list.
-//! 2. Read the node's marks from its database, and download each distinct list. The state
-//!    keeps both for later runs.
+//! 2. Read the node's marks from its database, and download each distinct list. Both are cached
+//!    for later runs.
 //! 3. Count each mark. The node differs if it lacks a mark that more than half of the nodes have.
 
 use snapshot_format::{Epoch, InvalidBlobsDigest};
@@ -22,8 +22,8 @@ use crate::interrupt::causing_signal;
 use crate::output::{Escaped, Output, joined, one_line};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
 
-/// Counts the marks of the node's `epoch`, and warns of disputes. Returns `None` if there is
-/// nothing to compare, or if the node's marks cannot be read.
+/// Counts the votes for each mark in `epoch`, and warns of marks on which the nodes disagree.
+/// Returns `None` if there is nothing to compare, or if the node's marks cannot be read.
 pub(super) fn compare(
     node: &mut Node,
     epoch: Epoch,
@@ -57,7 +57,7 @@ pub(super) fn compare(
     let marks = match own_marks(earlier, &node.db, &mut node.database, boundary, out) {
         Ok(marks) => saved.marks.insert(marks),
         Err(error) if causing_signal(&error).is_some() => return Err(error),
-        // The check of the database's position says that it is not read.
+        // `position::check` reports that this user may not read the database.
         Err(_) if node.database.is_withheld => return Ok(None),
         Err(_) if !has_database => {
             out.warn(
@@ -67,14 +67,16 @@ pub(super) fn compare(
             return Ok(None);
         }
         Err(error) => {
-            // A node stays `Active` with such a table, but fails the requests that read it.
+            // A corrupt table must affect the verdict: the node still reports itself as `Active`,
+            // but fails the requests that read the table.
             node.database.has_failed |= is_checksum_mismatch(&error);
             warn_of_unreadable_marks(&error, out);
             return Ok(None);
         }
     };
-    let own = marks.own();
+    let node_marks = marks.own();
 
+    // Cached lists stand in for the lists that cannot be downloaded in this run.
     let downloaded = cache.get(&facts.peers, epoch);
     let mut known = downloaded.clone();
     marks.add_to(&mut known, epoch);
@@ -85,24 +87,26 @@ pub(super) fn compare(
         epoch,
         lists: &known,
     };
-    let count = votes.count(OwnMarks::Voting(&own));
+    let count = votes.count(OwnMarks::Voting(&node_marks));
     out.warn_all(votes.describe_failures());
     out.warn_all(describe_disputes(&count.disputed));
 
+    // A repair must not rely on cached or forgeable answers, so count again without them.
     let trusted_votes = PeerLists {
         peers: &facts.peers.without_forgeable_votes(),
         epoch,
         lists: &downloaded,
     };
-    let confirming_peers = confirming_peers(&count, &trusted_votes.count(OwnMarks::Voting(&own)));
+    let trusted_count = trusted_votes.count(OwnMarks::Voting(&node_marks));
     Ok(Some(MarkFacts {
+        confirming_peers: confirming_peers(&count, &trusted_count),
         count,
-        confirming_peers,
         has_newer_list: known.has_newer(),
     }))
 }
 
-/// The fewest peers that have one of the missing marks, if the `trusted` count finds all of them.
+/// Counts the trusted peers that confirm each mark that the node lacks, and returns the minimum.
+/// Returns `None` if no mark is missing, or if `trusted` finds fewer missing marks than `count`.
 fn confirming_peers(count: &MarkCount, trusted: &MarkCount) -> Option<usize> {
     if trusted.missing.len() < count.missing.len() {
         return None;
@@ -118,8 +122,8 @@ fn warn_of_unreadable_marks(error: &CliError, out: &mut Output) {
     out.warn_with_hint(&problem, error);
 }
 
-/// A peer without a list may be the one that knows a mark which the others lack. A peer without
-/// a snapshot is already reported as absent.
+/// Warns of peers that have a snapshot but no list, because they may know a mark that the others
+/// lack. A peer without a snapshot is already reported as absent.
 fn warn_of_peers_without_list(
     peers: &Peers,
     digests: &Count<InvalidBlobsDigest>,

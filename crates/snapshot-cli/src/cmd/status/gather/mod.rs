@@ -1,9 +1,14 @@
-//! Collects the facts: what the sources claim, and how each claim compares with the node's
-//! snapshots.
+//! Collects the facts on which `status` bases its verdict.
 //!
-//! The cheapest evidence comes first. Most claims have the node's own blob ID. For another blob ID,
-//! that snapshot's header shows whether the rows must differ. Only if it does not, as in another
-//! format version, is the snapshot downloaded and compared row by row.
+//! The *sources* are the chain, the peers and the reference file. A *claim* is a source's statement
+//! that the snapshot of an epoch has a certain blob ID or digest. Each claim is compared with the
+//! node's *record* of that epoch, which has the digests and blob IDs of the node's snapshot.
+//! A peer's claims come from its *catalog*, the index of its store. A *mirror* is any location
+//! from which a snapshot can be downloaded.
+//!
+//! The cheapest evidence comes first. Most claims have the node's own blob ID. A different blob ID
+//! means different rows if that snapshot has the same format version and framing, which its header
+//! shows. Otherwise the IDs are *incomparable*, and the snapshot is downloaded to compare the rows.
 //!
 //! | modules | job |
 //! | --- | --- |
@@ -49,10 +54,10 @@ use crate::recovery::read_version;
 
 /// How long the verdict waits for the headers of all other snapshots of an epoch.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it waits for a snapshot whose blob ID does not show whether the rows differ.
+/// How long the verdict waits for the download of a snapshot with an incomparable blob ID.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// How often a run starts at most, if the node keeps removing the files that it has listed.
+/// The maximum number of attempts, if the node keeps removing files during the comparison.
 const MAX_ATTEMPTS: usize = 3;
 
 /// One run of `status`.
@@ -62,16 +67,24 @@ pub(super) struct Check<'a> {
     pub(super) sources: Sources,
     pub(super) facts: Facts,
     pub(super) failed_downloads: Vec<FailedDownload>,
-    /// The other snapshots that newer software wrote.
-    newer: BTreeSet<BlobId>,
+    /// The other nodes' snapshots whose format version this release does not know.
+    in_newer_format: BTreeSet<BlobId>,
+    /// The peers' lists of invalid blobs.
     lists: ListCache,
-    /// The snapshots whose headers a mirror has sent in this run, or has failed to.
-    deliveries: RefCell<Vec<(BlobId, Vec<Location>, Delivery)>>,
+    probes: RefCell<Vec<Probe>>,
+}
+
+/// The cached result of requesting a snapshot's header, to test whether `mirrors` can deliver it.
+struct Probe {
+    blob_id: BlobId,
+    mirrors: Vec<Location>,
+    delivery: Delivery,
 }
 
 impl<'a> Check<'a> {
     /// Asks the sources and lists the node's snapshots, without comparing them.
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
+        // Later errors can then suggest the command that recovers this node.
         remember_node(&args.installation.db, &bootstrap_command(args, ""));
 
         let mut facts = Facts {
@@ -83,26 +96,27 @@ impl<'a> Check<'a> {
         // be behind.
         let mut node = Node::open(args, &mut facts)?;
 
-        // The watch script remembers no source.
-        let last = if args.as_watch {
+        // `--as-watch` imitates the script `blob-snapshot-watch`, which caches no answers.
+        let cached_votes = if args.as_watch {
             LastBallots::new()
         } else {
             last_ballots::load(&node, &facts)
         };
         if facts.peers_file.is_refused() {
-            facts.peers = Peers::of_refused_file(&last);
+            facts.peers = Peers::of_refused_file(&cached_votes);
         }
-        facts.add_claims_of_peers(&last);
+        facts.add_claims_of_peers(&cached_votes);
 
+        // The node's snapshots help to choose the epoch of reference lines with several numbers.
         let ambiguous = mem::take(&mut sources.ambiguous);
         sources
             .errors
             .extend(ambiguous.resolve(&mut node, &mut facts, out));
         Ok(Self {
             failed_downloads: Vec::new(),
-            newer: BTreeSet::new(),
+            in_newer_format: BTreeSet::new(),
             lists: ListCache::default(),
-            deliveries: RefCell::default(),
+            probes: RefCell::default(),
             args,
             node,
             sources,
@@ -110,8 +124,8 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// Runs `judge`. If the node has passed a boundary meanwhile and removed a listed artifact, the
-    /// result may describe no moment at all, so the run starts again.
+    /// Runs `judge`, and retries if the node has meanwhile passed a boundary and removed a snapshot
+    /// or checkpoint. The result could otherwise mix facts from before and after that boundary.
     pub(super) fn at_one_moment<T>(
         &mut self,
         judge: impl Fn(&mut Self, &mut Output) -> Result<T>,
@@ -123,8 +137,8 @@ impl<'a> Check<'a> {
                 return Ok(result);
             }
             match Self::open(self.args, out) {
-                Ok(later) => *self = later,
-                // No boundary removes the directory itself.
+                Ok(reopened) => *self = reopened,
+                // A boundary never removes the whole directory, so a retry would not help.
                 Err(_) => return Ok(result),
             }
         }
@@ -146,7 +160,7 @@ impl<'a> Check<'a> {
 
             self.read_headers(epoch);
             if self.facts.restored_snapshot == Some(epoch) {
-                // The present tables have no earlier epoch.
+                // Earlier epochs describe the tables that the restore replaced, so stop here.
                 self.compare_restored(epoch, out);
                 break;
             }
@@ -165,7 +179,7 @@ impl<'a> Check<'a> {
             self.report_incomparable(epoch);
         }
 
-        // Downloads that a signal has cancelled only look like failures of the sources.
+        // If a signal has cancelled the downloads, report the signal and do not blame the sources.
         Ok(cancellable_progress().check()?)
     }
 
@@ -205,7 +219,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Finds out whether the node's newest snapshot describes its database, and closes that.
+    /// Checks that the node's database has reached its newest snapshot, then closes the database.
     pub(super) fn check_database(&mut self, out: &mut Output) -> Result<()> {
         let state = position::check(self.args, &mut self.node, out);
         self.node.database.close();
@@ -216,34 +230,35 @@ impl<'a> Check<'a> {
     /// Derives the node's record of `epoch`, with a blob ID for each number of shards that the
     /// sources use.
     pub(super) fn update(&mut self, epoch: Epoch, out: &mut Output) -> Result<()> {
-        let mut numbers = Vec::new();
+        let mut shard_counts = Vec::new();
         for claim in self.facts.deciding(epoch) {
-            numbers.extend(claim.id.blob().map(|(_, n_shards)| n_shards));
+            shard_counts.extend(claim.id.blob().map(|(_, n_shards)| n_shards));
         }
         // The blob ID is derived in advance, because an answer can come after the file is gone.
         if !self.args.as_watch {
-            numbers.push(self.facts.n_shards());
+            shard_counts.push(self.facts.n_shards());
         }
 
-        numbers.retain(|n_shards| *n_shards <= self.facts.max_shards());
-        let shards = numbers.into_iter().flat_map(ShardCount::new).collect();
+        shard_counts.retain(|n_shards| *n_shards <= self.facts.max_shards());
+        let shards = shard_counts.into_iter().flat_map(ShardCount::new).collect();
         self.node.update(epoch, &shards, out)?;
 
-        // Only a reference can have a SHA-256, and its line can also come after the file is gone.
+        // The SHA-256 is also derived in advance, but only the reference file can contain one.
         if self.args.reference.is_some() {
             self.node.add_sha256(epoch)?;
         }
         Ok(())
     }
 
-    /// Adds what a chain or a reference that fails has claimed about `epoch` in the last run.
+    /// Adds the cached claims about `epoch` if the chain or the reference file has failed, and
+    /// updates the cache.
     fn apply_claim_cache(&mut self, epoch: Epoch) {
         let Some(saved) = self.node.saved.get_mut(&epoch) else {
             return;
         };
         let earlier = mem::take(&mut saved.claims);
 
-        // The peers' catalogs are no evidence against the chain.
+        // Once the chain certifies the epoch, discard the results that relied on the peers' word.
         let was_certified = earlier.iter().any(|claim| claim.source == Claimant::Chain);
         if self.facts.is_certified(epoch) && !was_certified {
             saved.record.forget_catalogs();
@@ -252,7 +267,8 @@ impl<'a> Check<'a> {
             cached_claims::merge_cached_claims(&mut self.facts, epoch, &saved.record, earlier);
     }
 
-    /// The snapshots that decide about `epoch` and can be downloaded, each once.
+    /// Returns the distinct, downloadable snapshots that the claims about `epoch` name. In a
+    /// certified epoch, only the chain's claim counts.
     fn others(&self, epoch: Epoch) -> Vec<OtherSnapshot> {
         let claims = self.facts.deciding(epoch);
         let blobs: BTreeSet<_> = claims.iter().filter_map(|claim| claim.id.blob()).collect();
@@ -262,7 +278,7 @@ impl<'a> Check<'a> {
             .collect()
     }
 
-    /// Records for each other blob ID of `epoch` whether it shows that the rows differ.
+    /// Records, for each blob ID of `epoch` that differs from the node's, whether it is comparable.
     fn read_headers(&mut self, epoch: Epoch) {
         let mut others = self.others(epoch);
         let Some(saved) = self.node.saved.get_mut(&epoch) else {
@@ -270,9 +286,12 @@ impl<'a> Check<'a> {
         };
         let record = &mut saved.record;
         others.retain(|other| record.needs_header(other.id()));
-        // The catalogs are no evidence about a snapshot that the chain has certified.
+
+        // Skip a snapshot that the catalogs list in an unknown format version. If it is certified,
+        // the peers' word is not enough, so its header is still read.
         let newer = others.extract_if(.., |other| other.is_listed_as_newer && !other.is_certified);
-        self.newer.extend(newer.map(|other| other.blob_id));
+        self.in_newer_format
+            .extend(newer.map(|other| other.blob_id));
 
         let deadline = Instant::now() + HEADER_TIMEOUT;
         let results = in_parallel(&others, |other| other.is_comparable(record, deadline));
@@ -282,7 +301,7 @@ impl<'a> Check<'a> {
                     record.is_comparable.insert(other.blob_id, is_comparable);
                 }
                 Err(error) if is_newer_snapshot(&error) => {
-                    self.newer.insert(other.blob_id);
+                    self.in_newer_format.insert(other.blob_id);
                 }
                 // The next run asks again.
                 Err(_) => {}
@@ -290,7 +309,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Compares the rows of the snapshots of `epoch` whose blob IDs show nothing about them.
+    /// Downloads the snapshots of `epoch` whose blob IDs are incomparable, and compares their rows.
     fn download_incomparable(&mut self, epoch: Epoch, out: &mut Output) {
         for other in self.others(epoch) {
             let Some(record) = self.node.record(epoch) else {
@@ -318,7 +337,7 @@ impl<'a> Check<'a> {
                 continue;
             }
             let blob_id = claim.id.blob().map(|(blob_id, _)| blob_id);
-            let error = if blob_id.is_some_and(|blob_id| self.newer.contains(&blob_id)) {
+            let error = if blob_id.is_some_and(|blob_id| self.in_newer_format.contains(&blob_id)) {
                 CliError::new(
                     FailureKind::Snapshot,
                     "its snapshot has a newer format version",
@@ -343,6 +362,7 @@ impl<'a> Check<'a> {
         }
     }
 
+    /// The network's public aggregator: an HTTP server for the blobs that Walrus stores.
     fn aggregator(&self) -> Option<Location> {
         self.sources.chain.as_ref()?.aggregator()
     }
@@ -358,8 +378,8 @@ impl<'a> Check<'a> {
 
         let answers = self.facts.peers.answers();
         let catalogs: Vec<_> = answers
-            .flat_map(|answer| &answer.catalog)
-            .filter(|catalog| lists(catalog, epoch, blob_id))
+            .filter_map(|answer| answer.catalog.as_ref().ok())
+            .filter(|catalog| has_snapshot(catalog, epoch, blob_id))
             .collect();
         let origins = catalogs
             .iter()
@@ -379,11 +399,11 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// The peers that have a snapshot, and then `--from`. Without that option, a certified snapshot
-    /// can also come from the public aggregator.
+    /// Returns a snapshot's mirrors: first the peers that have it, then the locations in `--from`.
+    /// Without that option, a certified snapshot can also come from the public aggregator.
     fn mirrors_of(&self, epoch: Epoch, blob_id: BlobId, is_certified: bool) -> Vec<Location> {
         let peers = &self.facts.peers;
-        let mut mirrors = peers.locations(|catalog| lists(catalog, epoch, blob_id));
+        let mut mirrors = peers.locations(|catalog| has_snapshot(catalog, epoch, blob_id));
         if mirrors.is_empty() {
             // A peer may list the same bytes for another number of shards.
             mirrors = peers.locations(|catalog| catalog.get(epoch).is_some());
@@ -406,10 +426,10 @@ impl Lookups for Check<'_> {
 
     fn version(&self, snapshot: &PlannedSnapshot) -> Option<FormatVersion> {
         let PlannedSnapshot { epoch, blob_id, .. } = *snapshot;
-        if let Some(own) = self.node.record(epoch)
-            && own.has_blob_id(blob_id, snapshot.shards.get())
+        if let Some(record) = self.node.record(epoch)
+            && record.has_blob_id(blob_id, snapshot.shards.get())
         {
-            return Some(own.version);
+            return Some(record.version);
         }
         if let Some((listed, version)) = self.facts.peers.versions(epoch).winner()
             && listed.blob_id == blob_id
@@ -430,7 +450,9 @@ impl Lookups for Check<'_> {
         if let Some(failure) = failures.find(|failure| failure.blob_id == blob_id) {
             return Delivery::Failed(failure.cause.clone());
         }
-        // The chain shows that Walrus stores it, and an aggregator may take minutes to answer.
+
+        // Walrus stores every certified snapshot, so assume that an aggregator can deliver it. A
+        // test request could take minutes.
         let has_aggregator = match from {
             [] => self.aggregator().is_some(),
             _ => from
@@ -447,12 +469,13 @@ impl Lookups for Check<'_> {
             .locations(|catalog| snapshot.is_in(catalog));
         mirrors.retain(|peer| !from.contains(peer));
         mirrors.extend_from_slice(from);
-        let mut known = self.deliveries.borrow_mut();
-        if let Some((.., delivery)) = known
+
+        let mut probes = self.probes.borrow_mut();
+        if let Some(probe) = probes
             .iter()
-            .find(|(id, asked, _)| *id == blob_id && *asked == mirrors)
+            .find(|probe| probe.blob_id == blob_id && probe.mirrors == mirrors)
         {
-            return delivery.clone();
+            return probe.delivery.clone();
         }
 
         let delivery = match read_version(snapshot, mirrors.clone(), HEADER_TIMEOUT) {
@@ -460,12 +483,16 @@ impl Lookups for Check<'_> {
             Err(error) if is_fault_of_mirrors(&error) => Delivery::Failed(one_line(&error)),
             Err(_) => Delivery::Slow,
         };
-        known.push((blob_id, mirrors, delivery.clone()));
+        probes.push(Probe {
+            blob_id,
+            mirrors,
+            delivery: delivery.clone(),
+        });
         delivery
     }
 }
 
-fn lists(catalog: &Catalog, epoch: Epoch, blob_id: BlobId) -> bool {
+fn has_snapshot(catalog: &Catalog, epoch: Epoch, blob_id: BlobId) -> bool {
     let entry = catalog.get(epoch);
     entry.is_some_and(|entry| entry.blob_id == blob_id)
 }

@@ -1,4 +1,9 @@
-//! Another node's snapshot: its header, its download, and the rows in which it differs.
+//! Compares another node's snapshot with this node's, when their blob IDs differ.
+//!
+//! Different blob IDs mean different rows only if both files have the same format version and
+//! framing. The snapshot's header shows that, and often so does a peer's *catalog*, the index of
+//! its store. Otherwise, or to show which rows differ, the snapshot is downloaded. The results are
+//! saved in the node's [`DigestRecord`] of that epoch, so that later runs need not repeat the work.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -32,10 +37,12 @@ pub(crate) struct OtherSnapshot {
     pub(crate) blob_id: BlobId,
     pub(crate) shards: ShardCount,
     pub(crate) is_certified: bool,
-    /// What the catalog of each peer that lists the snapshot says about its file.
+    /// The format version and content digest according to each catalog that lists the snapshot.
+    /// `None` for a catalog that does not state them.
     pub(crate) origins: Vec<Option<Origin>>,
     /// Whether those catalogs all give a format version that this release does not know.
     pub(crate) is_listed_as_newer: bool,
+    /// The locations from which the snapshot can be downloaded.
     pub(crate) mirrors: Vec<Location>,
 }
 
@@ -45,7 +52,8 @@ pub(crate) struct FailedDownload {
     pub(crate) cause: String,
 }
 
-/// Whether `bootstrap` would meet `error` too. It has its own disk, and no time limit.
+/// Whether the mirrors caused `error`, so that `bootstrap` would fail too. Timeouts and local I/O
+/// errors do not count, because `bootstrap` has no time limit, and writes to another directory.
 pub(crate) const fn is_fault_of_mirrors(error: &FetchError) -> bool {
     !matches!(
         error,
@@ -70,25 +78,26 @@ impl OtherSnapshot {
         options
     }
 
-    /// Whether this snapshot's other blob ID shows that its rows differ from the node's record
-    /// `own`. That is so if the peers' catalogs state other rows in the same format version, or if
-    /// the header has that version and the counted framing, which nodes write.
+    /// Whether the different blob ID proves that this snapshot's rows differ from the node's. It
+    /// does if the catalogs state another content digest in the node's format version, or if the
+    /// header has that version and the counted framing, which nodes write.
     ///
     /// Fails if the header is needed, and does not arrive by `deadline`.
     pub(crate) fn is_comparable(
         &self,
-        own: &DigestRecord,
+        node_record: &DigestRecord,
         deadline: Instant,
     ) -> Result<bool, FetchError> {
         // The catalogs usually make the request unnecessary. They are the peers' word, so they are
         // no evidence about a snapshot that the chain has certified.
         if !self.is_certified {
-            let has_other_version = |origin: &Origin| origin.version != own.version;
+            let has_other_version = |origin: &Origin| origin.version != node_record.version;
             if self.all_peers_state(has_other_version) {
                 return Ok(false);
             }
-            let has_other_rows =
-                |origin: &Origin| origin.version == own.version && origin.content != own.content;
+            let has_other_rows = |origin: &Origin| {
+                origin.version == node_record.version && origin.content != node_record.content
+            };
             if self.all_peers_state(has_other_rows) {
                 return Ok(true);
             }
@@ -96,7 +105,7 @@ impl OtherSnapshot {
 
         let options = self.options(deadline.saturating_duration_since(Instant::now()));
         let found = find(&options, &cancellable_progress(), &|_| {})?;
-        Ok(found.header.framing() == Framing::Counted && found.version == own.version)
+        Ok(found.header.framing() == Framing::Counted && found.version == node_record.version)
     }
 
     /// Whether every peer that lists the snapshot describes its file, in a way that passes `test`.
@@ -105,8 +114,10 @@ impl OtherSnapshot {
         !self.origins.is_empty() && self.origins.iter().all(passes)
     }
 
-    /// Downloads the snapshot and compares the rows, once. The next run resumes after `timeout`. A
-    /// failure is only a warning. It is also returned if the mirrors have caused it.
+    /// Downloads the snapshot and saves how its rows differ, unless that result is already saved.
+    /// If the download exceeds `timeout`, the next run resumes it.
+    ///
+    /// A failure causes only a warning. Returns the failure if the mirrors caused it.
     pub(crate) fn diff(
         &self,
         node: &mut Node,
@@ -115,10 +126,10 @@ impl OtherSnapshot {
     ) -> Option<FailedDownload> {
         // The node may have deleted its snapshot. An unusable state directory is reported
         // elsewhere.
-        let own = node.file(self.epoch);
+        let node_file = node.file(self.epoch);
         let saved = node.saved.get_mut(&self.epoch);
         let download = node.state_dir.file(DOWNLOAD);
-        let (Some(own), Some(saved), Ok(download)) = (own, saved, download) else {
+        let (Some(node_file), Some(saved), Ok(download)) = (node_file, saved, download) else {
             return None;
         };
         if saved.record.diff(self.id()).is_some() {
@@ -127,7 +138,7 @@ impl OtherSnapshot {
 
         let compared = self
             .download(&download, timeout, out)
-            .and_then(|()| self.compare_rows(&own, &download, out));
+            .and_then(|()| self.compare_rows(&node_file, &download, out));
         let error = match compared {
             Ok(diff) => {
                 saved.record.diffs.push(diff);
@@ -138,34 +149,37 @@ impl OtherSnapshot {
 
         let cause = one_line(&error);
         out.warn(format_args!("cannot compare rows: {cause}"));
-        let is_from_mirrors = error.cause().is_some_and(is_fault_of_mirrors);
-        is_from_mirrors.then_some(FailedDownload {
+        if !error.cause().is_some_and(is_fault_of_mirrors) {
+            return None;
+        }
+        Some(FailedDownload {
             blob_id: self.blob_id,
             cause,
         })
     }
 
-    /// Compares this snapshot's content digest with a restored snapshot whose file is missing,
-    /// once. Without a `timeout`, nothing is downloaded.
+    /// Compares only the content digests, unless that result is already saved. This is for a node
+    /// that was restored from a snapshot, but has no copy of that file. If `download_timeout` is
+    /// `None`, only the catalogs are used.
     pub(crate) fn compare_content(
         &self,
         node: &mut Node,
-        timeout: Option<Duration>,
+        download_timeout: Option<Duration>,
         out: &mut Output,
     ) {
         let Some(saved) = node.saved.get_mut(&self.epoch) else {
             return;
         };
-        let own = &mut saved.record;
-        if own.is_comparable.contains_key(&self.blob_id) {
+        let node_record = &mut saved.record;
+        if node_record.is_comparable.contains_key(&self.blob_id) {
             return;
         }
 
-        let content = match (self.stated_content(own.version), timeout) {
+        let content = match (self.stated_content(node_record.version), download_timeout) {
             (Some(stated), _) => Some(stated),
             (None, None) => return,
             (None, Some(timeout)) => match self.download_record(&node.state_dir, timeout, out) {
-                Ok(record) => record.content_in(own.version),
+                Ok(record) => record.content_in(node_record.version),
                 Err(error) => {
                     let cause = one_line(&error);
                     out.note(format_args!("cannot compare the restored rows: {cause}"));
@@ -174,16 +188,20 @@ impl OtherSnapshot {
             },
         };
 
-        own.is_comparable.insert(self.blob_id, content.is_some());
+        node_record
+            .is_comparable
+            .insert(self.blob_id, content.is_some());
         match content {
-            Some(content) if content == own.content => own.restored.same_rows.push(self.id()),
-            Some(_) => own.restored.other_rows.push(self.id()),
+            Some(content) if content == node_record.content => {
+                node_record.restored.same_rows.push(self.id());
+            }
+            Some(_) => node_record.restored.other_rows.push(self.id()),
             None => {}
         }
     }
 
-    /// The content digest in `version`, if the peers' catalogs all state the same one. They are no
-    /// evidence about a snapshot that the chain has certified.
+    /// Returns the content digest in `version`, if all catalogs state the same digest. Returns
+    /// `None` for a certified snapshot, for which the peers' word is not enough.
     fn stated_content(&self, version: FormatVersion) -> Option<ContentDigest> {
         let content = self.origins.first()?.as_ref()?.content;
         let is_same = |origin: &Origin| origin.version == version && origin.content == content;
@@ -215,9 +233,9 @@ impl OtherSnapshot {
 
     /// Compares the node's file, A, with the download, B. The lines of the result are the names of
     /// the files, the first differing rows, a summary by table, and the likely causes.
-    fn compare_rows(&self, own: &Path, download: &Path, out: &mut Output) -> Result<Diff> {
+    fn compare_rows(&self, node_file: &Path, download: &Path, out: &mut Output) -> Result<Diff> {
         let b = &mut Input::file(download);
-        let a = &mut artifacts::open(own, Some(b.version), out)?;
+        let a = &mut artifacts::open(node_file, Some(b.version), out)?;
         let version = b.version;
         let mut lines = vec![
             format!("--- A: {}", a.source.name()),
@@ -229,6 +247,7 @@ impl OtherSnapshot {
         let compared = out.meter().stage(a.stage(), |progress| {
             diff_rows(Sides { a, b }, progress, |event| {
                 match event {
+                    // Note the header fields that A has and B lacks.
                     DiffEvent::Headers(_, collector) => lacking_fields = collector.unsaid().b,
                     DiffEvent::Row(row) if rows.len() < MAX_ROWS => {
                         rows.push(RowReport::new(row).to_string());

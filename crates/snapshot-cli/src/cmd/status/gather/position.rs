@@ -1,7 +1,7 @@
 //! Checks that the node's database has reached the node's newest snapshot.
 //!
-//! The snapshot stays when the database is lost or rolled back. It may then agree with the network,
-//! and say nothing about the rows that the node has.
+//! The snapshot file can survive when the database is lost or rolled back. The file may then agree
+//! with the network, although the node no longer has those rows.
 
 use std::io::{self, ErrorKind};
 
@@ -22,12 +22,13 @@ use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
 use crate::interrupt::causing_signal;
 use crate::output::{Output, one_line};
 
-/// Compares the database with the node's newest snapshot, and warns unless it has reached that.
+/// Warns if the database is behind the node's newest snapshot, or is unreadable. Returns
+/// `Unsuspected` if no problem is found, or if only the snapshots can be judged.
 pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
     let Some(boundary) = node.newest_boundary() else {
         return without_snapshot(args, node, out);
     };
-    let Some(run) = node.database.run.clone() else {
+    let Some(run_id) = node.database.run_id.clone() else {
         return Ok(without_database(args, node, out));
     };
     if !NodeDatabase::IS_SUPPORTED {
@@ -37,28 +38,29 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         out.note("only the snapshots are judged, because this user may not read the database");
         return Ok(DatabaseState::Unsuspected);
     }
-    // The failure was reported together with the marks.
+    // `marks::compare` has already tried to read the database, and has reported the failure.
     if node.database.has_failed {
         return Ok(DatabaseState::Unreadable);
     }
 
-    // A file can be lost at any time, so no earlier result replaces this check.
+    // A database file can be lost at any time, so this check is never cached.
     let complete = NodeDatabase::require_files(&node.db, out)
         .and_then(|()| NodeDatabase::require_tables(&node.db));
     if let Err(error) = complete {
         return Ok(unreadable(&error, out));
     }
 
-    // A database only moves forward during one run of the node, so its WAL need not be read again.
+    // A database only moves forward while its node keeps running. If it had reached the snapshot
+    // earlier in the same run of the node, do not open it again, which would read the whole WAL.
     let path = node.db.canonicalize().ok();
     let mut saved = None;
     if node.present.contains_key(&boundary.epoch) {
         saved = node.saved.get_mut(&boundary.epoch);
     }
-    if saved
+    let is_known_to_have_reached = saved
         .as_ref()
-        .is_some_and(|saved| saved.reached_in.as_ref() == Some(&run) && saved.database == path)
-    {
+        .is_some_and(|saved| saved.reached_in.as_ref() == Some(&run_id) && saved.database == path);
+    if is_known_to_have_reached {
         return Ok(DatabaseState::Unsuspected);
     }
 
@@ -74,16 +76,18 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
 
     let position = database.position;
     let mut is_behind = position.is_behind(boundary);
-    // Without a `BOUNDARY` file, only a checkpoint's own database shows its events.
+    // A checkpoint's event cursor is normally in its file `BOUNDARY`. If that file is missing, open
+    // the checkpoint to read the cursor.
     if let Some(artifact) = node.present.get(&boundary.epoch)
         && boundary.next_event.is_none()
-        && let Moment::NamedCheckpoint(taken) = artifacts::open(artifact, None, out)?.moment()
+        && let Moment::NamedCheckpoint(checkpoint_position) =
+            artifacts::open(artifact, None, out)?.moment()
     {
-        is_behind |= position.lacks_events_of(&taken);
+        is_behind |= position.lacks_events_of(&checkpoint_position);
     }
     if !is_behind {
         if let Some(saved) = saved {
-            saved.reached_in = Some(run);
+            saved.reached_in = Some(run_id);
             saved.database = path;
         }
         return Ok(DatabaseState::Unsuspected);
@@ -107,7 +111,8 @@ fn unreadable(error: &CliError, out: &mut Output) -> DatabaseState {
     DatabaseState::Unreadable
 }
 
-/// A node without a snapshot is behind in any case, but its database may record why.
+/// Checks the database of a node that has no snapshot. Such a node is behind in any case, but its
+/// database may show why.
 fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
     if args.as_watch {
         return Ok(DatabaseState::Unsuspected);
@@ -135,7 +140,8 @@ fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseSt
     }
 
     let cause = match database.unknown_pool() {
-        Ok(cause) => cause?,
+        Ok(None) => return None,
+        Ok(Some(cause)) => cause,
         Err(error) => return Some(unreadable(&error, out)),
     };
     out.warn(format_args!(
@@ -145,29 +151,32 @@ fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseSt
     Some(DatabaseState::Behind(cause))
 }
 
-/// Tells a lost database from a directory that has only ever had copies of snapshots, which are
-/// judged on their own.
+/// Handles snapshots without a database. If the database was lost, the node is behind. If the
+/// directory has only ever held copies of snapshots, they are judged on their own.
 fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> DatabaseState {
     // A directory that `--snapshot-dir` names need not be inside a database.
-    let is_storage_path = args.snapshot_dir.is_none();
+    let is_path_from_config = args.snapshot_dir.is_none();
     let snapshots = &args.installation.snapshots;
-    let above = if is_storage_path {
+    let storage_path = if is_path_from_config {
         &node.db
     } else {
         parent(snapshots)
     };
+
+    // Look for a database that an earlier run of `status` has read here. The state of release 0.7
+    // shows that a database was read, but lacks its path.
     let has_usual_name = snapshots.ends_with(SNAPSHOTS);
-    let was_read_here = node.saved.values().any(|saved| match &saved.database {
-        Some(db) => is_same_file(db, above) || is_same_file(db, &snapshots.join("..")),
+    let had_database = node.saved.values().any(|saved| match &saved.database {
+        Some(db) => is_same_file(db, storage_path) || is_same_file(db, &snapshots.join("..")),
         None => has_usual_name && saved.reached_in.is_some(),
     });
 
-    let contents = Contents::of(above);
-    if was_read_here || (is_storage_path && contents.is_of_node()) {
+    let contents = Contents::of(storage_path);
+    if had_database || (is_path_from_config && contents.is_of_node()) {
         out.warn(format_args!(
             "storage_path has no database that a node can open, so the snapshots there may not \
              describe the node: {}",
-            Procedure::of(above)
+            Procedure::of(storage_path)
         ));
         let cause = match contents {
             Contents::WithoutCurrent => "its database has no file CURRENT",
@@ -175,7 +184,7 @@ fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> Databas
         };
         return DatabaseState::Behind(cause.to_owned());
     }
-    if is_storage_path {
+    if is_path_from_config {
         out.warn("storage_path has no database, so only the snapshots there are judged");
     }
     DatabaseState::Unsuspected
@@ -193,10 +202,10 @@ pub(crate) fn is_disk_emptied(args: &StatusArgs, error: &CliError) -> bool {
 
     let dir = &args.installation.db;
     let contents = Contents::of(dir);
-    let was_read = StateDir::find(args.state.clone()).is_ok_and(|state| {
+    let had_database = StateDir::find(args.state.clone()).is_ok_and(|state| {
         let key = resolved(&dir.join(SNAPSHOTS)).display().to_string();
         let records = state.load_records::<SavedEpoch>(&key);
         records.values().any(|saved| saved.reached_in.is_some())
     });
-    contents == Contents::Empty || contents.is_of_node() || was_read
+    contents == Contents::Empty || contents.is_of_node() || had_database
 }

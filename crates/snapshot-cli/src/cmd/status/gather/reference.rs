@@ -1,5 +1,16 @@
-//! Reads the reference file (`docs/operations.md`, "The reference file"). People paste it together
-//! from logs, chats and spreadsheets. A line that cannot be understood is an error.
+//! Reads the reference file of `status --reference` (`docs/operations.md`, "The reference file").
+//!
+//! Each line has an epoch and one or more *values*: other nodes' digests or blob IDs, to compare
+//! this node's with. Operators paste the lines from logs, chats and spreadsheets, so there is no
+//! fixed syntax. A line that cannot be understood is an error.
+//!
+//! | modules | job |
+//! | --- | --- |
+//! | `word`, `table` | split a line into words and into cells |
+//! | `line` | classifies a line, and extracts its values |
+//! | `numbers` | finds the numbers that could be the line's epoch |
+//! | `choice` | chooses one of those numbers, and documents the rules |
+//! | `claims` | adds each value and its epoch to the facts that decide the verdict |
 
 mod choice;
 mod claims;
@@ -28,12 +39,14 @@ const MAX_SIZE: usize = 16 << 20;
 /// The maximum number of invalid lines that are reported.
 const MAX_ERRORS: usize = 10;
 
+/// One value in the file. A line with several values has an entry for each.
 pub(super) struct Entry {
+    /// The numbers on the line that could be the value's epoch.
     epochs: Epochs,
     pub(super) value: Value,
     /// The name of the file, and the number of the line.
-    line: String,
-    /// The start of the line, if an error may show it.
+    location: String,
+    /// The start of the line's text, to quote in errors. `None` if it might be a secret.
     quoted: Option<String>,
 }
 
@@ -44,7 +57,8 @@ pub(super) struct Contents {
     pub(super) errors: Vec<CliError>,
 }
 
-/// Reads the file at `path`, which the option or variable `setting` names.
+/// Reads the file at `path`. Errors mention `setting`, the option or environment variable that gave
+/// the path.
 pub(super) fn read(path: &Path, setting: &str) -> Contents {
     let failure = |error| Contents {
         entries: Vec::new(),
@@ -56,8 +70,9 @@ pub(super) fn read(path: &Path, setting: &str) -> Contents {
         Err(error) => return failure(unreadable(path, setting, &error)),
     };
 
-    // For a snapshot or a key, for example, one error is clearer than an error for each line.
     let contents = parse(&bytes, path);
+    // If this is another kind of file, such as a snapshot or a key, one error is clearer than an
+    // error for each line. `or_wrong_kind` supplies the message.
     let wrong_kind = WrongKind::new(path, FileKind::of_bytes(&bytes), FileKind::Reference);
     if contents.entries.is_empty() && wrong_kind.is_some() {
         return failure(CliError::usage("").or_wrong_kind(wrong_kind));
@@ -86,7 +101,8 @@ fn unreadable(path: &Path, setting: &str, error: &io::Error) -> CliError {
 }
 
 fn parse(bytes: &[u8], path: &Path) -> Contents {
-    // UTF-16 may have no byte order mark, and files that were concatenated have several.
+    // UTF-16 without a byte order mark leaves NUL characters, and concatenated files leave byte
+    // order marks in the middle. Remove both, and any bytes that cannot be decoded.
     let text = String::from_utf8_lossy(&plain_text(bytes))
         .replace(['\0', '\u{feff}', '\u{fffd}'], "")
         .replace("\r\n", "\n");
@@ -94,9 +110,10 @@ fn parse(bytes: &[u8], path: &Path) -> Contents {
     let mut contents = Contents::default();
     let mut epoch_column = None;
     for (line, number) in text.split(['\r', '\n']).zip(1_u32..) {
-        let name = || format!("{}, line {number}", Escaped(path.display()));
+        let location = || format!("{}, line {number}", Escaped(path.display()));
         let has_entries = !contents.entries.is_empty();
-        // Only a file with entries is known to be a reference and not a secret.
+        // The operator may have passed a private key by mistake, which errors must not print. So
+        // quote lines only after a valid entry.
         let quoted = has_entries.then(|| format!("{line:.200}"));
         match classify(line, epoch_column, has_entries) {
             Line::Ignored => {}
@@ -106,14 +123,14 @@ fn parse(bytes: &[u8], path: &Path) -> Contents {
                     contents.entries.push(Entry {
                         epochs: epochs.clone(),
                         value,
-                        line: name(),
+                        location: location(),
                         quoted: quoted.clone(),
                     });
                 }
             }
             Line::Invalid(problem) => {
                 if contents.errors.len() < MAX_ERRORS {
-                    let error = invalid_line(&name(), quoted.as_deref(), problem);
+                    let error = invalid_line(&location(), quoted.as_deref(), problem);
                     contents.errors.push(error);
                 }
             }
@@ -122,14 +139,14 @@ fn parse(bytes: &[u8], path: &Path) -> Contents {
     contents
 }
 
-/// The error for the line called `name`. It shows the `quoted` text.
-fn invalid_line(name: &str, quoted: Option<&str>, problem: Problem) -> CliError {
+/// Builds the error for the line at `location`, with the `quoted` text if there is any.
+fn invalid_line(location: &str, quoted: Option<&str>, problem: Problem) -> CliError {
     let subject = match quoted {
         Some(line) => format!("\"{}\"", Escaped(line)),
         None => "this line".to_owned(),
     };
     let problem = problem.text();
     CliError::usage(format!(
-        "{name}: {subject} {problem}, or put # and a space before it"
+        "{location}: {subject} {problem}, or put # and a space before it"
     ))
 }

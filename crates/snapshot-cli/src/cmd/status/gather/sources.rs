@@ -1,4 +1,5 @@
-//! Reads what other nodes have, according to the chain, the peers' catalogs and the reference file.
+//! Reads which snapshots other nodes have, from the three *sources* of `status`: the chain, the
+//! peers' stores and the reference file. The answers go into [`Facts`], which decide the verdict.
 
 use std::path::Path;
 
@@ -16,9 +17,11 @@ use crate::output::{Escaped, Output};
 use crate::peers::ask;
 use crate::recovery::plan::ChainView;
 
+/// The results of reading the sources that are not part of [`Facts`].
 #[derive(Default)]
 pub(crate) struct Sources {
     pub(crate) chain: Option<Chain>,
+    /// The entries of the reference file whose epoch is not yet known.
     pub(super) ambiguous: Ambiguous,
     /// Why sources cannot be used.
     pub(crate) errors: Vec<CliError>,
@@ -61,9 +64,9 @@ impl Sources {
         Ok(sources)
     }
 
-    fn read_peers(&mut self, node: &Installation, facts: &mut Facts, out: &mut Output) {
+    fn read_peers(&mut self, installation: &Installation, facts: &mut Facts, out: &mut Output) {
         let chain_epoch = facts.chain.as_ref().map(|chain| chain.epoch);
-        let (peers, warnings) = ask::catalogs(node, chain_epoch, ask::TIME_LIMIT);
+        let (peers, warnings) = ask::catalogs(installation, chain_epoch, ask::TIME_LIMIT);
         out.warn_all(warnings.into_iter().map(Escaped));
 
         for answer in peers.answers() {
@@ -84,12 +87,15 @@ impl Sources {
             };
             self.errors.push(unusable_peer(peer, cause));
         }
-        // No promise of a recovery may rest on a store that can be lost with the node.
+
+        // `status` also checks that the node could recover from its peers. The node's own stores
+        // must not count for that, because they can be lost together with the node.
         facts.peers = peers.without_own_stores();
-        facts.peers_file.clone_from(&node.peers_file);
+        facts.peers_file.clone_from(&installation.peers_file);
     }
 
     fn read_reference(&mut self, path: &Path, as_watch: bool, facts: &mut Facts, out: &mut Output) {
+        // Errors name the setting. For the script `blob-snapshot-watch`, it is a variable.
         let setting = if as_watch {
             "BLOB_SNAPSHOT_REFERENCE"
         } else {
@@ -108,11 +114,12 @@ impl Sources {
         self.errors.extend(contents.errors);
 
         // A blob ID depends on the number of shards, which cannot be assumed for a private network.
+        // Only public networks have a known aggregator (an HTTP server for blobs).
         let chain = self.chain.as_ref();
         let is_private = chain.is_some_and(|chain| chain.aggregator().is_none());
         let knows_shards = !facts.are_shards_assumed() || !is_private;
 
-        let mut first_impossible = None;
+        let mut first_epoch_error = None;
         for entry in contents.entries {
             let id = match entry.value {
                 Value::Blob(id) if knows_shards => SnapshotId::Blob(id, facts.n_shards()),
@@ -123,17 +130,18 @@ impl Sources {
                 Value::Content(digest) => SnapshotId::Content(digest),
                 Value::File(digest) => SnapshotId::File(digest),
             };
-            if let Err(error) = self.ambiguous.add_or_keep(entry, id, facts) {
-                first_impossible.get_or_insert(error);
+            if let Err(error) = self.ambiguous.add_or_defer(entry, id, facts) {
+                first_epoch_error.get_or_insert(error);
             }
         }
-        self.errors.extend(first_impossible);
+        self.errors.extend(first_epoch_error);
     }
 }
 
+/// Adds the certified snapshots and the current epoch's votes to `facts`.
 fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {
     let n_shards = state.shards.get();
-    let mut chain = ChainFacts {
+    let mut chain_facts = ChainFacts {
         network: chain.network.to_string(),
         epoch: state.epoch,
         n_shards,
@@ -147,13 +155,13 @@ fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {
             facts
                 .claims
                 .push(Claim::new(certified.epoch, id, Claimant::Chain));
-            chain.last_certified_epoch = Some(certified.epoch);
+            chain_facts.last_certified_epoch = Some(certified.epoch);
         }
 
-        // The contract does not clear the tally at a boundary.
+        // The contract does not clear the votes at a boundary, so they may be from an old epoch.
         if snapshots.tally_epoch == state.epoch && !snapshots.weights.is_empty() {
             let weights = snapshots.weights.iter();
-            chain.vote = Some(ChainVote {
+            chain_facts.vote = Some(ChainVote {
                 quorum: u32::from(n_shards) * 2 / 3 + 1,
                 own_weight: None,
                 weights: weights
@@ -162,5 +170,5 @@ fn add_chain(chain: &Chain, state: &ChainState, facts: &mut Facts) {
             });
         }
     }
-    facts.chain = Some(chain);
+    facts.chain = Some(chain_facts);
 }

@@ -20,23 +20,25 @@ use crate::input::NodeDatabase;
 use crate::input::artifacts::{changed, stamp_of};
 use crate::output::Output;
 
-/// The node's database, which is opened at most once: that reads a WAL of up to 10 GiB.
+/// The node's database. It is opened on first use and then stays open, because opening it reads a
+/// WAL of up to 10 GiB.
 pub(crate) struct LazyDatabase {
-    /// Identifies the node's present run on this database; `None` if there is no database.
-    pub(crate) run: Option<String>,
+    /// An ID that changes whenever the node starts or stops. `None` if there is no database.
+    pub(crate) run_id: Option<String>,
     /// Whether the database could not be opened, or has a corrupt table.
     pub(crate) has_failed: bool,
-    /// Whether the user has asked only about the snapshots, and may not read the database.
+    /// Whether the database is optional, and this user lacks the permission to read it.
     pub(crate) is_withheld: bool,
     opened: Option<NodeDatabase>,
 }
 
 impl LazyDatabase {
+    /// `is_optional` says that the user has asked only about the snapshots, with `--snapshot-dir`.
     pub(crate) fn new(db: &Path, is_optional: bool) -> Self {
         Self {
-            run: identify_run(db),
+            run_id: identify_run(db),
             has_failed: false,
-            is_withheld: is_optional && has_database(db) && is_denied(db),
+            is_withheld: is_optional && has_database(db) && lacks_read_access(db),
             opened: None,
         }
     }
@@ -56,7 +58,8 @@ impl LazyDatabase {
     }
 }
 
-/// A text that changes when the node starts or stops, and when a stopped node's logs change.
+/// Returns an ID that changes when the node starts or stops. While the node is stopped, the ID also
+/// changes with the WAL, the manifest and RocksDB's info log, `LOG`.
 fn identify_run(db: &Path) -> Option<String> {
     // RocksDB replaces `CURRENT` at every successful start, and so does every restore.
     let current = stamp_of(&db.join("CURRENT")).ok()?;
@@ -64,7 +67,8 @@ fn identify_run(db: &Path) -> Option<String> {
         return Some(format!("{current} running {pid:?}"));
     }
 
-    // A crash can leave logs on which no node starts. A start that fails changes only `LOG`.
+    // A crash can leave a WAL or manifest that prevents the node from starting. A failed start
+    // changes only `LOG`.
     let mut logs = names_in(db).unwrap_or_default();
     logs.retain(|name| name.ends_with(".log") || name.starts_with("MANIFEST-") || name == "LOG");
     let last_change = logs.iter().filter_map(|name| changed(&db.join(name))).max();
@@ -72,7 +76,7 @@ fn identify_run(db: &Path) -> Option<String> {
 }
 
 /// Whether this user lacks the permission to list `db`, or to read one of RocksDB's files there.
-fn is_denied(db: &Path) -> bool {
+fn lacks_read_access(db: &Path) -> bool {
     let is_denied = |path: &Path| {
         File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     };
@@ -94,7 +98,7 @@ mod with_rocksdb {
     use crate::input::{Boundary, NodeDatabase, node_marks};
     use crate::output::Output;
 
-    /// The marks in `database` from before `boundary`.
+    /// Reads the marks of the blobs that were declared invalid before `boundary`.
     pub(crate) fn read_list(
         database: &NodeDatabase,
         boundary: Boundary,
@@ -116,7 +120,7 @@ mod with_rocksdb {
         Some(*id)
     }
 
-    /// The database that an earlier `--keep-old` has left, if it still exists.
+    /// Returns the backup that a restore with `--keep-old` has left, if it still exists.
     pub(crate) fn earlier_database(db: &Path) -> Option<PathBuf> {
         let backup = snapshot_store::restore::kept(&db.canonicalize().ok()?);
         backup.exists().then_some(backup)

@@ -1,17 +1,19 @@
-//! The node's snapshots and checkpoints, and the state that keeps their records after the node has
-//! removed them.
+//! Lists the node's snapshots and checkpoints, its *artifacts*, and saves their digests between
+//! runs of `status`.
 //!
+//! An artifact's *record* has its digests and blob IDs. `status` compares the record with *claims*:
+//! the values that its *sources* (the chain, the peers and the reference file) give for that epoch.
 //! A node deletes each snapshot at the next boundary, but a source may answer later than that. So
-//! the state keeps a record of each file's digests, which also saves reading the file in every run.
+//! the records are saved in a state file, which also avoids reading each artifact in every run.
 //!
 //! Only files and records of the node's *present tables* count. A restore replaces the tables, and
 //! whatever the node wrote before it says nothing about them. Until the sources can answer about a
 //! later snapshot, the restored snapshot has a record too.
 //!
-//! While its file exists, a record is derived again whenever that file changes (`update`). After
-//! that, it is dropped if it is 60 epochs old, or if it belongs to another *history*: the node was
-//! restored, is on another network, has gone back to an earlier epoch (`still_applies`),
-//! or has written other rows for an epoch that it had before (`update`).
+//! A record is derived again whenever its artifact changes. Once the artifact is deleted, the
+//! record is dropped if it is 60 epochs old, or if it belongs to another *history*. A new history
+//! begins when the node is restored, moves to another network, goes back to an earlier epoch, or
+//! writes different rows for an epoch that it had before.
 
 pub(super) mod database;
 mod replaced;
@@ -52,22 +54,23 @@ use crate::input::{Boundary, InputPath, sha256};
 use crate::interrupt::causing_signal;
 use crate::output::{Output, one_line};
 
-/// The number of epochs whose records are kept. A certified snapshot is stored for 53.
+/// The number of epochs whose records are saved. It exceeds the 53 epochs for which Walrus stores a
+/// certified snapshot.
 pub(super) const SAVED_EPOCHS: u32 = 60;
 
-/// The state file with the record of the restored snapshot. In the usual file, earlier releases
-/// would take it for a snapshot that the node has written.
+/// The state file with the record of the restored snapshot. If that record were in the main state
+/// file, earlier releases would mistake it for a snapshot that the node has written.
 const RESTORED_FILE: &str = "restored.json";
 
 const SECONDS_PER_DAY: u64 = 86_400;
 
-/// What the state file has about one of the node's epochs.
+/// The state file's entry for one of the node's epochs.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SavedEpoch {
     /// The inode, size and times of the file that the record was derived from.
     stamp: String,
     network: Option<String>,
-    /// The restore that the node's tables descended from. Release 0.3 did not record it.
+    /// The last restore before this entry was saved. Release 0.3 did not record it.
     #[serde(default)]
     restored: Option<RestoreRecord>,
     pub(super) record: DigestRecord,
@@ -76,13 +79,15 @@ pub(super) struct SavedEpoch {
     pub(super) claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) marks: Option<SavedMarks>,
-    /// The [run](LazyDatabase::run) of the node in which its database had reached this snapshot.
+    /// Set once the node's database is known to have reached this snapshot. The value is the [ID of
+    /// the node's run](LazyDatabase::run_id) at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) reached_in: Option<String>,
     /// The canonical path of that database. Release 0.7 did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) database: Option<PathBuf>,
-    /// The rows of an earlier file of this epoch, if they differ although no restore came between.
+    /// The digests of this epoch's original file, if a file with different rows has replaced it
+    /// without a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     original: Option<OriginalRows>,
     /// The [identity](replaced::database_identity) of the database when the file was read.
@@ -91,17 +96,17 @@ pub(super) struct SavedEpoch {
 }
 
 impl SavedEpoch {
-    /// Takes what still holds from the `old` entry of the same epoch.
-    fn take_over(&mut self, old: Self) {
-        // What others have said does not depend on the node's file.
+    /// Takes the results that are still valid from the `old` entry of the same epoch.
+    fn inherit_from(&mut self, old: Self) {
+        // The sources' claims do not depend on the node's file.
         self.claims = old.claims;
 
-        // The same bytes are read again if a source uses another number of shards, or if only the
-        // file's metadata has changed, as after `chown`.
+        // Results about the file stay valid if its bytes are the same. Such a file is read again if
+        // a source uses another number of shards, or if its metadata changes, as after `chown`.
         let has_same_bytes = old.record.content == self.record.content
             && old.record.digests.first() == self.record.digests.first();
-        let was_read = !old.record.restored.lacks_file;
-        if old.stamp == self.stamp || (has_same_bytes && was_read) {
+        let old_is_from_file = !old.record.restored.lacks_file;
+        if old.stamp == self.stamp || (has_same_bytes && old_is_from_file) {
             self.record.blob_ids.extend(old.record.blob_ids);
             self.record.is_comparable = old.record.is_comparable;
             self.record.diffs = old.record.diffs;
@@ -109,7 +114,8 @@ impl SavedEpoch {
             let same_rows = old.record.restored.same_rows;
             self.record.restored.same_rows.extend(same_rows);
         }
-        // The marks are not in the file, so equal bytes say nothing about them.
+
+        // These results come from the database, so equal bytes in a new file do not confirm them.
         if old.stamp == self.stamp {
             self.marks = old.marks;
             self.reached_in = old.reached_in;
@@ -118,19 +124,21 @@ impl SavedEpoch {
     }
 }
 
+/// The local node's artifacts, database and saved records.
 pub(super) struct Node {
     pub(super) state_dir: StateDir,
-    /// The node's database, which may not exist.
+    /// The path of the node's database, which may not exist.
     pub(super) db: PathBuf,
     pub(super) database: LazyDatabase,
-    /// The finished artifacts of the present tables. A snapshot replaces the checkpoint of its
-    /// epoch.
+    /// The finished artifacts of the present tables. If an epoch has both a snapshot and a
+    /// checkpoint, this has the snapshot.
     pub(super) present: BTreeMap<Epoch, PathBuf>,
-    /// The artifacts that the directory had when it was read.
+    /// The artifacts as first listed, to detect that the node removes one during the run.
     listed: Vec<PathBuf>,
     pub(super) skipped: SkippedFiles,
     pub(super) saved: BTreeMap<Epoch, SavedEpoch>,
-    /// The canonical path of the directory. Several nodes can share one state file.
+    /// The canonical path of the snapshot directory. It identifies the node in the state files,
+    /// which several nodes can share.
     pub(super) key: String,
     /// Whether the state has a later epoch than the node: the node was reset or restored, or the
     /// network was redeployed.
@@ -141,14 +149,14 @@ pub(super) struct Node {
     restored_epoch: Option<Epoch>,
     /// The file with that snapshot, once `update` has verified it.
     restored_file: Option<PathBuf>,
-    /// The claims about the restored epoch that `status` saved before the restore. They still
-    /// contradict a wrong file if their source has become unavailable.
+    /// The claims about the restored epoch that `status` saved before the restore. They can show
+    /// that a wrong file was restored, even if their source has become unavailable.
     claims_before_restore: Vec<Claim>,
 }
 
 impl Node {
-    /// Lists what the node wrote from its present tables, and adds the newest epoch, the restore
-    /// and their age to `facts`.
+    /// Lists the artifacts of the present tables, and loads the saved records. Adds the node's
+    /// newest epoch, its age and the last restore to `facts`.
     pub(super) fn open(args: &StatusArgs, facts: &mut Facts) -> Result<Self> {
         let dir = args.installation.snapshots.clone();
         let db = args.installation.db.clone();
@@ -162,12 +170,13 @@ impl Node {
         }
         let database = LazyDatabase::new(&db, args.snapshot_dir.is_some());
 
-        // The watch script of release 0.1 knew nothing of restores, and compared every file.
+        // `--as-watch` imitates the script `blob-snapshot-watch`, which ignores restores.
         let mut restored = None;
         if !args.as_watch && has_database(&db) {
             match restore_record(&db) {
-                Ok(record) => restored = record,
-                // A restore renames the snapshots of the tables that it replaces.
+                Ok(restore) => restored = restore,
+                // This user may not read the database. The listed snapshots are still usable,
+                // because a restore renames the snapshots of the tables that it replaces.
                 Err(_) if database.is_withheld && !present.is_empty() => {}
                 Err(error) => {
                     return Err(
@@ -179,16 +188,17 @@ impl Node {
 
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
-        match_present_tables(&mut present, &dir, &db, restored);
+        select_artifacts_of_present_tables(&mut present, &dir, &db, restored);
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
         let loaded = state_dir.load_records::<SavedEpoch>(&key);
         let newest_written = present.keys().next_back().copied();
-        let reached = newest_written.or(restored.map(|record| record.epoch));
+        let node_epoch = newest_written.or(restored.map(|restore| restore.epoch));
+        let newest_saved = loaded.keys().next_back().copied();
         let mut node = Self {
             saved: BTreeMap::new(),
-            has_gone_back: loaded.keys().next_back().copied() > reached,
+            has_gone_back: newest_saved > node_epoch,
             network: args
                 .installation
                 .chain
@@ -206,26 +216,34 @@ impl Node {
             restored_file: None,
             claims_before_restore: Vec::new(),
         };
-        for (epoch, mut saved) in loaded {
-            if node.is_other_network(saved.network.as_deref()) {
-                saved.claims.clear();
-            }
-            // While the file exists, `update` compares the record with it.
-            if node.present.contains_key(&epoch) || node.still_applies(epoch, &saved) {
-                node.saved.insert(epoch, saved);
-            } else if restored.is_some_and(|restore| restore.epoch == epoch) {
-                node.claims_before_restore = saved.claims;
-            }
-        }
+        node.add_loaded_records(loaded);
 
         facts.epoch = node.newest_epoch();
         facts.age = node.age_in_days();
-        // A node may have been restored from an older snapshot. It owes no snapshot of its own
-        // before the first boundary after the restore, so the chain's epoch at that time counts.
-        facts.restored =
-            restored.map(|record| record.epoch.max(record.chain_epoch.unwrap_or(record.epoch)));
+        // A node may have been restored from an older snapshot. It is not expected to write a
+        // snapshot until the next boundary, so use the chain's epoch at the time of the restore.
+        facts.restored = restored.map(|restore| {
+            restore
+                .epoch
+                .max(restore.chain_epoch.unwrap_or(restore.epoch))
+        });
         node.add_restored_snapshot(facts);
         Ok(node)
+    }
+
+    /// Adds the records from the state file that are still valid.
+    fn add_loaded_records(&mut self, loaded: BTreeMap<Epoch, SavedEpoch>) {
+        for (epoch, mut saved) in loaded {
+            if self.is_other_network(saved.network.as_deref()) {
+                saved.claims.clear();
+            }
+            // While the file exists, `update` compares the record with it.
+            if self.present.contains_key(&epoch) || self.still_applies(epoch, &saved) {
+                self.saved.insert(epoch, saved);
+            } else if self.restored.is_some_and(|restore| restore.epoch == epoch) {
+                self.claims_before_restore = saved.claims;
+            }
+        }
     }
 
     /// Decides whether the node is judged by its restored snapshot, and loads the saved record.
@@ -236,8 +254,8 @@ impl Node {
         // The restored snapshot still counts after the node's first own snapshot, because the
         // sources may not have that epoch yet.
         let first_boundary = facts.restored.map(|epoch| Epoch(epoch.0.saturating_add(1)));
-        let has_written_again = self.epochs().contains(&restore.epoch);
-        if has_written_again || facts.epoch > first_boundary {
+        let has_rewritten_restored_epoch = self.epochs().contains(&restore.epoch);
+        if has_rewritten_restored_epoch || facts.epoch > first_boundary {
             return;
         }
 
@@ -275,7 +293,8 @@ impl Node {
         written.chain(self.restored_epoch).collect()
     }
 
-    /// The snapshot or checkpoint behind the updated record of `epoch`, if it still exists.
+    /// Returns the path of the artifact or restored snapshot of `epoch`, if it still exists. The
+    /// restored snapshot's path is known only after `update`.
     pub(super) fn file(&self, epoch: Epoch) -> Option<PathBuf> {
         if self.restored_epoch == Some(epoch) {
             return self.restored_file.clone();
@@ -310,7 +329,7 @@ impl Node {
     fn age_in_days(&self) -> u64 {
         let written = match self.present.values().next_back() {
             Some(path) => written_at(path),
-            None => self.restored.map(|record| record.time),
+            None => self.restored.map(|restore| restore.time),
         };
         let age = written.and_then(|time| time.elapsed().ok());
         age.map_or(0, |age| age.as_secs() / SECONDS_PER_DAY)
@@ -330,16 +349,17 @@ impl Node {
         is_of_present_tables && !self.is_other_network(saved.network.as_deref())
     }
 
-    /// Warns if the newest snapshot, or the one that was `compared`, has replaced one with other
-    /// rows.
+    /// Warns if the snapshot of the newest or the `compared` epoch has replaced a file with
+    /// different rows, and no restore explains that.
     pub(super) fn warn_of_replaced_snapshot(&self, compared: Option<Epoch>, out: &mut Output) {
         let dir = Path::new(&self.key);
-        let sees_restores = has_database(&self.db) && !self.database.is_withheld;
+        let can_read_database = has_database(&self.db) && !self.database.is_withheld;
         let epochs: BTreeSet<Epoch> = self.newest_epoch().into_iter().chain(compared).collect();
         for epoch in epochs {
             let saved = self.saved.get(&epoch);
             let is_replaced = saved.is_some_and(|saved| saved.original.is_some());
-            if is_replaced && (sees_restores || !replaced::has_renamed_artifact(dir, epoch)) {
+            // Without access to the database, a renamed artifact is the only sign of a restore.
+            if is_replaced && (can_read_database || !replaced::has_renamed_artifact(dir, epoch)) {
                 out.warn(replaced::warning(dir, epoch));
             }
         }
@@ -354,8 +374,8 @@ impl Node {
         Some(&self.saved.get(&epoch)?.record)
     }
 
-    /// Derives the record of `epoch`, unless its file is gone, or the saved record matches the file
-    /// and has all digests, and the blob IDs for all `shards`.
+    /// Derives the record of `epoch` from its artifact, with a blob ID for each of `shards`. Reads
+    /// nothing if the artifact is gone, or if the saved record is current and complete.
     pub(super) fn update(
         &mut self,
         epoch: Epoch,
@@ -390,26 +410,34 @@ impl Node {
             return Err(InputPath::File(path.clone()).changed("it was replaced"));
         }
 
-        // The old entry stays until here, so that a failed read loses no remembered claim.
+        // The old entry is removed only now, so that a failed read loses no cached claim.
         if let Some(old) = self.saved.remove(&epoch) {
-            let has_other_rows =
-                old.stamp != saved.stamp && old.record.content != saved.record.content;
-            if has_other_rows {
-                // The epoch number repeats, so the earlier records belong to another history.
-                let present = &self.present;
-                self.saved.retain(|epoch, _| present.contains_key(epoch));
-            }
-            // A node that was rebuilt in another way than by a restore writes other rows too.
-            let identities = old.identity.as_ref().zip(saved.identity.as_ref());
-            let is_rebuilt = identities.is_some_and(|(before, now)| before != now);
-            if self.is_of_present_history(&old) && !is_rebuilt {
-                let original = old.original.unwrap_or(OriginalRows::of(&old.record));
-                saved.original = Some(original).filter(|rows| rows.differ_from(&saved.record));
-            }
-            saved.take_over(old);
+            self.detect_changed_rows(&old, &mut saved);
+            saved.inherit_from(old);
         }
         self.saved.insert(epoch, saved);
         Ok(())
+    }
+
+    /// Compares two entries of one epoch. If their rows differ, drops the records of deleted
+    /// artifacts. If nothing explains the difference, also notes the original rows in `new`.
+    fn detect_changed_rows(&mut self, old: &SavedEpoch, new: &mut SavedEpoch) {
+        let has_other_rows = old.stamp != new.stamp && old.record.content != new.record.content;
+        if has_other_rows {
+            // The epoch number repeats, so the earlier records belong to another history.
+            let present = &self.present;
+            self.saved.retain(|epoch, _| present.contains_key(epoch));
+        }
+
+        // A database that was created again or taken from a backup also explains different rows.
+        let identities = old.identity.as_ref().zip(new.identity.as_ref());
+        let is_rebuilt = identities.is_some_and(|(before, now)| before != now);
+        if self.is_of_present_history(old) && !is_rebuilt {
+            let original = old.original.unwrap_or(OriginalRows::of(&old.record));
+            if original.differ_from(&new.record) {
+                new.original = Some(original);
+            }
+        }
     }
 
     fn new_entry(&self, record: DigestRecord, stamp: String) -> SavedEpoch {
@@ -449,7 +477,8 @@ impl Node {
         if !self.saved.contains_key(&restore.epoch)
             && let Some(record) = restored::record_without_file(restore)
         {
-            let saved = self.new_entry(record, String::new());
+            let no_stamp = String::new();
+            let saved = self.new_entry(record, no_stamp);
             self.saved.insert(restore.epoch, saved);
         }
         if let Some(saved) = self.saved.get_mut(&restore.epoch) {
@@ -480,7 +509,7 @@ impl Node {
         };
         let mut saved = self.new_entry(record, stamp);
         if let Some(old) = self.saved.remove(&restore.epoch) {
-            saved.take_over(old);
+            saved.inherit_from(old);
         }
         self.saved.insert(restore.epoch, saved);
         Ok(Some(path))
@@ -568,7 +597,7 @@ fn require_same_network(present: &BTreeMap<Epoch, PathBuf>, facts: &Facts) -> Re
 
 /// Corrects `present`, the artifacts in `dir`, so that it has exactly the artifacts that were
 /// written from the present tables of `db`.
-fn match_present_tables(
+fn select_artifacts_of_present_tables(
     present: &mut BTreeMap<Epoch, PathBuf>,
     dir: &Path,
     db: &Path,
@@ -582,8 +611,9 @@ fn match_present_tables(
     let Some(restore) = restored else {
         return;
     };
-    // `precedes` also accepts a file of the restored epoch that the node has written since. That is
-    // safe only in the node's own directory, where the restore has renamed a stale one.
+    // The node may have written the restored epoch again since the restore, which `precedes`
+    // checks. That check holds only in the node's own directory, because a restore renames stale
+    // files only there.
     present.retain(|&epoch, _| epoch > restore.epoch || (is_own_dir && restore.precedes(epoch)));
 }
 

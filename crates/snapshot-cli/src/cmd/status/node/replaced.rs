@@ -1,7 +1,9 @@
-//! Notices that the node's snapshot of an epoch has other rows than in an earlier run.
+//! Detects that the node's snapshot of an epoch has different rows than in an earlier run of
+//! `status`.
 //!
-//! Other databases load a snapshot at startup, so operators copy a peer's file to a node that
-//! differs. The file then agrees, but the tables are as wrong as before.
+//! Some database systems load a snapshot at startup, so an operator may try to repair a node by
+//! copying a peer's file over the node's. A Walrus node does not load that file. The snapshot then
+//! agrees with the peers, but the tables are as wrong as before.
 
 use std::fs;
 use std::path::Path;
@@ -15,10 +17,11 @@ use crate::cmd::status::record::DigestRecord;
 use crate::input::artifacts::RENAMED_BY_RESTORE;
 use crate::output::Escaped;
 
-/// The rows of the first snapshot of an epoch that `status` has seen.
+/// The digests of the first snapshot of an epoch that `status` has seen.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct OriginalRows {
     content: ContentDigest,
+    /// The content digest in format version 1, which covers only the three tables.
     tables: ContentDigest,
     version: FormatVersion,
 }
@@ -32,7 +35,8 @@ impl OriginalRows {
         }
     }
 
-    /// A node that replays a boundary writes the same rows again, perhaps in another version.
+    /// Whether `record` has different rows. A change of the format version alone does not count,
+    /// because a node that replays a boundary may write the same rows in another version.
     pub(super) fn differ_from(&self, record: &DigestRecord) -> bool {
         if self.version == record.version {
             return self.content != record.content;
@@ -50,7 +54,7 @@ pub(super) fn database_identity(db: &Path) -> Option<String> {
     Some(format!("{} {created:?}", id.trim()))
 }
 
-/// Whether a restore has renamed an artifact of `epoch` in `dir`.
+/// Whether a restore has set aside a snapshot or checkpoint of `epoch` in `dir`, by renaming it.
 pub(super) fn has_renamed_artifact(dir: &Path, epoch: Epoch) -> bool {
     names_in(dir).unwrap_or_default().iter().any(|name| {
         let renamed = name.split_once(RENAMED_BY_RESTORE);

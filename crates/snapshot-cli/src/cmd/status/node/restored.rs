@@ -1,9 +1,9 @@
-//! Derives the record of the snapshot that a node was restored from.
+//! Computes the digests and blob IDs of the snapshot that a node was restored from.
 //!
-//! A restored node writes no snapshot until the next boundary, which can be two weeks away. If the
-//! operator has restored a wrong file, only that file can show it. A restore keeps a copy, unless
-//! it has read a pipe or chunks. Without the copy, only the digests in the [`RestoreRecord`] are
-//! compared.
+//! A restored node writes no snapshot until the next boundary, which can be two weeks away. Until
+//! then, `status` compares the restored snapshot instead, to detect that the operator has restored
+//! a wrong file. A restore keeps a copy of that file, unless its input was a pipe or was split into
+//! chunks. Without the copy, only the digests that it saved in its [`RestoreRecord`] are compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,15 +25,17 @@ use crate::output::Output;
 pub(super) fn find_file(db: &Path, restore: &RestoreRecord) -> Option<PathBuf> {
     // A restore leaves the node's own snapshot in place if it equals the restored one.
     let own_name = ArtifactName::finished(ArtifactKind::Snapshot, restore.epoch);
-    let own = db.join(SNAPSHOTS).join(own_name.to_string());
+    let own_snapshot = db.join(SNAPSHOTS).join(own_name.to_string());
 
-    [restored_snapshot(db), own].into_iter().find(|path| {
-        match Boundary::of_artifact(path) {
-            Some(boundary) => boundary.epoch == restore.epoch,
-            // Reading the file reports why its header cannot be read.
-            None => path.is_file(),
-        }
-    })
+    [restored_snapshot(db), own_snapshot]
+        .into_iter()
+        .find(|path| {
+            match Boundary::of_artifact(path) {
+                Some(boundary) => boundary.epoch == restore.epoch,
+                // Accept a file with an unreadable header, so that `record_from_file` reports why.
+                None => path.is_file(),
+            }
+        })
 }
 
 /// Reads the file at `path`, and computes its blob IDs for each of `shards`. Returns `None` if it
@@ -44,20 +46,22 @@ pub(super) fn record_from_file(
     shards: &BTreeSet<ShardCount>,
     out: &mut Output,
 ) -> Result<Option<DigestRecord>> {
-    let read = Digests::read(path, restore.epoch, shards, out)?;
+    let digests = Digests::read(path, restore.epoch, shards, out)?;
     let has_other_bytes = restore
         .digest
-        .is_some_and(|digest| digest != read.summary.digest);
-    // The node's own snapshot may have another framing than the restored file.
+        .is_some_and(|digest| digest != digests.summary.digest);
+    // Only the restore's copy must have the same bytes. The node's own snapshot may have another
+    // framing than the restored file.
     let is_copy = path.ends_with(RestoreRecord::SNAPSHOT);
-    if read.content != restore.content || (is_copy && has_other_bytes) {
+    if digests.content != restore.content || (is_copy && has_other_bytes) {
         return Ok(None);
     }
 
-    // The sources describe the file that nodes write. The operator may have restored the same rows
-    // from a sealed or compressed file, or in a newer format version.
+    // Other nodes report the IDs of the files that they write. The operator may have restored the
+    // same rows from a sealed or compressed file, or in a newer format version. So collect every ID
+    // that a node could report for these rows.
     let mut same_rows = Vec::new();
-    for file in read.as_nodes_write(path, shards, out)? {
+    for file in digests.as_nodes_write(path, shards, out)? {
         same_rows.push(SnapshotId::File(file.digest));
         // A SHA-256 in a reference file is read as a content digest.
         if let Ok(sha256) = file.sha256.parse() {
@@ -67,10 +71,10 @@ pub(super) fn record_from_file(
             same_rows.push(SnapshotId::Blob(blob_id, count.get()));
         }
     }
-    let older_contents = read.intermediate.iter().chain([&read.tables]);
+    let older_contents = digests.intermediate.iter().chain([&digests.tables]);
     same_rows.extend(older_contents.copied().map(SnapshotId::Content));
 
-    let mut record = DigestRecord::from(read);
+    let mut record = DigestRecord::from(digests);
     record.restored.same_rows = same_rows;
     Ok(Some(record))
 }
@@ -81,7 +85,8 @@ pub(super) fn record_without_file(restore: &RestoreRecord) -> Option<DigestRecor
     let version = FormatVersion::from_number(restore.format_version?)?;
     Some(DigestRecord {
         content: restore.content,
-        // The digests of older versions are unknown. This value matches none of them.
+        // This field is the content digest in format version 1. For a newer snapshot that digest is
+        // unknown, and this placeholder causes no false match.
         tables: restore.content,
         intermediate: Vec::new(),
         version,

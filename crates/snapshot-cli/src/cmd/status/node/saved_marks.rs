@@ -1,4 +1,4 @@
-//! The node's marks of invalid blobs and the peers' lists, as the state keeps them.
+//! Caches the node's marks of invalid blobs, and the peers' lists, between runs of `status`.
 //!
 //! Reading the marks scans a large table, so they are saved for the rest of the epoch. So are the
 //! peers' lists, for the runs in which their stores fail.
@@ -15,36 +15,38 @@ use crate::input::Boundary;
 use crate::output::Output;
 use crate::peers::{Count, Lists};
 
-/// The length of the longest list of a peer that is saved in the state. A network has a few marks.
+/// A peer's list is not cached if it has more marks than this. Real networks have only a few.
 const MAX_SAVED_MARKS: usize = 10_000;
 
-/// A mark, as the state stores it.
+/// A mark, as the state file stores it.
 type StoredMark = (BlobId, Epoch, EventId);
 
-/// What is known of the marks of one epoch.
+/// The cached marks of one epoch.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct SavedMarks {
-    /// The value of [`database::tables_id`] when the node's marks were read.
+    /// The value of [`database::tables_id`] when the node's marks were read. A restore changes it.
     tables_id: Option<u32>,
+    /// The key of the node's own list in `lists`.
     own: InvalidBlobsDigest,
     /// The node's list and the peers' lists.
     lists: BTreeMap<InvalidBlobsDigest, Vec<StoredMark>>,
 }
 
-/// Reads the marks of the database `db`, unless the `earlier` marks are from its present tables.
+/// Returns the `cached` marks, unless a restore has replaced the tables since. Otherwise reads the
+/// marks from `database`, whose path is `db`.
 pub(crate) fn own_marks(
-    earlier: Option<SavedMarks>,
+    cached: Option<SavedMarks>,
     db: &Path,
     database: &mut LazyDatabase,
     boundary: Boundary,
     out: &mut Output,
 ) -> Result<SavedMarks> {
-    // An ID that cannot be read is no sign of a restore.
+    // If the ID cannot be read, assume that the tables are the same.
     let tables_id = database::tables_id(db);
-    if let Some(earlier) = earlier
-        && (tables_id.is_none() || tables_id == earlier.tables_id)
+    if let Some(cached) = cached
+        && (tables_id.is_none() || tables_id == cached.tables_id)
     {
-        return Ok(earlier);
+        return Ok(cached);
     }
 
     let list = database::read_list(database.open(db, out)?, boundary, out)?;
@@ -66,7 +68,7 @@ impl SavedMarks {
     /// Adds the saved lists of `epoch` to those that were downloaded.
     pub(crate) fn add_to(&self, lists: &mut Lists, epoch: Epoch) {
         for (digest, marks) in &self.lists {
-            // Only the marks of a saved list are counted, so it need not say if it is complete.
+            // The cache omits the list's flag `is_complete`, which counting marks does not need.
             if let Ok(list) = InvalidBlobs::new(epoch, from_stored(marks)) {
                 lists.read.entry(*digest).or_insert(list);
                 lists.failures.remove(digest);
@@ -74,7 +76,7 @@ impl SavedMarks {
         }
     }
 
-    /// Keeps the `lists` that have `votes`, for the next run.
+    /// Replaces the peers' cached lists with those of `lists` that a peer votes for.
     pub(crate) fn remember(&mut self, lists: &Lists, votes: &Count<InvalidBlobsDigest>) {
         self.lists.retain(|digest, _| *digest == self.own);
         for digest in votes.values() {
@@ -95,10 +97,10 @@ fn to_stored(list: &InvalidBlobs) -> Vec<StoredMark> {
 }
 
 fn from_stored(marks: &[StoredMark]) -> Vec<InvalidBlob> {
-    let restore = |&(blob_id, epoch, event_id): &StoredMark| InvalidBlob {
+    let to_mark = |&(blob_id, epoch, event_id): &StoredMark| InvalidBlob {
         blob_id,
         epoch,
         event_id,
     };
-    marks.iter().map(restore).collect()
+    marks.iter().map(to_mark).collect()
 }

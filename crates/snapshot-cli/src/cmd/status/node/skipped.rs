@@ -1,4 +1,7 @@
-//! The files in `--snapshot-dir` that are not read, because a node does not use their names.
+//! Tells the user which files in `--snapshot-dir` are skipped because of their names.
+//!
+//! `status` reads only *artifacts*: snapshots and checkpoints that are named as a node names them.
+//! A copy with another name would otherwise be ignored silently.
 
 use std::path::Path;
 
@@ -24,22 +27,23 @@ pub(crate) struct SkippedFiles {
 }
 
 impl SkippedFiles {
-    /// If `dir` `has_artifacts`, its other files matter only if they are snapshots or databases.
+    /// Lists the skipped files in `dir` that are worth mentioning. If `dir` also has artifacts,
+    /// only skipped snapshots and databases are listed.
     pub(crate) fn in_dir(dir: &Path, has_artifacts: bool) -> Self {
-        let is_of_node = dir.ends_with(SNAPSHOTS) || dir.join("..").join("CURRENT").exists();
+        let is_node_directory = dir.ends_with(SNAPSHOTS) || dir.join("..").join("CURRENT").exists();
         let mut names = names_in(dir).unwrap_or_default();
         names.retain(|name| {
-            if is_read(name) || name.starts_with('.') || name == "lost+found" {
+            if is_finished_artifact(name) || name.starts_with('.') || name == "lost+found" {
                 return false;
             }
-            if is_by_product(name) && (is_of_node || has_artifacts) {
+            if is_by_product(name) && (is_node_directory || has_artifacts) {
                 return false;
             }
-            let is_comparable = || {
+            let is_snapshot_or_database = || {
                 let kind = FileKind::of(&dir.join(name));
                 matches!(kind, Some(FileKind::Snapshot | FileKind::Database))
             };
-            !has_artifacts || is_comparable()
+            !has_artifacts || is_snapshot_or_database()
         });
         names.sort();
         Self { names }
@@ -49,7 +53,8 @@ impl SkippedFiles {
         self.names.is_empty()
     }
 
-    /// Names the files: in a warning if they may be the reason for the `status`.
+    /// Prints the files' names: as a warning if skipping them may have caused the verdict `status`,
+    /// and otherwise as a note.
     pub(crate) fn mention(&self, status: Status, out: &mut Output) {
         if self.is_empty() {
             return;
@@ -71,7 +76,7 @@ impl SkippedFiles {
     }
 }
 
-fn is_read(name: &str) -> bool {
+fn is_finished_artifact(name: &str) -> bool {
     ArtifactName::parse(name).is_some_and(|name| !name.unfinished)
 }
 

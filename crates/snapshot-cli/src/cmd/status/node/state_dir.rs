@@ -1,4 +1,8 @@
 //! The directory in which `status` keeps its results and downloads between runs.
+//!
+//! Several nodes on one host can share the directory. So each JSON file there has one *entry* for
+//! each node, whose *key* is the absolute path of the node's snapshot directory. In [`STATE_FILE`],
+//! an entry has one *record* for each epoch, with the digests of the node's snapshot.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -20,18 +24,19 @@ use crate::output::{ForceArg, Output, OutputPath};
 
 pub(crate) const STATE_FILE: &str = "status.json";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
-const MAX_STATE: u64 = 64 << 20;
+const MAX_FILE_SIZE: u64 = 64 << 20;
 
 pub(crate) struct StateDir(PathBuf);
 
 impl StateDir {
+    /// Chooses the directory: the `given` path, or else systemd's, the user's, or a fallback.
     pub(crate) fn find(given: Option<PathBuf>) -> Result<Self> {
         let dir = given
             .or_else(|| directory_in_variable("STATE_DIRECTORY"))
             .or_else(user_state_dir);
         match dir {
             Some(dir) => Ok(Self(dir)),
-            None => homeless_state_dir().map(Self),
+            None => fallback_state_dir().map(Self),
         }
     }
 
@@ -46,7 +51,7 @@ impl StateDir {
         let is_denied = cause.kind() == ErrorKind::PermissionDenied;
         let mut error = CliError::scratch("write to the state directory", dir, cause);
 
-        // The tool's own state directory holds nothing else, so its owner can be changed.
+        // Suggest `chown` only for this program's own directory, which holds nothing else.
         let is_ours =
             (dir.ends_with("blob-snapshot") && dir.exists()) || dir.join(STATE_FILE).exists();
         if is_ours && is_denied {
@@ -77,7 +82,7 @@ impl StateDir {
         out: &mut Output,
     ) -> Result<()> {
         let mut entries = self.entries(name);
-        // A node's key is the absolute path of its snapshots.
+        // Drop the entries of nodes whose snapshot directories no longer exist.
         let is_gone = |dir: &Path| dir.is_absolute() && matches!(dir.try_exists(), Ok(false));
         entries.retain(|key, _| !is_gone(Path::new(key)));
 
@@ -96,8 +101,8 @@ impl StateDir {
             .collect()
     }
 
-    /// Replaces the records of the node `key`. Records of a later format version stay, unless
-    /// `records` has their epoch.
+    /// Replaces the records of the node `key`. A later release may have saved records in a format
+    /// version that this release does not know. Those stay, unless `records` has the same epoch.
     pub(crate) fn save_records(
         &self,
         key: &str,
@@ -121,7 +126,7 @@ impl StateDir {
         let Ok(file) = File::open(self.0.join(name)) else {
             return BTreeMap::new();
         };
-        serde_json::from_reader(BufReader::new(file.take(MAX_STATE))).unwrap_or_default()
+        serde_json::from_reader(BufReader::new(file.take(MAX_FILE_SIZE))).unwrap_or_default()
     }
 }
 
@@ -150,8 +155,8 @@ fn user_state_dir() -> Option<PathBuf> {
 }
 
 /// The state directory of a user without a writable home directory, such as the node's user in the
-/// official installation.
-fn homeless_state_dir() -> Result<PathBuf> {
+/// default installation.
+fn fallback_state_dir() -> Result<PathBuf> {
     let user = rustix::process::geteuid().as_raw();
     // Unlike /tmp, this directory survives a reboot.
     let mut base = PathBuf::from("/var/tmp");
@@ -161,7 +166,7 @@ fn homeless_state_dir() -> Result<PathBuf> {
 
     let dir = base.join(format!("blob-snapshot-{user}"));
     let _ = DirBuilder::new().mode(0o700).create(&dir);
-    // Any user can create a file with this name.
+    // Another user could have created this path first, so check its type and owner.
     match dir.symlink_metadata() {
         Ok(found) if !found.is_dir() || found.uid() != user => Err(CliError::usage(format!(
             "this user has no writable home directory, and {} is not a directory that this user \

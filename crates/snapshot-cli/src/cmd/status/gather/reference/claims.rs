@@ -1,12 +1,15 @@
-//! Turns the entries of the reference file into claims. A line with several numbers waits until the
-//! node's snapshots are known.
+//! Turns the entries of the reference file into *claims*: statements that the snapshot of an epoch
+//! has a certain digest or blob ID.
+//!
+//! If several numbers on a line could be the epoch, the choice depends on the node's snapshots.
+//! The line's entries are therefore deferred until those snapshots have been listed.
 
 use std::collections::BTreeSet;
 
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
-use super::choice::Stakes;
+use super::choice::RelevantEpochs;
 use super::line::Problem;
 use super::{Entry, MAX_ERRORS, invalid_line};
 use crate::cmd::status::facts::{Claim, Claimant, Facts, Reference, SnapshotId};
@@ -20,12 +23,14 @@ const MAX_FILES: usize = 2;
 
 /// The entries whose lines have several numbers that could be the epoch.
 #[derive(Default)]
-pub(in crate::cmd::status::gather) struct Ambiguous(Vec<(Entry, SnapshotId)>);
+pub(in crate::cmd::status::gather) struct Ambiguous {
+    deferred: Vec<(Entry, SnapshotId)>,
+}
 
 impl Ambiguous {
-    /// Adds the claim of `entry` to `facts`, or keeps the entry if its epoch is in doubt. Fails if
-    /// the chain has reached none of its epochs.
-    pub(in crate::cmd::status::gather) fn add_or_keep(
+    /// Adds the claim of `entry`, whose value is `id`, to `facts`. Defers the entry instead if its
+    /// epoch is in doubt. Fails if the chain has reached none of the possible epochs.
+    pub(in crate::cmd::status::gather) fn add_or_defer(
         &mut self,
         mut entry: Entry,
         id: SnapshotId,
@@ -35,8 +40,9 @@ impl Ambiguous {
         if let Some(&earliest) = epochs.possible.first()
             && !facts.is_possible(earliest)
         {
-            let line = entry.line;
-            let message = format!("{line} has epoch {earliest}, which the chain has not reached");
+            let location = entry.location;
+            let message =
+                format!("{location} has epoch {earliest}, which the chain has not reached");
             return Err(CliError::new(FailureKind::Transport, message));
         }
 
@@ -44,13 +50,13 @@ impl Ambiguous {
         epochs.likely.take_if(|epoch| !facts.is_possible(*epoch));
         match epochs.certain() {
             Some(epoch) => add_claim(entry, epoch, id, facts),
-            None => self.0.push((entry, id)),
+            None => self.deferred.push((entry, id)),
         }
         Ok(())
     }
 
-    /// Adds the claims of the kept entries to `facts`. Returns an error for each line whose numbers
-    /// could give different verdicts.
+    /// Adds the claims of the deferred entries to `facts`. Returns an error for each line whose
+    /// numbers could give different verdicts.
     pub(in crate::cmd::status::gather) fn resolve(
         self,
         node: &mut Node,
@@ -59,51 +65,59 @@ impl Ambiguous {
     ) -> Vec<CliError> {
         self.derive_records(node, out);
 
-        let stakes = stakes_of(node, facts);
+        let relevant = relevant_epochs(node, facts);
         let mut unmatched = Vec::new();
-        for (entry, id) in self.0 {
+        for (entry, id) in self.deferred {
             let has_value = |epoch| node.record(epoch).is_some_and(|record| record.matches(id));
-            // Only a content digest does not cover the epoch.
+            // A content digest covers only the rows, so it can be the same in several epochs.
             let may_repeat = matches!(id, SnapshotId::Content(_));
-            match entry.epochs.by_value(has_value, may_repeat, &stakes) {
+            match entry
+                .epochs
+                .by_matching_value(has_value, may_repeat, &relevant)
+            {
                 Some(epoch) => add_claim(entry, epoch, id, facts),
                 None => unmatched.push((entry, id)),
             }
         }
 
-        // The new claims may decide a later epoch, so that fewer epochs matter.
-        let stakes = stakes_of(node, facts);
+        // The comparison stops at the newest epoch with a claim, so the claims that were just added
+        // can make older epochs irrelevant.
+        let relevant = relevant_epochs(node, facts);
         let mut invalid = Vec::new();
         for (entry, id) in unmatched {
-            if let Some(epoch) = entry.epochs.by_place(&stakes) {
+            if let Some(epoch) = entry.epochs.without_match(&relevant) {
                 add_claim(entry, epoch, id, facts);
             } else {
                 facts.reference = Reference::Unread;
-                invalid.push((entry.line, entry.quoted));
+                invalid.push((entry.location, entry.quoted));
             }
         }
 
+        // Report a line only once, even if it has several values.
         invalid.dedup();
         invalid
             .iter()
             .take(MAX_ERRORS)
-            .map(|(line, quoted)| invalid_line(line, quoted.as_deref(), Problem::SeveralNumbers))
+            .map(|(location, quoted)| {
+                invalid_line(location, quoted.as_deref(), Problem::SeveralNumbers)
+            })
             .collect()
     }
 
+    /// Computes the node's digests and blob IDs for the epochs that the deferred entries may mean.
     fn derive_records(&self, node: &mut Node, out: &mut Output) {
-        let blobs = self.0.iter().filter_map(|(_, id)| id.blob());
+        let blobs = self.deferred.iter().filter_map(|(_, id)| id.blob());
         let shards = blobs
             .flat_map(|(_, shards)| ShardCount::new(shards))
             .collect();
 
         for epoch in node.readable_epochs().into_iter().rev().take(MAX_FILES) {
             let is_mentioned = self
-                .0
+                .deferred
                 .iter()
                 .any(|(entry, _)| entry.epochs.possible.contains(&epoch));
             if is_mentioned {
-                // The comparison reports a file that it needs and cannot read.
+                // If the verdict needs this file, the comparison retries and reports the error.
                 let _ = node
                     .update(epoch, &shards, out)
                     .and_then(|()| node.add_sha256(epoch));
@@ -113,13 +127,15 @@ impl Ambiguous {
 }
 
 fn add_claim(entry: Entry, epoch: Epoch, id: SnapshotId, facts: &mut Facts) {
-    let source = Claimant::Reference(entry.line);
+    let source = Claimant::Reference(entry.location);
     facts.claims.push(Claim::new(epoch, id, source));
 }
 
-/// The node's epochs are compared from the newest one back, until one has a claim. The chain alone
-/// decides an epoch that it has certified.
-fn stakes_of(node: &Node, facts: &Facts) -> Stakes {
+/// Finds the epochs in which a line of the reference file could change the verdict.
+///
+/// `status` compares the node's epochs from the newest back, until one has a claim. A line has no
+/// effect on a certified epoch, which the chain alone decides.
+fn relevant_epochs(node: &Node, facts: &Facts) -> RelevantEpochs {
     let mut compared = BTreeSet::new();
     for epoch in node.epochs().into_iter().rev() {
         if !facts.is_certified(epoch) {
@@ -130,13 +146,13 @@ fn stakes_of(node: &Node, facts: &Facts) -> Stakes {
         }
     }
 
-    let ours = facts.epoch.or(facts.restored).unwrap_or_default();
-    let previous = Epoch(ours.0.saturating_sub(1));
-    let is_answered =
-        facts.claims_about(ours).next().is_some() || facts.newest_in_reference() >= Some(previous);
-    Stakes {
-        ours,
+    let node_epoch = facts.epoch.or(facts.restored).unwrap_or_default();
+    let previous = Epoch(node_epoch.0.saturating_sub(1));
+    let is_answered = facts.claims_about(node_epoch).next().is_some()
+        || facts.newest_in_reference() >= Some(previous);
+    RelevantEpochs {
+        node_epoch,
         compared,
-        awaited: (!is_answered).then_some(previous),
+        awaited: if is_answered { None } else { Some(previous) },
     }
 }

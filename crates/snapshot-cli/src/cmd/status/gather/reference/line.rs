@@ -1,4 +1,4 @@
-//! Finds the epoch and the digests or blob IDs in one line of the reference file.
+//! Finds the epoch and the *values* (digests or blob IDs) in one line of the reference file.
 //!
 //! The line has no fixed syntax. Its words are recognized by their shape, and all others are
 //! skipped. Each of these lines gives a value for epoch 11:
@@ -35,7 +35,8 @@ use super::word::{
 /// The longest line in bytes: enough for the digests of 200 nodes. The time to find the epoch can
 /// grow with the square of the length.
 const MAX_LEN: usize = 16 << 10;
-/// How our commands mark the digests and IDs of anything but a complete snapshot.
+/// Phrases in this program's output which show that a digest or ID is not about a complete
+/// snapshot.
 const OTHER_SUBJECTS: [&str; 6] = [
     "of invalid blobs",
     "the invalid blob",
@@ -45,7 +46,7 @@ const OTHER_SUBJECTS: [&str; 6] = [
     ".chunk-",
 ];
 
-/// What one line has.
+/// The result of classifying a line.
 pub(super) enum Line {
     /// An empty line or a comment.
     Ignored,
@@ -55,6 +56,7 @@ pub(super) enum Line {
     Invalid(Problem),
 }
 
+/// Why a line is invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Problem {
     NoEpochWithDigest,
@@ -110,7 +112,7 @@ pub(super) fn classify(line: &str, epoch_column: Option<EpochColumn>, has_entrie
     if has_other_subject(&words) {
         return Line::Invalid(Problem::OtherSubject);
     }
-    // Commands print this placeholder for a database whose epoch is not given.
+    // This program prints epoch 0 for a database whose epoch is not given.
     let is_placeholder = epochs.possible.contains(&Epoch(0)) && line.contains("(epoch 0,");
     if epochs.possible.is_empty() || is_placeholder {
         return Line::Invalid(Problem::NoEpochWithDigest);
@@ -130,7 +132,8 @@ fn has_other_subject(words: &[&str]) -> bool {
     OTHER_SUBJECTS.iter().any(|subject| text.contains(subject))
 }
 
-/// Whether a line whose `first_word` may be an error of a spreadsheet is a comment after all.
+/// Whether the line is a comment such as `#OLD 10 BLOB_ID`. [`words`] removes other comments, but
+/// keeps a `#` before capital letters, which may be a spreadsheet's error.
 fn is_commented_out(first_word: &str, values: &[Value], epochs: &Epochs) -> bool {
     if !first_word.starts_with('#') {
         return false;
@@ -175,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_takes_no_other_number_of_a_log_for_the_epoch_or_a_digest() {
+    fn reference_ignores_unrelated_numbers_and_ids() {
         for line in [
             "INFO blob_id=@ size=41207 epoch=11",
             "INFO rows=318 blob_id=@ walrus.epoch=11",
@@ -322,13 +325,13 @@ mod tests {
             ("11 @x", Problem::Mistyped),
             (&"1,".repeat(MAX_LEN), Problem::TooLong),
         ] {
-            let is_rejected = matches!(classified(line), Line::Invalid(it) if it == problem);
+            let is_rejected = matches!(classified(line), Line::Invalid(found) if found == problem);
             assert!(is_rejected, "{line}");
         }
     }
 
     #[test]
-    fn reference_neither_loses_nor_guesses_a_row_with_a_cell_error() {
+    fn reference_treats_spreadsheet_errors_as_empty_cells() {
         assert_blob_id_of_epoch_11("#N/A,11,@");
         assert_blob_id_of_epoch_11("#REF!;11;@");
         assert_blob_id_of_epoch_11("11 #NV @");

@@ -1,8 +1,17 @@
 //! Finds the numbers in a line of the reference file that could be its epoch.
 //!
-//! A value under the wrong epoch would never be compared, so a line keeps all of these numbers, and
-//! `choice` decides between them. Only columns and the fields of a log show what a number means.
-//! Single spaces do not: any cell may contain one, and a title looks like a heading.
+//! A line has an epoch and a *value*, which is another node's digest or blob ID. A value that gets
+//! the wrong epoch might never be compared. So this module returns every candidate, and the module
+//! `choice` decides between them. There are three kinds of lines:
+//!
+//! - A *row* has cells: `node-b,11,BLOB_ID`. Single spaces do not make a row, because a cell can
+//!   contain them too.
+//! - A *log line* has *fields*: `rows=318 epoch=11 blob_id=BLOB_ID`.
+//! - Any other line is *text*, where a number's position says little: `11 BLOB_ID 30 Dec`.
+//!
+//! An epoch is *named* if it follows the *label* `epoch`, or is part of a file name such as
+//! `snapshot_epoch_11.bin`. A named epoch may still belong to a *remark*, as in
+//! `11 BLOB_ID same as epoch 10`. A number is *plain* unless it is a field or follows `node`.
 
 use snapshot_file::naming::ArtifactName;
 use snapshot_format::Epoch;
@@ -15,9 +24,9 @@ use super::word::{
 
 /// The words that name the epoch. Walrus's log uses the first one.
 const EPOCH_LABELS: [&str; 2] = ["walrus.epoch", "epoch"];
-/// The words by which our commands say that the number after them is not an epoch.
+/// In this program's output, a number after one of these words is not an epoch.
 const OTHER_LABELS: [&str; 4] = ["version", "line", "size", "rows"];
-/// The words that say that the number before them is not an epoch.
+/// A number before one of these words is not an epoch.
 const UNITS: [&str; 7] = ["row", "rows", "bytes", "shards", "peers", "nodes", "votes"];
 const MONTHS: [&str; 12] = [
     "january",
@@ -34,7 +43,8 @@ const MONTHS: [&str; 12] = [
     "december",
 ];
 
-/// The cell in the `column` with the heading `epoch`, or else the numbers that could be the epoch.
+/// Returns the numbers that could be the epoch of `line`. `column` is the column `epoch` of the
+/// file's heading, if there is one.
 pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn>) -> Epochs {
     let mut named = labeled_epochs(words);
     let has_separators = line.contains(COLUMN_SEPARATORS);
@@ -46,39 +56,44 @@ pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn
         Some(epoch)
     };
 
-    // Any text can have wide spaces, so there a label shows that it may not be a row.
+    // The cell below the heading decides, even if it is empty. But text can have runs of spaces
+    // too, so a line with a label and without separators is not taken for a row of the table.
     if let Some(cell) = column.and_then(|column| column.cell(line))
         && (has_separators || named.is_empty())
         && (as_epoch(cell).is_some() || cell.is_empty() || is_cell_error(cell))
     {
         return Epochs::any_of(as_epoch(cell));
     }
+
     if named.is_empty() {
         named.extend(words.iter().rev().find_map(|word| epoch_in_path(word)));
     }
 
-    // People also append lines in other layouts to a table, and comment out its rows.
+    // In a row of the table, only that cell can have the epoch. But operators also append lines in
+    // other layouts to a table, and comment out its rows.
     let is_comment = words
         .first()
         .is_some_and(|word| word.starts_with('#') && !is_cell_error(word));
-    let table = column.filter(|column| {
-        column.has_separators == has_separators && named.is_empty() && !is_comment
-    });
+    let has_table_layout = column.is_some_and(|column| column.has_separators == has_separators);
+    let belongs_to_table = has_table_layout && named.is_empty() && !is_comment;
     let layout = Layout::new(line, words);
-    if let Some(in_cell) = table.and_then(|column| column.words_in_cell(line)) {
+    if belongs_to_table && let Some(in_cell) = column.and_then(|column| column.words_in_cell(line))
+    {
         return Epochs::any_of(parse_epochs(&layout.numbers_in(&in_cell)));
     }
 
+    // No heading has decided, so examine the whole line.
     let mut epochs = layout.epochs(&named);
     match column.and_then(|column| as_epoch(column.by_position(line)?)) {
-        // The heading may be right after all, so the place of the other numbers shows nothing.
+        // The number in the heading's column remains a candidate. If the line's own layout suggests
+        // another number, that layout can no longer decide.
         Some(below_heading) if named.is_empty() || !epochs.is_row => {
             epochs.is_row &= epochs.likely == Some(below_heading);
             epochs.possible.insert(below_heading);
             epochs.prominent.insert(below_heading);
         }
         Some(_) => {}
-        None => epochs.is_misaligned = table.is_some(),
+        None => epochs.is_misaligned = belongs_to_table,
     }
     epochs
 }
@@ -87,8 +102,9 @@ pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn
 struct Layout<'a> {
     line: &'a str,
     words: &'a [&'a str],
-    /// If that value is a field, as in a log, its name is left out.
+    /// The words before the first value. If that value is a field, the field's name is left out.
     before: &'a [&'a str],
+    /// The first value, and all words after it.
     from_values: &'a [&'a str],
 }
 
@@ -113,7 +129,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// The numbers that could be the epoch. A label or a file's name has `named` some.
+    /// Returns the numbers that could be the epoch, given the line's `named` epochs.
     fn epochs(&self, named: &[Epoch]) -> Epochs {
         let is_log = self.is_log();
         let is_row = self
@@ -133,21 +149,27 @@ impl<'a> Layout<'a> {
         }
 
         self.add_successors(&mut epochs, is_log || is_row);
+        self.add_embedded_numbers(&mut epochs);
+        epochs
+    }
+
+    /// Adds the numbers inside words such as `10/11`. In a row, such a word must follow a label.
+    fn add_embedded_numbers(&self, epochs: &mut Epochs) {
         let mut previous = "";
         for &word in self.words {
             let follows_label = is_label(previous);
             if (follows_label || !epochs.is_row) && parse_epoch(word).is_none() {
                 for epoch in epochs_inside(word, follows_label) {
-                    epochs.add_rival(epoch);
+                    epochs.add_candidate(epoch);
                 }
             }
             previous = word;
         }
-        epochs
     }
 
-    /// Adds the later epoch of a boundary that is named by both, as in `epoch 10 -> 11` or
-    /// `epoch=10 next_epoch=11`. In a line that `has_cells`, both must be in one cell.
+    /// Adds the later epoch if the line gives the epochs on both sides of a boundary, as in
+    /// `epoch 10 -> 11` or `epoch=10 next_epoch=11`. If the line `has_cells`, both numbers must be
+    /// in the same cell.
     fn add_successors(&self, epochs: &mut Epochs, has_cells: bool) {
         let mut numbers = Vec::new();
         let mut previous = "";
@@ -168,24 +190,26 @@ impl<'a> Layout<'a> {
                 || between.contains("  ")
                 || !values(&words(&between)).is_empty();
 
+            let are_in_different_cells = has_cells && ends_cell;
             let pair = parse_epochs(pair);
             if are_successive(&pair)
                 && epochs.possible.contains(&pair[0])
-                && !(has_cells && ends_cell)
+                && !are_in_different_cells
             {
-                epochs.add_rival(pair[1]);
+                epochs.add_candidate(pair[1]);
             }
         }
     }
 
-    /// The epoch of a line such as `09:00 node 3: epoch 11: BLOB_ID`.
+    /// Returns the labeled epoch directly before the value, as in
+    /// `09:00 node 3: epoch 11: BLOB_ID`.
     fn stated_epoch(&self) -> Option<Epoch> {
         let [earlier @ .., label, number] = self.before else {
             return None;
         };
         let epoch = labeled_epoch(label, number)?;
 
-        // `epoch 10 BLOB_ID, epoch 11 BLOB_ID`
+        // In `epoch 10 BLOB_ID, epoch 11 BLOB_ID`, the first label does not cover all values.
         if values(self.from_values).len() > 1 && !labeled_epochs(self.from_values).is_empty() {
             return None;
         }
@@ -197,20 +221,25 @@ impl<'a> Layout<'a> {
                 .trim_end_matches([' ', '"'])
                 .ends_with([':', ',', ';', '|', '\t']);
         let earlier_numbers = self.plain_numbers_in(earlier);
-        let is_first_number = earlier_numbers.iter().all(|it| is_in_date(self.line, it));
-        (starts_clause || is_first_number || is_field(self.line, number)).then_some(epoch)
+        let follows_only_dates = earlier_numbers
+            .iter()
+            .all(|word| is_in_date(self.line, word));
+        if starts_clause || follows_only_dates || is_field(self.line, number) {
+            return Some(epoch);
+        }
+        None
     }
 
-    /// The epochs of a row or of a log line, in which the other cells and fields have their own
-    /// meanings.
+    /// Returns the candidates in a row or a log line. Most numbers inside unrelated cells and
+    /// fields are left out.
     fn epochs_of_row(&self, named: &[Epoch]) -> Epochs {
         let after = self.epochs_after();
         let mut before = self.numbers_before();
-        // `node 3,BLOB_ID,11`
-        before.retain(|number| !starts_with_node(self.line, number));
+        // In `node 3,BLOB_ID,11`, the 3 identifies a node.
+        before.retain(|number| !is_node_number(self.line, number));
 
         if named.is_empty() {
-            // `BLOB_ID,11,4679` and `11,BLOB_ID,4679`, but not `3,11,BLOB_ID`.
+            // 11 is likely in `BLOB_ID,11,4679` and `11,BLOB_ID,4679`, but not in `3,11,BLOB_ID`.
             let likely = match before[..] {
                 [] => after.first().copied(),
                 _ => self.only_number_before(),
@@ -218,11 +247,13 @@ impl<'a> Layout<'a> {
             return Epochs::in_row([parse_epochs(&before), after].concat(), likely);
         }
 
-        // `epoch 10,BLOB_ID,epoch 11,BLOB_ID`
+        // In `epoch 10,BLOB_ID,epoch 11,BLOB_ID`, each value may have its own epoch.
         if values(self.from_values).len() > 1 && named.len() > 1 {
-            return Epochs::any_of(named.to_vec()).naming(named);
+            return Epochs::any_of(named.to_vec()).with_named(named);
         }
 
+        // A single number before the value competes with the named epoch if it starts the line,
+        // directly precedes the value, or is a whole cell.
         let mut possible = [named, &after].concat();
         let at_edges = [self.before.first(), self.before.last()];
         if let [number] = before[..]
@@ -230,34 +261,36 @@ impl<'a> Layout<'a> {
             && (at_edges.contains(&Some(&number)) || is_cell(self.line, number))
         {
             possible.extend(parse_epoch(number));
-            // `11,BLOB_ID,until epoch 12` looks like `3,BLOB_ID,in epoch 11`.
+            // The label may belong to a remark, as in `11,BLOB_ID,until epoch 12`. It may also give
+            // the epoch, as in `3,BLOB_ID,in epoch 11`, so both numbers stay possible.
             if self.has_remark() {
                 return Epochs {
                     likely: parse_epoch(number),
                     ..Epochs::any_of(possible)
                 };
             }
-            return Epochs::any_of(possible).naming(named);
+            return Epochs::any_of(possible).with_named(named);
         }
 
-        Epochs::in_row(possible, named.first().copied()).naming(named)
+        Epochs::in_row(possible, named.first().copied()).with_named(named)
     }
 
-    /// The epochs of any other line, in which every number counts.
+    /// Returns the candidates in a line of text, where the epoch can stand anywhere.
     fn epochs_of_text(&self, named: &[Epoch]) -> Epochs {
         let mut before = self.numbers_in(self.before);
-        // `node 3 has BLOB_ID in epoch 11`, `node 3: 11 BLOB_ID`
+        // A leading `node 3` identifies a node if there is another candidate, as in
+        // `node 3 has BLOB_ID in epoch 11` or `node 3: 11 BLOB_ID`.
         if !named.is_empty() || before.len() > 1 {
-            before.retain(|number| !starts_with_node(self.line, number));
+            before.retain(|number| !is_node_number(self.line, number));
         }
         let before = parse_epochs(&before);
         let after = parse_epochs(&self.numbers_in(self.from_values));
-        let mut epochs = Epochs::any_of([named, &before, &after].concat()).naming(named);
+        let mut epochs = Epochs::any_of([named, &before, &after].concat()).with_named(named);
 
         if named.is_empty() {
-            let ends_with_number = self.words.last().and_then(|word| parse_epoch(word));
+            let final_number = self.words.last().and_then(|word| parse_epoch(word));
             epochs.prominent.extend(&before);
-            epochs.prominent.extend(ends_with_number);
+            epochs.prominent.extend(final_number);
             epochs.likely = match before[..] {
                 [] => after.first().copied(),
                 _ => self.only_number_before(),
@@ -278,7 +311,8 @@ impl<'a> Layout<'a> {
         value.is_some_and(|value| is_field(self.line, value)) && pairs.any(is_epoch_field)
     }
 
-    /// Whether a label after the value stands among other words, unlike in `BLOB_ID epoch 11`.
+    /// Whether the value is followed by a labeled epoch and other words, as in
+    /// `BLOB_ID same as epoch 10`. The two words of `BLOB_ID epoch 11` are not a remark.
     fn has_remark(&self) -> bool {
         let words_after = self
             .from_values
@@ -287,7 +321,8 @@ impl<'a> Layout<'a> {
         words_after.count() > 2 && !labeled_epochs(self.from_values).is_empty()
     }
 
-    /// The number in `11 BLOB_ID`, but not in `3. BLOB_ID` or `3 11 BLOB_ID`.
+    /// Returns the only plain number before the value, as in `11 BLOB_ID`. The number of a list
+    /// item, as in `3. BLOB_ID`, does not count.
     fn only_number_before(&self) -> Option<Epoch> {
         match self.plain_numbers_in(self.before)[..] {
             [only] if !is_item_number(self.line, only) => parse_epoch(only),
@@ -307,7 +342,7 @@ impl<'a> Layout<'a> {
         numbers
     }
 
-    /// The numbers before the value. One with a name counts only if none is plain.
+    /// Returns the plain numbers before the value, or all numbers there if none is plain.
     fn numbers_before(&self) -> Vec<&'a str> {
         let plain = self.plain_numbers_in(self.before);
         if plain.is_empty() {
@@ -316,7 +351,8 @@ impl<'a> Layout<'a> {
         plain
     }
 
-    /// The numbers that stand as in `BLOB_ID 11` or `BLOB_ID,node-b,11`.
+    /// Returns the numbers after the value that directly follow it, as in `BLOB_ID 11`, or are
+    /// whole cells, as in `BLOB_ID,node-b,11`.
     fn epochs_after(&self) -> Vec<Epoch> {
         let mut epochs = Vec::new();
         let mut follows_value = false;
@@ -326,7 +362,7 @@ impl<'a> Layout<'a> {
                 Some(epoch) if is_candidate && (follows_value || is_cell(self.line, word)) => {
                     epochs.push(epoch);
                 }
-                // `digest` prints this in place of a database's file digest.
+                // `blob-snapshot digest` prints `-` in place of a database's file digest.
                 None if word == "-" => {}
                 _ => follows_value = parse_value(word).is_some(),
             }
@@ -371,20 +407,21 @@ fn is_in_date(line: &str, number: &str) -> bool {
     is_month(last_word(before)) || after.split_whitespace().next().is_some_and(is_month)
 }
 
-/// Whether `number`, a slice of `line`, stands as in `node 3 has BLOB_ID`.
-fn starts_with_node(line: &str, number: &str) -> bool {
+/// Whether only the word `node` precedes `number`, a slice of `line`, as in `node 3 has BLOB_ID`.
+fn is_node_number(line: &str, number: &str) -> bool {
     around(line, number).0.trim().eq_ignore_ascii_case("node")
 }
 
-/// Whether `number`, a slice of `line`, has no name. Even with one it can be the epoch, as in
-/// `snapshot_epoch=11` and `Staking Node 11 BLOB_ID`.
+/// Whether `number`, a slice of `line`, neither is a field nor follows the word `node`. Other
+/// numbers can still be the epoch, as in `snapshot_epoch=11` and `Staking Node 11 BLOB_ID`.
 fn is_plain(line: &str, number: &str) -> bool {
     let previous = last_word(around(line, number).0);
     !is_field(line, number) && !previous.eq_ignore_ascii_case("node")
 }
 
-/// Whether `word`, a slice of `line`, is a number that the text around it does not explain. A line
-/// without an epoch must be an error, or its value would never be compared.
+/// Whether `word`, a slice of `line`, is a number that is not clearly something else, such as a
+/// count or a time. If those were accepted, a line that lacks its epoch would cause no error, and
+/// its value would never be compared.
 fn could_be_epoch(line: &str, word: &str) -> bool {
     if parse_epoch(word).is_none() {
         return false;
@@ -393,7 +430,8 @@ fn could_be_epoch(line: &str, word: &str) -> bool {
     !has_other_label(line, word) && !is_count(before, after) && !is_part_of_number(before, after)
 }
 
-/// Whether `number` stands as in `version 1`, `format_version=1` or `--n-shards 10`.
+/// Whether `number` is labeled as something other than an epoch, as in `version 1`,
+/// `format_version=1` or `--n-shards 10`.
 fn has_other_label(line: &str, number: &str) -> bool {
     let (before, _) = around(line, number);
     let previous = last_word(before).to_ascii_lowercase();
@@ -484,7 +522,8 @@ fn is_label(word: &str) -> bool {
         .any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// `blob-id` and `sha256sum` print the epoch only as a part of the path.
+/// Returns the epoch in a snapshot's or checkpoint's name. The output of `blob-snapshot blob-id`
+/// and `sha256sum` has the epoch only there.
 fn epoch_in_path(path: &str) -> Option<Epoch> {
     // `sha256sum --binary` puts `*` before the path.
     let file_name = path.trim_end_matches('/').rsplit(['/', '*']).next()?;

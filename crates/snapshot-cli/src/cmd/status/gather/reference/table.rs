@@ -1,4 +1,8 @@
 //! Splits a line of the reference file into cells, and finds its cell in the column `epoch`.
+//!
+//! The file may be a table below a heading line. The columns either have *separators*, as in CSV,
+//! or are *aligned* with two or more spaces. Single spaces are ambiguous, because a cell can
+//! contain them too.
 
 use std::ops::Range;
 use std::ptr;
@@ -11,35 +15,47 @@ pub(super) const COLUMN_SEPARATORS: [char; 4] = [',', ';', '|', '\t'];
 /// The column `epoch` of a heading, and the shape of the heading's table.
 #[derive(Clone, Copy)]
 pub(super) struct EpochColumn {
-    position: usize,
-    columns: usize,
+    /// The column's position among the heading's [`cells`].
+    position: Position,
+    /// Its position among the heading's [`aligned_cells`]. `None` if the heading has separators.
+    aligned: Option<Position>,
     pub(super) has_separators: bool,
-    /// The position and the number of columns among the [`aligned_cells`].
-    aligned: Option<(usize, usize)>,
     /// The number of characters before the word `epoch`.
     indent: usize,
 }
 
+#[derive(Clone, Copy)]
+struct Position {
+    index: usize,
+    column_count: usize,
+}
+
 impl EpochColumn {
+    /// Finds the column `epoch` in `heading`.
     pub(super) fn of(heading: &str) -> Option<Self> {
         let is_epoch = |cell: &str| cell.eq_ignore_ascii_case("epoch");
-        let (position, name) = cells(heading)
+        let (index, name) = cells(heading)
             .enumerate()
             .find(|(_, cell)| is_epoch(cell))?;
         let aligned = aligned_cells(heading);
-        let aligned_position = aligned.iter().position(|cell| cells(cell).any(is_epoch));
+        let aligned_index = aligned.iter().position(|cell| cells(cell).any(is_epoch));
         Some(Self {
-            position,
-            columns: cells(heading).count(),
+            position: Position {
+                index,
+                column_count: cells(heading).count(),
+            },
             has_separators: heading.contains(COLUMN_SEPARATORS),
-            aligned: aligned_position.map(|position| (position, aligned.len())),
+            aligned: aligned_index.map(|index| Position {
+                index,
+                column_count: aligned.len(),
+            }),
             indent: span(heading, name).start,
         })
     }
 
-    /// The cell or word of `line` that has this column's position.
+    /// Counts the [`cells`] of `line` up to this column. Without separators, this is only a guess.
     pub(super) fn by_position(self, line: &str) -> Option<&str> {
-        cells(line).nth(self.position)
+        cells(line).nth(self.position.index)
     }
 
     /// This column's cell in `line`, if separators or the alignment show which one that is.
@@ -48,39 +64,51 @@ impl EpochColumn {
             return self.by_position(line);
         }
 
-        let (position, columns) = self.aligned?;
+        let aligned = self.aligned?;
         let row = aligned_cells(line);
-        if row.len() == columns {
-            let cell = row[position];
+        if row.len() == aligned.column_count {
+            let cell = row[aligned.index];
             if parse_epoch(cell).is_some() || is_placeholder(cell) || is_cell_error(cell) {
                 return Some(cell);
             }
         }
 
-        // A row with an empty cell has fewer cells than its heading.
+        // An aligned row with an empty cell has fewer cells than its heading. Accept a word that is
+        // a whole cell, and stands directly below the word `epoch`.
         let word = self.by_position(line)?;
         let Range { start, end } = span(line, word);
         let is_below = start < self.indent + "epoch".len() && self.indent < end;
-        let is_cell = row.iter().any(|cell| ptr::eq(*cell, word));
-        (row.len() <= self.columns && is_below && is_cell).then_some(word)
+        let is_whole_cell = row.iter().any(|cell| ptr::eq(*cell, word));
+        if row.len() <= self.position.column_count && is_below && is_whole_cell {
+            return Some(word);
+        }
+        None
     }
 
-    /// The words in this column of `line`, if the line fills the table. No other column may then
-    /// stand in for a cell such as `n/a`.
+    /// Returns the words in this column of `line`, or `None` if the line does not fit the table.
+    ///
+    /// If it fits, the epoch must be among these words. A row whose cell is `n/a` thus has no
+    /// epoch, whatever numbers its other columns have.
     pub(super) fn words_in_cell(self, line: &str) -> Option<Vec<&str>> {
-        let is_missing = |cell: &&str| is_placeholder(cell) || is_cell_error(cell);
-        if !self.has_separators && self.cell(line).as_ref().is_some_and(is_missing) {
+        let is_missing = |cell: &str| is_placeholder(cell) || is_cell_error(cell);
+        if !self.has_separators && self.cell(line).is_some_and(is_missing) {
             return Some(Vec::new());
         }
 
         let cell = self.by_position(line)?;
         let in_cell = words(cell);
-        let fills_table = cells(line).count() == self.columns && values(&in_cell).is_empty();
-        (fills_table && (self.has_separators || is_missing(&cell))).then_some(in_cell)
+        let has_all_columns = cells(line).count() == self.position.column_count;
+        // A digest or blob ID in this cell shows that the line has another layout.
+        let fits_table = has_all_columns && values(&in_cell).is_empty();
+        if fits_table && (self.has_separators || is_missing(cell)) {
+            return Some(in_cell);
+        }
+        None
     }
 }
 
-/// The columns of a table that separates them with at least two spaces, as `column -t` does.
+/// Splits `line` at two or more spaces, as in the output of `column -t`. Returns no cells if the
+/// line has separators.
 fn aligned_cells(line: &str) -> Vec<&str> {
     if line.contains(COLUMN_SEPARATORS) {
         return Vec::new();
@@ -89,15 +117,15 @@ fn aligned_cells(line: &str) -> Vec<&str> {
     cells.filter(|cell| !cell.is_empty()).collect()
 }
 
-/// The columns of a table. With separators, they can be empty or contain spaces, and between
-/// quotation marks they can contain separators too.
+/// Splits `line` at its separators, except between quotation marks. If the line has no separators,
+/// splits it at spaces.
 fn cells(line: &str) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
     let ends_cell = |c: char| {
         is_quoted ^= c == '"';
         !is_quoted && COLUMN_SEPARATORS.contains(&c)
     };
-    // A single quotation mark is a part of its cell.
+    // If the quotation marks are unbalanced, they do not quote anything.
     let has_quoted_cells = line.matches('"').count().is_multiple_of(2);
 
     let cells: Vec<&str> = if !line.contains(COLUMN_SEPARATORS) {

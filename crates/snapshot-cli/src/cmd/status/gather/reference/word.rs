@@ -1,4 +1,5 @@
-//! Splits a line of the reference file into words, and recognizes their shapes.
+//! Splits a line of the reference file into words, and recognizes the epochs, digests and blob IDs
+//! among them.
 
 use std::ops::Range;
 
@@ -8,11 +9,14 @@ use crate::input::parse_pasted_blob_id;
 
 /// The characters other than white space that separate words.
 const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
-/// The ends of the names of fields whose values only look like a digest or a blob ID.
+/// If the name of a log's field ends with one of these, the field has an ID from the chain, which
+/// only looks like a snapshot's digest or blob ID.
 const OTHER_IDS: [&str; 4] = ["object_id", "event", "tx_digest", "TransactionDigest"];
-/// The years 2020 to 2049, in microseconds since 1970.
-const TIMES: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
+/// The years 2020 to 2049, in microseconds since 1970. Such a timestamp has 16 digits, like a file
+/// digest.
+const TIMESTAMPS: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
 
+/// The blob ID, content digest or file digest of another node's snapshot.
 #[derive(Clone, Copy)]
 pub(crate) enum Value {
     Blob(BlobId),
@@ -20,7 +24,8 @@ pub(crate) enum Value {
     File(Digest),
 }
 
-/// The words before a comment. `#N/A` and the other errors of spreadsheets do not start one.
+/// Returns the words of `line`, up to a `#` comment. A `#` before a word in capital letters does
+/// not start a comment, because it may be a spreadsheet's error such as `#N/A`.
 pub(super) fn words(line: &str) -> Vec<&str> {
     let is_in_capitals = |text: &str| {
         text.starts_with(|c: char| c.is_ascii_uppercase()) && !text.contains(char::is_lowercase)
@@ -42,17 +47,17 @@ pub(super) fn separates_words(c: char) -> bool {
 
 /// Drops each word that follows the name of one of the [`OTHER_IDS`], if it could be a value.
 pub(super) fn without_other_ids<'a>(words: &[&'a str]) -> Vec<&'a str> {
-    let mut kept = Vec::new();
+    let mut remaining = Vec::new();
     let mut previous = "";
     for &word in words {
         let follows_name = OTHER_IDS.iter().any(|name| previous.ends_with(name));
         let resembles_value = || parse_value(word).is_some() || is_mistyped(word);
         if !(follows_name && resembles_value()) {
-            kept.push(word);
+            remaining.push(word);
         }
         previous = word;
     }
-    kept
+    remaining
 }
 
 /// Whether `word` is certainly an error of a spreadsheet, such as `#N/A`, `#REF!` or `#NAME?`.
@@ -60,17 +65,19 @@ pub(super) fn is_cell_error(word: &str) -> bool {
     word.starts_with('#') && word.contains(['/', '!', '?']) && word == word.to_uppercase()
 }
 
+/// Returns the values among `words` that must match the node's.
 pub(super) fn values(words: &[&str]) -> Vec<Value> {
     // Any number of 16 digits looks like a file digest. It counts only if the line has no other
     // value.
     let is_long_number = |word: &str| word.len() == 16 && word.parse::<u64>().is_ok();
-    let certain = words.iter().filter(|word| !is_long_number(word));
-    let mut values: Vec<Value> = certain.filter_map(|word| parse_value(word)).collect();
+    let unambiguous = words.iter().filter(|word| !is_long_number(word));
+    let mut values: Vec<Value> = unambiguous.filter_map(|word| parse_value(word)).collect();
     if values.is_empty() {
         values = words.iter().filter_map(|word| parse_value(word)).collect();
     }
 
-    // `digest` prints the file digest too, which differs between the framings of the same rows.
+    // `blob-snapshot digest` prints both digests. Only the content digest counts, because the same
+    // rows have a different file digest in each framing.
     let is_content = |value: &Value| matches!(value, Value::Content(_));
     if values.iter().any(is_content) {
         values.retain(|value| !matches!(value, Value::File(_)));
@@ -78,15 +85,21 @@ pub(super) fn values(words: &[&str]) -> Vec<Value> {
     values
 }
 
-/// The length of a word says which kind of value it is.
+/// Parses a digest or a blob ID. The length of `word` determines which kind it can be.
 pub(super) fn parse_value(word: &str) -> Option<Value> {
     let lower = word.to_ascii_lowercase();
     let hex = lower.strip_prefix("0x").unwrap_or(&lower);
     match hex.len() {
-        16 if word.parse().is_ok_and(|number| TIMES.contains(&number)) => None,
+        16 if word
+            .parse()
+            .is_ok_and(|number| TIMESTAMPS.contains(&number)) =>
+        {
+            None
+        }
         16 => hex.parse().ok().map(Value::File),
         64 => hex.parse().ok().map(Value::Content),
-        // The chain shows a blob ID as a decimal number, and Walrus's tools show it in Base64.
+        // Walrus's tools show a blob ID as 43 characters of Base64. The chain shows it as a decimal
+        // number, which is longer than any digest.
         _ if matches!(word.chars().count(), 43 | 65..) => {
             parse_pasted_blob_id(word).ok().map(Value::Blob)
         }
