@@ -5,6 +5,7 @@ mod directory;
 mod store;
 
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 use std::slice;
 
 use clap::Args;
@@ -29,9 +30,8 @@ use crate::output::{Column, Escaped, Output, SnapshotReport, TextTable, bytes, c
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The entire input is read and verified. It can also be one chunk of a split snapshot, or a \
-     list of invalid blobs. ",
-    "Format version 2 adds the table invalid_blobs, whose start epoch is the epoch in which the \
-     blob was declared invalid.\n",
+     list of invalid blobs. Format version 2 adds the table invalid_blobs, whose start epoch is \
+     the epoch in which the blob was declared invalid.\n",
     "\n",
     "PATH can also be the directory or URL of a store, or a node's directory blob_info_snapshots. \
      Their snapshots are only listed, and nothing is verified.\n",
@@ -67,19 +67,19 @@ pub(crate) struct InspectArgs {
 struct InspectReport {
     path: String,
     kind: &'static str,
-    /// What proves the snapshot besides its format; `null` for a database.
+    /// The evidence that the file is intact, such as its checksum; `null` for a database.
     proof: Option<Proof>,
     blob_id: Option<BlobId>,
     #[serde(flatten)]
     snapshot: SnapshotReport,
-    /// Bytes of header, section frames and trailer.
+    /// The bytes that belong to no row: the header, the frame around each table, and the trailer.
     overhead: u64,
     tables: Tables<TableStatistics>,
 }
 
 pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     let InputArgs { source, read } = &args.input;
-    // These options ask about one snapshot, so a listing would be no answer.
+    // `--blob-id` and the header options, such as `--epoch`, apply only to a single snapshot.
     let may_list = !args.blob_id && !read.header.is_given();
     if may_list && let Some(location) = store::location_of(source.path())? {
         return store::list(&location, out);
@@ -89,18 +89,7 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
     }
 
     if args.blob_id && matches!(source, InputPath::Database(_)) {
-        let advice = if read_labels(source.path(), out).is_ok_and(|labels| labels.record.is_some())
-        {
-            let command = suggested(&blob_id_command(source.path(), args.n_shards));
-            format!("for the ID that a checkpoint's node votes for, run {command}")
-        } else {
-            WITHOUT_CURSOR.to_owned()
-        };
-        return Err(
-            CliError::usage("--blob-id needs a snapshot file, not a database")
-                .advise(advice)
-                .or_wrong_kind(WrongKind::of_location(source.path(), FileKind::Snapshot)),
-        );
+        return Err(blob_id_needs_file(source.path(), args.n_shards, out));
     }
     if let Some(list) = read_if_list(source)? {
         if args.blob_id {
@@ -108,12 +97,32 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
         }
         return print_list(&source.name(), &list, out);
     }
+    inspect_snapshot(args, out)
+}
 
+/// The error for `--blob-id` with the database `db`.
+fn blob_id_needs_file(db: &Path, shards: ShardCount, out: &mut Output) -> CliError {
+    let has_recorded_cursor = read_labels(db, out).is_ok_and(|labels| labels.record.is_some());
+    let advice = if has_recorded_cursor {
+        let command = suggested(&blob_id_command(db, shards));
+        format!("for the ID that a checkpoint's node votes for, run {command}")
+    } else {
+        WITHOUT_CURSOR.to_owned()
+    };
+    CliError::usage("--blob-id needs a snapshot file, not a database")
+        .advise(advice)
+        .or_wrong_kind(WrongKind::of_location(db, FileKind::Snapshot))
+}
+
+/// Reads all rows of a snapshot or a database, and prints the report.
+fn inspect_snapshot(args: &InspectArgs, out: &mut Output) -> Result<()> {
+    let InputArgs { source, read } = &args.input;
     read.check(slice::from_ref(source), out)?;
     let mut statistics = Statistics::default();
     let mut input = read.open(source, Purpose::DescribeFile, out)?;
     let on_item = |item: Item<'_>| statistics.item(&item);
     let (summary, blob_id) = if args.blob_id {
+        // Computing the blob ID reads the input again, so a stream must be copied.
         let summary = input.read_keeping_copy(out, on_item)?;
         (summary, blob_id(&input, &summary, args.n_shards, out)?)
     } else {
@@ -123,19 +132,21 @@ pub(crate) fn run(args: &InspectArgs, out: &mut Output) -> Result<()> {
 
     let framing = summary.header.framing();
     note_unproven(source, framing, out);
-    // Between two boundaries, a node's database has garbage without a fault.
-    if !input.is_node_database() || read.header.epoch.is_some() {
+    // Between two boundaries, it is normal for a node's database to have rows that await garbage
+    // collection.
+    let should_be_at_boundary = !input.is_node_database() || read.header.epoch.is_some();
+    if should_be_at_boundary {
         warn_of_garbage(&tables, summary.header.epoch(), out);
     }
 
-    let in_rows: u64 = tables.iter().map(|(_, table)| table.bytes).sum();
+    let row_bytes: u64 = tables.iter().map(|(_, table)| table.bytes).sum();
     out.result(&InspectReport {
         path: source.name(),
         kind: source.kind(),
         proof: Proof::of(source, framing),
         blob_id,
         snapshot: (&summary).into(),
-        overhead: summary.size.saturating_sub(in_rows),
+        overhead: summary.size.saturating_sub(row_bytes),
         tables,
     })
 }
@@ -148,7 +159,9 @@ fn warn_of_garbage(tables: &Tables<TableStatistics>, epoch: Epoch, out: &mut Out
             ("deleted row", statistics.deleted),
         ];
         for (kind, rows) in garbage {
-            if let Some(rows @ 1..) = rows {
+            if let Some(rows) = rows
+                && rows > 0
+            {
                 out.warn(format_args!(
                     "{table} has {}: garbage collection had not run for epoch {epoch}",
                     counted(rows, kind)
@@ -210,20 +223,22 @@ impl InspectReport {
             size,
             ..
         } = *snapshot;
-        let [event, next, previous] = snapshot.resume_fields();
+        let [event, next_event, previous_blob] = snapshot.resume_fields();
 
-        let fields = [
+        let mut fields = vec![
             ("input", input),
             ("framing", format!("{framing}, version {version}")),
             ("epoch", snapshot.epoch.to_string()),
             event,
-            next,
-            previous,
+            next_event,
+            previous_blob,
             ("chunk", chunk),
             ("size", format!("{size} bytes ({})", bytes(size))),
         ];
-        let blob_id = self.blob_id.map(|blob_id| ("blob ID", blob_id.to_string()));
-        for (name, value) in fields.into_iter().chain(blob_id) {
+        if let Some(blob_id) = self.blob_id {
+            fields.push(("blob ID", blob_id.to_string()));
+        }
+        for (name, value) in fields {
             writeln!(f, "{name:14} {value}")?;
         }
         Ok(())
@@ -243,16 +258,16 @@ impl InspectReport {
                 Column::Right("deleted", 11),
             ],
         );
-        for (table, of) in self.tables.iter() {
+        for (table, statistics) in self.tables.iter() {
             text.push(&[
                 &table.name(),
-                &of.rows,
-                &of.bytes,
-                &or_dash(of.certified),
-                &or_dash(of.uncertified),
-                &or_dash(of.permanent),
-                &or_dash(of.deletable),
-                &or_dash(of.deleted),
+                &statistics.rows,
+                &statistics.bytes,
+                &or_dash(statistics.certified),
+                &or_dash(statistics.uncertified),
+                &or_dash(statistics.permanent),
+                &or_dash(statistics.deletable),
+                &or_dash(statistics.deleted),
             ]);
         }
 
@@ -272,21 +287,21 @@ impl InspectReport {
                 Column::Right("end", 22),
             ],
         );
-        let cell = |range: Option<EpochRange>| or_dash(range.map(text_of_range));
-        for (table, of) in self.tables.iter() {
+        let cell = |range: Option<EpochRange>| or_dash(range.map(format_range));
+        for (table, statistics) in self.tables.iter() {
             text.push(&[
                 &table.name(),
-                &cell(of.registered_epoch),
-                &cell(of.certified_epoch),
-                &cell(of.start_epoch),
-                &cell(of.end_epoch),
+                &cell(statistics.registered_epoch),
+                &cell(statistics.certified_epoch),
+                &cell(statistics.start_epoch),
+                &cell(statistics.end_epoch),
             ]);
         }
         text.fmt(f)
     }
 }
 
-fn text_of_range(EpochRange { min, max }: EpochRange) -> String {
+fn format_range(EpochRange { min, max }: EpochRange) -> String {
     if min == max {
         min.to_string()
     } else {

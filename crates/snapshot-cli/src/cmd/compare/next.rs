@@ -1,7 +1,9 @@
 //! Suggests the commands that narrow down the differences that `compare` found.
 //!
-//! If both snapshots are on this machine, one `diff` lists all rows. Otherwise each node takes a
-//! fingerprint of a smaller range of keys, and another `compare` reads these files.
+//! If both snapshots are on this machine, one `diff` lists all rows that differ. But an input can
+//! also be a *fingerprint*: a JSON document with a digest for each range of keys, whose snapshot
+//! may be on another machine. In that case, each node takes a new fingerprint of a smaller range,
+//! and another `compare` reads these files.
 
 use serde::Serialize;
 use snapshot_format::KeyKind;
@@ -18,9 +20,10 @@ use crate::output::quoted;
 pub(super) struct NextCommands {
     /// For `--json`: the `diff` and `fingerprint` commands, without redirections.
     next: Vec<String>,
+    /// The `diff` commands, for snapshots that are both on this machine.
     #[serde(skip)]
     pub(super) diffs: Vec<String>,
-    /// Each command runs on the node that has the snapshot, and writes a file.
+    /// The `fingerprint` commands. Each runs on the node that has the snapshot, and writes a file.
     #[serde(skip)]
     pub(super) fingerprints: Vec<String>,
     /// The commands that compare those files.
@@ -29,10 +32,20 @@ pub(super) struct NextCommands {
 }
 
 impl NextCommands {
-    pub(super) fn new(epochs: &[VersionedEpoch], inputs: &[InputReport], read: &ReadArgs) -> Self {
-        let differences = epochs
+    pub(super) fn new(
+        epochs: &[VersionedEpoch],
+        inputs: &[InputReport],
+        read_args: &ReadArgs,
+    ) -> Self {
+        let mut votes = Vec::new();
+        for epoch in epochs {
+            votes.push(&epoch.vote);
+            if let Some(vote_on_marks) = &epoch.marks {
+                votes.push(vote_on_marks);
+            }
+        }
+        let differences = votes
             .iter()
-            .flat_map(|epoch| [&epoch.vote].into_iter().chain(&epoch.marks))
             .flat_map(|vote| &vote.groups)
             .flat_map(|group| &group.tables);
 
@@ -40,22 +53,21 @@ impl NextCommands {
         for difference in differences {
             let a = &inputs[difference.inputs.a];
             let b = &inputs[difference.inputs.b];
-            if !a.is_document && !b.is_document {
-                commands.add_diff(a, b, read);
-            } else if let Some(prefix) = difference.located.next() {
-                commands.add_fingerprints(difference, prefix, inputs, read);
+            let are_both_local = !a.is_document && !b.is_document;
+            if are_both_local {
+                commands.add_diff(a, b, read_args);
+            } else if let Some(narrower_prefix) = difference.located.next() {
+                commands.add_fingerprints(difference, narrower_prefix, inputs, read_args);
             }
         }
         commands
     }
 
-    fn add_diff(&mut self, a: &InputReport, b: &InputReport, read: &ReadArgs) {
-        let options = read_options(&[a, b], read);
-        let command = format!(
-            "blob-snapshot diff {} {}{options}",
-            quoted(&a.of),
-            quoted(&b.of)
-        );
+    fn add_diff(&mut self, a: &InputReport, b: &InputReport, read_args: &ReadArgs) {
+        let options = read_options(&[a, b], read_args);
+        let snapshot_a = quoted(&a.of);
+        let snapshot_b = quoted(&b.of);
+        let command = format!("blob-snapshot diff {snapshot_a} {snapshot_b}{options}");
         push_unique(&mut self.next, &command);
         push_unique(&mut self.diffs, &command);
     }
@@ -66,7 +78,7 @@ impl NextCommands {
         difference: &VersionedDifference,
         prefix: Prefix,
         inputs: &[InputReport],
-        read: &ReadArgs,
+        read_args: &ReadArgs,
     ) {
         let range = range_options(difference.table, prefix);
         let compare_number = self.compares.len() + 1;
@@ -75,7 +87,7 @@ impl NextCommands {
         for index in [difference.inputs.a, difference.inputs.b] {
             let input = &inputs[index];
             let snapshot = quoted(&input.of);
-            let options = read_options(&[input], read);
+            let options = read_options(&[input], read_args);
             let file = quoted(&next_file_name(inputs, index, compare_number));
 
             let command = format!("blob-snapshot fingerprint {snapshot}{options} {range}");
@@ -94,18 +106,19 @@ fn push_unique(commands: &mut Vec<String>, command: &str) {
     }
 }
 
-/// The options that read the same rows from `inputs` again. Only a database needs any.
-fn read_options(inputs: &[&InputReport], read: &ReadArgs) -> String {
+/// The options with which a suggested command reads the same rows from `inputs` as this run. Only
+/// databases need options. Of several databases, the newest format version is used.
+fn read_options(inputs: &[&InputReport], read_args: &ReadArgs) -> String {
     let databases = inputs
         .iter()
         .filter(|input| input.kind == InputKind::Database);
     match databases.max_by_key(|database| database.version) {
         None => String::new(),
-        // Another command has read this database, with options that are not known.
+        // The input is the fingerprint of a database, and was taken with unknown options.
         Some(database) if database.is_document => {
             ReadArgs::default().database_options(database.version)
         }
-        Some(database) => read.database_options(database.version),
+        Some(database) => read_args.database_options(database.version),
     }
 }
 
@@ -114,7 +127,7 @@ fn range_options(table: AnyTable, prefix: Prefix) -> String {
     if let Some(key) = prefix.as_key()
         && table.section().key_kind() == KeyKind::Blob
     {
-        // The key is a blob ID, which may begin with a hyphen.
+        // A blob ID may begin with a hyphen. Without the `=`, it would be parsed as an option.
         return format!("--table {table} --prefix={}", table.id(key));
     }
     if prefix == Prefix::EMPTY {
@@ -125,21 +138,22 @@ fn range_options(table: AnyTable, prefix: Prefix) -> String {
 
 /// The file name for the next fingerprint of the input at `index`.
 ///
-/// The name has a number, which grows by `compare_number`: 1 for the first suggested `compare`, 2
-/// for the second. After `a.json` come `a.2.json` and `a.3.json`; after `a.2.json` comes
-/// `a.3.json`.
+/// `compare_number` says which of the suggested `compare` commands reads the file, counting from 1.
+/// It is added to the number in the input's name, so that each command gets its own file. For
+/// example, the input `a.2.json` gives `a.3.json` for the first command, and `a.4.json` for the
+/// second.
 fn next_file_name(inputs: &[InputReport], index: usize, compare_number: usize) -> String {
     let stem_and_number_of = |index: usize| stem_and_number(file_name(&inputs[index].path));
     let (stem, number) = stem_and_number_of(index);
     let is_taken = (0..index).any(|earlier| stem_and_number_of(earlier) == (stem, number));
-    let number = number.saturating_add(compare_number);
+    let next_number = number.saturating_add(compare_number);
 
     // The fingerprints of `a.json` and `a.bin`, or of `x/a.json` and `y/a.json`, must not overwrite
     // each other.
     if is_taken {
-        return format!("{stem}-{}.{number}.json", index + 1);
+        return format!("{stem}-{}.{next_number}.json", index + 1);
     }
-    format!("{stem}.{number}.json")
+    format!("{stem}.{next_number}.json")
 }
 
 /// The last component of `path`, or "stdin".

@@ -1,9 +1,11 @@
 //! The result of `compare`, as JSON and as text.
 //!
-//! Each poll has a *vote*: its inputs, grouped by their rows, with the most votes first. The
-//! text lists the groups, then how each other group (side B) differs from the first (side A), and
-//! ends with the commands to run next. *Marks* are the rows of `invalid_blobs`, which only format
-//! version 2 has.
+//! A *poll* is a set of inputs that should have equal rows, because they are from the same epoch
+//! and event. Its result is a *vote*: the inputs, grouped by their rows, with the group of the most
+//! nodes first.
+//!
+//! For each poll, the text lists the groups, and then how each other group (side B) differs from
+//! the first (side A). It ends with the commands to run next.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -25,7 +27,7 @@ use crate::output::{
     stdout_is_terminal, write_prose,
 };
 
-/// The maximum number of ranges that the text lists for one table.
+/// The maximum number of key ranges that the text lists for one table.
 const MAX_RANGES: usize = 8;
 
 #[derive(Debug, Serialize)]
@@ -71,10 +73,14 @@ impl Display for CompareReport {
     }
 }
 
-/// The votes behind the groups of `vote`.
+/// Counts the nodes that take part in `vote`. Several inputs from one node count once.
 pub(super) fn count(polls: &Polls, vote: &Vote) -> Votes {
-    let groups = vote.groups.iter().map(|group| group.members.clone());
-    polls.count(&mut groups.collect::<Vec<_>>())
+    let mut groups: Vec<_> = vote
+        .groups
+        .iter()
+        .map(|group| group.members.clone())
+        .collect();
+    polls.count(&mut groups)
 }
 
 impl CompareReport {
@@ -88,7 +94,8 @@ impl CompareReport {
         compared: &VersionedEpoch,
         f: &mut Formatter<'_>,
     ) -> fmt::Result {
-        // If the versions differ, the common tables and the newer tables have separate votes.
+        // If the format versions differ, all inputs vote on the tables that they have in common.
+        // The inputs of the newer version then have a second vote, on the marks of invalid blobs.
         if compared.versions_differ {
             write_prose!(
                 f,
@@ -99,10 +106,16 @@ impl CompareReport {
         } else {
             self.write_vote(&format!("{heading}: "), &compared.vote, "rows", f)?;
         }
-        if let Some(newer) = &compared.marks {
-            self.write_vote("newer inputs of the largest group: ", newer, "rows", f)?;
+        if let Some(vote_on_marks) = &compared.marks {
+            self.write_vote(
+                "newer inputs of the largest group: ",
+                vote_on_marks,
+                "rows",
+                f,
+            )?;
         }
 
+        // An outlier is an input whose header differs from the header of a reference input.
         for outlier in &compared.any_headers {
             let name = self.name(outlier.input);
             let reference = self.name(outlier.reference);
@@ -120,34 +133,40 @@ impl CompareReport {
         describe_versions(versions).unwrap_or_default()
     }
 
-    /// Writes a `label`, the result of a vote on `what`, its groups, and their differences.
+    /// Writes the verdict of `vote`, its groups, and their differences. The verdict begins with
+    /// `label`, and names the `subject` of the vote: "rows" or "tables".
     fn write_vote(
         &self,
         label: &str,
         vote: &Vote,
-        what: &str,
+        subject: &str,
         f: &mut Formatter<'_>,
     ) -> fmt::Result {
         let Some((first, others)) = vote.groups.split_first() else {
             return Ok(());
         };
-        let members: usize = vote.groups.iter().map(|group| group.members.len()).sum();
+        let input_count: usize = vote.groups.iter().map(|group| group.members.len()).sum();
         let is_unanimous = others.is_empty();
         let votes = count(&self.polls, vote);
 
-        let mut verdict = if is_unanimous && members == 1 {
+        let mut verdict = if is_unanimous && input_count == 1 {
             "one input, nothing to compare it with".to_owned()
         } else if is_unanimous {
-            format!("all {members} inputs have the same {what}")
+            format!("all {input_count} inputs have the same {subject}")
         } else if vote.has_majority {
             let Votes {
                 supporters, nodes, ..
             } = votes;
-            let voters = if nodes == members { "inputs" } else { "nodes" };
-            format!("{supporters} of {nodes} {voters} have the same {what}, the others differ")
+            let voters = if nodes == input_count {
+                "inputs"
+            } else {
+                "nodes"
+            };
+            format!("{supporters} of {nodes} {voters} have the same {subject}, the others differ")
         } else {
-            format!("{members} inputs differ, with no majority")
+            format!("{input_count} inputs differ, with no majority")
         };
+
         let is_empty = |input: &usize| self.inputs[*input].rows == 0;
         let agree_without_rows = first.members.len() > 1 && first.members.iter().all(is_empty);
         if agree_without_rows {
@@ -155,7 +174,7 @@ impl CompareReport {
         }
 
         // Equal rows are not a success if a header differs, or another input cannot be compared.
-        let tone = if self.agree && members > 1 && !agree_without_rows {
+        let tone = if self.agree && input_count > 1 && !agree_without_rows {
             Tone::Good
         } else if is_unanimous {
             Tone::Caution
@@ -168,7 +187,7 @@ impl CompareReport {
             Emphasized(tone, format!("{label}{verdict}"))
         )?;
 
-        let first_role = if members == 1 {
+        let first_role = if input_count == 1 {
             "alone"
         } else if is_unanimous || vote.has_majority {
             "agree"
@@ -179,7 +198,14 @@ impl CompareReport {
         for group in others {
             self.write_group("differ", group, f)?;
         }
+        self.write_differences(vote, f)
+    }
 
+    /// Writes how each other group of `vote` differs from the first group.
+    fn write_differences(&self, vote: &Vote, f: &mut Formatter<'_>) -> fmt::Result {
+        let Some((first, others)) = vote.groups.split_first() else {
+            return Ok(());
+        };
         let reference = self.name(first.members[0]).to_string();
         for group in others {
             let name = self.name(group.members[0]).to_string();
@@ -188,11 +214,11 @@ impl CompareReport {
                 a: reference.as_str(),
                 b: name.as_str(),
             };
-            for table in &group.tables {
-                write_table(table, &names, f)?;
+            for difference in &group.tables {
+                write_table_difference(difference, &names, f)?;
                 // Only a majority shows whose marks are wrong.
-                if table.table == AnyTable::Marks && vote.has_majority {
-                    write_causes_of_marks(table, &names, f)?;
+                if difference.table == AnyTable::Marks && vote.has_majority {
+                    write_causes_of_marks(difference, &names, f)?;
                 }
             }
         }
@@ -207,7 +233,7 @@ impl CompareReport {
     ) -> fmt::Result {
         let names = joined(group.members.iter().map(|input| self.name(*input)), ", ");
         if stdout_is_terminal() {
-            // The digest would push the names off the screen.
+            // The digest is long, so it gets its own line to leave room for the names.
             write_prose!(f, "  {role:6}  {names}")?;
             return writeln!(f, "      content {}", group.content);
         }
@@ -234,7 +260,7 @@ fn write_causes_of_marks(
             a: only.a.len() as u64,
             b: only.b.len() as u64,
         },
-        // The keys are not listed, so only the difference in numbers is known.
+        // The keys are unknown, so the counts are estimated from the numbers of rows.
         _ => Sides {
             a: marks.rows.a.saturating_sub(marks.rows.b),
             b: marks.rows.b.saturating_sub(marks.rows.a),
@@ -259,57 +285,62 @@ fn write_causes_of_marks(
 }
 
 /// Writes where a table differs between two groups, and the keys or fields if they are known.
-fn write_table(
-    table: &VersionedDifference,
+fn write_table_difference(
+    difference: &VersionedDifference,
     names: &Sides<&str>,
     f: &mut Formatter<'_>,
 ) -> fmt::Result {
-    let rows = match table.rows {
+    let rows = match difference.rows {
         Sides { a, b } if a == b => format!("{} each", counted(a, "row")),
         Sides { a, b } => format!("{} instead of {a}", counted(b, "row")),
     };
-    write_prose!(f, "  {} differs ({rows}){}", table.table, location(table))?;
+    write_prose!(
+        f,
+        "  {} differs ({rows}){}",
+        difference.table,
+        describe_location(difference)
+    )?;
 
-    match &table.located {
+    match &difference.located {
         Located::Keys { only, differ } => {
             let kinds = [
                 (format!("only in {}", names.a), &only.a),
                 (format!("only in {}", names.b), &only.b),
                 ("differs".to_owned(), differ),
             ];
-            for (what, keys) in kinds {
+            for (description, keys) in kinds {
                 for key in keys {
-                    writeln!(f, "    {}  {what}", table.table.id(*key))?;
+                    writeln!(f, "    {}  {description}", difference.table.id(*key))?;
                 }
             }
         }
         Located::Row { key, .. } => {
-            let changes = joined(&table.changes, ", ");
-            writeln!(f, "    {}  {changes}", table.table.id(*key))?;
+            let changes = joined(&difference.changes, ", ");
+            writeln!(f, "    {}  {changes}", difference.table.id(*key))?;
         }
         _ => {}
     }
     Ok(())
 }
 
-/// The end of the sentence "TABLE differs (ROWS)", which says in which keys.
-fn location(table: &VersionedDifference) -> String {
-    let keys = match table.table.section().key_kind() {
+/// Says which keys differ. The result completes the sentence "TABLE differs (ROWS)".
+fn describe_location(difference: &VersionedDifference) -> String {
+    let keys_that = match difference.table.section().key_kind() {
         KeyKind::Blob => "blob IDs that, in hex,",
         _ => "keys that",
     };
-    match &table.located {
+    match &difference.located {
         Located::Ranges { differing, .. } if differing.is_empty() => {
             ", but the fingerprints cannot locate the difference (a hash collision or a forged \
              fingerprint): use `diff`"
                 .to_owned()
         }
         Located::Ranges { differing, .. } => {
-            format!(", in {keys} begin with {}", list_ranges(differing))
+            format!(", in {keys_that} begin with {}", list_ranges(differing))
         }
         Located::Keys { .. } => ", in these rows:".to_owned(),
         Located::Row { .. } => ", in this row:".to_owned(),
-        Located::Elsewhere { prefix } => format!(", but not in {keys} begin with {prefix}"),
+        Located::Elsewhere { prefix } => format!(", but not in {keys_that} begin with {prefix}"),
         Located::Unknown => ", but these fingerprints cover different keys".to_owned(),
     }
 }

@@ -1,7 +1,9 @@
 //! Compares the inputs of `digest` with each other.
 //!
-//! [`Polls`] decides which snapshots are compared, and counts their votes. Each comparison returns
-//! one error for each poll in which the digests are not equal.
+//! Snapshots are compared only within a *poll*: a set of inputs that should have equal rows,
+//! because they have the same epoch, event and chunk (one part of a split snapshot). Within a poll,
+//! each node votes for its digest. Each difference is returned as an error, for the caller to
+//! print.
 
 use std::collections::BTreeSet;
 
@@ -37,18 +39,30 @@ pub(super) struct Snapshots<'a> {
     pub(super) polls: Polls,
 }
 
+/// The result of [`Snapshots::vote`].
+pub(super) struct VoteOutcome {
+    /// The inputs whose digest has the most votes.
+    winners: Vec<usize>,
+    /// `None` if all voters have the same digest.
+    pub(super) difference: Option<CliError>,
+}
+
 impl<'a> Snapshots<'a> {
-    pub(super) fn among(all: &[&'a InputReport]) -> Self {
-        let (inputs, participants): (Vec<&InputReport>, _) = all
-            .iter()
-            .filter_map(|input| Some((*input, input.participant.clone()?)))
-            .unzip();
-        let polls = Polls::new(participants, |a, b| inputs[a].has_rows_of(inputs[b]));
+    pub(super) fn from_reports(reports: &[&'a InputReport]) -> Self {
+        let mut inputs = Vec::new();
+        let mut participants = Vec::new();
+        for &report in reports {
+            if let Some(participant) = &report.participant {
+                inputs.push(report);
+                participants.push(participant.clone());
+            }
+        }
+        let polls = Polls::new(participants, |a, b| inputs[a].has_same_rows_as(inputs[b]));
         Self { inputs, polls }
     }
 
-    pub(super) fn reports(&self, inputs: &[usize]) -> Vec<&'a InputReport> {
-        inputs.iter().map(|input| self.inputs[*input]).collect()
+    pub(super) fn reports(&self, indexes: &[usize]) -> Vec<&'a InputReport> {
+        indexes.iter().map(|index| self.inputs[*index]).collect()
     }
 
     /// Compares the snapshots by their content digests.
@@ -57,8 +71,9 @@ impl<'a> Snapshots<'a> {
     pub(super) fn compare_rows(&self, out: &mut Output) -> Vec<CliError> {
         let mut differences = Vec::new();
         differences.extend(compare_epochs(&self.inputs));
-        for apart in &self.polls.separations {
-            differences.push(CliError::unexpected(apart.reason.clone()));
+        // A separation describes inputs of one epoch that are at different events.
+        for separation in &self.polls.separations {
+            differences.push(CliError::unexpected(separation.reason.clone()));
         }
         out.warn_all(self.polls.describe_chunks());
 
@@ -89,7 +104,9 @@ impl<'a> Snapshots<'a> {
         let mut differences = Vec::new();
         differences.extend(compare_versions(&self.reports(&poll.members), poll.epoch));
 
-        // All vote on the tables that all have. Then the winners vote on their newer tables.
+        // A newer format version has more tables. In each round, the voters are compared on the
+        // tables of the oldest version among them. The winners that have a newer version go on to
+        // the next round.
         let mut voters = poll.members.clone();
         while let Some(version) = oldest_version(&self.reports(&voters)) {
             let counts = differing_counts(&self.reports(&voters))
@@ -99,42 +116,49 @@ impl<'a> Snapshots<'a> {
                 of_epoch(poll.epoch)
             );
             let content = |input: usize| self.inputs[input].content_in(version);
-            let (winners, difference) = self.vote(&voters, content, &headline, out);
-            differences.extend(difference);
+            let outcome = self.vote(&voters, content, &headline, out);
+            differences.extend(outcome.difference);
 
-            voters = winners;
+            voters = outcome.winners;
             voters.retain(|input| self.inputs[*input].version() > Some(version));
         }
         differences
     }
 
-    /// Lets the `voters` vote on their `digest`. Returns the first group, and an error unless that
-    /// group has all voters: the `headline`, and a line for each digest, the most votes first.
+    /// Groups the `voters` by their `digest`. If the digests differ, the error consists of the
+    /// `headline` and a line for each digest, the most votes first.
     pub(super) fn vote(
         &self,
         voters: &[usize],
         digest: impl Fn(usize) -> String,
         headline: &str,
         out: &mut Output,
-    ) -> (Vec<usize>, Option<CliError>) {
+    ) -> VoteOutcome {
         let by_digest = by_key(voters.iter().copied(), |input| digest(*input));
         let mut groups: Vec<Vec<usize>> =
             by_digest.into_iter().map(|group| group.members).collect();
         if groups.len() < 2 {
-            return (voters.to_vec(), None);
+            return VoteOutcome {
+                winners: voters.to_vec(),
+                difference: None,
+            };
         }
+        // Counting also sorts the groups, the most votes first.
         self.polls.count(&mut groups).print_remarks(out);
 
         let mut message = headline.to_owned();
         for group in &groups {
-            let nodes = self.polls.nodes(group);
-            let names = nodes.iter().map(|node| match node.len() {
-                1 => self.polls.names(node),
-                _ => format!("{} (one node)", self.polls.names(node)),
+            let inputs_by_node = self.polls.nodes(group);
+            let names = inputs_by_node.iter().map(|inputs| match inputs.len() {
+                1 => self.polls.names(inputs),
+                _ => format!("{} (one node)", self.polls.names(inputs)),
             });
             message += &format!("\n  {}: {}", digest(group[0]), joined(names, ", "));
         }
-        (groups.swap_remove(0), Some(CliError::unexpected(message)))
+        VoteOutcome {
+            winners: groups.swap_remove(0),
+            difference: Some(CliError::unexpected(message)),
+        }
     }
 
     /// Describes each set of members of `poll` that have the same rows, but different headers.
@@ -147,32 +171,46 @@ impl<'a> Snapshots<'a> {
     }
 }
 
+/// The value of one header field in one input.
+struct FieldValue<'a> {
+    field: &'static str,
+    value: String,
+    path: &'a str,
+}
+
 /// Describes the first header field in which snapshots with the `same_rows` differ. A field is
 /// compared only among the headers that have it.
 fn describe_different_field(same_rows: &[&InputReport], epoch: Option<Epoch>) -> Option<String> {
-    let mut known = Vec::new();
+    let mut entries = Vec::new();
     for input in same_rows {
         for (field, value) in input.header_fields() {
-            known.push((field, value, Escaped(&input.path)));
+            entries.push(FieldValue {
+                field,
+                value,
+                path: &input.path,
+            });
         }
     }
-    // The known epochs of a poll are equal, and a database without one has a placeholder.
-    known.retain(|(field, ..)| *field != HeaderField::Epoch.as_str());
+    // Within a poll, this field differs only if a database has a placeholder for an unknown epoch.
+    entries.retain(|entry| entry.field != HeaderField::Epoch.as_str());
 
-    for field in by_key(known, |(field, ..)| *field) {
-        let groups = by_key(field.members, |(_, value, _)| value.clone());
+    for field in by_key(entries, |entry| entry.field) {
+        let groups = by_key(field.members, |entry| entry.value.clone());
         if groups.len() < 2 {
             continue;
         }
 
-        let cursor = [HeaderField::EventId, HeaderField::NextEventIndex];
-        let subject = if cursor.iter().any(|part| part.as_str() == field.key) {
+        let cursor_fields = [HeaderField::EventId, HeaderField::NextEventIndex];
+        let subject = if cursor_fields.iter().any(|part| part.as_str() == field.key) {
             "event cursors"
         } else {
             "headers"
         };
         let values = groups.iter().map(|group| {
-            let names = joined(group.members.iter().map(|(.., name)| name), " and ");
+            let names = joined(
+                group.members.iter().map(|entry| Escaped(entry.path)),
+                " and ",
+            );
             format!("{} in {names}", group.key)
         });
         return Some(format!(
@@ -202,7 +240,7 @@ fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
 fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<CliError> {
     let are_tables_equal = snapshots.iter().all(|a| {
         let mut of_other_versions = snapshots.iter().filter(|b| a.version() != b.version());
-        of_other_versions.all(|b| a.has_rows_of(b))
+        of_other_versions.all(|b| a.has_same_rows_as(b))
     });
     let tables = if are_tables_equal {
         "the tables that both versions have are equal; upgrade the older node, or check the \
@@ -217,7 +255,7 @@ fn compare_versions(snapshots: &[&InputReport], epoch: Option<Epoch>) -> Option<
     different_versions(snapshots, &headline)
 }
 
-/// The error of `snapshots` that have different format versions, if they do.
+/// Returns an error that begins with `headline` if `snapshots` have different format versions.
 pub(super) fn different_versions(snapshots: &[&InputReport], headline: &str) -> Option<CliError> {
     let version = |input: &InputReport| format!("version {}", input.version().unwrap_or_default());
     disagreement(snapshots, version, headline)
@@ -227,8 +265,8 @@ fn oldest_version(inputs: &[&InputReport]) -> Option<FormatVersion> {
     inputs.iter().filter_map(|input| input.version()).min()
 }
 
-/// The common tables whose numbers of rows differ, as in "storage_pool_info: 7 or 8"; `None` if
-/// there is no such table.
+/// Lists the tables that all `inputs` have, but with different numbers of rows, as in
+/// "storage_pool_info: 7 or 8". Returns `None` if there is no such table.
 pub(super) fn differing_counts(inputs: &[&InputReport]) -> Option<String> {
     let counts = inputs
         .iter()

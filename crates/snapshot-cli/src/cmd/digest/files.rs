@@ -1,7 +1,14 @@
-//! The comparison of `digest --files`: by bytes where they can be equal, and otherwise by rows.
+//! Compares the inputs of `digest --files` by their file digests.
+//!
+//! A database is treated as the snapshot file that would be created from it. Inputs are compared
+//! only within a *poll*: a set of inputs with the same epoch, event and chunk (one part of a split
+//! snapshot).
+//!
+//! Even correct files have different bytes if their framings differ, or if only some of them have
+//! an event cursor. Such files are compared by their rows instead.
 
 use snapshot_format::{Epoch, EventCursor, Framing};
-use snapshot_tools::groups::{KeyGroup, by_key};
+use snapshot_tools::groups::by_key;
 
 use super::comparison::{Snapshots, different_versions, differing_counts, of_epoch};
 use super::report::InputReport;
@@ -9,20 +16,31 @@ use crate::error::CliError;
 use crate::input::Poll;
 use crate::output::{Output, joined};
 
-/// The index of an input, and the input as a file. A checkpoint can be two files.
-type AsFile<'a> = (usize, &'a InputReport);
+/// An input in one framing. A checkpoint that was read in both framings yields two of these.
+#[derive(Clone, Copy)]
+struct InputFile<'a> {
+    /// The position in [`Snapshots::inputs`].
+    index: usize,
+    report: &'a InputReport,
+}
 
 /// Files that have the same bytes if their nodes agree.
-type Comparable<'a> = KeyGroup<(Framing, Epoch), AsFile<'a>>;
+struct ComparableFiles<'a> {
+    framing: Framing,
+    epoch: Epoch,
+    files: Vec<InputFile<'a>>,
+}
 
 /// Compares the `snapshots` within each poll.
 pub(super) fn compare_files(snapshots: &Snapshots<'_>, out: &mut Output) -> Vec<CliError> {
     let mut differences = Vec::new();
-    for apart in &snapshots.polls.separations {
-        if apart.is_contradiction || separates_equals(snapshots, &apart.parts) {
-            differences.push(CliError::unexpected(apart.reason.clone()));
+    // A separation describes inputs of one epoch that are at different events. It is a
+    // contradiction if all of them should be at the epoch boundary.
+    for separation in &snapshots.polls.separations {
+        if separation.is_contradiction || same_kind_inputs_differ(snapshots, &separation.parts) {
+            differences.push(CliError::unexpected(separation.reason.clone()));
         } else {
-            out.warn(&apart.reason);
+            out.warn(&separation.reason);
         }
     }
 
@@ -35,49 +53,64 @@ pub(super) fn compare_files(snapshots: &Snapshots<'_>, out: &mut Output) -> Vec<
     differences
 }
 
-/// Whether two inputs of one kind have different rows, and are in different `parts`. A correct
-/// node's database moves on from its snapshot, so a difference between those two is no error.
-fn separates_equals(snapshots: &Snapshots<'_>, parts: &[Vec<usize>]) -> bool {
+/// Whether two inputs of the same kind have different rows, and are at different events. Each of
+/// the `parts` lists the inputs at one event.
+///
+/// The two kinds are inputs with an epoch, such as snapshots, and databases without an epoch. A
+/// difference between the kinds is normal, because a node's database keeps changing after the
+/// snapshot.
+fn same_kind_inputs_differ(snapshots: &Snapshots<'_>, parts: &[Vec<usize>]) -> bool {
     let differ = |a: &InputReport, b: &InputReport| {
-        a.epoch.is_some() == b.epoch.is_some() && !a.has_rows_of(b)
+        let is_same_kind = a.epoch.is_some() == b.epoch.is_some();
+        is_same_kind && !a.has_same_rows_as(b)
     };
-    parts.iter().enumerate().any(|(index, part)| {
-        let later = snapshots.reports(&parts[index + 1..].concat());
-        let mut inputs = snapshots.reports(part).into_iter();
-        inputs.any(|a| later.iter().any(|b| differ(a, b)))
-    })
+    for (index, part) in parts.iter().enumerate() {
+        let in_later_parts = snapshots.reports(&parts[index + 1..].concat());
+        for input in snapshots.reports(part) {
+            if in_later_parts.iter().any(|other| differ(input, other)) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 fn compare_poll(snapshots: &Snapshots<'_>, poll: &Poll, out: &mut Output) -> Vec<CliError> {
-    let comparable = group_by_comparable_bytes(snapshots, &poll.members);
-    if let [all] = &comparable[..] {
-        let difference = compare_bytes(snapshots, all.key, &all.members, out);
-        return difference.into_iter().collect();
+    let groups = group_by_comparable_bytes(snapshots, &poll.members);
+    if let [only_group] = &groups[..] {
+        return match compare_bytes(snapshots, only_group, out) {
+            Some(difference) => vec![difference],
+            None => Vec::new(),
+        };
     }
 
-    // Each group has only some of the nodes, and their majority may be a minority of all. So the
-    // rows decide first, and bytes are compared only where the rows are equal.
+    // The majority within one group may be a minority of the whole poll. So the whole poll votes on
+    // the rows first, and bytes are compared only among files with equal rows.
     let mut differences = snapshots.compare_contents(poll, out);
-    for group in &comparable {
-        for same_rows in by_key(group.members.iter().copied(), |(input, _)| {
-            snapshots.inputs[*input].content()
-        }) {
-            differences.extend(compare_bytes(snapshots, group.key, &same_rows.members, out));
+    let content_digest = |file: &InputFile<'_>| snapshots.inputs[file.index].content();
+    for group in &groups {
+        for same_rows in by_key(group.files.iter().copied(), content_digest) {
+            let subgroup = ComparableFiles {
+                files: same_rows.members,
+                ..*group
+            };
+            differences.extend(compare_bytes(snapshots, &subgroup, out));
         }
     }
 
-    // A checkpoint that was read in both framings is in both groups.
-    let has_link = snapshots
+    // A checkpoint that was read in both framings is in both groups. The files with its rows were
+    // then compared with it byte for byte, which covers their headers.
+    let has_input_in_both_framings = snapshots
         .reports(&poll.members)
         .iter()
         .any(|input| input.as_counted.is_some());
-    if comparable.len() == 2 && has_link {
+    if groups.len() == 2 && has_input_in_both_framings {
         return differences;
     }
 
-    let headers = snapshots.describe_different_headers(poll);
-    differences.extend(headers.into_iter().map(CliError::unexpected));
-    // The printed digests differ in any case, so equal rows must be stated.
+    let header_differences = snapshots.describe_different_headers(poll);
+    differences.extend(header_differences.into_iter().map(CliError::unexpected));
+    // The printed file digests differ even if the nodes agree, so a note explains the result.
     let result = if differences.is_empty() {
         "are equal"
     } else {
@@ -91,54 +124,69 @@ fn compare_poll(snapshots: &Snapshots<'_>, poll: &Poll, out: &mut Output) -> Vec
     differences
 }
 
+/// Groups `inputs` by framing and epoch, and sets apart those whose event cursor is unknown.
 fn group_by_comparable_bytes<'a>(
     snapshots: &Snapshots<'a>,
     inputs: &[usize],
-) -> Vec<Comparable<'a>> {
-    let mut files: Vec<AsFile<'a>> = Vec::new();
+) -> Vec<ComparableFiles<'a>> {
+    let mut files = Vec::new();
     for &index in inputs {
-        let input = snapshots.inputs[index];
-        files.push((index, input));
-        if let Some(counted) = &input.as_counted {
-            files.push((index, counted));
+        let report = snapshots.inputs[index];
+        files.push(InputFile { index, report });
+        if let Some(counted) = &report.as_counted {
+            files.push(InputFile {
+                index,
+                report: counted,
+            });
         }
     }
-    let groups = by_key(files, |(_, file)| {
-        let snapshot = file.snapshot?;
+    let groups = by_key(files, |file| {
+        let snapshot = file.report.snapshot?;
         Some((snapshot.framing, snapshot.epoch))
     });
 
     let mut comparable = Vec::new();
     for group in groups {
-        let Some(key) = group.key else {
+        let Some((framing, epoch)) = group.key else {
             continue;
         };
-        // An unknown cursor is written as a placeholder, which differs from every real cursor.
-        let has_real_cursor = group
+        // An unknown cursor is written as a placeholder, which differs from every real cursor. So
+        // if any file has a real cursor, the files with an unknown cursor form their own group.
+        let any_has_real_cursor = group
             .members
             .iter()
-            .filter_map(|(_, file)| file.snapshot)
+            .filter_map(|file| file.report.snapshot)
             .any(|snapshot| snapshot.header.event_cursor() != EventCursor::default());
-        for KeyGroup { members, .. } in by_key(group.members, |(_, file)| {
-            has_real_cursor && file.is_cursor_unknown
-        }) {
-            comparable.push(KeyGroup { key, members });
+        let is_set_apart =
+            |file: &InputFile<'_>| any_has_real_cursor && file.report.is_cursor_unknown;
+        for subgroup in by_key(group.members, is_set_apart) {
+            comparable.push(ComparableFiles {
+                framing,
+                epoch,
+                files: subgroup.members,
+            });
         }
     }
     comparable
 }
 
-/// Checks that `files` of one framing and epoch have the same bytes.
+/// Checks that the files of `group` have the same bytes.
 fn compare_bytes(
     snapshots: &Snapshots<'_>,
-    (framing, epoch): (Framing, Epoch),
-    files: &[AsFile<'_>],
+    group: &ComparableFiles<'_>,
     out: &mut Output,
 ) -> Option<CliError> {
-    let (voters, reports): (Vec<usize>, Vec<&InputReport>) = files.iter().copied().unzip();
+    let ComparableFiles {
+        framing,
+        epoch,
+        files,
+    } = group;
+    let voters: Vec<usize> = files.iter().map(|file| file.index).collect();
+    let reports: Vec<&InputReport> = files.iter().map(|file| file.report).collect();
     let subject = format!("{framing} snapshots of epoch {epoch}");
 
-    // Correct nodes of different versions have different digests, so these are not listed.
+    // Files of different format versions never have the same digest, so this error lists their
+    // versions instead.
     let headline = format!(
         "{subject} differ in their format versions: omit --files to compare their common tables"
     );
@@ -146,26 +194,25 @@ fn compare_bytes(
         return Some(error);
     }
 
-    let digest = |input: usize| {
-        let file = files.iter().find(|(index, _)| *index == input);
-        file.map(|(_, file)| file.digest.clone())
+    let digest = |voter: usize| {
+        let file = files.iter().find(|file| file.index == voter);
+        file.map(|file| file.report.digest.clone())
             .unwrap_or_default()
     };
     let headline = format!("{subject} differ {}", how_files_differ(&reports));
-    let (_, difference) = snapshots.vote(&voters, digest, &headline, out);
-    difference
+    snapshots.vote(&voters, digest, &headline, out).difference
 }
 
 /// The warning for inputs of several epochs or chunks.
 fn describe_uncompared(snapshots: &Snapshots<'_>) -> String {
     let polls = &snapshots.polls;
     let has_chunk = polls.all.iter().any(|poll| !poll.chunk.is_whole());
-    let same = if has_chunk {
+    let criteria = if has_chunk {
         "epoch and chunk"
     } else {
         "epoch"
     };
-    let mut warning = format!("only files of the same {same} are compared");
+    let mut warning = format!("only files of the same {criteria} are compared");
 
     let alone = polls.all.iter().filter(|poll| poll.members.len() == 1);
     let names = joined(alone.map(|poll| polls.names(&poll.members)), ", ");
@@ -175,7 +222,7 @@ fn describe_uncompared(snapshots: &Snapshots<'_>) -> String {
     warning
 }
 
-/// The first explanation that fits `files`, if their file digests differ.
+/// Says how `files` with different digests differ. The result completes "snapshots differ".
 fn how_files_differ(files: &[&InputReport]) -> String {
     if let Some(counts) = differing_counts(files) {
         return format!("in the number of rows ({counts})");
@@ -186,7 +233,10 @@ fn how_files_differ(files: &[&InputReport]) -> String {
         .filter_map(|file| file.snapshot)
         .flat_map(|snapshot| snapshot.versioned_header().fields());
     let mut differing = by_key(fields, |(name, _)| *name);
-    differing.retain(|field| by_key(&field.members, |(_, value)| value).len() > 1);
+    differing.retain(|field| {
+        let distinct_values = by_key(&field.members, |(_, value)| value);
+        distinct_values.len() > 1
+    });
     if !differing.is_empty() {
         let names = joined(differing.iter().map(|field| field.key), ", ");
         return format!(

@@ -4,7 +4,8 @@
 //! snapshot, a database or a list of invalid blobs.
 //!
 //! 1. Each input is read, and its line is printed. An unreadable input does not stop the others.
-//! 2. `comparison` compares the inputs with each other, or `files` does with `--files`.
+//! 2. The inputs are compared with each other: by rows in the module `comparison`, or with
+//!    `--files` by bytes in the module `files`.
 //! 3. The differences are printed: first those from the `--expect-*` options, then those between
 //!    the inputs.
 
@@ -34,21 +35,17 @@ use crate::output::{Escaped, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Each line is the content digest, the file digest, the epoch and the path, separated by two \
-     spaces; \"-\" ",
-    "means that the value is unknown for a database. The content digest covers only the rows: it \
-     is the same for a checkpoint ",
-    "and for files of either framing, with or without an event cursor. Exit code 1 means that rows \
-     or epochs ",
-    "differ. Equal rows with different headers cause a warning.\n",
+     spaces; \"-\" means that the value is unknown for a database. The content digest covers only \
+     the rows: it is the same for a checkpoint and for files of either framing, with or without an \
+     event cursor. Exit code 1 means that rows or epochs differ. Equal rows with different headers \
+     cause a warning.\n",
     "\n",
     "The content digest also depends on the format version. A database that records none gets the \
-     version of the inputs that it is ",
-    "compared with. Inputs of different versions never agree, but their common tables are \
-     compared.\n",
+     version of the inputs that it is compared with. Inputs of different versions never agree, but \
+     their common tables are compared.\n",
     "\n",
-    "With --files, each line is a file digest and the path, and only files of the same \
-     epoch are ",
-    "compared. For a database, that is the file that `create` would write with the same options. \
+    "With --files, each line is a file digest and the path, and only files of the same epoch are \
+     compared. For a database, that is the file that `create` would write with the same options. \
      Next to counted files, which nodes write, a checkpoint that records its event cursor is \
      counted too, unless --framing is given. Next to files of both framings, it is compared with \
      both. If the framings differ, or a checkpoint records no event cursor, the rows are compared \
@@ -89,9 +86,9 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
     let mut differences = Vec::new();
     let inputs = read_all(args, &mut differences, out)?;
 
-    let nodes = one_per_node(sources, &inputs, out);
-    differences.extend(compare_lists(&nodes));
-    let snapshots = Snapshots::among(&nodes);
+    let distinct_inputs = without_duplicates(sources, &inputs, out);
+    differences.extend(compare_lists(&distinct_inputs));
+    let snapshots = Snapshots::from_reports(&distinct_inputs);
     if args.files {
         differences.extend(compare_files(&snapshots, out));
     } else {
@@ -101,6 +98,7 @@ pub(crate) fn run(args: &DigestArgs, out: &mut Output) -> Result<()> {
     snapshots.note_agreement_without_rows(out);
 
     out.unexpected(&differences);
+    // Each difference and each unreadable input has set the exit code.
     let agree = out.exit == Exit::Ok;
     out.json_result(&json!({ "agree": agree, "inputs": inputs }))
 }
@@ -124,33 +122,51 @@ fn read_all(
     };
     let hashing = needed_digests(args);
     let mut reports = Vec::new();
-    // The reports that wait for an earlier argument to be read, by their position.
+    // Databases are read last, whatever their position. So a report waits here, under the index of
+    // its argument, until all earlier arguments have been printed.
     let mut waiting = BTreeMap::new();
 
-    let read = |input: Result<Input>, among: InputContext<'_>, out: &mut Output| -> Result<_> {
-        let report = input
-            .and_then(|input| read_input(args, input, among, hashing, differences, out))
-            .unwrap_or_else(|error| InputReport::failed(&sources[among.index], out.failed(&error)));
-        let version = report.version();
-        waiting.insert(among.index, report);
+    let read_and_print =
+        |input: Result<Input>, context: InputContext<'_>, out: &mut Output| -> Result<_> {
+            let report = input
+                .and_then(|input| read_input(args, input, context, hashing, differences, out))
+                .unwrap_or_else(|error| {
+                    InputReport::failed(&sources[context.index], out.failed(&error))
+                });
+            let version = report.version();
+            waiting.insert(context.index, report);
 
-        while let Some(next) = waiting.remove(&reports.len()) {
-            if next.error.is_none() {
-                out.line(next.line(args.files))?;
+            while let Some(next) = waiting.remove(&reports.len()) {
+                if next.error.is_none() {
+                    let line = if args.files {
+                        next.short_line()
+                    } else {
+                        next.line()
+                    };
+                    out.line(line)?;
+                }
+                reports.push(next);
             }
-            reports.push(next);
-        }
-        Ok(version)
+            Ok(version)
+        };
+    let version_of = |result: &Result<Option<FormatVersion>>| match result {
+        Ok(version) => *version,
+        Err(_) => None,
     };
+
     let options = &args.inputs.read;
-    for printed in options.open_each(sources, purpose, out, read, |read| *read.as_ref().ok()?) {
-        printed?;
+    for result in options.open_each(sources, purpose, out, read_and_print, version_of) {
+        // Only printing can fail here. The error of an unreadable input is in its report.
+        result?;
     }
     Ok(reports)
 }
 
-/// The content digest takes time, so `--files` omits it if the bytes are certain to decide. That
-/// must be known in advance, because a stream cannot be read again.
+/// Decides which digests to compute. This happens before any input is read, because a stream cannot
+/// be read twice.
+///
+/// The content digest takes time. `--files` needs it only for inputs whose bytes may not be
+/// comparable, such as files of different framings.
 fn needed_digests(args: &DigestArgs) -> Hashing {
     if !args.files || args.expect.expect_content.is_some() {
         return Hashing::FileAndContent;
@@ -173,19 +189,19 @@ fn needed_digests(args: &DigestArgs) -> Hashing {
 fn read_input(
     args: &DigestArgs,
     mut input: Input,
-    among: InputContext<'_>,
+    context: InputContext<'_>,
     hashing: Hashing,
     differences: &mut Vec<CliError>,
     out: &mut Output,
 ) -> Result<InputReport> {
-    let source = &args.inputs.sources[among.index];
+    let source = &args.inputs.sources[context.index];
     let name = source.name();
     if let Some(list) = read_if_list(source)? {
         differences.extend(args.expect.list_differences(&name, &list));
         return Ok(InputReport::of_list(source, &list));
     }
 
-    let hashed = hash(args, &mut input, among, hashing, out)?;
+    let hashed = hash(args, &mut input, context, hashing, out)?;
     let mut summary = hashed.summary;
     if !args.chunk {
         require_whole(&summary.header, &name)?;
@@ -193,13 +209,15 @@ fn read_input(
     warn_of_ignored_options(args, &name, &summary, out);
 
     let options = &args.inputs.read.header;
+    // A database has no header, so its header is assumed from the options.
     let is_database = input.origin() == Origin::Assumed;
     let is_cursor_unknown = is_database
         && !options.cursor.is_given()
         && summary.header.event_cursor() == EventCursor::default();
 
-    // A database has no file digest. The expected digest may belong to any file created from it,
-    // including a file without the event cursor. For a file, the call only prints a warning.
+    // `--expect-digest` may name any file that was created from a database, including a file
+    // without the event cursor. If that file matches, its summary is used. If the input is itself a
+    // file, such a match only prints a warning.
     let without_cursor = args
         .expect
         .match_without_cursor(&mut input, &summary, out)?;
@@ -211,26 +229,28 @@ fn read_input(
     differences.extend(args.expect.input_differences(&mut input, &summary, out)?);
 
     if args.files {
-        // The result must not depend on whether the other inputs made this digest necessary.
+        // Whether the content digest was computed depends on the other inputs. It is dropped, so
+        // that an input always gets the same report.
         summary.base.content = None;
     }
     let digest = match summary.content {
         Some(content) => content.to_string(),
         None => summary.digest.to_string(),
     };
+
+    // To be compared with a counted file, a database needs a file digest in that framing too.
+    let has_header_option = options.framing.is_some() || options.cursor.is_given();
     let mut as_counted = None;
-    if is_database
-        && among.has_counted_file
-        && options.framing.is_none()
-        && !options.cursor.is_given()
-    {
+    if is_database && context.has_counted_file && !has_header_option {
         as_counted = report_as_counted(&mut input, &summary, out)?;
     }
 
+    // The participant's epoch and event decide which other inputs this input is compared with.
     let mut participant = Participant::new(source, summary.header, input.moment());
     if !is_database {
-        // A file's line shows the epoch in its header, even if that is the placeholder. Such a file
-        // may be from any event, so it is not compared with the files of a real epoch.
+        // A file that was created without an epoch has a placeholder in its header. Such a file may
+        // be from any event. Treating the placeholder as its epoch keeps it from being compared
+        // with the files of a real epoch.
         participant.epoch = Some(summary.header.epoch());
     }
     Ok(InputReport {
@@ -240,13 +260,14 @@ fn read_input(
         digest,
         epoch: participant.epoch,
         participant: Some(participant),
-        contents: hashed.contents,
+        content_digests: hashed.content_digests,
         ..InputReport::new(source)
     })
 }
 
-/// Reads a checkpoint with a sealed `summary` again, as its node's file. `None` if the summary is
-/// counted already, or has no event cursor.
+/// Reads a checkpoint again, to compute its file digest in the counted framing, which nodes write.
+/// Returns `None` if `summary` is already counted, or lacks the event cursor that this framing
+/// needs.
 fn report_as_counted(
     input: &mut Input,
     summary: &Summary,
@@ -270,37 +291,47 @@ fn report_as_counted(
 /// The digests of one snapshot or database.
 struct Hashed {
     summary: Summary,
-    /// See [`InputReport::contents`].
-    contents: BTreeMap<FormatVersion, ContentDigest>,
+    /// The content digest in each format version that a comparison may need.
+    content_digests: BTreeMap<FormatVersion, ContentDigest>,
 }
 
 /// Reads `input` to its end, and computes only the digests that are needed.
 fn hash(
     args: &DigestArgs,
     input: &mut Input,
-    among: InputContext<'_>,
+    context: InputContext<'_>,
     hashing: Hashing,
     out: &Output,
 ) -> Result<Hashed> {
-    // Different versions are compared in the oldest one, which takes another digest.
+    // Inputs of different format versions are compared by their content digests in the older
+    // version. A stream that has not been read yet may turn out to be older.
     let version = input.version;
-    let later_sources = &args.inputs.sources[among.index + 1..];
-    let may_meet_older = among.versions.iter().any(|other| *other < version)
+    let later_sources = &args.inputs.sources[context.index + 1..];
+    let may_have_older_input = context.versions.iter().any(|other| *other < version)
         || later_sources.iter().any(InputPath::is_stream);
-    if version > FormatVersion::V1 && may_meet_older {
+    if version > FormatVersion::V1 && may_have_older_input {
         let mut hasher = ContentHasher::new();
         let summary = input.scan(hashing, out, |item| hasher.item(&item))?;
-        let contents = FormatVersion::ALL
+        let content_digests = FormatVersion::ALL
             .iter()
             .filter(|older| **older <= version)
             .map(|older| (*older, hasher.digest_in(*older)))
             .collect();
-        return Ok(Hashed { summary, contents });
+        return Ok(Hashed {
+            summary,
+            content_digests,
+        });
     }
 
     let summary = input.summarize(hashing, out)?;
-    let contents = BTreeMap::from_iter(summary.content.map(|content| (version, content)));
-    Ok(Hashed { summary, contents })
+    let mut content_digests = BTreeMap::new();
+    if let Some(content) = summary.content {
+        content_digests.insert(version, content);
+    }
+    Ok(Hashed {
+        summary,
+        content_digests,
+    })
 }
 
 /// Warns if a file does not have the framing or the version that the options request.
@@ -331,18 +362,18 @@ fn warn_of_ignored_options(args: &DigestArgs, name: &str, summary: &Summary, out
 }
 
 /// The reports to compare: a file that was given under several names counts once, with a warning.
-fn one_per_node<'a>(
+fn without_duplicates<'a>(
     sources: &[InputPath],
     reports: &'a [InputReport],
     out: &mut Output,
 ) -> Vec<&'a InputReport> {
     // The distinct sources keep their order, so one pass finds their reports.
-    let mut distinct = distinct_nodes(sources, out).into_iter().peekable();
-    let mut nodes = Vec::new();
+    let mut distinct_sources = distinct_nodes(sources, out).into_iter().peekable();
+    let mut distinct_reports = Vec::new();
     for (source, report) in sources.iter().zip(reports) {
-        if distinct.next_if_eq(source).is_some() {
-            nodes.push(report);
+        if distinct_sources.next_if_eq(source).is_some() {
+            distinct_reports.push(report);
         }
     }
-    nodes
+    distinct_reports
 }

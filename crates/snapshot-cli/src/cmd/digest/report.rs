@@ -30,14 +30,16 @@ pub(super) struct InputReport {
     /// `None` for a database if neither its name nor an option has the epoch.
     #[serde(skip)]
     pub(super) epoch: Option<Epoch>,
-    /// `None` unless the input is a snapshot or a database.
+    /// The epoch and event that decide which other inputs this input is compared with. `None`
+    /// unless the input is a snapshot or a database.
     #[serde(skip)]
     pub(super) participant: Option<Participant>,
     /// The content digest in each format version up to the input's own. Older versions are left
     /// out if no comparison needs them.
     #[serde(skip)]
-    pub(super) contents: BTreeMap<FormatVersion, ContentDigest>,
-    /// The same checkpoint as a counted file, if it stands among files of both framings.
+    pub(super) content_digests: BTreeMap<FormatVersion, ContentDigest>,
+    /// A second report on the same checkpoint, in the counted framing. It is set if `--files`
+    /// compares the checkpoint with inputs of both framings.
     #[serde(skip)]
     pub(super) as_counted: Option<Box<Self>>,
 }
@@ -75,9 +77,12 @@ impl InputReport {
 
     /// The content digest in `version`, which must not be newer than the input's own.
     pub(super) fn content_in(&self, version: FormatVersion) -> String {
-        // `--files` omits the content digest where the file digests are certain to decide.
-        let content = self.contents.get(&version);
-        content.map_or_else(|| self.digest.clone(), ToString::to_string)
+        match self.content_digests.get(&version) {
+            Some(content) => content.to_string(),
+            // `--files` computes no content digest if all inputs can be compared by their bytes.
+            // The file digest then takes its place.
+            None => self.digest.clone(),
+        }
     }
 
     /// The content digest in the input's own version.
@@ -86,31 +91,34 @@ impl InputReport {
     }
 
     /// Whether the tables that both inputs have are equal.
-    pub(super) fn has_rows_of(&self, other: &Self) -> bool {
-        let common = self.version().min(other.version()).unwrap_or_default();
-        self.content_in(common) == other.content_in(common)
+    pub(super) fn has_same_rows_as(&self, other: &Self) -> bool {
+        let older_version = self.version().min(other.version()).unwrap_or_default();
+        self.content_in(older_version) == other.content_in(older_version)
     }
 
     /// The names and values of the header fields that are known.
     pub(super) fn header_fields(&self) -> Vec<(&'static str, String)> {
-        let fields = self
-            .snapshot
-            .iter()
-            .flat_map(|snapshot| snapshot.versioned_header().fields());
-        fields
-            .filter_map(|(name, value)| Some((name, value?)))
-            .collect()
+        let Some(snapshot) = &self.snapshot else {
+            return Vec::new();
+        };
+        let mut known = Vec::new();
+        for (name, value) in snapshot.versioned_header().fields() {
+            if let Some(value) = value {
+                known.push((name, value));
+            }
+        }
+        known
     }
 
-    /// The input's line: the digest, the file digest, the epoch and the path. With `--files`, the
-    /// line `is_short`: the digest and the path.
-    pub(super) fn line(&self, is_short: bool) -> String {
+    /// The input's line with `--files`: the digest and the path.
+    pub(super) fn short_line(&self) -> String {
+        format!("{}  {}", self.digest, Escaped(&self.path))
+    }
+
+    /// The input's line without `--files`: the digest, the file digest, the epoch and the path.
+    pub(super) fn line(&self) -> String {
         let digest = &self.digest;
         let name = Escaped(&self.path);
-        if is_short {
-            return format!("{digest}  {name}");
-        }
-
         let file_digest = match &self.snapshot {
             Some(snapshot) if !self.is_database => snapshot.digest.to_string(),
             _ => "-".to_owned(),

@@ -1,4 +1,7 @@
-//! Lists the files and checkpoints in a node's `blob_info_snapshots`. No database is opened.
+//! `inspect DIRECTORY`: lists a node's `blob_info_snapshots`, without opening any database.
+//!
+//! The node writes *artifacts* there: snapshots, checkpoints, and attestations (its signatures of
+//! snapshots). An artifact's name shows its kind and epoch.
 
 use std::fmt::{self, Display, Formatter};
 use std::fs::{self, DirEntry};
@@ -20,6 +23,7 @@ use crate::output::{Column, Escaped, Output, TextTable, or_dash};
 #[serde(tag = "type", rename = "directory")]
 struct DirectoryListing {
     path: String,
+    /// Always false: only names and headers are read.
     verified: bool,
     entries: Vec<ListedEntry>,
 }
@@ -30,30 +34,39 @@ struct ListedEntry {
     kind: &'static str,
     epoch: Option<Epoch>,
     version: Option<FormatVersion>,
-    /// A checkpoint has none, because it shares its files with the database.
+    /// The size in bytes. `None` for a checkpoint, which shares its files with the database.
     size: Option<u64>,
     error: Option<String>,
 }
 
 /// Whether `dir` is a node's directory of snapshots, or a copy of it under another name.
 pub(super) fn has_snapshots(dir: &Path) -> bool {
+    // Databases and stores are directories too, but have their own `FileKind`.
     if !dir.is_dir() || FileKind::of(dir) != Some(FileKind::Directory) {
         return false;
     }
+    if dir.ends_with(SNAPSHOTS) {
+        return true;
+    }
+
+    let Ok(entries) = fs::read_dir(dir) else {
+        return false;
+    };
     let is_artifact =
         |entry: DirEntry| ArtifactName::parse(&entry.file_name().to_string_lossy()).is_some();
-    dir.ends_with(SNAPSHOTS)
-        || fs::read_dir(dir).is_ok_and(|entries| entries.flatten().any(is_artifact))
+    entries.filter_map(Result::ok).any(is_artifact)
 }
 
 pub(super) fn list(dir: &Path, out: &mut Output) -> Result<()> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(dir).map_err(|error| unreadable(dir, error))? {
         let path = entry.map_err(|error| unreadable(dir, error))?.path();
-        let mut listed = ListedEntry::named(&path);
+        let mut listed = ListedEntry::from_name(&path);
         if let Err(error) = listed.read_details(&path) {
-            // A running node removes what is superseded.
-            if matches!(path.try_exists(), Ok(false)) && !path.is_symlink() {
+            // A running node may have deleted an old artifact since the directory was read. A
+            // dangling symlink also appears not to exist, but is reported.
+            let was_deleted = matches!(path.try_exists(), Ok(false)) && !path.is_symlink();
+            if was_deleted {
                 continue;
             }
             listed.error = Some(out.failed(&error));
@@ -77,8 +90,8 @@ fn unreadable(path: &Path, error: io::Error) -> CliError {
 }
 
 impl ListedEntry {
-    /// All that the name of `path` shows.
-    fn named(path: &Path) -> Self {
+    /// Creates an entry from the file name of `path`, without reading the file.
+    fn from_name(path: &Path) -> Self {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let artifact = ArtifactName::parse(&name);
         let kind = match artifact {
@@ -88,6 +101,7 @@ impl ListedEntry {
                 ArtifactKind::Checkpoint => "checkpoint",
                 ArtifactKind::Attestation => "attestation",
             },
+            // A restore saves the snapshot that it used under this name.
             None if name == RestoreRecord::SNAPSHOT => "snapshot",
             None => "other",
         };
@@ -101,10 +115,13 @@ impl ListedEntry {
         }
     }
 
-    /// Adds the size, and what a snapshot's header or a checkpoint's `BOUNDARY` file records.
+    /// Fills in the size and the format version. A snapshot has the version and the epoch in its
+    /// header. A checkpoint has the version in its `BOUNDARY` file, which the hook writes.
     fn read_details(&mut self, path: &Path) -> Result<()> {
         let metadata = fs::metadata(path).map_err(|error| unreadable(path, error))?;
-        self.size = metadata.is_file().then_some(metadata.len());
+        if metadata.is_file() {
+            self.size = Some(metadata.len());
+        }
 
         if self.kind == "snapshot" && metadata.is_file() {
             let reader = SnapshotReader::open(path)?;

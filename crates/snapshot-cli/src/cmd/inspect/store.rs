@@ -1,4 +1,5 @@
-//! Lists the snapshots of a store. Only its catalog is read.
+//! `inspect STORE`: lists the snapshots of a store. Only the store's *catalog* is read, which is
+//! the index file `catalog.json`.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -18,6 +19,7 @@ use crate::output::{Column, Output, TextTable, or_dash, write_prose};
 #[serde(tag = "type", rename = "store")]
 struct StoreListing {
     location: String,
+    /// Always false: no snapshot is downloaded.
     verified: bool,
     snapshots: Vec<ListedSnapshot>,
 }
@@ -25,7 +27,7 @@ struct StoreListing {
 #[derive(Serialize)]
 struct ListedSnapshot {
     epoch: Epoch,
-    /// The catalog has it only if a node has published the snapshot.
+    /// The format version. The catalog records it only for snapshots from `publish --config`.
     version: Option<u32>,
     size: u64,
     blob_id: BlobId,
@@ -39,15 +41,13 @@ pub(super) fn location_of(path: &Path) -> Result<Option<Location>> {
     if path.is_dir() && FileKind::of(path) == Some(FileKind::Store) {
         return Ok(Some(Location::Directory(path.to_path_buf())));
     }
-    if Link::parse(path).is_none_or(|link| link.is_file()) {
+    let is_store_url = Link::parse(path).is_some_and(|link| !link.is_file());
+    if !is_store_url {
         return Ok(None);
     }
 
-    match path
-        .to_string_lossy()
-        .parse::<Location>()
-        .map_err(CliError::usage)?
-    {
+    let location: Location = path.to_string_lossy().parse().map_err(CliError::usage)?;
+    match location {
         aggregator @ Location::Walrus(_) => Err(CliError::usage(format!(
             "{aggregator} is a Walrus aggregator, which has no catalog: pass the URL of a store"
         ))),
@@ -71,7 +71,8 @@ pub(super) fn list(store: &Location, out: &mut Output) -> Result<()> {
 
 fn unreadable(store: &Location, error: FetchError) -> CliError {
     let failure = match error {
-        // The error's own message is about a download from several mirrors.
+        // This error's message describes a failed download from several mirrors. Here the store is
+        // the only source, so only its reason is shown.
         FetchError::Nothing { mut sources } if !sources.is_empty() => {
             CliError::new(FailureKind::Transport, sources.remove(0).reason)
         }
@@ -85,6 +86,7 @@ fn unreadable(store: &Location, error: FetchError) -> CliError {
 impl ListedSnapshot {
     fn new(entry: &CatalogEntry, catalog: &Catalog) -> Self {
         let epoch = entry.epoch;
+        // The catalog keeps format versions that are too new for this program in a separate place.
         let known_version = catalog.origin(epoch).map(|origin| origin.version.number());
         Self {
             epoch,
@@ -134,9 +136,10 @@ impl Display for StoreListing {
         if text.fits() {
             return text.fmt(f);
         }
-        self.snapshots
-            .iter()
-            .try_for_each(|snapshot| snapshot.fmt(f))
+        for snapshot in &self.snapshots {
+            snapshot.fmt(f)?;
+        }
+        Ok(())
     }
 }
 

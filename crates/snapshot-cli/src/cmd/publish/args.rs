@@ -15,15 +15,12 @@ use crate::input::{CertificateArgs, InputPath, location, shards};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is verified first. It is then uploaded with its blob metadata, certificate and \
-     list of invalid blobs, and ",
-    "the store's catalog.json is updated. Files that the store already has are skipped, so an \
-     interrupted command can be run again.\n",
+     list of invalid blobs, and the store's catalog.json is updated. Files that the store already \
+     has are skipped, so an interrupted command can be run again.\n",
     "\n",
     "With --config, the node's newest snapshot and its list are published while the node runs. If \
-     the store is up to date, ",
-    "the node's snapshot is not read, and the store's copy is verified once a day. After a repair, \
-     the restored ",
-    "snapshot replaces the snapshots of the old tables.\n",
+     the store is up to date, the node's snapshot is not read, and the store's copy is verified \
+     once a day. After a repair, the restored snapshot replaces the snapshots of the old tables.\n",
     "\n",
     "LOCATION is one of:\n",
     "  DIRECTORY                      an existing directory, for a web server to serve\n",

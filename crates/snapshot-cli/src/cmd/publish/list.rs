@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::input::{InputPath, Summary, mismatch, read_list, writing_command};
 use crate::output::{Output, require_outside};
 
+/// A list of invalid blobs, with its certificate (the nodes' signatures) if there is one.
 pub(super) struct CertifiedList {
     pub(super) list: InvalidBlobs,
     pub(super) certificate: Option<InvalidBlobsCertificate>,
@@ -31,7 +32,7 @@ pub(super) fn read(
     let needs_list = !snapshot.version.has_marks();
     let mut path = args.invalid_blobs.clone();
     if needs_list && path.is_none() {
-        path = next_to_snapshot(args);
+        path = find_next_to_snapshot(args);
     }
 
     let Some(path) = path else {
@@ -43,7 +44,8 @@ pub(super) fn read(
                 suggested(&command)
             ));
         }
-        // This fails if the options name a certificate for the missing list.
+        // This call only rejects `--invalid-blobs-certificate`, which needs a list. Without a list,
+        // the name is unused.
         args.certificates.read_for_list("", None, out)?;
         return Ok(None);
     };
@@ -55,7 +57,7 @@ pub(super) fn read(
     Ok(Some(CertifiedList { list, certificate }))
 }
 
-fn next_to_snapshot(args: &PublishArgs) -> Option<PathBuf> {
+fn find_next_to_snapshot(args: &PublishArgs) -> Option<PathBuf> {
     let Some(InputPath::File(snapshot)) = &args.file else {
         return None;
     };
@@ -67,7 +69,8 @@ fn next_to_snapshot(args: &PublishArgs) -> Option<PathBuf> {
 pub(super) struct ListAdvice {
     /// The `invalid-blobs` command that writes the list.
     pub(super) command: String,
-    /// Completes "publish again". It is empty if `publish` finds the list without an option.
+    /// The text " with --invalid-blobs PATH", which follows "publish again" in the advice. It is
+    /// empty if `publish` finds the list without that option.
     pub(super) option: String,
 }
 
@@ -81,25 +84,27 @@ impl ListAdvice {
         };
         let directory = parent(snapshot).canonicalize().unwrap_or_default();
 
-        // A node keeps its snapshots inside its database, where nothing else may be written. The
-        // list then goes to the current directory.
+        // The list belongs next to the snapshot. But a node keeps its snapshots inside its database
+        // directory, which must not be modified. The list then goes to the current directory. The
+        // error is discarded, so it needs no option name.
         let is_outside_database = require_outside(snapshot, &directory, "").is_ok();
         let can_write_there = is_outside_database && require_writable_dir(&directory).is_ok();
         let next_to_snapshot = invalid_blobs_path(snapshot);
-        let list = match &args.invalid_blobs {
+        let list_path = match &args.invalid_blobs {
             Some(named) => named.clone(),
             None if can_write_there => next_to_snapshot.clone(),
             None => invalid_blobs_path(&usual_name),
         };
 
         let is_file = matches!(args.file, Some(InputPath::File(_)));
-        let is_found_without_option = is_file && list == next_to_snapshot;
+        let is_found_without_option = is_file && list_path == next_to_snapshot;
         let mut option = String::new();
         if !is_found_without_option {
-            option = format!(" with --invalid-blobs {}", quoted_path(&list));
+            option = format!(" with --invalid-blobs {}", quoted_path(&list_path));
         }
+
         let db = directory.ancestors().find(|dir| has_database(dir));
-        let command = writing_command(db.unwrap_or(Path::new("/path/to/db")), snapshot, &list);
+        let command = writing_command(db.unwrap_or(Path::new("/path/to/db")), snapshot, &list_path);
         Self { command, option }
     }
 }

@@ -1,7 +1,9 @@
-//! `publish`: puts a snapshot, and what proves it, where other machines can fetch it.
+//! `publish`: uploads a snapshot to locations from which other machines can fetch it.
 //!
-//! This file publishes a snapshot that the operator names. `node` is `publish --config`, which
-//! finds the snapshot itself. Both send a `publication` to each location.
+//! This file implements `publish FILE`. The module `node` implements `publish --config`, which
+//! finds a node's newest snapshot itself. Both send a [`Publication`] to each location: the
+//! snapshot, its blob metadata, and optionally a certificate (the nodes' signatures) and a list of
+//! invalid blobs.
 
 mod args;
 mod list;
@@ -46,12 +48,12 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     let file = args.file.as_ref().expect("clap requires it or --config");
     require_one_publisher_for_token(&args.to)?;
 
+    // A certificate comes with a requirement: the file must be the snapshot that was signed.
     let (certificate, requirement) = args.certificates.read(out)?.unzip();
-    let shards = requirement
-        .as_ref()
-        .map(|requirement| requirement.shards)
-        .or(args.n_shards);
-    let shards = shards.expect("it has a default without --config");
+    let shards = match &requirement {
+        Some(requirement) => requirement.shards,
+        None => args.n_shards.expect("it has a default without --config"),
+    };
 
     let mut publication = Publication::read(args, file, shards, out)?;
     let summary = publication.summary;
@@ -92,7 +94,8 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     })
 }
 
-/// Keeps a publisher's token from reaching another publisher.
+/// Fails if the access token would be sent to more than one Walrus publisher (an HTTP service that
+/// stores blobs on Walrus). One publisher must not learn another's token.
 fn require_one_publisher_for_token(locations: &[Location]) -> Result<()> {
     let publishers: BTreeSet<String> = locations
         .iter()

@@ -1,8 +1,15 @@
 //! `publish --config`: keeps stores up to date with the snapshots that a running node writes.
 //!
-//! For each store, this withdraws what may be wrong (`node_store`), and then sends the node's
-//! newest snapshot with its list of invalid blobs, unless the store has both. A timer runs it every
-//! hour, so the usual run reads only the header of the snapshot, and how far the database is.
+//! The node's *holdings* are its identity, the record of its last restore, and its newest snapshot.
+//! Each store is updated from them in three steps:
+//!
+//! 1. Check that the database's *position* in the event stream has reached the node's snapshots.
+//! 2. If the node's tables were replaced, the snapshots of the old tables may be wrong. *Withdraw*
+//!    them: remove them from the store's *catalog*, which is its index file.
+//! 3. Send the newest snapshot and its list of invalid blobs, unless the store has both.
+//!
+//! A timer runs this command every hour, so a run with nothing to send must be cheap. Such a run
+//! does not read the rows of the node's snapshot.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -37,13 +44,15 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
              the snapshot file in place of --config",
         ));
     }
+
     let installation = Installation::of_config(&ChainArgs::of_config(config), out)?;
     let db = &installation.db;
     let options = installation.chain.as_options();
+    // Later errors suggest this command if the database needs a repair.
     remember_node(db, &format!("{} bootstrap{options}", as_node_user()));
     for location in &args.to {
         if let Location::Directory(store) = location {
-            // The store is both the path that the error names, and the directory that is checked.
+            // A store must not be inside a database directory.
             require_outside(store, store, "--to")?;
         }
     }
@@ -60,8 +69,8 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     for location in &args.to {
         let published = loop {
             let published = node.publish(&holdings, location, out);
-            // At a boundary, the node writes a newer snapshot and deletes this one. The result is
-            // then outdated, whether it is a success or an error.
+            // If the node has passed a boundary meanwhile, it has replaced its snapshot. The result
+            // is then outdated, whether it is a success or an error, so publish again.
             let latest = node.holdings()?;
             if latest == holdings {
                 break published;
@@ -83,6 +92,7 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     out.json_result(&json!({ "dry_run": args.dry_run, "epoch": epoch, "locations": locations }))
 }
 
+/// The node whose snapshots are published.
 struct Node<'a> {
     db: &'a Path,
     args: &'a PublishArgs,
@@ -95,6 +105,7 @@ impl<'a> Node<'a> {
         node_files::holdings(self.db, self.names)
     }
 
+    /// Brings the store at `location` up to date.
     fn publish(
         &self,
         holdings: &Holdings,
@@ -104,65 +115,49 @@ impl<'a> Node<'a> {
         require_mounted(location)?;
         let catalog = with_store(location, out, |store| store.catalog())?;
         let database = NodeDatabase::open(self.db, out);
-        // The record of a restore is gone if the operator went back, or if the database was lost.
-        // In both cases, the node's file may be ahead of its database.
+        // If the node's tables were replaced, but not by a restore, then the operator has undone a
+        // repair or the database was lost. The node's snapshot may then be ahead of its database,
+        // so the position check must not be skipped.
         let needs_position = holdings.restored.is_none() && holdings.is_outdated(&catalog);
-        let database = match database {
-            Ok(database) => {
+        match database {
+            Ok(ref database) => {
                 let position = &database.position;
                 require_caught_up(self.db, position, holdings, location, &catalog, out)?;
                 warn_of_outdated_file(position, holdings, location, out);
-                Ok(database)
             }
-            Err(error) if needs_position || causing_signal(&error).is_some() => {
+            Err(error) if needs_position || is_interruption(&error) => {
                 return Err(error.context(format_args!("{location} stays as it is")));
             }
-            Err(error) => {
-                warn_of_unknown_position(&error, out);
-                Err(error)
-            }
-        };
+            Err(ref error) => warn_of_unknown_position(error, out),
+        }
 
         let dry_run = self.args.dry_run;
         let Reconciled {
             catalog,
             withdrawn,
-            newer,
-            copy,
+            too_new_to_withdraw,
+            stored_copy,
         } = with_store(location, out, |store| {
             reconcile(store, catalog, holdings, dry_run)
         })?;
         if !withdrawn.is_empty() {
             warn_of_withdrawal(holdings, &withdrawn, location, out);
         }
-        if !newer.is_empty() {
-            out.warn(format_args!(
-                "{}: keeping epochs from before the restore that may be wrong, because newer \
-                 software wrote them: {}; use a newer version of this program",
-                Escaped(location),
-                joined(&newer, ", ")
-            ));
+        if !too_new_to_withdraw.is_empty() {
+            warn_of_too_new_epochs(&too_new_to_withdraw, location, out);
         }
 
         let Some(file) = &holdings.snapshot else {
-            if holdings.restored.is_some() {
-                node_files::require_readable_restored_snapshot(self.db)?;
-            }
-            out.sentence(match holdings.restored {
-                Some(_) => "the node has written no snapshot since it was restored",
-                None => {
-                    "the node's present tables have no snapshot yet: it writes one at the next \
-                         epoch boundary"
-                }
-            })?;
+            self.explain_missing_snapshot(holdings, out)?;
             return Ok(Published::default());
         };
-        if copy == StoredCopy::Complete {
+        if stored_copy == StoredCopy::Complete {
             return Ok(Published::default());
         }
 
-        let mut publication = self.read(holdings, file, database, holdings.key(&catalog), out)?;
-        if copy == StoredCopy::Corrupt {
+        let node_key = holdings.key(&catalog);
+        let mut publication = self.read_publication(holdings, file, database, node_key, out)?;
+        if stored_copy == StoredCopy::Corrupt {
             out.warn(format_args!(
                 "{}: the snapshot of epoch {} is corrupt, and is sent again; check the disk",
                 Escaped(location),
@@ -170,12 +165,13 @@ impl<'a> Node<'a> {
             ));
         }
         if dry_run && withdrawn.contains(&file.epoch) {
-            // The store still has the entry, which would look like a conflict.
+            // A dry run has not really withdrawn the old snapshot of this epoch, so `send` would
+            // report a conflict with it.
             return Ok(publication.all_files());
         }
 
-        // A list that others have signed is not this node's to replace.
-        if may_have_former_list(holdings, &catalog, &publication)
+        // Replace a list that may come from the old tables, unless other nodes have signed it.
+        if may_have_stale_list(holdings, &catalog, &publication)
             && !has_list_certificate(location, file.epoch, out)?
         {
             publication.may_replace = true;
@@ -186,19 +182,34 @@ impl<'a> Node<'a> {
         publication.send(location, out)
     }
 
-    /// Reads the snapshot and the list. A snapshot is useful without its list, so that failure is
-    /// only reported.
-    fn read(
+    /// Says why the node has no snapshot to publish.
+    fn explain_missing_snapshot(&self, holdings: &Holdings, out: &mut Output) -> Result<()> {
+        if holdings.restored.is_some() {
+            node_files::require_readable_restored_snapshot(self.db)?;
+            return out.sentence("the node has written no snapshot since it was restored");
+        }
+        out.sentence(
+            "the node's present tables have no snapshot yet: it writes one at the next epoch \
+             boundary",
+        )
+    }
+
+    /// Reads the snapshot from `file`, and the list of invalid blobs from `database`. `node_key`
+    /// identifies the node in the store's catalog.
+    ///
+    /// A snapshot is useful without its list. So if the list cannot be read, the error is printed,
+    /// and the snapshot is still returned.
+    fn read_publication(
         &self,
         holdings: &Holdings,
         file: &SnapshotFile,
         database: Result<NodeDatabase>,
-        key: String,
+        node_key: String,
         out: &mut Output,
     ) -> Result<Publication<'a>> {
         let shards = match self.args.n_shards {
             Some(shards) => shards,
-            None => shards_of(self.chain, out)?,
+            None => read_shard_count(self.chain, out)?,
         };
         let source = InputPath::File(file.path.clone());
         let mut publication = Publication::read(self.args, &source, shards, out)?;
@@ -217,20 +228,25 @@ impl<'a> Node<'a> {
         }
         publication.introduce(out)?;
 
+        // The catalog records the origin, so that later runs recognize the file without reading it.
         let origin = Origin {
             modified: file.modified,
             content,
             version: summary.version,
         };
-        publication.origin = Some((key, origin));
+        publication.origin = Some((node_key, origin));
+
         if !summary.version.has_marks() {
-            match database.and_then(|opened| complete_list(self.db, &opened, &summary.header, out))
-            {
+            let list = database
+                .and_then(|opened| read_complete_list(self.db, &opened, &summary.header, out));
+            match list {
                 Ok(list) => {
-                    let certificate = None;
-                    publication.list = Some(CertifiedList { list, certificate });
+                    publication.list = Some(CertifiedList {
+                        list,
+                        certificate: None,
+                    });
                 }
-                Err(error) if causing_signal(&error).is_some() => return Err(error),
+                Err(error) if is_interruption(&error) => return Err(error),
                 Err(error) => {
                     out.failed(&error.context("cannot list the invalid blobs"));
                 }
@@ -238,6 +254,20 @@ impl<'a> Node<'a> {
         }
         Ok(publication)
     }
+}
+
+/// Whether `error` was caused by a signal, such as Ctrl-C.
+fn is_interruption(error: &CliError) -> bool {
+    causing_signal(error).is_some()
+}
+
+fn warn_of_too_new_epochs(epochs: &BTreeSet<Epoch>, location: &Location, out: &mut Output) {
+    out.warn(format_args!(
+        "{}: keeping epochs from before the restore that may be wrong, because newer software \
+         wrote them: {}; use a newer version of this program",
+        Escaped(location),
+        joined(epochs, ", ")
+    ));
 }
 
 fn warn_of_withdrawal(
@@ -261,15 +291,23 @@ fn warn_of_withdrawal(
     }
 }
 
-/// Whether `catalog` has the right snapshot, with a list that may come from the node's former
-/// tables.
-fn may_have_former_list(holdings: &Holdings, catalog: &Catalog, new: &Publication<'_>) -> bool {
-    let listed = catalog.get(new.epoch());
-    let has_same_snapshot = listed.is_some_and(|entry| entry.blob_id == new.metadata.blob_id());
-    // An entry of the former tables is still listed only if it is certified. The certificate does
-    // not cover the list next to it, so the node replaces that list.
-    let needs_list = !new.summary.version.has_marks();
-    has_same_snapshot && needs_list && holdings.may_be_from_former_tables(catalog, new.epoch())
+/// Whether `catalog` already has the snapshot of `publication`, but with a list of invalid blobs
+/// that may come from the tables before the node's restore.
+///
+/// This happens because a snapshot with a certificate is never withdrawn. The certificate does not
+/// cover the list, which may therefore be wrong.
+fn may_have_stale_list(
+    holdings: &Holdings,
+    catalog: &Catalog,
+    publication: &Publication<'_>,
+) -> bool {
+    let listed = catalog.get(publication.epoch());
+    let has_same_snapshot =
+        listed.is_some_and(|entry| entry.blob_id == publication.metadata.blob_id());
+    let needs_list = !publication.summary.version.has_marks();
+    has_same_snapshot
+        && needs_list
+        && holdings.may_be_from_former_tables(catalog, publication.epoch())
 }
 
 fn has_list_certificate(location: &Location, epoch: Epoch, out: &mut Output) -> Result<bool> {
@@ -278,8 +316,9 @@ fn has_list_certificate(location: &Location, epoch: Epoch, out: &mut Output) -> 
     Ok(files.iter().any(|(name, _)| *name == certificate))
 }
 
-/// The number of shards of the node's network. Only a private network needs its chain for this.
-fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
+/// Reads the network's number of shards from the chain. If that fails, a public network is assumed
+/// to have as many shards as Mainnet.
+fn read_shard_count(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     let Some(chain) = args.chain()? else {
         return Ok(ShardCount::MAINNET);
     };
@@ -289,7 +328,7 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     };
 
     let is_public_network = chain.aggregator().is_some();
-    if !is_public_network || causing_signal(&error).is_some() {
+    if !is_public_network || is_interruption(&error) {
         return Err(error.advise(
             "the blob ID depends on the network's number of shards: retry later, or pass \
              --n-shards",
@@ -303,7 +342,8 @@ fn shards_of(args: &ChainArgs, out: &mut Output) -> Result<ShardCount> {
     Ok(shards)
 }
 
-/// A snapshot that the node wrote is useful even if its database cannot be read.
+/// Warns that the database cannot be read. That is not an error, because the node's snapshot is
+/// still useful. A build without database support prints nothing.
 fn warn_of_unknown_position(error: &CliError, out: &mut Output) {
     if NodeDatabase::IS_SUPPORTED {
         let problem = format!(
@@ -316,7 +356,7 @@ fn warn_of_unknown_position(error: &CliError, out: &mut Output) {
 
 /// The list of all invalid blobs for the snapshot with `header`, from the node's database `db`.
 #[cfg(feature = "database")]
-fn complete_list(
+fn read_complete_list(
     db: &Path,
     database: &NodeDatabase,
     header: &Header,
@@ -326,6 +366,7 @@ fn complete_list(
 
     let marks = node_marks::read(database, header.into(), out)?;
     match marks.incompleteness {
+        // A node that is catching up has still seen all events before its own snapshot.
         None | Some(Incompleteness::CatchingUp) => Ok(marks.list),
         Some(incompleteness) => {
             let message = format!("the node that uses {} {incompleteness}", db.display());
@@ -338,6 +379,6 @@ fn complete_list(
 }
 
 #[cfg(not(feature = "database"))]
-fn complete_list(_: &Path, _: &NodeDatabase, _: &Header, _: &Output) -> Result<InvalidBlobs> {
+fn read_complete_list(_: &Path, _: &NodeDatabase, _: &Header, _: &Output) -> Result<InvalidBlobs> {
     Err(CliError::not_built(FailureKind::Database, "read databases"))
 }

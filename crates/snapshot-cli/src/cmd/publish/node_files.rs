@@ -1,4 +1,5 @@
-//! Finds what a node holds: its newest snapshot, and its last restore.
+//! Reads a node's *holdings* for `publish --config`: its identity, the record of its last restore,
+//! and its newest snapshot. That snapshot was either written by the node, or saved by the restore.
 //!
 //! The node keeps running meanwhile. At a boundary, it writes a snapshot and deletes the previous
 //! one.
@@ -20,23 +21,26 @@ use crate::input::artifacts::{require_no_backup, restore_record, restored_snapsh
 use crate::input::{NodeNames, host_id};
 use crate::peers::NodeId;
 
-/// The holdings of the node with the database `db`, and these `names` in its configuration.
+/// Reads the holdings of the node with the database `db`. `names` identify the node, and come from
+/// its configuration.
 pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
     let mut id = NodeId::new(names, host_id(db));
     if let Some(identity) = database_identity(db) {
         id = id.with_database(&identity);
     }
-    let written = newest_written(db)?;
+    let written = newest_written_by_node(db)?;
     let restored = restore_record(db)?;
-    // This comes last, because the files may be moved aside at this moment.
+    // The database may be moved away while the files above are read, which would look as if it had
+    // never been restored. So check last that it is still there.
     require_database(db)?;
-    Ok(Holdings::new(id, restored, written, kept_by_restore(db)))
+    Ok(Holdings::new(id, restored, written, saved_by_restore(db)))
 }
 
-/// The random ID that RocksDB has given to the database `db`. A repair keeps it, and so does the
-/// database that `--keep-old` leaves. A new database, or one from a backup, gets another ID.
+/// The random ID that RocksDB has given to the database `db`. The ID stays the same if the database
+/// is repaired, or if a repair is undone. A new database, or one from a backup, gets another ID.
 fn database_identity(db: &Path) -> Option<String> {
-    // The ID only lets `publish` decide earlier, so an unknown one is not an error.
+    // The ID only helps to tell an undone repair from a lost database. `publish` also works without
+    // it, so a failure is ignored.
     let text = fs::read_to_string(db.join("IDENTITY")).ok()?;
     let identity = text.trim();
     if identity.is_empty() {
@@ -45,7 +49,8 @@ fn database_identity(db: &Path) -> Option<String> {
     Some(identity.to_owned())
 }
 
-/// Without the database, nothing shows which of the node's snapshots a restore has withdrawn.
+/// Fails if `db` has no database. Without the database and its record of the last restore, it is
+/// unknown which of the node's snapshots come from tables that were replaced.
 fn require_database(db: &Path) -> Result<()> {
     let current = db.join("CURRENT");
     fs::metadata(&current).map_err(|error| {
@@ -61,7 +66,7 @@ fn require_database(db: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Fails if the snapshot that the last restore of `db` has kept exists, but cannot be read.
+/// Fails if the snapshot that the last restore of `db` has saved exists, but cannot be read.
 pub(super) fn require_readable_restored_snapshot(db: &Path) -> Result<()> {
     let path = restored_snapshot(db);
     if matches!(path.try_exists(), Ok(false)) {
@@ -75,19 +80,20 @@ pub(super) fn require_readable_restored_snapshot(db: &Path) -> Result<()> {
     Ok(())
 }
 
-fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
+fn newest_written_by_node(db: &Path) -> Result<Option<SnapshotFile>> {
     let dir = db.join(SNAPSHOTS);
     require_no_backup(&dir).map_err(|error| CliError::new(FailureKind::Snapshot, error))?;
 
-    // The node creates the directory at its first boundary. A dangling symlink is not that case.
+    // A missing directory is normal, because the node creates it at its first boundary. A dangling
+    // symlink does not count as missing, and causes an error below.
     let is_absent =
-        fs::symlink_metadata(&dir).is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+        fs::symlink_metadata(&dir).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
     if is_absent && Contents::of(db).is_database() {
         return Ok(None);
     }
 
-    // The node may delete the file while its directory is read.
-    let newest = newest_in(&dir).or_else(|_| newest_in(&dir));
+    // Retry once, because the node may delete a snapshot while the directory is read.
+    let newest = newest_snapshot_in(&dir).or_else(|_| newest_snapshot_in(&dir));
     newest.map_err(|error| {
         let context = format!("cannot read the snapshots in {}", dir.display());
         CliError::new(FailureKind::Snapshot, error)
@@ -96,18 +102,19 @@ fn newest_written(db: &Path) -> Result<Option<SnapshotFile>> {
     })
 }
 
-fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
+fn newest_snapshot_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         if let Some(name) = entry?.file_name().to_str().and_then(ArtifactName::parse)
-            && name.kind != ArtifactKind::Attestation
+            && matches!(name.kind, ArtifactKind::Snapshot | ArtifactKind::Checkpoint)
             && !name.unfinished
         {
             names.push(name);
         }
     }
 
-    // Names sort by kind first, so this is a checkpoint only if there is no snapshot at all.
+    // Names sort by kind, with checkpoints before snapshots, and then by epoch. So the maximum is
+    // the newest snapshot, or a checkpoint if there is no snapshot at all.
     let Some(name) = names.into_iter().max() else {
         return Ok(None);
     };
@@ -117,17 +124,17 @@ fn newest_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
              mode to snapshot or live",
         ));
     }
-    describe(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
+    stat_snapshot(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
 }
 
-/// The snapshot that the last restore of `db` has kept, unless it is gone or unreadable.
-fn kept_by_restore(db: &Path) -> Option<SnapshotFile> {
+/// The snapshot that the last restore of `db` has saved, unless it is gone or unreadable.
+fn saved_by_restore(db: &Path) -> Option<SnapshotFile> {
     let path = restored_snapshot(db);
     let epoch = SnapshotReader::open(&path).ok()?.header().epoch();
-    describe(path, epoch, Writer::Restore).ok()
+    stat_snapshot(path, epoch, Writer::Restore).ok()
 }
 
-fn describe(path: PathBuf, epoch: Epoch, writer: Writer) -> io::Result<SnapshotFile> {
+fn stat_snapshot(path: PathBuf, epoch: Epoch, writer: Writer) -> io::Result<SnapshotFile> {
     let metadata = fs::metadata(&path)?;
     let modified = metadata.modified()?.duration_since(UNIX_EPOCH);
     Ok(SnapshotFile {

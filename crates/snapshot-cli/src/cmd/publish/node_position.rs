@@ -1,7 +1,12 @@
-//! Checks the node's snapshots against its database, before `publish --config` changes a store.
+//! Compares a node's snapshots with its database's *position* in the event stream, for `publish
+//! --config`.
 //!
-//! The snapshots stay when the database is lost or rolled back, but the record of a restore does
-//! not. A database that is behind them would withdraw right snapshots, and publish wrong lists.
+//! If a database is lost or rolled back, the node's snapshot files can survive, and are then ahead
+//! of the database. No store may be changed in that state, for two reasons:
+//!
+//! - The record of the last restore is gone with the database. Correct snapshots would seem to come
+//!   from discarded tables, and be withdrawn from the store.
+//! - The list of invalid blobs is read from the database, and would lack the later marks.
 
 use std::path::Path;
 
@@ -17,11 +22,12 @@ use crate::input::history::{INCOMPLETE_HISTORY, advice_if_incomplete};
 use crate::input::{Boundary, Position, advice_if_behind, artifacts, with_store};
 use crate::output::{Escaped, Output};
 
-/// More bytes than the header of a snapshot has.
-const HEADER_BYTES: usize = 512;
+/// An upper bound on the size of a snapshot's header.
+const MAX_HEADER_BYTES: usize = 512;
 
-/// Fails if the database `db` is behind the node's newest file, or behind what the node has
-/// published in the store at `location`.
+/// Fails if the database `db` is behind the node's newest snapshot file, which is in `holdings`, or
+/// behind a snapshot that the node has published. `catalog` is the index of the store at
+/// `location`.
 pub(super) fn require_caught_up(
     db: &Path,
     position: &Position,
@@ -30,7 +36,8 @@ pub(super) fn require_caught_up(
     catalog: &Catalog,
     out: &mut Output,
 ) -> Result<()> {
-    // A node with incomplete history skips events, so its cursor passes the checks below.
+    // A node with incomplete history has skipped events that had expired. The checks below cannot
+    // detect that, because its event cursor has still advanced.
     if position.has_incomplete_history {
         out.warn_once(format!(
             "the node {INCOMPLETE_HISTORY}; {}",
@@ -38,7 +45,7 @@ pub(super) fn require_caught_up(
         ));
     }
 
-    let behind = |boundary: Boundary| {
+    let behind_error = |boundary: Boundary| {
         let state = match position.next_event {
             Some(_) => position.to_string(),
             None => "empty".to_owned(),
@@ -59,14 +66,17 @@ pub(super) fn require_caught_up(
         // A file that cannot be read is reported when it is sent.
         let boundary = Boundary::of_artifact(&file.path).unwrap_or(Boundary::of_epoch(file.epoch));
         if position.is_behind(boundary) {
-            if !holdings.has_gone_back(catalog) {
-                return Err(behind(boundary).advise(usual_advice));
-            }
-            return Err(behind(boundary).advise(advice_on_discarded(db, file)));
+            let was_repair_undone = holdings.has_gone_back(catalog);
+            let advice = if was_repair_undone {
+                advice_after_undone_repair(db, file)
+            } else {
+                usual_advice
+            };
+            return Err(behind_error(boundary).advise(advice));
         }
     }
 
-    // The node's files may have been lost together with its database.
+    // The node's files may have been lost together with its database, so check the store too.
     let Some(epoch) = holdings.later_published_epoch(catalog) else {
         return Ok(());
     };
@@ -74,20 +84,22 @@ pub(super) fn require_caught_up(
     if !position.is_behind(boundary) {
         return Ok(());
     }
-    if !holdings.is_outdated(catalog) {
-        return Err(behind(boundary).advise(usual_advice));
+    let may_list_discarded_tables = holdings.is_outdated(catalog);
+    if !may_list_discarded_tables {
+        return Err(behind_error(boundary).advise(usual_advice));
     }
-    Err(behind(boundary).advise(format!(
+    Err(behind_error(boundary).advise(format!(
         "if you went back from a wrong repair, delete the directory {epoch} and catalog.json from \
          the store, and run this again; {usual_advice}"
     )))
 }
 
-/// The advice for a `file` that stayed in `db` when the operator went back to the old tables.
-fn advice_on_discarded(db: &Path, file: &SnapshotFile) -> String {
+/// The advice for an operator who has undone a repair, but has left `file`, a snapshot of the
+/// discarded tables, in `db`.
+fn advice_after_undone_repair(db: &Path, file: &SnapshotFile) -> String {
     let mut steps = format!("delete {}", quoted_path(&file.path));
-    // Without the file, its checkpoint would speak for the node. It may have the only copy of
-    // some slivers, so it is not deleted.
+    // Once the file is deleted, a checkpoint of the same epoch would be taken for the node's state.
+    // The checkpoint may have the only copy of some slivers, so it is moved and not deleted.
     let name = ArtifactName::finished(ArtifactKind::Checkpoint, file.epoch);
     if db.join(SNAPSHOTS).join(name.to_string()).exists() {
         steps += &format!(", move {name} out of that directory");
@@ -101,11 +113,12 @@ fn advice_on_discarded(db: &Path, file: &SnapshotFile) -> String {
 /// The boundary in the header of the store's snapshot of `epoch`.
 fn published_boundary(location: &Location, epoch: Epoch, out: &mut Output) -> Result<Boundary> {
     let name = Files::of(epoch).snapshot;
-    let start = with_store(location, out, |store| store.read(&name, HEADER_BYTES))?;
+    let first_bytes = with_store(location, out, |store| store.read(&name, MAX_HEADER_BYTES))?;
 
     let mut boundary = Boundary::of_epoch(epoch);
-    // If the file is missing or corrupt, only its epoch is known.
-    let _ = VersionedDecoder::new().push(&start.unwrap_or_default(), |item| {
+    // Decoding errors are ignored. If the file is missing or corrupt, the boundary has only its
+    // epoch.
+    let _ = VersionedDecoder::new().push(&first_bytes.unwrap_or_default(), |item| {
         if let Some(Event::Header(header)) = item.event() {
             boundary = header.into();
         }
@@ -120,11 +133,15 @@ pub(super) fn warn_of_outdated_file(
     location: &Location,
     out: &mut Output,
 ) {
-    // A node skips boundaries while it catches up, which it does after every restore.
-    if let Some(file) = &holdings.snapshot
-        && file.writer == Writer::Node
-        && !position.may_be_catching_up
-        && let Some(epoch) = position.epoch()
+    let Some(file) = &holdings.snapshot else {
+        return;
+    };
+    // A node writes no snapshots while it catches up, which it does after every restore.
+    if file.writer == Writer::Restore || position.may_be_catching_up {
+        return;
+    }
+
+    if let Some(epoch) = position.epoch()
         && file.is_outdated_in(epoch)
     {
         out.warn(format_args!(
@@ -144,10 +161,10 @@ pub(super) fn report_later_checkpoint(
     file: &SnapshotFile,
     out: &mut Output,
 ) -> Result<()> {
-    // A directory that cannot be read was reported when `file` was looked for.
-    let mut artifacts = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
-    artifacts.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
-    let Some((&epoch, _)) = artifacts.last_key_value() else {
+    // An error is ignored here, because the search for `file` has already read this directory.
+    let mut later_checkpoints = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
+    later_checkpoints.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
+    let Some((&epoch, _)) = later_checkpoints.last_key_value() else {
         return Ok(());
     };
 

@@ -1,8 +1,12 @@
-//! Carries out the `plan` in one store, and checks the store's copy of the node's snapshot.
+//! Prepares a store for `publish --config`, and checks its copy of the node's newest snapshot.
 //!
-//! Withdrawing an epoch takes two steps, because `prune` also repairs a catalog: it lists each
-//! epoch again whose metadata file is in the store. So the entry is removed first, and then that
-//! file.
+//! After a node's tables were replaced, the snapshots of the old tables may be wrong, so they are
+//! *withdrawn* from the store. [`Holdings`], the node's current state, decides which epochs those
+//! are. A withdrawal has two steps:
+//!
+//! 1. Remove the epoch from the store's *catalog*, which is its index file.
+//! 2. Delete the epoch's metadata file. Otherwise the `prune` command, which repairs a catalog from
+//!    these files, would list the epoch again.
 
 use std::collections::BTreeSet;
 
@@ -13,29 +17,30 @@ use snapshot_transport::{
 
 use super::plan::{Holdings, Writer};
 
-/// A store that has nothing from the node's former tables any more. In a dry run, this is what the
-/// store would be.
+/// The state of a store after [`reconcile`]. In a dry run, this is the state that it would have.
 pub(super) struct Reconciled {
     pub(super) catalog: Catalog,
     pub(super) withdrawn: BTreeSet<Epoch>,
     /// The epochs that would have been withdrawn, but have a file that newer software wrote.
-    pub(super) newer: BTreeSet<Epoch>,
-    pub(super) copy: StoredCopy,
+    pub(super) too_new_to_withdraw: BTreeSet<Epoch>,
+    pub(super) stored_copy: StoredCopy,
 }
 
 /// The state of a store's copy of the node's newest snapshot.
 #[derive(PartialEq)]
 pub(super) enum StoredCopy {
     Complete,
+    /// The snapshot, its metadata or its list of invalid blobs has yet to be sent.
     Incomplete,
     Corrupt,
 }
 
-/// Withdraws the snapshots that may be wrong, writes the node's present key into the catalog, and
-/// examines the copy of the node's newest snapshot. `catalog` was just read from `store`.
+/// Withdraws the snapshots that may be wrong, updates the node's key in the catalog, and examines
+/// the store's copy of the node's newest snapshot. `catalog` was just read from `store`.
 ///
-/// The key is written after both steps of the withdrawal. So after an interruption, the catalog is
-/// still outdated, and the next run repeats them.
+/// The *key* identifies the node and its last restore, so an old key shows that a withdrawal is
+/// due. The key is updated only after the withdrawal, so that the next run repeats an interrupted
+/// withdrawal.
 pub(super) fn reconcile(
     store: &dyn Store,
     mut catalog: Catalog,
@@ -43,18 +48,20 @@ pub(super) fn reconcile(
     dry_run: bool,
 ) -> Result<Reconciled, StoreError> {
     let mut withdrawn = BTreeSet::new();
-    let mut newer = BTreeSet::new();
+    let mut too_new_to_withdraw = BTreeSet::new();
     if holdings.is_outdated(&catalog) {
         for epoch in holdings.withdrawals(&catalog) {
             if has_newer_file(store, &catalog, epoch)? {
-                newer.insert(epoch);
+                too_new_to_withdraw.insert(epoch);
             }
         }
-        catalog = updated(store, catalog, dry_run, |catalog| {
-            // A bucket runs this closure again, to confirm that the change has taken effect. That
-            // run finds nothing to withdraw, so the epochs of all runs are collected.
+        catalog = update_catalog(store, catalog, dry_run, |catalog| {
+            // If the store is a bucket, this closure is called again to confirm the change. That
+            // call finds nothing to withdraw, so `withdrawn` accumulates over all calls.
             for epoch in holdings.withdrawals(catalog) {
-                if !newer.contains(&epoch) && catalog.newer_version(epoch).is_none() {
+                let is_too_new =
+                    too_new_to_withdraw.contains(&epoch) || catalog.newer_version(epoch).is_some();
+                if !is_too_new {
                     catalog.remove(epoch);
                     withdrawn.insert(epoch);
                 }
@@ -64,16 +71,18 @@ pub(super) fn reconcile(
             remove_unlisted(store, &catalog)?;
         }
     }
-    if !holdings.has_adopted(&catalog) {
-        catalog = updated(store, catalog, dry_run, |catalog| holdings.adopt(catalog))?;
+
+    let is_key_current = holdings.has_adopted(&catalog);
+    if !is_key_current {
+        catalog = update_catalog(store, catalog, dry_run, |catalog| holdings.adopt(catalog))?;
     }
 
-    let copy = examine_copy(store, &catalog, holdings, dry_run)?;
+    let stored_copy = examine_copy(store, &catalog, holdings, dry_run)?;
     Ok(Reconciled {
         catalog,
         withdrawn,
-        newer,
-        copy,
+        too_new_to_withdraw,
+        stored_copy,
     })
 }
 
@@ -81,6 +90,7 @@ pub(super) fn reconcile(
 pub(super) fn withdraw_list(store: &dyn Store, epoch: Epoch) -> Result<(), StoreError> {
     require_known_files(store, &store.catalog()?, epoch)?;
     store.update(&mut |catalog| {
+        // `remove` drops both the snapshot and its list. Only the snapshot is put back.
         if let Some(snapshot) = catalog.remove(epoch) {
             catalog.insert(snapshot);
         }
@@ -90,30 +100,31 @@ pub(super) fn withdraw_list(store: &dyn Store, epoch: Epoch) -> Result<(), Store
 }
 
 /// Applies `change` to the catalog of `store`, and returns the result. A dry run changes only the
-/// `copy` that was read before.
-fn updated(
+/// `local_copy` that was read before.
+fn update_catalog(
     store: &dyn Store,
-    mut copy: Catalog,
+    mut local_copy: Catalog,
     dry_run: bool,
     mut change: impl FnMut(&mut Catalog),
 ) -> Result<Catalog, StoreError> {
     if dry_run {
-        change(&mut copy);
-        return Ok(copy);
+        change(&mut local_copy);
+        return Ok(local_copy);
     }
 
     store.update(&mut |stored| {
         change(stored);
-        copy.clone_from(stored);
+        local_copy.clone_from(stored);
         Ok(())
     })?;
-    Ok(copy)
+    Ok(local_copy)
 }
 
-/// Removes the metadata and the list of each epoch that `catalog` does not have. The snapshot
-/// itself stays for a diagnosis.
+/// Deletes the metadata file and the list of invalid blobs of each epoch that `catalog` does not
+/// have. The snapshot file stays, so that the operator can examine it.
 fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreError> {
     let names: BTreeSet<String> = store.list()?.into_iter().map(|(name, _)| name).collect();
+    // The files of an epoch are named `EPOCH/FILE`.
     let epoch_of = |name: &String| name.split('/').next()?.parse().ok();
     let epochs: BTreeSet<Epoch> = names.iter().filter_map(epoch_of).collect();
 
@@ -124,8 +135,8 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
         let is_withdrawn = catalog.get(epoch).is_none() && !names.contains(&files.certificate);
         if is_withdrawn && !has_newer_file(store, catalog, epoch)? {
             store.remove(&files.metadata)?;
-            // A withdrawal takes the list out of the catalog too. So a list that is still there was
-            // published without a snapshot, and stays.
+            // A withdrawal also removes the epoch's list from the catalog. If the catalog still has
+            // the list, then the list was published without a snapshot, and must stay.
             let is_list_in_catalog = catalog.invalid_blobs(epoch).is_some();
             if !is_list_in_catalog {
                 store.remove(&files.list)?;
@@ -145,6 +156,7 @@ fn examine_copy(
     let Some(file) = &holdings.snapshot else {
         return Ok(StoredCopy::Incomplete);
     };
+    // The catalog has an origin only if the node has published this very file.
     let Some(origin) = holdings.published_origin(catalog) else {
         return Ok(StoredCopy::Incomplete);
     };
@@ -158,23 +170,25 @@ fn examine_copy(
         let found = listing.iter().find(|(stored, _)| stored == name);
         found.map(|(_, size)| *size)
     };
-    // The file that a restore has kept may be compressed.
-    let is_same_size = file.writer == Writer::Restore || entry.size == file.size;
-    let has_snapshot = is_same_size
+    // A snapshot that a restore has saved may be compressed, so its size cannot be compared.
+    let is_size_plausible = file.writer == Writer::Restore || entry.size == file.size;
+    let has_snapshot = is_size_plausible
         && size_of(&names.snapshot) == Some(entry.size)
         && size_of(&names.metadata).is_some();
     if !has_snapshot {
         return Ok(StoredCopy::Incomplete);
     }
-    if !verify_daily(store, file.epoch, dry_run)? {
+
+    let is_intact = verify_daily(store, file.epoch, dry_run)?;
+    if !is_intact {
         return Ok(StoredCopy::Corrupt);
     }
     if origin.version.has_marks() {
         return Ok(StoredCopy::Complete);
     }
 
-    // Format version 1 also needs the complete list of invalid blobs.
-    // A longer file is truncated here, so it counts as corrupt and is sent again.
+    // Format version 1 also needs the complete list of invalid blobs. A file that exceeds the size
+    // limit is read only in part, so it fails to decode and is sent again.
     let bytes = store.read(&names.list, MAX_LIST + 1)?;
     let list = bytes.and_then(|bytes| InvalidBlobs::decode(&bytes).ok());
     let has_list = list.is_some_and(|list| {
