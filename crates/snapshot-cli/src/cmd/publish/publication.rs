@@ -1,4 +1,8 @@
-//! A verified snapshot with what goes with it, and sending it to one location.
+//! Sends a verified snapshot to a *location*: a store, or a Walrus publisher, which is a service
+//! that stores the file as a blob on Walrus.
+//!
+//! A store also gets the blob's metadata and, if there are any, the snapshot's certificate and its
+//! list of invalid blobs. The store's *catalog* is the file that lists its snapshots.
 
 use snapshot_format::Epoch;
 use snapshot_transport::{
@@ -16,21 +20,25 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
 use crate::output::{Escaped, Output, replace_if};
 
+/// A verified snapshot, and everything that is published with it.
 pub(super) struct Publication<'a> {
     args: &'a PublishArgs,
     pub(super) summary: Summary,
+    /// The open snapshot file.
     blob: Blob,
     pub(super) metadata: BlobMetadata,
     pub(super) certificate: Option<Certificate>,
+    /// The list of invalid blobs, with the list's own certificate if it has one.
     pub(super) list: Option<CertifiedList>,
     /// Whether other files of this epoch in a store are replaced.
     pub(super) may_replace: bool,
-    /// With --config, the node's ID and its file.
+    /// The key under which the catalog lists this node, and a description of the node's local file.
+    /// `None` without `--config`.
     pub(super) origin: Option<(String, Origin)>,
 }
 
 impl<'a> Publication<'a> {
-    /// Verifies and encodes a snapshot.
+    /// Verifies a snapshot, and erasure-codes it to compute its metadata and blob ID.
     pub(super) fn read(
         args: &'a PublishArgs,
         source: &InputPath,
@@ -56,6 +64,7 @@ impl<'a> Publication<'a> {
         self.summary.header.epoch()
     }
 
+    /// Prints the snapshot's name, epoch and blob ID.
     pub(super) fn introduce(&self, out: &mut Output) -> Result<()> {
         let name = Escaped(self.blob.source.name());
         let epoch = self.epoch();
@@ -63,7 +72,7 @@ impl<'a> Publication<'a> {
         out.line(format_args!("{name}: epoch {epoch}, blob ID {blob_id}"))
     }
 
-    /// Warns if the list marks blobs that the snapshot does not have.
+    /// Warns if the list of invalid blobs names blobs that the snapshot does not have.
     pub(super) fn warn_of_foreign_list(&self, out: &mut Output) -> Result<()> {
         let Some(CertifiedList { list, .. }) = &self.list else {
             return Ok(());
@@ -93,15 +102,14 @@ impl<'a> Publication<'a> {
             Location::Walrus(publisher) => self.store_on_walrus(publisher, out)?,
             store => self.send_to_store(store, out)?,
         };
-        // The snapshot was verified before it was sent: a change in between would have gone out
-        // unverified.
+        // If the file has changed since `read` verified it, unverified bytes may have been sent.
         self.blob.require_unchanged()?;
 
         let lacks_list = self.list.is_none() && !self.summary.version.has_marks();
-        let lacks_enclosure = lacks_list || self.certificate.is_none();
+        let lacks_list_or_certificate = lacks_list || self.certificate.is_none();
         let is_manual = self.args.config.is_none();
         if let Some(replaced) = published.replaced
-            && lacks_enclosure
+            && lacks_list_or_certificate
             && is_manual
         {
             out.warn(format_args!(
@@ -129,22 +137,25 @@ impl<'a> Publication<'a> {
         Ok(published)
     }
 
-    /// What a store without this epoch would get.
+    /// The files that would be sent to a store that has nothing of this epoch. Sends nothing.
     pub(super) fn all_files(&self) -> Published {
         let files = Files::of(self.epoch());
-        let file = |name: &str, size: Option<usize>| Sent {
+        let file = |name: &str, size: usize| Sent {
             name: name.to_owned(),
-            size: size.map(|size| size as u64),
+            size: Some(size as u64),
         };
 
         let mut sent = vec![
-            file(&files.snapshot, Some(self.metadata.length() as usize)),
-            file(&files.metadata, Some(self.metadata.to_bytes().len())),
+            file(&files.snapshot, self.metadata.length() as usize),
+            file(&files.metadata, self.metadata.to_bytes().len()),
         ];
         if let Some(CertifiedList { list, .. }) = &self.list {
-            sent.push(file(&files.list, Some(list.encode().len())));
+            sent.push(file(&files.list, list.encode().len()));
         }
-        sent.push(file(CATALOG, None));
+        sent.push(Sent {
+            name: CATALOG.to_owned(),
+            size: None,
+        });
         Published {
             sent,
             replaced: None,
@@ -168,8 +179,8 @@ impl<'a> Publication<'a> {
             enclosures.list = Some(list);
             enclosures.list_certificate = certificate.as_ref();
         }
-        if let Some((node, origin)) = &self.origin {
-            enclosures.origin = Some((node, *origin));
+        if let Some((node_key, origin)) = &self.origin {
+            enclosures.origin = Some((node_key, *origin));
         }
         publish_with(store, &parcel, enclosures, options)
     }
@@ -213,15 +224,15 @@ impl<'a> Publication<'a> {
 /// the disk is mounted.
 pub(super) fn require_mounted(location: &Location) -> Result<()> {
     if let Location::Directory(store) = location
-        && let Some(point) = mount::missing(store)
+        && let Some(mount_point) = mount::missing(store)
     {
         let cause = format!(
             "{} is listed in /etc/fstab, but is not mounted",
-            point.display()
+            mount_point.display()
         );
         return Err(CliError::new(FailureKind::Transport, cause)
             .context(format_args!("cannot publish to {location}"))
-            .advise(advice_on_mounting(&point)));
+            .advise(advice_on_mounting(&mount_point)));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Reports what `publish` has sent to a location.
+//! Reports what `publish` has sent to one location, such as a directory or a bucket. It also warns
+//! if the permissions of a directory keep a web server from serving it.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -15,21 +16,23 @@ use crate::error::Result;
 use crate::interrupt;
 use crate::output::{Escaped, Output, bytes, joined};
 
+/// The JSON result for one location.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct LocationReport {
     location: String,
-    /// What was not there yet; `null` if it could not be published.
+    /// The files that were sent, because the location lacked them; `null` if publishing failed.
     sent: Option<Vec<Sent>>,
+    /// The snapshot of the same epoch that was replaced, if any.
     replaced: Option<BlobId>,
     error: Option<String>,
 }
 
-/// Decides the wording of a result.
+/// What the command has done, which decides the wording of its result.
 #[derive(Clone, Copy)]
 pub(super) enum Activity {
     Sending,
     DryRun,
-    /// The node has no snapshot, so the store is not up to date although nothing is sent.
+    /// The node has no snapshot. Nothing is sent, but "already up to date" would be wrong.
     NothingToSend,
 }
 
@@ -43,7 +46,8 @@ impl Activity {
     }
 }
 
-/// Prints the result for one location. A failure there does not stop the others.
+/// Prints the result for one location. A failure to publish is printed and recorded instead of
+/// returned, so that the caller continues with the other locations. An interruption is returned.
 pub(super) fn report(
     location: &Location,
     published: Result<Published>,
@@ -57,12 +61,12 @@ pub(super) fn report(
     match published {
         Ok(published) => {
             if let Location::Directory(directory) = location
-                && let Some((closed, command)) = closed_to_others(directory)
+                && let Some(problem) = find_permission_problem(directory)
             {
                 out.warn(format_args!(
                     "only its owner can read {}, so a web server cannot serve it: run {}",
-                    Escaped(closed.display()),
-                    suggested(&command)
+                    Escaped(problem.outermost_directory.display()),
+                    suggested(&problem.fix_command)
                 ));
             }
             let sent = describe_sent(&published.sent, activity);
@@ -90,9 +94,16 @@ fn describe_sent(sent: &[Sent], activity: Activity) -> String {
     format!("{verb} {names} ({})", bytes(size))
 }
 
-/// The directories on the way to `store` that a web server cannot pass, as under a strict umask.
-/// Returns the outermost one, and the commands that open them all.
-fn closed_to_others(store: &Path) -> Option<(PathBuf, String)> {
+/// Directories whose permissions keep a web server from reading a store.
+struct PermissionProblem {
+    outermost_directory: PathBuf,
+    /// A shell command that corrects the permissions of all these directories.
+    fix_command: String,
+}
+
+/// Checks that other users can read `store`, and can pass through its parent directories. A strict
+/// umask prevents that, for example.
+fn find_permission_problem(store: &Path) -> Option<PermissionProblem> {
     const READ: u32 = 0o4;
     const SEARCH: u32 = 0o1;
 
@@ -100,25 +111,28 @@ fn closed_to_others(store: &Path) -> Option<(PathBuf, String)> {
     let mut outermost = None;
     let mut commands = Vec::new();
     for directory in store.ancestors() {
-        let (needed, change) = if directory == store {
+        let (needed, chmod_args) = if directory == store {
             (READ | SEARCH, "-R a+rX")
         } else {
             (SEARCH, "o+x")
         };
-        if fs::metadata(directory).is_ok_and(|metadata| !grants(&metadata, needed)) {
-            commands.push(format!("chmod {change} {}", quoted_path(directory)));
+        if fs::metadata(directory).is_ok_and(|metadata| !grants_to_non_owner(&metadata, needed)) {
+            commands.push(format!("chmod {chmod_args} {}", quoted_path(directory)));
             outermost = Some(directory.to_path_buf());
         }
     }
-    Some((outermost?, commands.join(" && ")))
+    Some(PermissionProblem {
+        outermost_directory: outermost?,
+        fix_command: commands.join(" && "),
+    })
 }
 
 /// Whether a user other than the owner may have the `needed` permission bits.
-fn grants(directory: &fs::Metadata, needed: u32) -> bool {
+fn grants_to_non_owner(directory: &fs::Metadata, needed: u32) -> bool {
     let others_have_it = directory.mode() & needed == needed;
     let group_has_it = (directory.mode() >> 3) & needed == needed;
-    // Debian gives each user a private group with the same number. Any other group may be the web
-    // server's.
+    // Debian gives each user a private group whose ID equals the user ID. Any other group may
+    // include the web server.
     let is_shared_group = directory.gid() != directory.uid();
     others_have_it || (is_shared_group && group_has_it)
 }

@@ -1,4 +1,10 @@
-//! The sections of the page that compare snapshots: within one epoch, and between epochs.
+//! Renders the sections of the HTML report that compare snapshots: within one epoch, and between
+//! epochs.
+//!
+//! Within an epoch, the inputs with the same rows form a *group*. Group 0 has the most votes.
+//!
+//! In the markup, `Plain` escapes untrusted text, `grouped` adds thousands separators, and the CSS
+//! class `n` aligns a number.
 
 use std::iter;
 
@@ -9,7 +15,7 @@ use snapshot_tools::diff::{AnyDifference, Cause};
 use snapshot_tools::side::Side;
 use snapshot_tools::table::AnyTable;
 
-use super::charts::{Cell, Column, column_chart, key_map, legend, shown};
+use super::charts::{Cell, Column, column_chart, format_amount, key_map, legend};
 use super::findings::{
     EpochComparison, EpochSeries, Findings, InputFindings, PairComparison, paths,
 };
@@ -18,24 +24,24 @@ use crate::cmd::diff::differences;
 use crate::output::{Plain, bytes, grouped, grouped_rows, joined, quoted};
 
 /// Shows which snapshots of one epoch agree, and the rows and ranges in which the others differ.
-pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> Markup {
-    let inputs = members(&compared.members, findings);
+pub(super) fn within_epoch(comparison: &EpochComparison, findings: &Findings) -> Markup {
+    let inputs = inputs_at(&comparison.members, findings);
     html! {
         h2 {
             "Comparison of "
-            @if let Some(epoch) = compared.epoch { "epoch " (epoch.to_string()) }
+            @if let Some(epoch) = comparison.epoch { "epoch " (epoch.to_string()) }
             @else { "an unknown epoch" }
-            @if compared.versions.is_some() { ", in the common tables" }
+            @if comparison.version_warning.is_some() { ", in the common tables" }
         }
-        (groups(compared, &inputs))
-        @for note in compared.notes() { p.quiet { "Note: " (Plain(&note)) } }
-        @for pair in &compared.differences {
-            @let names = paths(pair.of, &findings.inputs);
+        (groups_table(comparison, &inputs))
+        @for note in comparison.notes() { p.quiet { "Note: " (Plain(&note)) } }
+        @for pair in &comparison.differences {
+            @let names = paths(pair.inputs, &findings.inputs);
             h3 { (Plain(names.b)) " compared with " (Plain(names.a)) }
-            (causes(pair, findings))
-            (rows(pair, &findings.inputs))
+            (cause_list(pair, findings))
+            (suspicious_rows(pair, &findings.inputs))
         }
-        @if compared.divergence.groups.len() > 1 {
+        @if comparison.divergence.groups.len() > 1 {
             h3 { "Differences by key range" }
             p.quiet { "One square for each first byte of the key. Red: the rows differ." }
             div.maps {
@@ -47,7 +53,7 @@ pub(super) fn within_epoch(compared: &EpochComparison, findings: &Findings) -> M
     }
 }
 
-fn members<'a>(indices: &[usize], findings: &'a Findings) -> Vec<&'a InputFindings> {
+fn inputs_at<'a>(indices: &[usize], findings: &'a Findings) -> Vec<&'a InputFindings> {
     indices
         .iter()
         .map(|index| &findings.inputs[*index])
@@ -62,18 +68,23 @@ fn common_tables(inputs: &[&InputFindings]) -> Vec<AnyTable> {
 }
 
 /// The groups of snapshots with the same rows. They are colored only if there is a majority.
-fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
-    let badge = |group: usize| match (compared.majority, group) {
-        (true, 0) => "badge good",
-        (true, _) => "badge bad",
-        (false, _) => "badge",
+fn groups_table(comparison: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
+    let badge = |group: usize| {
+        if !comparison.majority {
+            "badge"
+        } else if group == 0 {
+            "badge good"
+        } else {
+            "badge bad"
+        }
     };
-    // The groups are called A, B, C and so on; all groups after the 25th are Z.
-    let letter = |group: usize| char::from(b'A' + u8::try_from(group).unwrap_or(25).min(25));
-    let versions_differ = compared.versions.is_some();
+    // The groups are called A, B, C and so on. If the letters run out, the rest are all called Z.
+    let letter = |group: usize| ('A'..='Z').nth(group).unwrap_or('Z');
+    let versions_differ = comparison.version_warning.is_some();
     let tables: Vec<AnyTable> = AnyTable::all()
         .filter(|table| inputs.iter().any(|input| input.has(*table)))
         .collect();
+
     html! {
         div.scroll { table {
             tr {
@@ -81,7 +92,7 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
                 @for table in &tables { th.n { (short_name(*table)) } }
                 th { "file digest" }
             }
-            @for (group, positions) in compared.divergence.groups.iter().enumerate() {
+            @for (group, positions) in comparison.divergence.groups.iter().enumerate() {
                 @if let Some(content) = inputs[positions[0]].snapshot.content {
                     tr.group { td colspan=(3 + tables.len()) {
                         span class=(badge(group)) { (letter(group)) }
@@ -96,6 +107,7 @@ fn groups(compared: &EpochComparison, inputs: &[&InputFindings]) -> Markup {
                         @for table in &tables {
                             @match input.overview.tables().get(*table) {
                                 Some(statistics) => td.n { (grouped(statistics.rows)) },
+                                // The input's format version does not have this table.
                                 None => td.n { "version " (input.snapshot.version.number()) },
                             }
                         }
@@ -121,7 +133,7 @@ fn short_name(table: AnyTable) -> &'static str {
     }
 }
 
-fn causes(pair: &PairComparison, findings: &Findings) -> Markup {
+fn cause_list(pair: &PairComparison, findings: &Findings) -> Markup {
     html! {
         ul {
             @for cause in &pair.causes.causes {
@@ -134,44 +146,47 @@ fn causes(pair: &PairComparison, findings: &Findings) -> Markup {
     }
 }
 
-/// Lists the first suspicious rows of each table, and the command that prints the remaining rows.
-fn rows(pair: &PairComparison, inputs: &[InputFindings]) -> Markup {
-    let names = paths(pair.of, inputs);
-    let options = [pair.of.a, pair.of.b]
+/// Lists the first suspicious rows of each table, and the command that prints all differences. A
+/// row is suspicious if it differs, and no event between the two snapshots can explain that.
+fn suspicious_rows(pair: &PairComparison, inputs: &[InputFindings]) -> Markup {
+    let names = paths(pair.inputs, inputs);
+    // If an input is a database, the suggested command must read it with the same options.
+    let database_options = [pair.inputs.a, pair.inputs.b]
         .into_iter()
         .find_map(|index| inputs[index].database_options.as_deref())
         .unwrap_or_default();
-    let of_table = |table: AnyTable| {
-        let rows = pair.suspicious.first.iter();
+    let listed_rows = |table: AnyTable| {
+        let rows = pair.suspicious.listed.iter();
         rows.filter(move |row| row.table == table)
     };
     html! {
-        @for (table, total) in pair.suspicious.rows.iter().filter(|(_, total)| **total > 0) {
-            @let more = total - of_table(table).count() as u64;
+        @for (table, total) in pair.suspicious.counts.iter().filter(|(_, total)| **total > 0) {
+            @let unlisted = total - listed_rows(table).count() as u64;
             h4 { (table.name()) ": " (grouped_rows(*total)) }
             table.rows {
                 tr { th { "key" } th { (Plain(names.a)) } th { (Plain(names.b)) } }
-                @for row in of_table(table) {
+                @for row in listed_rows(table) {
                     tr {
                         td.key { (table.id(row.key).to_string()) }
                         @match row.only() {
                             Some((side, _)) => td colspan="2" {
-                                "only in " b { (Plain(names[side])) } ": " (cell(row, side))
+                                "only in " b { (Plain(names[side])) } ": "
+                                (row_fields(row, side))
                             },
                             None => {
                                 @for (side, name) in names.iter() {
-                                    td data-of=(Plain(name)) { (cell(row, side)) }
+                                    td data-of=(Plain(name)) { (row_fields(row, side)) }
                                 }
                             }
                         }
                     }
                 }
             }
-            @if more > 0 {
-                p { "and " (grouped(more)) " more:" }
+            @if unlisted > 0 {
+                p { "and " (grouped(unlisted)) " more:" }
                 pre {
-                    "blob-snapshot diff " (quoted(names.a)) " " (quoted(names.b)) (options)
-                    " --table " (table.name()) " --limit all"
+                    "blob-snapshot diff " (quoted(names.a)) " " (quoted(names.b))
+                    (database_options) " --table " (table.name()) " --limit all"
                 }
             }
         }
@@ -179,13 +194,15 @@ fn rows(pair: &PairComparison, inputs: &[InputFindings]) -> Markup {
 }
 
 /// A row on one side: the fields that differ, or all fields if the other side lacks the row.
-fn cell(row: &AnyDifference, side: Side) -> Markup {
-    let mut fields = Vec::new();
-    if let Some((_, only)) = row.only() {
-        fields = only.fields();
-    }
+fn row_fields(row: &AnyDifference, side: Side) -> Markup {
+    let mut fields = match row.only() {
+        Some((_side, whole_row)) => whole_row.fields(),
+        None => Vec::new(),
+    };
     for change in &row.fields {
-        fields.extend(change.values[side].map(|data| (change.field, data)));
+        if let Some(data) = change.values[side] {
+            fields.push((change.field, data));
+        }
     }
     html! {
         @for (name, data) in fields {
@@ -194,24 +211,25 @@ fn cell(row: &AnyDifference, side: Side) -> Markup {
     }
 }
 
-/// A map with one cell for each first byte of a key. The bytes in `differing` are highlighted.
+/// Draws `table` as a grid with one cell for each first byte of a key. A cell is red if the inputs
+/// differ in the rows whose keys start with that byte.
 fn divergence_map(inputs: &[&InputFindings], table: AnyTable) -> Markup {
     let cell = |byte: u8| {
         let range_of = |input: &&InputFindings| input.overview.ranges(table).range(byte);
         let ranges: Vec<_> = inputs.iter().map(range_of).collect();
-        let rows: Vec<u64> = ranges.iter().map(|range| range.rows).collect();
-        let (class, how) = if ranges.iter().any(|range| *range != ranges[0]) {
+        let counts: Vec<u64> = ranges.iter().map(|range| range.rows).collect();
+        let (class, status) = if ranges.iter().any(|range| *range != ranges[0]) {
             ("differs", "differs")
-        } else if rows.iter().all(|rows| *rows == 0) {
+        } else if counts.iter().all(|count| *count == 0) {
             ("none", "the same")
         } else {
             ("same", "the same")
         };
-        let rows = joined(rows.into_iter().map(grouped), " / ");
+        let rows = joined(counts.into_iter().map(grouped), " / ");
         Cell {
             class,
-            strength: 1.0,
-            title: format!("{byte:02x}: {how}; rows {rows}"),
+            opacity: 1.0,
+            tooltip: format!("{byte:02x}: {status}; rows {rows}"),
         }
     };
     let cells: Vec<Cell> = (0..=u8::MAX).map(cell).collect();
@@ -223,19 +241,19 @@ fn divergence_map(inputs: &[&InputFindings], table: AnyTable) -> Markup {
     key_map(table.name(), most_rows.unwrap_or(0), &cells)
 }
 
-/// Shows the impossible changes from one epoch to the next, and how the tables grow.
+/// Shows how the tables grow from one epoch to the next, and the changes that no event can explain.
 pub(super) fn between_epochs(series: &EpochSeries, findings: &Findings) -> Markup {
-    let inputs = members(&series.members, findings);
+    let inputs = inputs_at(&series.members, findings);
     html! {
         h2 { "Changes between epochs" }
         @for pair in &series.steps {
-            @if is_related(pair) && !pair.suspicious.first.is_empty() {
-                @let names = paths(pair.of, &findings.inputs);
+            @if is_related(pair) && !pair.suspicious.listed.is_empty() {
+                @let names = paths(pair.inputs, &findings.inputs);
                 h3 { "From " (Plain(names.a)) " to " (Plain(names.b)) }
-                (rows(pair, &findings.inputs))
+                (suspicious_rows(pair, &findings.inputs))
             }
         }
-        (growth(&inputs))
+        (growth_table(&inputs))
         h3 { "Rows" }
         (legend(&table_names(&inputs)))
         (growth_chart("Rows by epoch", &inputs, Unit::Rows))
@@ -276,10 +294,10 @@ fn growth_chart(title: &str, inputs: &[&InputFindings], unit: Unit) -> Markup {
             })
             .collect();
         let epoch = input.overview.base.header.epoch();
-        let sum = joined(parts.iter().map(|part| shown(*part, unit)), " + ");
+        let sum = joined(parts.iter().map(|part| format_amount(*part, unit)), " + ");
         columns.push(Column {
             label: epoch.to_string(),
-            title: format!("epoch {epoch}: {sum}"),
+            tooltip: format!("epoch {epoch}: {sum}"),
             parts,
             is_bad: false,
         });
@@ -288,10 +306,10 @@ fn growth_chart(title: &str, inputs: &[&InputFindings], unit: Unit) -> Markup {
 }
 
 /// A table with one row for each input.
-fn growth(inputs: &[&InputFindings]) -> Markup {
+fn growth_table(inputs: &[&InputFindings]) -> Markup {
     let rows = inputs.iter().map(|input| input.snapshot.rows);
     // The number of rows of the previous input; the first input has none.
-    let before = iter::once(None).chain(rows.map(Some));
+    let previous_rows = iter::once(None).chain(rows.map(Some));
     html! {
         div.scroll { table {
             tr {
@@ -299,13 +317,15 @@ fn growth(inputs: &[&InputFindings]) -> Markup {
                 th.n { "certified" }
                 th.n { "pools" } th { "snapshot" }
             }
-            @for (input, before) in inputs.iter().zip(before) {
+            @for (input, before) in inputs.iter().zip(previous_rows) {
                 @let (blobs, certified) = input.overview.base.certified();
                 tr {
                     td { (input.overview.base.header.epoch().to_string()) }
                     td.n { (grouped(input.snapshot.rows)) }
                     td.n {
-                        @if let Some(before) = before { (change(before, input.snapshot.rows)) }
+                        @if let Some(before) = before {
+                            (signed_difference(before, input.snapshot.rows))
+                        }
                     }
                     td.n { (bytes(input.snapshot.size)) }
                     td.n { ((certified * 100).checked_div(blobs).unwrap_or(0)) "%" }
@@ -317,7 +337,7 @@ fn growth(inputs: &[&InputFindings]) -> Markup {
     }
 }
 
-fn change(before: u64, after: u64) -> String {
+fn signed_difference(before: u64, after: u64) -> String {
     let sign = if after < before { '-' } else { '+' };
     format!("{sign}{}", grouped(after.abs_diff(before)))
 }

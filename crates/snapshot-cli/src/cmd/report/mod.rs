@@ -1,8 +1,8 @@
 //! `report`: writes an HTML health report of snapshots.
 //!
 //! 1. Each input is read, which gives an overview and the checks of that input alone.
-//! 2. `findings` compares the inputs that may vote together, and reaches the verdict. It chooses
-//!    pairs of inputs, which this file reads again to compare them row by row.
+//! 2. `findings` compares the overviews, within each epoch and between epochs, and reaches the
+//!    verdict. It chooses pairs of inputs, which this file reads again to compare them row by row.
 //! 3. `page` renders the findings, using `snapshot`, `comparisons` and `charts`.
 
 mod charts;
@@ -19,7 +19,7 @@ use std::time::SystemTime;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
 use serde::Serialize;
-use snapshot_file::publish::{Destination as Kind, PublishError, Replace};
+use snapshot_file::publish::{Destination, PublishError, Replace};
 use snapshot_tools::overview::Collector;
 use snapshot_tools::overview::checks::{Level, checks_versioned};
 use snapshot_tools::side::Sides;
@@ -42,18 +42,15 @@ use crate::output::{
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Writes one self-contained HTML file that starts with a verdict. Inputs of the same epoch and \
-     event are compared, and each node has one vote: ",
-    "the page shows which nodes and rows differ, and the likely cause. Inputs of different epochs \
-     are checked for ",
-    "impossible changes. The exit code is 1 if a problem is found. Inputs that cannot be read ",
-    "are listed on the page, and the others are compared. If the format versions differ, the page \
-     has a warning, and ",
-    "the marks of invalid blobs are compared only among the inputs that have them.\n",
+     event are compared, and each node has one vote: the page shows which nodes and rows differ, \
+     and the likely cause. Inputs of different epochs are checked for impossible changes. The exit \
+     code is 1 if a problem is found. Inputs that cannot be read are listed on the page, and the \
+     others are compared. If the format versions differ, the page has a warning, and the marks of \
+     invalid blobs are compared only among the inputs that have them.\n",
     "\n",
     "The page has the Walrus blob ID of each file. Computing it needs temporary space in TMPDIR or \
-     /tmp: ",
-    "50% of the snapshot's size, or 150% if the input is compressed or a stream. ",
-    "Without that space the ID is missing from the page, and the exit code is 3.\n",
+     /tmp: 50% of the snapshot's size, or 150% if the input is compressed or a stream. Without \
+     that space the ID is missing from the page, and the exit code is 3.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot report snapshot_epoch_11.bin --output report.html\n",
@@ -75,10 +72,13 @@ pub(crate) struct ReportArgs {
     inputs: InputsArgs,
 }
 
+/// The result that the command prints, as text or JSON, in addition to writing the page.
 #[derive(Debug, Serialize)]
 struct PageReport {
+    /// The path of the page, if it was written to a file.
     output: Option<String>,
-    made: String,
+    #[serde(rename = "made")]
+    created_at: String,
     #[serde(flatten)]
     findings: Findings,
 }
@@ -108,7 +108,7 @@ impl Display for PageReport {
             for (table, summary) in pair.tables.iter() {
                 if !summary.fields.is_empty() {
                     let fields = joined(summary.fields.keys(), ", ");
-                    writeln!(f, "{}: {table} differs in {fields}", path(pair.of.b))?;
+                    writeln!(f, "{}: {table} differs in {fields}", path(pair.inputs.b))?;
                 }
             }
             for cause in &pair.causes.causes {
@@ -116,7 +116,7 @@ impl Display for PageReport {
             }
             if pair.causes.unexplained > 0 {
                 let rows = differences(pair.causes.unexplained);
-                writeln!(f, "{}: {rows} without a likely cause", path(pair.of.b))?;
+                writeln!(f, "{}: {rows} without a likely cause", path(pair.inputs.b))?;
             }
         }
 
@@ -139,10 +139,14 @@ impl Display for PageReport {
 }
 
 pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
-    let InputsArgs { sources, read } = &args.inputs;
-    read.check(sources, out)?;
+    let InputsArgs {
+        sources,
+        read: read_args,
+    } = &args.inputs;
+    read_args.check(sources, out)?;
     args.output.prepare(Content::Page, sources, out)?;
-    if args.output.kind == Some(Kind::File) && args.force.replace == Replace::Refuse {
+    let output_exists = args.output.kind == Some(Destination::File);
+    if output_exists && args.force.replace == Replace::Refuse {
         // Checked before reading the inputs, which may take long, and again when the page is
         // written.
         let path = args.output.path.clone();
@@ -150,25 +154,30 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
     }
 
     let sources = &distinct_nodes(sources, out);
-    let inspected = read.open_each(
+    let version_of = |result: &Result<(Input, InputFindings)>| {
+        let (input, _findings) = result.as_ref().ok()?;
+        Some(input.version)
+    };
+    let results = read_args.open_each(
         sources,
         Purpose::DescribeFile,
         out,
-        |input, _, out| inspect(args, input?, out),
-        |inspected| inspected.as_ref().ok().map(|(input, _)| input.version),
+        |input, _context, out| inspect(args, input?, out),
+        version_of,
     );
-    // The inputs stay open for the comparisons. `found` has their findings at the same indices.
+
+    // The inputs stay open for the comparisons. `inputs` and `input_findings` have the same order.
     let mut inputs = Vec::new();
-    let mut found = Vec::new();
+    let mut input_findings = Vec::new();
     let mut unusable = Vec::new();
-    for (source, inspected) in sources.iter().zip(inspected) {
-        match inspected {
+    for (source, result) in sources.iter().zip(results) {
+        match result {
             Ok((input, findings)) => {
                 let snapshot = findings.snapshot.one_line();
                 let path = Escaped(&findings.path);
                 out.line(format_args!("{snapshot}  {path}"))?;
                 inputs.push(input);
-                found.push(findings);
+                input_findings.push(findings);
             }
             Err(error) => unusable.push(UnreadableInput {
                 path: source.name(),
@@ -176,33 +185,38 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
             }),
         }
     }
-    if found.is_empty() {
+    if input_findings.is_empty() {
         // The errors are already printed, and have set the exit code.
         return Ok(());
     }
 
-    let findings = Findings::new(found, unusable, |pair, others, found| {
-        compare(&mut inputs, pair, others, found, out)
+    let findings = Findings::new(input_findings, unusable, |pair, others, input_findings| {
+        compare(&mut inputs, pair, others, input_findings, out)
     })?;
-    out.warn_all(findings.apart.iter().map(|check| &check.text));
-    out.warn_all(&findings.without_epoch);
-    let made = now();
-    let page = page::render(&findings, made);
+    out.warn_all(findings.incomparable.iter().map(|check| &check.text));
+    out.warn_all(&findings.no_epoch_warning);
+
+    let created_at = creation_time();
+    let page = page::render(&findings, created_at);
     args.output.write_whole(page.as_bytes(), args.force, out)?;
 
     out.check(findings.verdict != Level::Bad);
     out.result(&PageReport {
         output: args.output.file().map(|path| path.display().to_string()),
-        made: made.to_rfc3339_opts(SecondsFormat::Secs, true),
+        created_at: created_at.to_rfc3339_opts(SecondsFormat::Secs, true),
         findings,
     })
 }
 
 /// The page's creation time. `SOURCE_DATE_EPOCH` overrides the clock, for reproducible output.
-fn now() -> DateTime<Utc> {
-    let seconds = env::var("SOURCE_DATE_EPOCH").ok();
-    let given = seconds.and_then(|seconds| DateTime::from_timestamp(seconds.parse().ok()?, 0));
-    given.unwrap_or_else(|| SystemTime::now().into())
+fn creation_time() -> DateTime<Utc> {
+    if let Ok(text) = env::var("SOURCE_DATE_EPOCH")
+        && let Ok(seconds) = text.parse()
+        && let Some(time) = DateTime::from_timestamp(seconds, 0)
+    {
+        return time;
+    }
+    SystemTime::now().into()
 }
 
 /// Reads one input to its end, and checks it on its own.
@@ -217,7 +231,8 @@ fn inspect(
     note_unproven(source, input.framing, out);
     let overview = collector.finish_with(summary.map(|summary| summary.header));
 
-    // Without temporary space, only the blob ID is missing from the page.
+    // Computing the blob ID needs temporary space. If it fails, print the error and set the exit
+    // code, but still write the page.
     let blob_id = blob_id(&input, &summary, args.n_shards, out).unwrap_or_else(|error| {
         out.failed(&error);
         None
@@ -240,22 +255,24 @@ fn inspect(
     Ok((input, findings))
 }
 
-/// Compares the two inputs at the indices `pair` row by row.
+/// Compares the two inputs at the indices `pair` row by row. `others` says which of the two the
+/// remaining inputs support, which affects the advice.
 fn compare(
     inputs: &mut [Input],
     pair: Sides<usize>,
     others: Others,
-    found: &[InputFindings],
+    input_findings: &[InputFindings],
     out: &Output,
 ) -> Result<PairComparison> {
     let inputs = inputs.get_disjoint_mut([pair.a, pair.b]);
     let [a, b] = inputs.map_err(not_comparable)?;
-    let unit = a.stage().unit;
+    let progress_unit = a.stage().unit;
 
-    // If the epochs differ, this says which input is older, and so which changes are normal.
+    // This is set when the headers arrive, if their epochs differ. It knows which input is older,
+    // and so which changes the events in between can explain.
     let mut succession = None;
     let mut suspicious = SuspiciousRows::default();
-    let compared = out.meter().during("comparing", unit, |progress| {
+    let compared = out.meter().during("comparing", progress_unit, |progress| {
         diff_rows(Sides { a, b }, progress, |event| {
             match event {
                 DiffEvent::Headers(_, collector) => succession = collector.succession(),
@@ -273,10 +290,10 @@ fn compare(
     })?;
 
     Ok(PairComparison {
-        of: pair,
+        inputs: pair,
         differences: compared.differences.differences(),
         tables: compared.differences.any_tables(),
-        causes: compared.causes(&paths(pair, found), others),
+        causes: compared.causes(&paths(pair, input_findings), others),
         suspicious,
     })
 }

@@ -1,7 +1,9 @@
 //! Renders the findings of `report` as one HTML document, without scripts or external resources.
 //!
 //! The page has the verdict, then the sections of `comparisons`, then the sections of `snapshot`
-//! for each input. Untrusted text is wrapped in `Plain`.
+//! for each input. Untrusted text is wrapped in `Plain`, which escapes it.
+//!
+//! A [`Check`] is one finding: a sentence with a [`Level`].
 
 use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -14,7 +16,8 @@ use crate::output::Plain;
 
 const STYLE: &str = include_str!("style.css");
 
-/// The verdict in words. A wrong snapshot can be valid, so only a comparison shows health.
+/// The verdict in words. A valid snapshot can still have wrong rows, so the verdict is "healthy"
+/// only if every input was compared with another node.
 pub(super) fn verdict(findings: &Findings) -> &'static str {
     let is_compared = |input| {
         findings
@@ -25,11 +28,11 @@ pub(super) fn verdict(findings: &Findings) -> &'static str {
     match findings.verdict {
         Level::Good if (0..findings.inputs.len()).all(is_compared) => "healthy",
         Level::Good => "valid, but not compared with another node",
-        level => word(level),
+        level => level_text(level),
     }
 }
 
-const fn word(level: Level) -> &'static str {
+const fn level_text(level: Level) -> &'static str {
     match level {
         Level::Good => "valid",
         Level::Doubt => "warnings found",
@@ -37,11 +40,10 @@ const fn word(level: Level) -> &'static str {
     }
 }
 
-pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
+pub(super) fn render(findings: &Findings, created_at: DateTime<Utc>) -> String {
     let title = title(findings);
-    let has_several = findings.inputs.len() + findings.unusable.len() > 1;
-    let series = findings.series.as_ref();
-    let newest = series.and_then(|series| series.members.last());
+    let has_several_inputs = findings.inputs.len() + findings.unusable.len() > 1;
+
     let page = html! {
         (DOCTYPE) "\n"
         html lang="en" {
@@ -57,8 +59,8 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
             body { main {
                 h1 { (title) }
                 p.quiet {
-                    "Created " (made.format("%Y-%m-%d %H:%M UTC").to_string())
-                    @if !has_several {
+                    "Created " (created_at.format("%Y-%m-%d %H:%M UTC").to_string())
+                    @if !has_several_inputs {
                         @if let Some(input) = findings.inputs.first() {
                             " from " (Plain(&input.path))
                         }
@@ -72,24 +74,20 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
                         p.quiet { "The rest of this page does not include this file." }
                     }
                 }
-                @if has_several {
+                @if has_several_inputs {
                     @for input in &findings.inputs { (problems(input, findings)) }
                 }
                 @for compared in &findings.comparisons {
                     (comparisons::within_epoch(compared, findings))
                 }
-                @if let Some(series) = series { (comparisons::between_epochs(series, findings)) }
-                @if has_several { h2 { "Each snapshot" } }
-                @for (index, input) in findings.inputs.iter().enumerate() {
-                    @if has_several {
-                        details open[Some(&index) == newest || findings.inputs.len() == 1] {
-                            summary { (mark(worst(&input.checks))) " " (Plain(&input.path)) }
-                            (list(&input.checks, findings))
-                            (snapshot::sections(input))
-                        }
-                    } @else {
-                        (snapshot::sections(input))
-                    }
+                @if let Some(series) = &findings.series {
+                    (comparisons::between_epochs(series, findings))
+                }
+                @if has_several_inputs {
+                    h2 { "Each snapshot" }
+                    (collapsible_inputs(findings))
+                } @else if let Some(input) = findings.inputs.first() {
+                    (snapshot::sections(input))
                 }
                 footer {
                     "Created by blob-snapshot " (env!("CARGO_PKG_VERSION"))
@@ -99,6 +97,23 @@ pub(super) fn render(findings: &Findings, made: DateTime<Utc>) -> String {
         }
     };
     page.into_string()
+}
+
+/// One collapsible section for each readable input. A section starts open if it is the only one, or
+/// if it stands for the newest of several epochs.
+fn collapsible_inputs(findings: &Findings) -> Markup {
+    let series = findings.series.as_ref();
+    let newest = series.and_then(|series| series.members.last());
+    html! {
+        @for (index, input) in findings.inputs.iter().enumerate() {
+            @let is_open = Some(&index) == newest || findings.inputs.len() == 1;
+            details open[is_open] {
+                summary { (level_symbol(worst(&input.checks))) " " (Plain(&input.path)) }
+                (check_list(&input.checks, findings))
+                (snapshot::sections(input))
+            }
+        }
+    }
 }
 
 fn title(findings: &Findings) -> String {
@@ -123,32 +138,36 @@ fn title(findings: &Findings) -> String {
     }
 }
 
-/// The verdict and the checks behind it. Problems of a single snapshot among several are in
-/// [`problems`].
+/// The verdict and the checks that led to it. If there are several inputs, the checks of the
+/// individual inputs are summed up in one line, and [`problems`] shows the details.
 fn summary(findings: &Findings) -> Markup {
     let inputs = findings.inputs.as_slice();
     let levels = inputs.iter().map(|input| worst(&input.checks));
-    let valid = levels.filter(|level| *level == Level::Good).count();
-    let class_of_all = if valid == inputs.len() {
+    let valid_count = levels.filter(|level| *level == Level::Good).count();
+    let overall_class = if valid_count == inputs.len() {
         "good"
     } else {
         "doubt"
     };
     html! {
-        section class={ "verdict " (class(findings.verdict)) } {
-            p.word { (mark(findings.verdict)) " " (verdict(findings)) }
+        section class={ "verdict " (level_class(findings.verdict)) } {
+            p.word { (level_symbol(findings.verdict)) " " (verdict(findings)) }
             ul.checks {
                 @for unusable in &findings.unusable {
                     li.bad { (Plain(&unusable.path)) " cannot be read" }
                 }
-                @for check in findings.checks_of_several() { (item(check, findings)) }
+                @for check in findings.comparison_checks() { (check_item(check, findings)) }
                 @match (inputs, findings.unusable.as_slice()) {
-                    ([input], []) => { @for check in &input.checks { (item(check, findings)) } }
-                    ([input], _) => li class=(class_of_all) {
-                        (Plain(&input.path)) ": " (word(worst(&input.checks)))
+                    // Only one input was given.
+                    ([input], []) => {
+                        @for check in &input.checks { (check_item(check, findings)) }
+                    }
+                    // Only one of several inputs is readable.
+                    ([input], _) => li class=(overall_class) {
+                        (Plain(&input.path)) ": " (level_text(worst(&input.checks)))
                     },
-                    _ => li class=(class_of_all) {
-                        (valid) " of " (inputs.len()) " snapshots are valid on their own"
+                    _ => li class=(overall_class) {
+                        (valid_count) " of " (inputs.len()) " snapshots are valid on their own"
                     },
                 }
             }
@@ -156,29 +175,30 @@ fn summary(findings: &Findings) -> Markup {
     }
 }
 
+/// A box with the warnings and problems of one input, if it has any.
 fn problems(input: &InputFindings, findings: &Findings) -> Markup {
     let level = worst(&input.checks);
     let checks = input.checks.iter();
-    let found = checks.filter(|check| check.level != Level::Good);
+    let failed_checks = checks.filter(|check| check.level != Level::Good);
     html! {
         @if level != Level::Good {
-            section class={ "verdict " (class(level)) } {
-                p.word { (Plain(&input.path)) ": " (word(level)) }
-                (list(found, findings))
+            section class={ "verdict " (level_class(level)) } {
+                p.word { (Plain(&input.path)) ": " (level_text(level)) }
+                (check_list(failed_checks, findings))
             }
         }
     }
 }
 
-fn list<'a>(checks: impl IntoIterator<Item = &'a Check>, findings: &Findings) -> Markup {
-    html! { ul.checks { @for check in checks { (item(check, findings)) } } }
+fn check_list<'a>(checks: impl IntoIterator<Item = &'a Check>, findings: &Findings) -> Markup {
+    html! { ul.checks { @for check in checks { (check_item(check, findings)) } } }
 }
 
-fn item(check: &Check, findings: &Findings) -> Markup {
-    html! { li class=(class(check.level)) { (sentence(&check.text, findings)) } }
+fn check_item(check: &Check, findings: &Findings) -> Markup {
+    html! { li class=(level_class(check.level)) { (sentence(&check.text, findings)) } }
 }
 
-const fn class(level: Level) -> &'static str {
+const fn level_class(level: Level) -> &'static str {
     match level {
         Level::Good => "good",
         Level::Doubt => "doubt",
@@ -187,11 +207,11 @@ const fn class(level: Level) -> &'static str {
 }
 
 /// A symbol for each level, in addition to its color.
-fn mark(level: Level) -> Markup {
+fn level_symbol(level: Level) -> Markup {
     let sign = match level {
         Level::Good => "\u{2713}",
         Level::Doubt => "!",
         Level::Bad => "\u{2717}",
     };
-    html! { b class=(class(level)) { (sign) } }
+    html! { b class=(level_class(level)) { (sign) } }
 }

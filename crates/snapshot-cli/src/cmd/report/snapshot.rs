@@ -1,4 +1,10 @@
-//! The sections of the page that describe a single snapshot.
+//! Renders the sections of the HTML report that describe a single snapshot.
+//!
+//! The numbers come from the input's *overview*: statistics that were collected while reading it.
+//! `overview.base` is the part about the three tables that every format version has.
+//!
+//! In the markup, `Plain` escapes untrusted text, `grouped` adds thousands separators, and the CSS
+//! class `n` aligns a number.
 
 use maud::{Markup, html};
 use snapshot_file::Unit;
@@ -12,12 +18,15 @@ use super::text::quantity;
 use crate::output::{Plain, bytes, grouped, grouped_rows};
 
 /// Minimum number of columns in the chart of end epochs.
-const FEWEST_ENDS: usize = 12;
+const MIN_END_EPOCH_COLUMNS: usize = 12;
+
+/// The color of the second table, which has the pooled blobs.
+const POOLED_COLOR: &str = COLORS[1];
 
 pub(super) fn sections(input: &InputFindings) -> Markup {
     html! {
         (tiles(input))
-        (tables(input))
+        (table_sizes(input))
         (certified(&input.overview.base))
         (end_epochs(&input.overview.base))
         (pools(&input.overview.base))
@@ -26,18 +35,19 @@ pub(super) fn sections(input: &InputFindings) -> Markup {
     }
 }
 
+/// The digests and the main numbers, each in a small box.
 fn tiles(input: &InputFindings) -> Markup {
     let overview = &input.overview.base;
     let (blobs, certified) = overview.certified();
-    let share = match blobs {
+    let certified_share = match blobs {
         0 => "-".to_owned(),
         _ => format!("{}%", certified * 100 / blobs),
     };
     let file_digest = format!("file digest ({})", input.snapshot.framing);
     let tiles = [
-        ("epoch", epoch(overview)),
+        ("epoch", epoch_text(overview)),
         ("rows", grouped(input.snapshot.rows)),
-        ("certified", share),
+        ("certified", certified_share),
         ("pools", grouped(overview.pools.pools)),
         ("size", bytes(input.snapshot.size)),
         (&file_digest, input.snapshot.digest.to_string()),
@@ -64,22 +74,23 @@ fn tiles(input: &InputFindings) -> Markup {
     }
 }
 
-fn epoch(overview: &Overview) -> String {
+fn epoch_text(overview: &Overview) -> String {
     let epoch = overview.epoch().map(|epoch| epoch.to_string());
     epoch.unwrap_or_else(|| "unknown".to_owned())
 }
 
-fn tables(input: &InputFindings) -> Markup {
-    let (rows, size) = (input.snapshot.rows, input.snapshot.size);
+fn table_sizes(input: &InputFindings) -> Markup {
+    let rows = input.snapshot.rows;
+    let size = input.snapshot.size;
     html! {
         h3 { "Rows and bytes" }
         div.scroll { table {
             tr { th { "table" } th.n { "rows" } th.bar {} th.n { "bytes" } th.bar {} }
-            @for ((table, of), color) in input.overview.tables().iter().zip(colors()) {
+            @for ((table, stats), color) in input.overview.tables().iter().zip(colors()) {
                 tr {
                     td { (table.name()) }
-                    td.n { (grouped(of.rows)) } td { (bar(color, of.rows, rows)) }
-                    td.n { (grouped(of.bytes)) } td { (bar(color, of.bytes, size)) }
+                    td.n { (grouped(stats.rows)) } td { (bar(color, stats.rows, rows)) }
+                    td.n { (grouped(stats.bytes)) } td { (bar(color, stats.bytes, size)) }
                 }
             }
             tr.sum {
@@ -91,7 +102,7 @@ fn tables(input: &InputFindings) -> Markup {
 }
 
 fn certified(overview: &Overview) -> Markup {
-    let or_none = |rows: Option<u64>| rows.map_or_else(|| "-".to_owned(), grouped);
+    let or_dash = |rows: Option<u64>| rows.map_or_else(|| "-".to_owned(), grouped);
     html! {
         h3 { "Certified blobs" }
         div.scroll { table {
@@ -100,12 +111,15 @@ fn certified(overview: &Overview) -> Markup {
                 th.n { "permanent" }
                 th.n { "deletable" }
             }
-            @for ((table, of), color) in overview.tables.iter().zip(COLORS) {
-                @if let (Some(yes), Some(no)) = (of.certified, of.uncertified) {
+            @for ((table, stats), color) in overview.tables.iter().zip(COLORS) {
+                @if let (Some(certified), Some(uncertified)) =
+                    (stats.certified, stats.uncertified)
+                {
                     tr {
-                        td { (table.name()) } td.n { (grouped(yes)) } td.n { (grouped(no)) }
-                        td { (bar(color, yes, of.rows)) }
-                        td.n { (or_none(of.permanent)) } td.n { (or_none(of.deletable)) }
+                        td { (table.name()) }
+                        td.n { (grouped(certified)) } td.n { (grouped(uncertified)) }
+                        td { (bar(color, certified, stats.rows)) }
+                        td.n { (or_dash(stats.permanent)) } td.n { (or_dash(stats.deletable)) }
                     }
                 }
             }
@@ -113,15 +127,16 @@ fn certified(overview: &Overview) -> Markup {
     }
 }
 
+/// A chart of how many blobs expire in each coming epoch.
 fn end_epochs(overview: &Overview) -> Markup {
-    let unknown = overview.pools.blobs_without_pool.unwrap_or(0);
+    let without_pool = overview.pools.blobs_without_pool.unwrap_or(0);
     html! {
         h3 { "When storage ends, by epoch" }
         (legend(&["blobs with their own storage", "blobs in storage pools"]))
         (column_chart("When storage ends, in rows by epoch", &end_columns(overview), Unit::Rows))
-        @if unknown > 0 {
+        @if without_pool > 0 {
             p.quiet {
-                "Not included: " (quantity(unknown, "pooled blob")) " whose pool is missing."
+                "Not included: " (quantity(without_pool, "pooled blob")) " whose pool is missing."
             }
         }
     }
@@ -142,16 +157,16 @@ fn end_columns(overview: &Overview) -> Vec<Column> {
         });
     }
 
-    // `ahead[0]` counts the rows that end in the epoch after the snapshot's.
+    // `ends.ahead[0]` counts the rows that end in the epoch after the snapshot's.
     let next_epoch = u64::from(overview.header.epoch().0) + 1;
     let last_with_rows = tables
         .iter()
         .filter_map(|ends| ends.ahead.iter().rposition(|rows| *rows > 0))
         .max();
-    let needed = last_with_rows.map_or(0, |last| last + 1);
-    for ahead in 0..needed.clamp(FEWEST_ENDS, EPOCHS_AHEAD) {
-        let end = (next_epoch + ahead as u64).to_string();
-        let parts = tables.map(|ends| ends.ahead.get(ahead).copied().unwrap_or(0));
+    let needed_columns = last_with_rows.map_or(0, |last| last + 1);
+    for offset in 0..needed_columns.clamp(MIN_END_EPOCH_COLUMNS, EPOCHS_AHEAD) {
+        let end = (next_epoch + offset as u64).to_string();
+        let parts = tables.map(|ends| ends.ahead.get(offset).copied().unwrap_or(0));
         columns.push(end_column(&end, &format!("ends in epoch {end}"), parts));
     }
 
@@ -167,7 +182,7 @@ fn end_column(label: &str, when: &str, parts: [u64; 2]) -> Column {
     let pooled = quantity(parts[1], "pooled blob");
     Column {
         label: label.to_owned(),
-        title: format!("{when}: {objects}, {pooled}"),
+        tooltip: format!("{when}: {objects}, {pooled}"),
         parts: parts.to_vec(),
         is_bad: false,
     }
@@ -175,10 +190,10 @@ fn end_column(label: &str, when: &str, parts: [u64; 2]) -> Column {
 
 fn pools(overview: &Overview) -> Markup {
     let pools = &overview.pools;
-    let most = pools.largest.first().map_or(0, |largest| largest.blobs);
+    let most_blobs = pools.largest.first().map_or(0, |largest| largest.blobs);
     html! {
         h3 { "Largest pools" }
-        @if most > 0 {
+        @if most_blobs > 0 {
             div.scroll { table {
                 tr {
                     th { "pool" } th.n { "blobs" } th.bar {} th.n { "certified" }
@@ -188,7 +203,7 @@ fn pools(overview: &Overview) -> Markup {
                     tr {
                         td.key { (pool.pool.to_string()) }
                         td.n { (grouped(pool.blobs)) }
-                        td { (bar("c1", pool.blobs, most)) }
+                        td { (bar(POOLED_COLOR, pool.blobs, most_blobs)) }
                         td.n { (grouped(pool.certified)) }
                         td.n {
                             @if let Some(end) = pool.end_epoch { (end.to_string()) }
@@ -201,6 +216,7 @@ fn pools(overview: &Overview) -> Markup {
         p.quiet {
             (quantity(pools.pools, "pool"))
             @if let Some(empty) = pools.empty { ", " (grouped(empty)) " of them empty" }
+            // With very many pools, the counts are estimates, and `error` is their maximum error.
             @if pools.error > 0 { "; counts may be too low by " (grouped(pools.error)) }
         }
     }
@@ -214,8 +230,8 @@ fn key_distribution(overview: &VersionedOverview) -> Markup {
              large table is suspicious."
         }
         div.maps {
-            @for ((table, of), color) in overview.tables().iter().zip(colors()) {
-                (key_map(table.name(), of.rows, &key_cells(overview, table, color)))
+            @for ((table, stats), color) in overview.tables().iter().zip(colors()) {
+                (key_map(table.name(), stats.rows, &key_cells(overview, table, color)))
             }
         }
     }
@@ -225,14 +241,15 @@ fn key_distribution(overview: &VersionedOverview) -> Markup {
 fn key_cells(overview: &VersionedOverview, table: AnyTable, color: &'static str) -> Vec<Cell> {
     let ranges = overview.ranges(table);
     let counts = ranges.iter().map(|(_, range)| range.rows);
-    let most = counts.max().unwrap_or(0).max(1);
-    let cell = |(byte, rows): (u8, u64)| Cell {
-        class: if rows == 0 { "none" } else { color },
-        strength: 0.15 + 0.85 * rows as f64 / most as f64,
-        title: format!("{byte:02x}: {}", grouped_rows(rows)),
-    };
-    let ranges = ranges.iter().map(|(byte, range)| (byte, range.rows));
-    ranges.map(cell).collect()
+    let most_rows = counts.max().unwrap_or(0).max(1);
+    ranges
+        .iter()
+        .map(|(byte, range)| Cell {
+            class: if range.rows == 0 { "none" } else { color },
+            opacity: 0.15 + 0.85 * range.rows as f64 / most_rows as f64,
+            tooltip: format!("{byte:02x}: {}", grouped_rows(range.rows)),
+        })
+        .collect()
 }
 
 fn header(input: &InputFindings) -> Markup {
@@ -245,7 +262,7 @@ fn header(input: &InputFindings) -> Markup {
     let fields = [
         ("input", format!("{} {}", input.kind, input.path)),
         ("framing", framing),
-        ("epoch", epoch(&input.overview.base)),
+        ("epoch", epoch_text(&input.overview.base)),
     ];
     html! {
         h3 { "Header" }
@@ -257,6 +274,7 @@ fn header(input: &InputFindings) -> Markup {
     }
 }
 
+/// A horizontal bar that shows `part` as a share of `whole`.
 fn bar(color: &str, part: u64, whole: u64) -> Markup {
     let percent = part as f64 * 100.0 / whole.max(1) as f64;
     html! { div.track { i class=(color) style=(format_args!("width:{percent:.1}%")) {} } }

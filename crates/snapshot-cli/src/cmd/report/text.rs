@@ -1,4 +1,4 @@
-//! Renders sentences and counts for the page.
+//! Renders sentences and counts for the HTML report.
 
 use std::ops::Range;
 
@@ -7,12 +7,12 @@ use maud::{Markup, html};
 use super::findings::Findings;
 use crate::output::{Plain, grouped};
 
-/// A message that was written for a terminal. Text between backticks becomes code, unless the
-/// backticks are part of an input's path.
+/// Converts a message that was written for a terminal to HTML. Text between backticks becomes code,
+/// unless the backticks are part of an input's path.
 pub(super) fn sentence(text: &str, findings: &Findings) -> Markup {
     let readable = findings.inputs.iter().map(|input| &input.path);
     let unusable = findings.unusable.iter().map(|input| &input.path);
-    let paths: Vec<Range<usize>> = readable
+    let path_ranges: Vec<Range<usize>> = readable
         .chain(unusable)
         .flat_map(|path| text.match_indices(path.as_str()))
         .map(|(start, path)| start..start + path.len())
@@ -20,7 +20,7 @@ pub(super) fn sentence(text: &str, findings: &Findings) -> Markup {
     let mut backticks = text
         .match_indices('`')
         .map(|(offset, _)| offset)
-        .filter(|offset| !paths.iter().any(|path| path.contains(offset)));
+        .filter(|offset| !path_ranges.iter().any(|range| range.contains(offset)));
 
     let mut parts = Vec::new();
     let mut start = 0;

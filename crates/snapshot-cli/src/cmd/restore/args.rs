@@ -89,8 +89,11 @@ struct ListArgs {
 }
 
 impl RecoveryArgs {
-    /// The event that the cursor in a download's header must reach. A cursor from the command line
-    /// is not in the header, so only the restore can check it.
+    /// The value of `--first-available-event`, with which a download can reject a snapshot that is
+    /// too old by the event cursor in its header.
+    ///
+    /// Returns `None` if the cursor is given on the command line. The header then cannot decide,
+    /// and the restore checks that cursor later.
     pub(crate) const fn first_event_for_header(&self) -> Option<u64> {
         match self.resume.cursor.next_event_index {
             Some(_) => None,
@@ -119,13 +122,13 @@ impl RecoveryArgs {
         }
     }
 
-    /// The request to restore `db`. The list of invalid blobs is verified by its `expected` digest
-    /// or by `signers`.
+    /// Builds the request to restore `db` from `origin`. The list of invalid blobs can be verified
+    /// by `expected_list_digest`, or by a certificate from `signers`.
     pub(crate) fn request<'a>(
         &'a self,
         db: &'a Path,
         origin: RestoreInput<'a>,
-        expected: Option<InvalidBlobsDigest>,
+        expected_list_digest: Option<InvalidBlobsDigest>,
         signers: Signers<'a>,
         out: &Output,
     ) -> Request<'a> {
@@ -138,7 +141,7 @@ impl RecoveryArgs {
             list: ListRequest {
                 file: self.list.invalid_blobs.as_deref(),
                 certificate: self.list_certificate().map(|path| (path, signers)),
-                expected,
+                expected: expected_list_digest,
                 accepts_unverified: self.list.unproven_invalid_blobs,
                 replaces_marks: self.list.replace_marks,
             },
@@ -146,6 +149,7 @@ impl RecoveryArgs {
             reservation: None,
             allow_other_blobs: self.allow_other_blobs,
             dry_run: self.dry_run,
+            // Advice that suggests another run starts with this command, and adds its own options.
             again: command_line::without(&DATABASE_FLAGS, &LIST_OPTIONS),
         }
     }

@@ -1,5 +1,5 @@
-//! `restore`: builds a node's tables from a snapshot, and installs nothing before all of it is
-//! verified.
+//! `restore`: builds a node's tables from a snapshot. It installs nothing until the whole snapshot
+//! is verified.
 //!
 //! `crate::recovery` does the work. `args` has the options that `bootstrap` shares, and `report`
 //! has the result of both commands.
@@ -23,28 +23,22 @@ use crate::recovery::{self, OtherStoragePath, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The snapshot is read once and completely verified before anything is installed, so it can \
-     come from a pipe. The ",
-    "database directory may be a mount point and may contain other directories. The new tables are \
-     installed atomically; ",
-    "--keep-old keeps the previous database. If the command is interrupted, run it again.\n",
+     come from a pipe. The database directory may be a mount point and may contain other \
+     directories. The new tables are installed atomically; --keep-old keeps the previous database. \
+     If the command is interrupted, run it again.\n",
     "\n",
     "The node trusts every row. Verify a snapshot from another operator with --certified (which \
-     asks the chain), a blob ID ",
-    "or a certificate (docs/certificates.md), or at least with a content digest from operators you \
-     trust. The first three ",
-    "read the snapshot more than once.\n",
+     asks the chain), a blob ID or a certificate (docs/certificates.md), or at least with a \
+     content digest from operators you trust. The first three read the snapshot more than once.\n",
     "\n",
     "A snapshot of format version 2 has the marks of all invalid blobs, and the database gets \
-     exactly these. Version 1 also ",
-    "needs the list of invalid blobs, which `invalid-blobs --all` reads from any healthy, running \
-     node. With any of the ",
-    "first three proofs, the list must be verified too.\n",
+     exactly these. Version 1 also needs the list of invalid blobs, which `invalid-blobs --all` \
+     reads from any healthy, running node. With any of the first three proofs, the list must be \
+     verified too.\n",
     "\n",
     "A node resumes from the event cursor. If neither the snapshot nor the options provide it, a \
-     new ",
-    "database is created without one, with a warning; the tables of an existing database are \
-     replaced only ",
-    "with --without-cursor.\n",
+     new database is created without one, with a warning; the tables of an existing database are \
+     replaced only with --without-cursor.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot restore snapshot_epoch_25.bin --db /data/db \\\n",
@@ -85,12 +79,12 @@ pub(crate) struct RestoreArgs {
 pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     let RestoreArgs { expect, trust, .. } = args;
     trust.require_certificate(args.recovery.list_certificate())?;
-    warn_of_origin(args, out);
+    warn_if_unverified(args, out);
 
-    // The requirement is the blob ID that the snapshot must have; the proof is where that ID comes
-    // from.
-    let requirement = trust.requirement(out)?.map(Box::new);
-    let origin = RestoreInput::Files(&args.snapshot, trust.proof().zip(requirement));
+    // The options may require the snapshot to have a certain blob ID. The proof says where that ID
+    // comes from, such as the chain or a certificate.
+    let required_blob = trust.requirement(out)?.map(Box::new);
+    let origin = RestoreInput::Files(&args.snapshot, trust.proof().zip(required_blob));
     let mut request = args.recovery.request(
         &args.db,
         origin,
@@ -103,15 +97,18 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     request.options.expect_digest = expect.expect_digest;
     request.options.expect_epoch = expect.expect_epoch;
 
-    // The cleanup after an earlier run may have changed other files.
+    // The message speaks only of tables, because cleaning up after an earlier run may have changed
+    // other files.
     out.if_interrupted("interrupted: unfinished output was removed, and no table was changed");
     let mut outcome = out
         .reporting(|reporter| recovery::run(&request, reporter))
         .map_err(|error| explain_sha256(error, &mut [], &args.snapshot))?;
+    // A dry run returns its failed checks in `obstacles`, instead of failing at once.
     if let Some((mut findings, error)) = outcome.obstacles.take() {
         let error = explain_sha256(error, &mut findings, &args.snapshot);
         outcome.obstacles = Some((findings, error));
     }
+
     if let Some(result) = RestoreResult::new(&request, &outcome, out) {
         out.result(&result)?;
     }
@@ -122,13 +119,20 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
-/// Corrects `error` and the `printed` findings, if they call a file another snapshot although the
-/// expected content digest is its SHA-256.
-fn explain_sha256(mut error: CliError, printed: &mut [String], files: &[PathBuf]) -> CliError {
+/// Explains the mistake of passing the output of `sha256sum` to `--expect-content`. The restore
+/// then reports a wrong content digest, although the file is the intended one.
+///
+/// In that case, this replaces the finding (the reason for the refusal) in `error`, and also in
+/// `dry_run_findings`, which has the same findings as text.
+fn explain_sha256(
+    mut error: CliError,
+    dry_run_findings: &mut [String],
+    files: &[PathBuf],
+) -> CliError {
     let Some(RestoreError::Refused { findings }) = error.cause() else {
         return error;
     };
-    // A wrong content digest is the first finding.
+    // If the content digest is wrong, that is always the first finding.
     let Some((first, others)) = findings.split_first() else {
         return error;
     };
@@ -147,6 +151,7 @@ fn explain_sha256(mut error: CliError, printed: &mut [String], files: &[PathBuf]
     let source = match files {
         [file] if file.is_file() => InputPath::of(file.clone()),
         _ => {
+            // Only a single regular file can be hashed, so just mention the possibility.
             error.advice = error.advice.and(sha256::MAY_BE_SHA256);
             return error;
         }
@@ -155,21 +160,22 @@ fn explain_sha256(mut error: CliError, printed: &mut [String], files: &[PathBuf]
         return error;
     };
 
-    // Without findings, the library's error is only the heading of their list.
+    // Rebuild the message, which is a heading and a list of findings. An error without findings
+    // prints only that heading.
     let heading = RestoreError::Refused {
         findings: Vec::new(),
     };
     let mut lines = vec![heading.to_string(), explanation.clone()];
     lines.extend(others.iter().map(|finding| with_causes(finding)));
     error.cause = lines.join("\n  - ").into();
-    if let Some(first_printed) = printed.first_mut() {
-        *first_printed = explanation;
+    if let Some(first_text) = dry_run_findings.first_mut() {
+        *first_text = explanation;
     }
     error
 }
 
 /// Warns if no option protects against a forged snapshot.
-fn warn_of_origin(args: &RestoreArgs, out: &mut Output) {
+fn warn_if_unverified(args: &RestoreArgs, out: &mut Output) {
     if args.trust.proof().is_some() || args.expect.expect_content.is_some() {
         return;
     }

@@ -1,4 +1,4 @@
-//! The result of a recovery, and of its dry run, as JSON and as text.
+//! Formats the result of `restore` or `bootstrap`, or of their dry run, as JSON and as text.
 //!
 //! The text has four forms: the plan of a dry run, a restored database, a snapshot that failed the
 //! consistency check, and a database that already has the snapshot's tables.
@@ -21,6 +21,7 @@ use crate::output::{
 };
 use crate::recovery::{OtherStoragePath, Outcome, Request, Times, Wal};
 
+/// The result of a restore. The fields that JSON skips are used only for the text.
 #[derive(Debug, Serialize)]
 pub(crate) struct RestoreResult {
     #[serde(flatten)]
@@ -38,6 +39,7 @@ pub(crate) struct RestoreResult {
     /// Estimated disk space.
     needed_bytes: u64,
     free_bytes: Option<u64>,
+    /// How the snapshot was verified, in one word, such as "chain".
     proven_by: &'static str,
     /// The reasons why the snapshot is not installed, or would not be.
     findings: Vec<String>,
@@ -47,6 +49,7 @@ pub(crate) struct RestoreResult {
     /// The sentence that says how the snapshot was verified.
     #[serde(skip)]
     proof: String,
+    /// Whether the snapshot matches a digest or blob ID from outside the file.
     #[serde(skip)]
     is_proven: bool,
     /// Whether the operator should compare the content digest with other nodes.
@@ -55,14 +58,16 @@ pub(crate) struct RestoreResult {
     /// The steps that the operator must take before starting the node.
     #[serde(skip)]
     next_steps: Vec<String>,
-    /// The last step if the node does not use `db`.
+    /// The step that replaces "start the node" if the node is configured with `other_storage_path`.
     #[serde(skip)]
     step_for_other_path: Option<String>,
+    /// Whether the tables have an event cursor, without which a node cannot resume.
     #[serde(skip)]
     has_cursor: bool,
     /// Whether the WAL has lost writes, so that the operator must look for missing metadata.
     #[serde(skip)]
     may_lack_metadata: bool,
+    /// The lines from [`describe_costs`].
     #[serde(skip)]
     costs: Vec<String>,
     /// The number of warnings that were printed.
@@ -95,6 +100,7 @@ impl Change {
     }
 }
 
+/// Statistics of the tables that were installed.
 #[derive(Debug, Serialize)]
 struct Restored {
     tables: Vec<FamilySummary>,
@@ -107,25 +113,28 @@ struct Restored {
     contradictory_objects: u64,
 }
 
-/// The last line of a dry run that succeeds.
+/// The last line of a dry run that succeeds. *Preflight* means the checks before any change.
 pub(crate) fn preflight_passed(warnings: usize) -> String {
-    preflight_passed_but(warnings, "")
+    preflight_passed_with_caveat(warnings, "")
 }
 
-fn preflight_passed_but(warnings: usize, reservation: &str) -> String {
+fn preflight_passed_with_caveat(warnings: usize, caveat: &str) -> String {
     let mut line = "preflight passed".to_owned();
     if warnings > 0 {
         line += &format!(" with {}", counted(warnings as u64, "warning"));
     }
-    let is_clean = warnings == 0 && reservation.is_empty();
+    let is_clean = warnings == 0 && caveat.is_empty();
     let tone = if is_clean { Tone::Good } else { Tone::Caution };
-    format!("{BlankLine}{}", Emphasized(tone, line + reservation))
+    format!("{BlankLine}{}", Emphasized(tone, line + caveat))
 }
 
-/// The lines of a dry run about the parts of the database that can make a repair slow.
+/// The lines of a dry run about the parts of the database that can make a repair slow. They follow
+/// a line that names the database, so they start with "its".
 pub(crate) fn describe_costs(outcome: &Outcome, keep_old: bool) -> Vec<String> {
     let mut lines = Vec::new();
-    lines.extend(describe_wal(outcome.wal, keep_old));
+    if let Some(line) = describe_wal(outcome.wal, keep_old) {
+        lines.push(line);
+    }
     if outcome.metadata_size > 0 {
         lines.push(format!(
             "its blob metadata has {}: the restore reads all of it, to find which blobs have \
@@ -177,6 +186,7 @@ const fn describe_proof(proof: Option<Proof>, framing: Framing) -> (&'static str
             "every byte of the snapshot matches the blob ID listed by",
         ),
         (Some(Proof::ExpectedDigest), _) => ("digest", "the snapshot has the expected digest"),
+        // The only other proof of a restore is an expected content digest.
         (Some(_), Framing::Sealed) => ("content", "the snapshot has the expected content digest"),
         (Some(_), Framing::Counted) => (
             "content",
@@ -203,8 +213,10 @@ fn findings(outcome: &Outcome) -> Vec<String> {
 }
 
 impl RestoreResult {
-    /// The result of `request`; `None` if the snapshot was not read. If the tables were installed,
-    /// this also tells `out`, so that a failure to print does not look like a failed restore.
+    /// Builds the result of `request`. Returns `None` if a dry run did not download the snapshot.
+    ///
+    /// If the tables were installed, this also records that in `out`, so that a later failure to
+    /// print does not look like a failed restore.
     pub(crate) fn new(request: &Request<'_>, outcome: &Outcome, out: &mut Output) -> Option<Self> {
         let report = outcome.report.as_ref()?;
         let options = &request.options;
@@ -212,7 +224,7 @@ impl RestoreResult {
 
         let (proven_by, mut proof) = describe_proof(outcome.proof, snapshot.header.framing());
         let expects_digest = options.expect_digest.is_some() || options.expect_content.is_some();
-        // An expected digest that matches would have become the proof.
+        // A matching digest counts as a proof. So if there is no proof, the digest did not match.
         let is_digest_mismatch = expects_digest && outcome.proof.is_none();
         if is_digest_mismatch {
             proof = "the snapshot does not have the expected digest";
@@ -223,11 +235,13 @@ impl RestoreResult {
             out.completed("the tables are in the database; only the summary could not be printed");
         }
 
-        let backup = outcome.backup.as_ref();
-        // After an interrupted run replaced the tables, this one only finds the database that was
-        // kept.
-        let is_planned = request.dry_run && outcome.action == Action::Replace;
-        let backup = backup.filter(|backup| is_planned || backup.is_dir());
+        // `outcome.backup` is only the path that `--keep-old` uses. Report it if a backup would be
+        // created there, or exists. An existing backup may be from an earlier, interrupted run.
+        let would_create_backup = request.dry_run && outcome.action == Action::Replace;
+        let backup = outcome
+            .backup
+            .as_ref()
+            .filter(|backup| would_create_backup || backup.is_dir());
         let is_restored = !request.dry_run && outcome.action != Action::Nothing;
 
         let mut emptied_tables = Vec::new();
@@ -281,7 +295,7 @@ impl RestoreResult {
         self.proof = format!("{} {peers}", self.proof);
     }
 
-    /// Tables are a good result only if the node can start on them without a further step.
+    /// How the result is highlighted: as good only if the node can start without a further step.
     const fn tone(&self) -> Tone {
         if self.has_cursor && self.next_steps.is_empty() && self.step_for_other_path.is_none() {
             Tone::Good
@@ -303,17 +317,18 @@ impl RestoreResult {
         self.write_snapshot(f)?;
 
         match self.action {
-            Change::Create => self.write_would("create the database", f)?,
-            Change::Replace => self.write_would("replace the blob info tables of", f)?,
-            Change::NotAllowed => self.write_would_not(
+            Change::Create => self.write_planned_change("create the database", f)?,
+            Change::Replace => self.write_planned_change("replace the blob info tables of", f)?,
+            Change::NotAllowed => self.write_no_change(
                 "it already has a database, and --replace-tables was not given",
                 f,
             )?,
-            Change::NotNeeded => self.write_would_not("it already has these tables", f)?,
+            Change::NotNeeded => self.write_no_change("it already has these tables", f)?,
         }
         self.write_emptied("would empty", f)?;
+
         if self.action != Change::Replace {
-            self.write_earlier_database(f)?;
+            self.write_earlier_backup(f)?;
         } else if let Some(backup) = &self.previous_db {
             let backup = Escaped(backup);
             write_prose!(f, "the previous database would be kept as {backup}")?;
@@ -332,16 +347,16 @@ impl RestoreResult {
                 Emphasized(Tone::Bad, "preflight failed")
             );
         }
-        let reservation = if self.has_cursor {
+        let caveat = if self.has_cursor {
             ""
         } else {
             ", but no node can resume from the result"
         };
-        f.write_str(&preflight_passed_but(self.warnings, reservation))
+        f.write_str(&preflight_passed_with_caveat(self.warnings, caveat))
     }
 
     /// Writes that a real run would make this `change`, and the space and time that it needs.
-    fn write_would(&self, change: &str, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_planned_change(&self, change: &str, f: &mut Formatter<'_>) -> fmt::Result {
         let db = Escaped(&self.db);
         let needed = bytes(self.needed_bytes);
         let free = self.free_bytes.map_or_else(|| "unknown".to_owned(), bytes);
@@ -353,7 +368,7 @@ impl RestoreResult {
         Ok(())
     }
 
-    fn write_would_not(&self, reason: &str, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_no_change(&self, reason: &str, f: &mut Formatter<'_>) -> fmt::Result {
         write_prose!(
             f,
             "would change no table in {}: {reason}",
@@ -361,7 +376,8 @@ impl RestoreResult {
         )
     }
 
-    /// This is no warning, because the tables of a healthy network can become empty too.
+    /// Names the tables that lose all their rows. That is not a warning, because the tables of a
+    /// healthy network can become empty too.
     fn write_emptied(&self, verb: &str, f: &mut Formatter<'_>) -> fmt::Result {
         for table in &self.emptied_tables {
             write_prose!(f, "{verb} {table}, for which the snapshot has no rows")?;
@@ -390,7 +406,7 @@ impl RestoreResult {
         )?;
 
         self.write_emptied("emptied", f)?;
-        // Without a proof, a warning has said so already.
+        // If there is no proof, the operator has already seen a warning about that.
         if self.is_proven {
             write_prose!(f, "{}", self.proof)?;
         }
@@ -415,23 +431,23 @@ impl RestoreResult {
                 Escaped(backup)
             )?;
         }
-        self.write_next(f)
+        self.write_next_steps(f)
     }
 
     /// Writes that the database already has the snapshot's tables.
     fn write_unchanged(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.write_snapshot(f)?;
-        self.write_earlier_database(f)?;
+        self.write_earlier_backup(f)?;
         let db = Escaped(&self.db);
         let result = format!("{db} already has exactly these tables; no table was changed");
         writeln!(f, "{BlankLine}{}", Emphasized(self.tone(), result))?;
 
         // An earlier run may have installed the tables, and died before it printed these steps.
-        self.write_next(f)
+        self.write_next_steps(f)
     }
 
-    /// Names the backup that a run finds if it replaces no table.
-    fn write_earlier_database(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    /// Names the backup, if there is one. This run replaces no table, so an earlier run created it.
+    fn write_earlier_backup(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Some(backup) = &self.previous_db else {
             return Ok(());
         };
@@ -442,7 +458,7 @@ impl RestoreResult {
         )
     }
 
-    fn write_next(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_next_steps(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let mut steps = self.next_steps.clone();
         if !self.has_cursor {
             steps.push(String::from(
@@ -451,9 +467,11 @@ impl RestoreResult {
             ));
         } else if let Some(step) = &self.step_for_other_path {
             steps.push(step.clone());
-            steps.extend(self.step_for_metadata());
+            if let Some(metadata_step) = self.step_for_metadata() {
+                steps.push(metadata_step);
+            }
         } else {
-            steps.extend(self.steps_from_start());
+            steps.extend(self.steps_to_start_node());
         }
 
         let separator = if stdout_is_terminal() {
@@ -465,8 +483,8 @@ impl RestoreResult {
         writeln!(f, "{BlankLine}{}", Emphasized(Tone::NextStep, next))
     }
 
-    /// The steps from the start of the node on.
-    fn steps_from_start(&self) -> Vec<String> {
+    /// The final steps: start the node, wait for its recovery, and check the result.
+    fn steps_to_start_node(&self) -> Vec<String> {
         let wait = "wait until the recovery is complete (docs/recovery.md, \"Start the node\")";
         let run_status = format!(
             "run `{} status` with your configuration and peers, once right away and again after \
@@ -474,7 +492,11 @@ impl RestoreResult {
             as_this_user()
         );
         match self.step_for_metadata() {
-            Some(list) => vec![format!("start the node, and {wait}"), list, run_status],
+            Some(metadata_step) => vec![
+                format!("start the node, and {wait}"),
+                metadata_step,
+                run_status,
+            ],
             None => vec![format!("start the node, {wait}, and {run_status}")],
         }
     }
