@@ -1,8 +1,9 @@
 //! Fetches an epoch's list of invalid blobs, which is small, from all mirrors at once.
 //!
-//! A list is *proven* if it has the digest that the caller expects. If the caller expects none, a
-//! committee must have signed it. An unproven list is returned only if no digest is expected, no
-//! list is proven, and all mirrors that have a list agree.
+//! A *mirror*, or *source*, is an untrusted store. A list is *proven* if it has the digest that the
+//! caller expects or, if the caller expects no digest, if a committee has signed it. An unproven
+//! list is returned only if no digest is expected, no list is proven, and all mirrors that have a
+//! list agree.
 
 use snapshot_file::Progress;
 use snapshot_format::{Epoch, InvalidBlobs, InvalidBlobsDigest};
@@ -13,14 +14,15 @@ use super::session::Session;
 use crate::catalog::{Files, MAX_CERTIFICATE, MAX_LIST};
 use crate::remote::{Remote, SourceError};
 
-/// Fetches the list of invalid blobs of an epoch, none if no source has it. If a digest is
-/// `expected`, only the list with that digest will do. Otherwise a list that a committee of
-/// `options` has signed comes first.
+/// Fetches the list of invalid blobs of an epoch. Returns `None` if no source has it.
+///
+/// If a digest is `expected`, only the list with that digest is accepted. Otherwise a list is
+/// preferred if a committee in `options` has signed it.
 ///
 /// # Errors
 ///
 /// [`FetchError::InvalidBlobs`] if sources have different lists, and no proof decides between them.
-/// Otherwise as [`fetch`](crate::fetch()).
+/// The other errors are the same as for [`fetch`](crate::fetch()).
 pub fn fetch_invalid_blobs(
     options: &FetchOptions,
     epoch: Epoch,
@@ -29,7 +31,8 @@ pub fn fetch_invalid_blobs(
     on_event: &dyn Fn(Event<'_>),
 ) -> Result<Option<FetchedInvalidBlobs>, FetchError> {
     let options = &FetchOptions {
-        // A small file arrives soon or not at all, and the snapshot is of use without it.
+        // Retry at most once: a working source sends this small file quickly, and the snapshot is
+        // useful without it.
         retries: options.retries.min(1),
         ..options.clone()
     };
@@ -41,9 +44,9 @@ pub fn fetch_invalid_blobs(
     let ask_all = || ask_for_lists(&session, epoch, is_proven);
 
     let mut lists = ask_all()?;
-    // A cache may still have the list from before a repair.
+    // A node may publish a new list after a repair, while an HTTP cache still serves the old list.
     let lacks_expected = expected.is_some() && !lists.iter().any(is_proven);
-    if lacks_expected && let Some(fresh) = session.mirrors.retry_past_caches(ask_all) {
+    if lacks_expected && let Some(fresh) = session.mirrors.retry_bypassing_caches(ask_all) {
         lists = fresh?;
     }
 
@@ -66,19 +69,19 @@ fn ask_for_lists(
 ) -> Result<Vec<FetchedInvalidBlobs>, FetchError> {
     let ask = async |_, remote: &Remote| read_list(remote, epoch, session.options).await;
     let is_enough = |found: &Option<_>| found.as_ref().is_some_and(&is_proven);
-    let answers = session.wait(session.mirrors.ask(ask, is_enough))?;
+    let answers = session.wait(session.mirrors.ask_all(ask, is_enough))?;
 
     let mut lists = Vec::new();
     for (index, answer) in answers {
         match answer {
             Ok(Some(list)) => {
                 if !is_proven(&list) {
-                    session.mirrors.suspect_cache(index);
+                    session.mirrors.suspect_stale_cache(index);
                 }
                 lists.push(list);
             }
             Ok(None) => {}
-            Err(error) => session.mirrors.lose(index, error),
+            Err(error) => session.mirrors.give_up_on(index, error),
         }
     }
     Ok(lists)
@@ -106,7 +109,7 @@ async fn read_list(
     }
 
     let certificate = read_if_present(remote, &names.list_certificate, MAX_CERTIFICATE).await?;
-    let signed = certificate.and_then(|certificate| signed_weight(options, &list, &certificate));
+    let signed = certificate.and_then(|certificate| signed_shards(options, &list, &certificate));
     Ok(Some(FetchedInvalidBlobs { list, signed }))
 }
 
@@ -117,8 +120,8 @@ async fn read_if_present(
     limit: usize,
 ) -> Result<Option<Vec<u8>>, SourceError> {
     match remote.read(name, limit).await {
-        // Some sites have a page in place of each file that is missing, and a bucket whose files
-        // cannot be listed answers 403.
+        // Some web servers answer a request for a missing file with an HTML page. A bucket that
+        // does not allow listing answers with status 403.
         Err(SourceError::Absent(_) | SourceError::WebPage { .. } | SourceError::Denied(_)) => {
             Ok(None)
         }
@@ -127,8 +130,9 @@ async fn read_if_present(
     }
 }
 
-/// The weight of those who signed for `list`, if that is enough.
-fn signed_weight(options: &FetchOptions, list: &InvalidBlobs, certificate: &[u8]) -> Option<u16> {
+/// The number of shards that signed `certificate`. Returns `None` unless the certificate is for
+/// `list`, and is valid for a committee and the threshold in `options`.
+fn signed_shards(options: &FetchOptions, list: &InvalidBlobs, certificate: &[u8]) -> Option<u16> {
     let Proof::Certificate {
         committees,
         threshold,

@@ -1,9 +1,18 @@
-//! The sources of a fetch: asks them all at the same time, tries again after failures, and gives up
-//! those that keep failing.
+//! Sends requests to the sources of a snapshot download, retries failed requests, and gives up on
+//! sources that keep failing.
 //!
-//! A source is identified by its index in [`FetchOptions::sources`]. One that was given up is
-//! *lost*: it gets no requests until it is *readmitted*, either for another snapshot, or for a
-//! second try (see `second_try`).
+//! A *source*, or *mirror*, is an untrusted store or aggregator. A store names its files by epoch,
+//! and lists them in its *catalog*. An *aggregator* is a Walrus HTTP server that serves blobs by
+//! ID, and must rebuild a blob from its slivers unless the blob is cached.
+//!
+//! A source is identified by its index in [`FetchOptions::sources`]. Once the fetch gives up on a
+//! source, that source is *lost*. It gets no requests until it is *readmitted* in one of three
+//! ways:
+//!
+//! - [`Mirrors::retry_bypassing_caches`], if an HTTP cache may have served an outdated file.
+//! - [`Mirrors::retry_alone`], if the requests may not have suited the source. The answers of one
+//!   source can decide which file name all sources are asked for, and whether in byte ranges.
+//! - [`Mirrors::readmit_for_older`], when the fetch falls back to an older snapshot.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,54 +31,59 @@ use crate::net;
 use crate::remote::{Body, Remote, Role, SourceError, is_blob};
 use crate::secrets::Secrets;
 
-/// The longest pause that a source can ask for.
+/// The upper limit on the pause that a source can request with `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// How often a missing file is requested again: it may be being published.
+/// The number of retries for a missing file, whose upload may be in progress.
 const ABSENT_RETRIES: u32 = 2;
 
-/// How often an unreachable or silent source is asked again: its server may be starting.
+/// The number of retries for an unreachable or silent source, whose server may be starting.
 const UNREACHABLE_RETRIES: u32 = 1;
 
-/// How long a working source takes at most to start an answer, unless it is an aggregator that
-/// rebuilds a blob.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// The time within which a working source starts to answer. An aggregator that rebuilds a blob may
+/// take longer.
+pub(super) const MAX_NORMAL_LATENCY: Duration = Duration::from_secs(5);
 
-/// How long others may take once one source has answered.
-const GRACE: Duration = Duration::from_secs(1);
+/// How long to wait for the other sources once one source has given a sufficient answer.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The sources of a fetch, by their number.
+/// The byte range of a blob that is requested to find out whether a source is an aggregator.
+pub(super) const AGGREGATOR_PROBE: Range<u64> = 0..1;
+
+/// All sources of a fetch.
 pub(super) struct Mirrors<'a> {
     pub(super) mirrors: Vec<Mirror>,
     pub(super) options: &'a FetchOptions,
     on_event: &'a dyn Fn(Event<'_>),
-    /// Whether mirrors that were reported as lost are being asked again.
+    /// Suppresses [`Event::Lost`] while sources that were already reported as lost are retried.
     is_retrying: Cell<bool>,
 }
 
+/// One source, and what the fetch has learned about it.
 #[derive(Default)]
 pub(super) struct Mirror {
     name: String,
-    /// `None` if it could not be opened.
+    /// The client for the source, or `None` if the source could not be opened.
     remote: Option<Remote>,
     is_lost: Cell<bool>,
-    /// The effect of this source's last failure on further requests.
-    prospect: Cell<Prospect>,
+    /// What the source may still deliver, judging by its last failure.
+    next_attempt: Cell<NextAttempt>,
     pub(super) catalog: Cell<CatalogState>,
-    /// Whether it has a catalog without the blob that was located last. Its failure to send that
-    /// blob is then no reason to wait for it.
-    pub(super) omits_blob: Cell<bool>,
-    /// Whether it is an aggregator that took longer than [`PATIENCE`], so that its cache may still
-    /// be filling.
+    /// Whether the source has a catalog that does not list the wanted blob. A later run is then not
+    /// expected to get the blob from this source, even if its failure is temporary.
+    pub(super) catalog_lacks_blob: Cell<bool>,
+    /// Whether the source is an aggregator that took longer than [`MAX_NORMAL_LATENCY`] to answer,
+    /// which suggests that it has not cached the blob yet.
     pub(super) is_cold: Cell<bool>,
-    /// Whether a download has failed because it ignored a range.
+    /// Whether a download has failed because the source ignored the requested byte range.
     pub(super) ignores_ranges: Cell<bool>,
-    /// Whether it sent another file than expected, which may be a cache's old copy.
+    /// Whether the source sent an unexpected file, which may be an outdated copy from a cache.
     is_suspected_stale: Cell<bool>,
-    /// Why it was given up, until [`Mirrors::failures`] takes this.
+    /// Why the source was lost. [`Mirrors::failures`] takes the value.
     failure: RefCell<Option<SourceFailure>>,
 }
 
+/// The result of requesting a source's catalog.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum CatalogState {
     #[default]
@@ -78,45 +92,53 @@ pub(super) enum CatalogState {
     Absent,
 }
 
-/// The snapshot that a source may still deliver after a failure.
+/// The next attempt that is worth making with a source after it has failed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Prospect {
+enum NextAttempt {
+    /// Ask for an older snapshot, because the source has no intact copy of this snapshot. This is
+    /// also the state of a source that has not failed.
     #[default]
     OlderSnapshot,
-    /// The same snapshot if it is asked in its own way, and otherwise an older one.
-    SameIfAlone,
-    /// The same snapshot in a later run.
-    SameLater,
+    /// Ask for the same snapshot with [`Mirrors::retry_alone`], and then for an older snapshot.
+    RetryAlone,
+    /// Ask for the same snapshot in a later run, because the failure may be temporary. Do not fall
+    /// back to an older snapshot from this source.
+    RetryInLaterRun,
 }
 
 impl Mirror {
-    fn prospect_after(&self, reason: &SourceError) -> Prospect {
-        // A directory has no outages. Without a catalog, it may have the blob under another name.
+    fn next_attempt_after(&self, reason: &SourceError) -> NextAttempt {
+        // Failures of a local directory are not temporary. But a directory without a catalog may
+        // have the blob under another name than the one that was requested.
         if matches!(self.remote, Some(Remote::Directory(_))) {
             if self.catalog.get() == CatalogState::Absent {
-                return Prospect::SameIfAlone;
+                return NextAttempt::RetryAlone;
             }
-            return Prospect::OlderSnapshot;
+            return NextAttempt::OlderSnapshot;
         }
-        if reason.may_pass() && !self.omits_blob.get() {
-            return Prospect::SameLater;
+
+        let may_be_temporary = reason.may_pass();
+        if may_be_temporary && !self.catalog_lacks_blob.get() {
+            return NextAttempt::RetryInLaterRun;
         }
 
         let lacks_snapshot = match reason {
-            // Without its catalog, the name of the file was a guess.
+            // A missing file is conclusive only if the source's catalog was read. Otherwise the
+            // file name was a guess.
             SourceError::Absent(_) => self.catalog.get() == CatalogState::Read,
+            // The source's file is truncated.
             SourceError::Partial { .. } => true,
             reason => reason.is_wrong(),
         };
         if lacks_snapshot {
-            Prospect::OlderSnapshot
+            NextAttempt::OlderSnapshot
         } else {
-            Prospect::SameIfAlone
+            NextAttempt::RetryAlone
         }
     }
 
-    fn is_asked_for_older(&self) -> bool {
-        self.remote.is_some() && self.prospect.get() != Prospect::SameLater
+    fn may_deliver_older(&self) -> bool {
+        self.remote.is_some() && self.next_attempt.get() != NextAttempt::RetryInLaterRun
     }
 
     /// Opens a source. If that fails, the source is reported as lost.
@@ -163,7 +185,7 @@ impl<'a> Mirrors<'a> {
         &self.mirrors[index].name
     }
 
-    /// A source that was not given up.
+    /// The client for a source, or `None` if the source is lost.
     pub(super) fn get(&self, index: usize) -> Option<&Remote> {
         let mirror = &self.mirrors[index];
         if mirror.is_lost.get() {
@@ -172,16 +194,16 @@ impl<'a> Mirrors<'a> {
         mirror.remote.as_ref()
     }
 
-    /// Gives a source up, and reports that. Does nothing if it was given up already.
-    pub(super) fn lose(&self, index: usize, reason: SourceError) {
+    /// Marks a source as lost, and reports that to the caller. Does nothing if it is already lost.
+    pub(super) fn give_up_on(&self, index: usize, reason: SourceError) {
         if self.get(index).is_none() {
             return;
         }
         if reason.may_be_earlier_file() {
-            self.suspect_cache(index);
+            self.suspect_stale_cache(index);
         }
 
-        let failure = self.note_failure(index, reason);
+        let failure = self.record_failure(index, reason);
         if !self.is_retrying.get() {
             (self.on_event)(Event::Lost(&failure));
         }
@@ -190,25 +212,26 @@ impl<'a> Mirrors<'a> {
         mirror.failure.replace(Some(failure));
     }
 
-    /// Notes why a source does not deliver a snapshot, and returns that with the source's name.
-    pub(super) fn note_failure(&self, index: usize, reason: SourceError) -> SourceFailure {
+    /// Records what a failure means for later attempts, without giving up on the source. Returns
+    /// `reason` with the source's name.
+    pub(super) fn record_failure(&self, index: usize, reason: SourceError) -> SourceFailure {
         let mirror = &self.mirrors[index];
-        mirror.prospect.set(mirror.prospect_after(&reason));
+        mirror.next_attempt.set(mirror.next_attempt_after(&reason));
         if matches!(reason, SourceError::NoRanges(_)) {
             mirror.ignores_ranges.set(true);
         }
-        self.named(index, reason)
+        self.source_failure(index, reason)
     }
 
-    /// Notes that a source sent another file than expected.
-    pub(super) fn suspect_cache(&self, index: usize) {
+    /// Records that a source sent an unexpected file, if an HTTP cache could be the cause.
+    pub(super) fn suspect_stale_cache(&self, index: usize) {
         let may_be_stale = self.get(index).is_some_and(Remote::may_be_stale);
         self.mirrors[index].is_suspected_stale.set(may_be_stale);
     }
 
-    /// Readmits the sources whose cache is suspected, and calls `retry`, whose requests bypass
-    /// their caches. Returns `None` if no cache is suspected.
-    pub(super) fn retry_past_caches<T>(&self, retry: impl FnOnce() -> T) -> Option<T> {
+    /// Readmits the sources that may be behind a stale cache, and calls `retry` while their
+    /// requests bypass caches. Returns `None` if there is no such source.
+    pub(super) fn retry_bypassing_caches<T>(&self, retry: impl FnOnce() -> T) -> Option<T> {
         let mut suspects = Vec::new();
         for mirror in &self.mirrors {
             if mirror.is_suspected_stale.take() {
@@ -228,21 +251,22 @@ impl<'a> Mirrors<'a> {
             }
         };
         bypass_caches(true);
-        let result = self.without_reports(retry);
+        let result = self.without_loss_events(retry);
         bypass_caches(false);
         Some(result)
     }
 
-    /// The sources that may have failed only because of how they were asked.
+    /// The sources for which [`Self::retry_alone`] may succeed.
     pub(super) fn worth_asking_alone(&self) -> Vec<usize> {
-        // A lone source was asked in its own way, unless the probe for ranges was misleading.
+        // If there is only one source, a retry would repeat the same requests. The exception is a
+        // source that turned out to ignore ranges: it would now be asked for the entire file.
         if let [only] = &self.mirrors[..]
             && !only.ignores_ranges.get()
         {
             return Vec::new();
         }
         (0..self.len())
-            .filter(|index| self.mirrors[*index].prospect.get() == Prospect::SameIfAlone)
+            .filter(|index| self.mirrors[*index].next_attempt.get() == NextAttempt::RetryAlone)
             .collect()
     }
 
@@ -252,11 +276,11 @@ impl<'a> Mirrors<'a> {
             mirror.is_lost.set(other != index);
             mirror.is_suspected_stale.set(false);
         }
-        self.without_reports(retry)
+        self.without_loss_events(retry)
     }
 
-    /// Calls `retry` with sources whose loss was reported already.
-    fn without_reports<T>(&self, retry: impl FnOnce() -> T) -> T {
+    /// Calls `retry` without reporting lost sources, because they were reported the first time.
+    fn without_loss_events<T>(&self, retry: impl FnOnce() -> T) -> T {
         let was_retrying = self.is_retrying.replace(true);
         let result = retry();
         self.is_retrying.set(was_retrying);
@@ -264,23 +288,23 @@ impl<'a> Mirrors<'a> {
     }
 
     pub(super) fn has_source_for_older(&self) -> bool {
-        self.mirrors.iter().any(Mirror::is_asked_for_older)
+        self.mirrors.iter().any(Mirror::may_deliver_older)
     }
 
-    /// Lets sources be asked for an older snapshot. One whose file of this snapshot is corrupt may
-    /// have others that are intact, and nothing that it sends is believed without proof.
+    /// Readmits the sources that may deliver an older snapshot. That includes a source that sent a
+    /// corrupt file: its other files may be intact, and every download is verified.
     pub(super) fn readmit_for_older(&self) {
         for mirror in &self.mirrors {
-            let is_asked = mirror.is_asked_for_older();
-            mirror.is_lost.set(!is_asked);
+            let is_readmitted = mirror.may_deliver_older();
+            mirror.is_lost.set(!is_readmitted);
             mirror.is_suspected_stale.set(false);
-            if is_asked {
-                mirror.prospect.take();
+            if is_readmitted {
+                mirror.next_attempt.set(NextAttempt::default());
             }
         }
     }
 
-    /// Takes the reasons why sources were given up. A later call does not return them again.
+    /// Takes the reasons why sources were lost. A later call does not return them again.
     pub(super) fn failures(&self) -> Vec<SourceFailure> {
         self.mirrors
             .iter()
@@ -297,12 +321,13 @@ impl<'a> Mirrors<'a> {
         range: Option<Range<u64>>,
     ) -> Result<Body, SourceError> {
         let mut answer = pin!(remote.get(name, range));
-        if let Ok(answer) = timeout(net::scaled(PATIENCE), &mut answer).await {
+        if let Ok(answer) = timeout(net::scaled(MAX_NORMAL_LATENCY), &mut answer).await {
             return answer;
         }
 
         let mirror = &self.mirrors[index];
-        if is_blob(name) && !mirror.is_cold.get() {
+        let is_aggregator = is_blob(name);
+        if is_aggregator && !mirror.is_cold.get() {
             mirror.is_cold.set(true);
             let source_name = self.name(index);
             (self.on_event)(Event::Waiting { source_name });
@@ -325,39 +350,43 @@ impl<'a> Mirrors<'a> {
         }
     }
 
-    /// Waits until a source may be asked again after `reason`, and reports that if the failure may
-    /// pass. Fails if the source is not to be asked again.
+    /// Sleeps before the retry of a request that failed with `reason`, and reports the delay if the
+    /// failure is transient. Returns `reason` as the error if `backoff` allows no retry.
     pub(super) async fn pause(
         &self,
         index: usize,
         backoff: &mut Backoff,
         reason: SourceError,
     ) -> Result<(), SourceError> {
-        let Some(pause) = backoff.next(&reason) else {
+        let Some(pause) = backoff.next_pause(&reason) else {
             return Err(reason);
         };
         if reason.is_transient() {
-            (self.on_event)(Event::Delayed(&self.named(index, reason)));
+            (self.on_event)(Event::Delayed(&self.source_failure(index, reason)));
         }
         sleep(pause).await;
         Ok(())
     }
 
-    /// Asks all sources at the same time. After the first answer that is `enough`, the others have
-    /// [`GRACE`] left. Returns the answers by the number of their source.
-    pub(super) async fn ask<T>(
+    /// Calls `ask` concurrently, and with retries, for all sources that are not lost. Once an
+    /// answer satisfies `is_enough`, the other sources have [`GRACE_PERIOD`] left to answer.
+    ///
+    /// Returns the answers by source index. An unreachable or silent source is marked as lost, and
+    /// has no entry.
+    pub(super) async fn ask_all<T>(
         &self,
         ask: impl AsyncFn(usize, &Remote) -> Result<T, SourceError>,
-        enough: impl Fn(&T) -> bool,
+        is_enough: impl Fn(&T) -> bool,
     ) -> BTreeMap<usize, Result<T, SourceError>> {
-        self.ask_until(ask, enough, pending()).await
+        self.ask_all_until(ask, is_enough, pending()).await
     }
 
-    /// As [`Self::ask`], and gives up the sources that have not answered when `stop` ends.
-    pub(super) async fn ask_until<T>(
+    /// Like [`Self::ask_all`], but when `stop` completes, gives up on the sources that have not
+    /// answered yet.
+    pub(super) async fn ask_all_until<T>(
         &self,
         ask: impl AsyncFn(usize, &Remote) -> Result<T, SourceError>,
-        enough: impl Fn(&T) -> bool,
+        is_enough: impl Fn(&T) -> bool,
         stop: impl Future<Output = ()>,
     ) -> BTreeMap<usize, Result<T, SourceError>> {
         let ask = &ask;
@@ -378,12 +407,12 @@ impl<'a> Mirrors<'a> {
         let mut answers = BTreeMap::new();
         let mut deadline = None;
         while let Some((index, answer)) = next_before(deadline, &mut waiting).await {
-            if deadline.is_none() && answer.as_ref().is_ok_and(&enough) {
-                deadline = Some(Instant::now() + GRACE);
+            if deadline.is_none() && answer.as_ref().is_ok_and(&is_enough) {
+                deadline = Some(Instant::now() + GRACE_PERIOD);
             }
             if let Err(error @ (SourceError::Unreachable(_) | SourceError::Silent(_))) = answer {
                 // Every other request to this source would fail in the same way.
-                self.lose(index, error);
+                self.give_up_on(index, error);
             } else {
                 answers.insert(index, answer);
             }
@@ -391,7 +420,7 @@ impl<'a> Mirrors<'a> {
 
         if is_stopped.get() {
             for index in (0..self.len()).filter(|index| !answers.contains_key(index)) {
-                self.lose(index, SourceError::Slow);
+                self.give_up_on(index, SourceError::Slow);
             }
         }
         answers
@@ -407,7 +436,7 @@ impl<'a> Mirrors<'a> {
 
     /// Adds the source's name to `reason`, and hides the secrets of its URL in any text that the
     /// source sent.
-    pub(super) fn named(&self, index: usize, mut reason: SourceError) -> SourceFailure {
+    pub(super) fn source_failure(&self, index: usize, mut reason: SourceError) -> SourceFailure {
         let url = match &self.options.sources[index] {
             Location::Http(url) | Location::Walrus(url) | Location::Bucket(url) => Some(url),
             Location::Directory(_) => None,
@@ -436,7 +465,7 @@ async fn next_before<T>(
     stream: &mut (impl Stream<Item = T> + Unpin),
 ) -> Option<T> {
     match deadline {
-        Some(deadline) => timeout_at(deadline, stream.next()).await.ok().flatten(),
+        Some(deadline) => timeout_at(deadline, stream.next()).await.ok()?,
         None => stream.next().await,
     }
 }
@@ -450,14 +479,14 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// Begins anew, as the source has sent something.
+    /// Restarts the count of failures. Call this when the source has sent data.
     pub(super) const fn reset(&mut self) {
         self.failures = 0;
         self.has_answered = true;
     }
 
-    /// The pause after `error`, or none if the source is to be given up.
-    fn next(&mut self, error: &SourceError) -> Option<Duration> {
+    /// Counts a failure, and returns the pause before the retry, or `None` if no retry is left.
+    fn next_pause(&mut self, error: &SourceError) -> Option<Duration> {
         if self.failures >= self.retries_after(error) {
             return None;
         }
@@ -476,13 +505,15 @@ impl Backoff {
     /// How many retries in a row this kind of error is worth.
     fn retries_after(&self, error: &SourceError) -> u32 {
         match error {
-            // An aggregator can answer 404 for some seconds after a blob was certified. A request
-            // for byte 0 alone only probes whether a source is an aggregator.
-            SourceError::Absent(asked) if is_blob(&asked.name) && asked.bytes != Some(0..1) => {
+            // An aggregator can answer 404 for some seconds after a blob was certified, so it gets
+            // all retries. A probe does not, because the source may not be an aggregator at all.
+            SourceError::Absent(request)
+                if is_blob(&request.name) && request.bytes != Some(AGGREGATOR_PROBE) =>
+            {
                 self.retries
             }
             SourceError::Absent(_) => self.retries.min(ABSENT_RETRIES),
-            // A source that has answered before may just be starting again.
+            // A source that has answered before may just be restarting.
             SourceError::Unreachable(_) if self.has_answered => self.retries,
             SourceError::Unreachable(_) | SourceError::Silent(_) => {
                 self.retries.min(UNREACHABLE_RETRIES)

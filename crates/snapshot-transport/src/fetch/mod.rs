@@ -1,18 +1,19 @@
-//! Getting a snapshot and its list of invalid blobs from mirrors that nobody has to trust
-//! (`docs/publishing.md`, "How a snapshot is fetched").
+//! Downloads a snapshot and its list of invalid blobs from untrusted stores and servers, which are
+//! called *sources* or *mirrors* (`docs/publishing.md`, "How a snapshot is fetched").
 //!
-//! This file has the entry points. A fetch takes these steps:
+//! This file has the entry points. The submodules take these steps:
 //!
 //! 1. `fallback` goes through the acceptable epochs, newest first.
-//! 2. `select` finds the *candidate* of an epoch: a blob ID that is proven, and where each source
-//!    has that blob.
-//! 3. `deliver` downloads the candidate into a `part` file, and renames that. It uses `rows` if a
-//!    source has the blob's metadata and serves ranges, so that each piece is verified as it is
-//!    received. Otherwise it uses `whole`, which verifies the blob at the end.
-//! 4. If that fails, `second_try` asks the sources that may not be to blame.
+//! 2. `select` finds the *candidate* of an epoch: the blob ID from the proof, and the name under
+//!    which each source has that blob.
+//! 3. `deliver` downloads the candidate into a partial file (`part`), and renames that file. If a
+//!    source has the blob's metadata and serves byte ranges, `rows` verifies each piece of the blob
+//!    as it arrives. Otherwise `whole` verifies the blob at the end.
+//! 4. If that fails, `second_try` retries the sources that may have failed only because of a stale
+//!    cache, or because of another source's answers.
 //!
-//! All steps share a `session`, and send their requests through `mirrors`. A `prefix` lets the
-//! caller read the verified bytes during the download.
+//! All steps share the state in `session`, and send their requests through `mirrors`. The module
+//! `prefix` lets the caller read the verified bytes during the download.
 
 mod deliver;
 mod fallback;
@@ -47,22 +48,23 @@ use crate::catalog::Catalog;
 use crate::location::Location;
 use crate::remote::{Remote, Role};
 
-/// Fetches the snapshot that `options` ask for to the file at `path`, and returns when it is there,
-/// whole and durable.
+/// Downloads the snapshot that `options` describe to `path`, and returns once the file is complete
+/// and durable.
 ///
-/// Until then it is `<path>.part`, which stays if this fails or is killed: the same call verifies
-/// the rows in it again and continues. If `path` already is that snapshot, nothing is fetched. No
-/// other run can write to the same path meanwhile.
+/// The download is written to `<path>.part`. That file stays after a failure or a crash, and the
+/// next call verifies its content and resumes. If `path` already is the snapshot, nothing is
+/// downloaded. A lock keeps other runs from writing to the same path. Memory use stays below 64
+/// MiB.
 ///
-/// `progress` advances in bytes that are verified, and can cancel the fetch. `on_event` is called
-/// from the calling thread. [`Event::Found`] comes before the bulk is fetched, with a [`Prefix`] by
-/// which the snapshot can be read while it arrives. It comes again if no source delivers that
-/// snapshot and an older one is taken, or if the download starts again, for example to bypass a
-/// cache. Memory always stays below 64 MiB.
+/// `progress` counts verified bytes, and can cancel the fetch. `on_event` is called on the calling
+/// thread. [`Event::Found`] is sent once the header is verified, with a [`Prefix`] through which
+/// the snapshot can be read while it arrives. The event is sent again if the fetch falls back to an
+/// older snapshot, or if the download restarts, for example to bypass a cache.
 ///
 /// # Errors
 ///
-/// [`FetchError`]. [`FetchError::is_verdict`] tells wrong data from data that did not arrive.
+/// Fails if no acceptable snapshot can be downloaded and written. [`FetchError::is_verdict`] says
+/// whether the data was invalid, as opposed to unavailable.
 pub fn fetch(
     options: &FetchOptions,
     path: &Path,
@@ -80,12 +82,12 @@ pub fn fetch(
     })
 }
 
-/// As [`fetch`], for a caller that decodes the snapshot itself. Every byte is verified against the
-/// blob ID, but only the header is decoded, so the blob may not be a valid snapshot.
+/// Like [`fetch`], but for a caller that decodes the snapshot itself. Every byte is verified
+/// against the blob ID, but only the header is decoded, so the blob may not be a valid snapshot.
 ///
 /// # Errors
 ///
-/// As [`fetch`].
+/// Fails for the same reasons as [`fetch`].
 pub fn fetch_undecoded(
     options: &FetchOptions,
     path: &Path,
@@ -100,12 +102,12 @@ pub fn fetch_undecoded(
     Ok(found)
 }
 
-/// Does what [`fetch`] does before the bulk, without writing: finds a proven snapshot, and verifies
-/// its first row.
+/// Finds the snapshot that [`fetch`] would download, and reads its header, without writing a file.
+/// The header is verified only if [`Found::rows`] is true.
 ///
 /// # Errors
 ///
-/// As [`fetch`].
+/// Fails for the same reasons as [`fetch`].
 pub fn find(
     options: &FetchOptions,
     progress: &Progress,
@@ -114,14 +116,15 @@ pub fn find(
     let session = Session::new(options, progress, on_event)?;
     session.with_best(|candidate| {
         let metadata = session.metadata(candidate)?;
+        // With a file in memory, `arrive` downloads only the start of the blob.
         let part = Part::in_memory()?;
         let arrived = session.arrive(candidate, metadata.as_ref(), &part)?;
         Ok(arrived.found)
     })
 }
 
-/// Reads the catalog of a store. Nothing verifies its entries, so a redirect from HTTPS to remote
-/// HTTP is not followed.
+/// Reads a store's catalog, which lists its snapshots. No proof covers the catalog, so a redirect
+/// from HTTPS to unencrypted HTTP on a remote host is not followed.
 ///
 /// # Errors
 ///
@@ -131,14 +134,14 @@ pub fn read_catalog(store: &Location, progress: &Progress) -> Result<Catalog, Fe
     Ok(catalog)
 }
 
-/// As [`read_catalog`], and also returns the store that answered after HTTP redirects. Without a
-/// redirect, that is `store`.
+/// Like [`read_catalog`], but also returns the location that answered after HTTP redirects. Without
+/// a redirect, that location is `store`.
 ///
 /// Reading a directory or a web server spawns no thread.
 ///
 /// # Errors
 ///
-/// As [`read_catalog`].
+/// If the store cannot be reached, or has no valid catalog.
 pub fn read_catalog_and_location(
     store: &Location,
     progress: &Progress,
@@ -146,7 +149,7 @@ pub fn read_catalog_and_location(
     /// The index of the only source.
     const STORE: usize = 0;
 
-    // No snapshot is fetched, so the proof is not used.
+    // The options require a proof. This placeholder is never used, as no snapshot is fetched.
     let proof = Proof::BlobId {
         blob_id: BlobId::ZERO,
         shards: ShardCount::MAINNET,
@@ -156,17 +159,19 @@ pub fn read_catalog_and_location(
     options.role = Role::Peer;
     let session = Session::new(&options, progress, &|_| {})?;
 
-    // A store that cannot be opened has failed already.
-    let mut sources = session.mirrors.failures();
-    let mut catalogs = session.wait(session.mirrors.catalogs(|_| true, pending()))?;
+    // If the store could not be opened, `Session::new` has recorded that failure.
+    let mut failures = session.mirrors.failures();
+    let accept_any = |_: &Catalog| true;
+    let never_stop = pending();
+    let mut catalogs = session.wait(session.mirrors.catalogs(accept_any, never_stop))?;
     match catalogs.remove(&STORE) {
         Some(Ok(catalog)) => {
             let redirected = session.mirrors.get(STORE).and_then(Remote::redirected_to);
             return Ok((catalog, redirected.unwrap_or_else(|| store.clone())));
         }
-        Some(Err(error)) => sources.push(session.mirrors.named(STORE, error)),
-        // An unreachable store is given up instead of answering.
-        None => sources.extend(session.mirrors.failures()),
+        Some(Err(error)) => failures.push(session.mirrors.source_failure(STORE, error)),
+        // An unreachable store has no entry in `catalogs`, only a recorded failure.
+        None => failures.extend(session.mirrors.failures()),
     }
-    Err(FetchError::Nothing { sources })
+    Err(FetchError::Nothing { sources: failures })
 }

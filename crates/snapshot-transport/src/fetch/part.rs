@@ -1,5 +1,7 @@
-//! The file that a snapshot is fetched into: `<name>.part`, or one in memory for the beginning
-//! alone.
+//! The partial file into which a snapshot is downloaded.
+//!
+//! The file is called `<name>.part` until it is complete, and a later run can resume from it. A
+//! caller that needs only the snapshot's header uses a file in memory instead.
 
 use std::fs::File;
 use std::io;
@@ -9,54 +11,58 @@ use std::path::{Path, PathBuf};
 use snapshot_file::publish::{AtomicFile, PublishError, PublishWarning, Replace};
 use snapshot_file::{os, space};
 
-/// The end of an unfinished file's name.
+/// The suffix of a partial file's name.
 const SUFFIX: &str = ".part";
 
-/// A file that a snapshot is fetched into, by several threads at once.
+/// The size in bytes of the blocks that `stat` counts.
+const STAT_BLOCK_SIZE: u64 = 512;
+
+/// A partial file, to which several threads can write at once. Dropping it removes the file, unless
+/// [`Self::keep`], [`Self::abandon`] or [`Self::commit`] is used.
 pub(super) struct Part {
     pub(super) file: File,
     /// The path of the finished file, for errors.
     pub(super) path: PathBuf,
-    /// Bytes that an earlier run had left in the file.
+    /// The length of the file when it was opened, which an earlier attempt had left.
     pub(super) leftover: u64,
-    /// Gives the file its name in the end. None for a file in memory.
-    unfinished: Option<AtomicFile>,
+    /// The handle that renames the complete file into place. `None` for a file in memory.
+    atomic_file: Option<AtomicFile>,
 }
 
 impl Part {
-    /// Opens the unfinished file of `path`, with what an earlier run fetched.
+    /// Opens or creates `<path>.part`, and locks it. Existing content is preserved.
     pub(super) fn open(path: &Path, replace: Replace) -> Result<Self, PublishError> {
-        let unfinished = AtomicFile::resume(path, SUFFIX, replace)?;
+        let atomic_file = AtomicFile::resume(path, SUFFIX, replace)?;
         let open_failed = || failed("open the partial download of", path);
-        let file = unfinished.file().try_clone().map_err(open_failed())?;
+        let file = atomic_file.file().try_clone().map_err(open_failed())?;
         let leftover = file.metadata().map_err(open_failed())?.len();
         Ok(Self {
             file,
-            path: unfinished.path().to_path_buf(),
+            path: atomic_file.path().to_path_buf(),
             leftover,
-            unfinished: Some(unfinished),
+            atomic_file: Some(atomic_file),
         })
     }
 
-    /// A file in memory, for the first row of a snapshot.
+    /// Creates a file in memory, for a download that stops after the snapshot's header.
     pub(super) fn in_memory() -> io::Result<Self> {
         Ok(Self {
             file: os::memory_file()?,
             path: "a file in memory".into(),
             leftover: 0,
-            unfinished: None,
+            atomic_file: None,
         })
     }
 
-    /// Whether the file is only for the beginning of a snapshot, by which that is identified.
-    pub(super) const fn is_for_beginning(&self) -> bool {
-        self.unfinished.is_none()
+    /// Whether the download is to stop after the snapshot's header.
+    pub(super) const fn is_header_only(&self) -> bool {
+        self.atomic_file.is_none()
     }
 
-    /// Prepares the file for a snapshot of `size` bytes. Fails if the file system has no room for
-    /// what is missing, and for `extra` bytes.
+    /// Prepares the file for a snapshot of `size` bytes. Fails unless the file system has room for
+    /// the rest of the snapshot plus `extra` bytes.
     pub(super) fn prepare(&self, size: u64, extra: u64) -> Result<(), PublishError> {
-        if self.is_for_beginning() {
+        if self.is_header_only() {
             return Ok(());
         }
         let allocated = self
@@ -67,17 +73,17 @@ impl Part {
         Ok(())
     }
 
-    /// Cuts off what a longer snapshot has left after `size` bytes. Returns the bytes that the file
-    /// then occupies on disk, which excludes its holes.
+    /// Truncates the file to `size` bytes if an earlier download has left it longer. Returns the
+    /// disk space that the file then occupies, which excludes its holes.
     fn truncate_to(&self, size: u64) -> io::Result<u64> {
         if self.file.metadata()?.len() > size {
             self.file.set_len(size)?;
         }
-        Ok(self.file.metadata()?.blocks() * 512)
+        Ok(self.file.metadata()?.blocks() * STAT_BLOCK_SIZE)
     }
 
     pub(super) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), PublishError> {
-        match &self.unfinished {
+        match &self.atomic_file {
             Some(file) => file.write_at(bytes, offset),
             None => self
                 .file
@@ -86,34 +92,34 @@ impl Part {
         }
     }
 
-    /// Keeps the unfinished file for the next run.
+    /// Leaves the partial file on disk for the next run.
     pub(super) fn keep(mut self) {
-        if let Some(file) = &mut self.unfinished {
+        if let Some(file) = &mut self.atomic_file {
             file.leave_unfinished();
         }
     }
 
-    /// As [`Self::keep`], and lets this run open the file again. Otherwise the lock would last as
-    /// long as any reader of the abandoned download.
+    /// Like [`Self::keep`], but also unlocks the file, so that this run can open it again. Readers
+    /// of the download have duplicates of the file descriptor, which would otherwise hold the lock.
     pub(super) fn abandon(self) {
         // If this fails, the next attempt reports that the file is locked.
         let _ = self.file.unlock();
         self.keep();
     }
 
-    /// Gives the file its name.
+    /// Renames the complete file to its final path.
     pub(super) fn commit(self) -> Result<Vec<PublishWarning>, PublishError> {
-        let Some(mut file) = self.unfinished else {
+        let Some(mut file) = self.atomic_file else {
             return Ok(Vec::new());
         };
-        // If another file has taken the name meanwhile, this one stays, and need not be fetched
-        // again.
+        // Keep the partial file if the rename fails, for example because another file has taken the
+        // name. The next run then need not download it again.
         file.leave_unfinished();
         file.commit()
     }
 }
 
-/// Turns an I/O error into one that says that `action` failed for `path`.
+/// Returns a function for `map_err` that adds the failed `action` and `path` to an I/O error.
 pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> PublishError {
     let path = path.to_path_buf();
     move |source| PublishError::Io {

@@ -12,19 +12,21 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use twox_hash::XxHash3_64;
 
 /// The largest number of bytes that one checksum covers.
-const BLOCK: usize = 256 << 10;
+const BLOCK_SIZE: usize = 256 << 10;
 
-/// The beginning of a snapshot that is being fetched: all verified bytes up to the first gap. Rows
-/// are fetched in order.
+/// The verified start of a snapshot that is being downloaded, up to the first byte that is missing
+/// or unverified. The file is requested from start to end, so the prefix grows during the download.
 ///
 /// Each [`reader`](Self::reader) begins at the first byte, and waits for bytes that are still
 /// missing. It can be used in another thread, and outlive the fetch.
 #[derive(Debug)]
 pub struct Prefix(Arc<Shared>);
 
+/// The state that a [`Prefix`] shares with its readers.
 #[derive(Debug)]
 struct Shared {
     file: File,
+    /// The size of the complete snapshot.
     size: u64,
     state: Mutex<State>,
     changed: Condvar,
@@ -44,20 +46,33 @@ pub struct PrefixReader {
     shared: Arc<Shared>,
     /// The offset of the next block.
     position: u64,
+    /// The current block.
     block: Vec<u8>,
+    /// The number of bytes of `block` that the caller has read.
     consumed: usize,
 }
 
 /// The length and checksum of blocks, by their offset.
 #[derive(Debug, Default)]
-pub(super) struct Checksums(BTreeMap<u64, (usize, u64)>);
+pub(super) struct Checksums {
+    by_offset: BTreeMap<u64, BlockInfo>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct BlockInfo {
+    length: usize,
+    checksum: u64,
+}
 
 impl Checksums {
     /// Adds the blocks of `bytes`, which the file has at `offset`.
     pub(super) fn add(&mut self, offset: u64, bytes: &[u8]) {
-        for (offset, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
-            self.0
-                .insert(offset, (block.len(), XxHash3_64::oneshot(block)));
+        for (offset, block) in (offset..).step_by(BLOCK_SIZE).zip(bytes.chunks(BLOCK_SIZE)) {
+            let info = BlockInfo {
+                length: block.len(),
+                checksum: XxHash3_64::oneshot(block),
+            };
+            self.by_offset.insert(offset, info);
         }
     }
 }
@@ -72,16 +87,16 @@ impl Prefix {
         }))
     }
 
-    /// The whole `file` as it is now. The caller verifies the file afterwards, and drops the result
-    /// if that fails.
+    /// Creates a prefix that covers all of `file`, with checksums of its current content. The
+    /// caller must verify the file afterwards, and drop the prefix if the verification fails.
     pub(super) fn of_whole(file: &File) -> io::Result<Self> {
         let size = file.metadata()?.len();
         let prefix = Self::new(file.try_clone()?, size);
 
-        let mut buffer = vec![0; BLOCK];
+        let mut buffer = vec![0; BLOCK_SIZE];
         let mut checksums = Checksums::default();
-        for offset in (0..size).step_by(BLOCK) {
-            let length = (size - offset).min(BLOCK as u64);
+        for offset in (0..size).step_by(BLOCK_SIZE) {
+            let length = (size - offset).min(BLOCK_SIZE as u64);
             let block = &mut buffer[..length as usize];
             file.read_exact_at(block, offset)?;
             checksums.add(offset, block);
@@ -101,15 +116,15 @@ impl Prefix {
         }
     }
 
-    /// Lets readers read these verified blocks, which nothing writes to anymore.
+    /// Makes verified blocks available to the readers. The blocks must not be written again.
     pub(super) fn grow(&self, verified: Checksums) {
-        self.0.state().verified.0.extend(verified.0);
+        self.0.state().verified.by_offset.extend(verified.by_offset);
         self.0.changed.notify_all();
     }
 }
 
 impl Drop for Prefix {
-    /// No more bytes come: waiting readers fail, unless all bytes are verified.
+    /// Ends the download, so that readers fail instead of waiting for a missing block.
     fn drop(&mut self) {
         self.0.state().ended = true;
         self.0.changed.notify_all();
@@ -122,22 +137,30 @@ impl Shared {
     }
 
     /// Waits until the block at `offset` is verified, and returns its length and checksum.
-    fn block(&self, offset: u64) -> io::Result<(usize, u64)> {
-        let waits = |state: &mut State| !state.verified.0.contains_key(&offset) && !state.ended;
-        let state = self.changed.wait_while(self.state(), waits);
-        let state = state.unwrap_or_else(PoisonError::into_inner);
-        state
-            .verified
-            .0
-            .get(&offset)
-            .copied()
-            .ok_or_else(ended_early)
+    fn wait_for_block(&self, offset: u64) -> io::Result<BlockInfo> {
+        let mut state = self.state();
+        loop {
+            if let Some(block) = state.verified.by_offset.get(&offset) {
+                return Ok(*block);
+            }
+            if state.ended {
+                return Err(ended_early());
+            }
+            state = self
+                .changed
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
+        }
     }
 
-    /// Whether the download has ended without all bytes. The file may then be used for another one.
+    /// Whether the download has ended before it was complete.
     fn is_abandoned(&self) -> bool {
         let state = self.state();
-        let lengths = state.verified.0.values().map(|(length, _)| *length as u64);
+        let lengths = state
+            .verified
+            .by_offset
+            .values()
+            .map(|block| block.length as u64);
         state.ended && lengths.sum::<u64>() < self.size
     }
 }
@@ -152,12 +175,14 @@ impl BufRead for PrefixReader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         let shared = &self.shared;
         if self.consumed == self.block.len() && self.position < shared.size {
-            let (length, checksum) = shared.block(self.position)?;
+            let BlockInfo { length, checksum } = shared.wait_for_block(self.position)?;
             self.block.resize(length, 0);
-            // A block that fails below is never returned.
+            // Treat the block as consumed until it is checked, so that a call after an error cannot
+            // return its bytes.
             self.consumed = length;
             shared.file.read_exact_at(&mut self.block, self.position)?;
             if XxHash3_64::oneshot(&self.block) != checksum {
+                // Another download may have reused the file, which is not a hardware fault.
                 if shared.is_abandoned() {
                     return Err(ended_early());
                 }

@@ -1,13 +1,14 @@
-//! Fetches a blob by its rows, from all mirrors at once.
+//! Downloads a snapshot's blob from all sources at once, and verifies it while it arrives.
 //!
-//! A *row* is a part of the blob that can be verified against the blob's metadata, and a [`Piece`]
-//! is the consecutive rows that one request asks for. The first piece has the snapshot's header. It
-//! is fetched alone, so that an unusable snapshot is rejected early.
+//! Erasure coding arranges a blob's bytes in a matrix. In this file, a *row* is a row of that
+//! matrix, not of a table: a byte range that can be verified against a hash in the blob's metadata.
+//! A [`Piece`] is a run of consecutive rows that one request asks for. The first piece contains the
+//! snapshot's header. It is fetched alone, so that an unusable snapshot is rejected early.
 //!
-//! Each source has several *connections*, which all run on the calling thread. A connection takes
-//! the first waiting piece, receives it into the partial file, and has another thread verify it
-//! there. A piece that fails, is wrong or comes too slowly waits again, for any source. Only
-//! verified pieces count as received.
+//! A *source*, or mirror, is an untrusted store or server. Each source has several *connections*,
+//! which are futures on the calling thread. A connection takes the first piece from a shared queue,
+//! downloads it into the partial file ([`Part`]), and has another thread verify it there. If the
+//! request fails, is too slow or returns wrong bytes, the piece goes back into the queue.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,35 +33,35 @@ use super::interface::{Event, FetchError};
 use super::part::{Part, failed};
 use super::prefix::{Checksums, Prefix};
 use super::select::Candidate;
-use super::session::{Arrived, HEADER_LENGTH, Place, Session, TransferError};
+use super::session::{Arrived, HEADER_LENGTH, RemoteBlob, Session, TransferError};
 use crate::remote::SourceError;
 
-/// Bytes that a request asks for at least. With a request for each row, connections would mostly
-/// wait.
-const PIECE: u64 = 1 << 20;
+/// The minimum size of a piece, except for the first and the last. With one request for each row,
+/// connections would spend most of their time waiting for answers.
+const MIN_PIECE_SIZE: u64 = 1 << 20;
 
-/// Over how long the speed of a source is measured.
+/// The interval over which the speed of a source is measured.
 const SPEED_WINDOW: Duration = Duration::from_secs(3);
 
-/// How long a connection without work waits before it looks again.
-const TICK: Duration = Duration::from_millis(50);
+/// How long an idle connection sleeps before it checks the queue again.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Memory for all threads that verify rows, in bytes. The rest of a fetch takes some 10 MiB.
-const MEMORY: u64 = 48 << 20;
+const VERIFIER_MEMORY: u64 = 48 << 20;
 
-/// Memory of such a thread beside the row, in bytes.
-const BESIDE_ROW: u64 = 5 << 20;
+/// The memory that one verifying thread needs in addition to its row, in bytes.
+const THREAD_OVERHEAD: u64 = 5 << 20;
 
-/// Whether rows in the unfinished file match the blob's metadata.
-enum Verdict {
-    Right(Checksums),
-    Wrong(RowError),
+/// Whether rows in the partial file match the blob's metadata.
+enum Verification {
+    Valid(Checksums),
+    Invalid(RowError),
 }
 
 /// How a connection's attempt to receive a piece ended.
 enum Attempt {
     Complete,
-    /// A faster source takes over, or this one was given up.
+    /// A faster source takes over, or the fetch has given up on this source.
     Abandoned,
     Failed(SourceError),
 }
@@ -69,8 +70,8 @@ enum Attempt {
 struct Piece {
     rows: Range<usize>,
     bytes: Range<u64>,
-    /// The source that has sent its beginning. Others start anew, so that wrong bytes can be traced
-    /// to one source.
+    /// The index of the source that took the piece last, if any. Only that source may resume the
+    /// piece. Any other source restarts it, so that wrong bytes can be traced to one source.
     sender: Option<usize>,
     /// The first byte that `sender` has not sent.
     position: Cell<u64>,
@@ -78,38 +79,43 @@ struct Piece {
 
 /// What a download knows of a source.
 #[derive(Default)]
-struct RowSource {
-    /// Connections that were not given up: a source may serve fewer than are opened.
+struct SourceState {
+    /// The number of connections that have not failed for good. A source may accept fewer
+    /// connections than are opened.
     connections: Cell<usize>,
     is_slow: Cell<bool>,
+    /// The number of bytes received from the source.
     received: Cell<u64>,
-    /// Received bytes that are verified.
+    /// The number of received bytes that have passed verification.
     verified: Cell<u64>,
 }
 
 /// A blob that is being fetched.
 struct Download<'scope, 'env> {
     session: &'scope Session<'scope>,
+    /// The blob ID, and the name of the blob at each source.
     candidate: &'scope Candidate,
     scope: &'scope Scope<'scope, 'env>,
     metadata: &'env BlobMetadata,
-    verifiers: &'env Verifiers<'env>,
+    verifiers: &'env VerifierPool<'env>,
     part: &'env Part,
+    /// Lets the caller read the verified bytes during the download.
     prefix: Prefix,
     /// Limits the threads that verify rows.
-    threads: Semaphore,
-    sources: Vec<RowSource>,
-    /// Pieces that nobody is sending, by their first byte.
-    waiting: RefCell<BTreeMap<u64, Piece>>,
-    /// The first byte of each piece that is not verified.
-    missing: RefCell<BTreeSet<u64>>,
+    thread_permits: Semaphore,
+    sources: Vec<SourceState>,
+    /// The pieces that wait for a connection, by their start offset.
+    queue: RefCell<BTreeMap<u64, Piece>>,
+    /// The start offsets of the pieces that are not verified yet.
+    unverified: RefCell<BTreeSet<u64>>,
     /// Notified when a piece was verified.
-    has_grown: Notify,
+    piece_verified: Notify,
     /// Verified bytes that an earlier run had fetched.
     resumed: Cell<u64>,
 }
 
 impl Session<'_> {
+    /// Downloads the blob of `candidate` into `part`, and verifies each row against `metadata`.
     pub(super) fn arrive_by_rows(
         &self,
         candidate: &Candidate,
@@ -120,15 +126,15 @@ impl Session<'_> {
         part.prepare(size, (self.options.extra_space)(size))?;
         self.enter("fetching", size);
 
-        let rows = RowVerifier::new(metadata);
-        let threads = Semaphore::new(threads(&rows));
-        let pieces = pieces(&rows);
-        let verifiers = &Verifiers::new(metadata, rows);
+        let verifier = RowVerifier::new(metadata);
+        let thread_permits = Semaphore::new(max_verifier_threads(&verifier));
+        let pieces = split_into_pieces(&verifier);
+        let verifiers = &VerifierPool::new(metadata, verifier);
 
-        let missing = pieces.iter().map(|piece| piece.bytes.start).collect();
-        let new_source = || RowSource {
+        let unverified = pieces.iter().map(|piece| piece.bytes.start).collect();
+        let new_source = || SourceState {
             connections: Cell::new(self.options.parallel.get()),
-            ..RowSource::default()
+            ..SourceState::default()
         };
         thread::scope(|scope| {
             let download = Download {
@@ -139,11 +145,11 @@ impl Session<'_> {
                 verifiers,
                 part,
                 prefix: Prefix::new(part.file.try_clone()?, size),
-                threads,
+                thread_permits,
                 sources: (0..self.mirrors.len()).map(|_| new_source()).collect(),
-                waiting: RefCell::default(),
-                missing: RefCell::new(missing),
-                has_grown: Notify::new(),
+                queue: RefCell::default(),
+                unverified: RefCell::new(unverified),
+                piece_verified: Notify::new(),
                 resumed: Cell::new(0),
             };
             download.fetch_header_then_rest(pieces)
@@ -151,16 +157,16 @@ impl Session<'_> {
     }
 }
 
-/// Cuts a blob into pieces. The first one is as short as it can be for the header to be in it.
-fn pieces(rows: &RowVerifier) -> Vec<Piece> {
+/// Splits a blob into pieces. The first piece has just enough rows to contain the header.
+fn split_into_pieces(verifier: &RowVerifier) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
-    for row in 0..rows.rows() {
-        let bytes = rows.range(row).unwrap_or_default();
+    for row in 0..verifier.rows() {
+        let bytes = verifier.range(row).unwrap_or_default();
         let is_filling_first = pieces.len() == 1;
         let min_length = if is_filling_first {
             HEADER_LENGTH
         } else {
-            PIECE
+            MIN_PIECE_SIZE
         };
 
         // The row extends the last piece if that is too short, and otherwise starts the next one.
@@ -182,9 +188,9 @@ fn pieces(rows: &RowVerifier) -> Vec<Piece> {
 
 /// How many threads may verify rows at a time: as many as there are processors, or as memory
 /// allows.
-fn threads(rows: &RowVerifier) -> usize {
-    let row_size = rows.range(0).unwrap_or_default().end;
-    let fit_in_memory = MEMORY / (row_size + BESIDE_ROW);
+fn max_verifier_threads(verifier: &RowVerifier) -> usize {
+    let row_size = verifier.range(0).unwrap_or_default().end;
+    let fit_in_memory = VERIFIER_MEMORY / (row_size + THREAD_OVERHEAD);
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     processors.min(fit_in_memory as usize).max(1)
 }
@@ -202,7 +208,7 @@ async fn run_all<E>(
 
 impl Download<'_, '_> {
     /// Fetches the first piece and checks its header. Then fetches the others, unless the caller
-    /// wants only the beginning.
+    /// wants only the header.
     fn fetch_header_then_rest(self, pieces: Vec<Piece>) -> Result<Arrived, FetchError> {
         let session = self.session;
         let candidate = self.candidate;
@@ -210,16 +216,16 @@ impl Download<'_, '_> {
         let first = pieces.by_ref().take(1).collect();
         let others = pieces.collect();
 
-        session.wait_for_result(self.run(first))?;
+        session.wait_for_result(self.fetch_pieces(first))?;
         let by_rows = true;
         let found = session.describe(candidate, &self.prefix, self.metadata.length(), by_rows)?;
 
-        if !self.part.is_for_beginning() {
+        if !self.part.is_header_only() {
             (session.on_event)(Event::Found {
                 found: &found,
                 prefix: &self.prefix,
             });
-            session.wait_for_result(self.run(others))?;
+            session.wait_for_result(self.fetch_pieces(others))?;
         }
 
         Ok(Arrived {
@@ -231,7 +237,7 @@ impl Download<'_, '_> {
     }
 
     /// Fetches and verifies `pieces`. Those that an earlier run fetched are only verified.
-    async fn run(&self, pieces: Vec<Piece>) -> Result<(), FetchError> {
+    async fn fetch_pieces(&self, pieces: Vec<Piece>) -> Result<(), FetchError> {
         let end = pieces.last().map_or(0, |piece| piece.bytes.end);
 
         let mut verifications = Vec::new();
@@ -248,14 +254,15 @@ impl Download<'_, '_> {
             (0..source.connections.get()).map(move |_| self.connection(index, source))
         });
 
-        // The connections wait for further pieces, so `work` ends only if all sources are lost.
+        // Idle connections keep polling the queue, so `work` ends only after a local error, or when
+        // all sources have failed.
         let work = try_join(run_all(verifications), run_all(connections));
-        let arrived = async {
+        let all_verified = async {
             while self.first_unverified() < end {
-                self.has_grown.notified().await;
+                self.piece_verified.notified().await;
             }
         };
-        match select(pin!(arrived), pin!(work)).await {
+        match select(pin!(all_verified), pin!(work)).await {
             Either::Left(_) => Ok(()),
             Either::Right((ended, _)) => {
                 ended?;
@@ -269,24 +276,24 @@ impl Download<'_, '_> {
 
     /// The offset of the first byte that is not verified, or the blob's length if all are.
     fn first_unverified(&self) -> u64 {
-        let missing = self.missing.borrow().first().copied();
-        missing.unwrap_or_else(|| self.metadata.length())
+        let first = self.unverified.borrow().first().copied();
+        first.unwrap_or_else(|| self.metadata.length())
     }
 
-    /// Verifies a piece in the unfinished file, which its sender sent or an earlier run left. A
-    /// wrong piece is fetched again, and its sender is given up.
+    /// Verifies a piece that was just received, or that an earlier run left in the partial file. If
+    /// the piece is wrong, it is queued again, and the fetch gives up on its sender.
     async fn verify(&self, piece: Piece) -> Result<(), FetchError> {
-        match self.judge(piece.rows.clone()).await? {
-            Verdict::Right(checksums) => {
+        match self.verify_on_thread(piece.rows.clone()).await? {
+            Verification::Valid(checksums) => {
                 self.prefix.grow(checksums);
                 self.count_as_verified(&piece);
             }
-            Verdict::Wrong(error) => {
+            Verification::Invalid(error) => {
                 let sender = piece.sender;
                 self.enqueue(piece);
                 if let Some(sender) = sender {
                     let error = SourceError::Wrong(format!("it sent wrong bytes: {error}"));
-                    self.session.mirrors.lose(sender, error);
+                    self.session.mirrors.give_up_on(sender, error);
                 }
             }
         }
@@ -301,8 +308,8 @@ impl Download<'_, '_> {
             None => &self.resumed,
         };
         counter.update(|bytes| bytes + length);
-        self.missing.borrow_mut().remove(&piece.bytes.start);
-        self.has_grown.notify_one();
+        self.unverified.borrow_mut().remove(&piece.bytes.start);
+        self.piece_verified.notify_one();
 
         let progress = self.session.progress;
         progress.advance(length);
@@ -314,8 +321,12 @@ impl Download<'_, '_> {
     }
 
     /// Verifies rows in the file on another thread.
-    async fn judge(&self, rows: Range<usize>) -> Result<Verdict, FetchError> {
-        let _permit = self.threads.acquire().await.map_err(io::Error::other)?;
+    async fn verify_on_thread(&self, rows: Range<usize>) -> Result<Verification, FetchError> {
+        let _permit = self
+            .thread_permits
+            .acquire()
+            .await
+            .map_err(io::Error::other)?;
         let verifiers = self.verifiers;
         let part = self.part;
 
@@ -328,15 +339,15 @@ impl Download<'_, '_> {
                 let _ = sender.send(verifiers.verify(part, rows_for_thread));
             });
 
-        let verdict = match spawned {
+        let verification = match spawned {
             Ok(_) => receiver.await.map_err(io::Error::other)?,
-            // The system grants no more threads, so this one does the work.
+            // No thread could be spawned, so verify the rows on this thread.
             Err(_) => verifiers.verify(part, rows),
         };
-        Ok(verdict?)
+        Ok(verification?)
     }
 
-    /// The names of the sources that have sent verified bytes, each with the number of those.
+    /// The name and the number of verified bytes of each source that has sent any.
     fn senders(&self) -> Vec<(String, u64)> {
         let mut senders = Vec::new();
         for (index, source) in self.sources.iter().enumerate() {
@@ -348,11 +359,11 @@ impl Download<'_, '_> {
         senders
     }
 
-    /// One of several connections to a source: fetches one piece after another, until the source is
-    /// given up.
-    async fn connection(&self, index: usize, source: &RowSource) -> Result<(), FetchError> {
+    /// Runs one connection to a source. It fetches one piece after another, until its retries are
+    /// used up or the fetch gives up on the source.
+    async fn connection(&self, index: usize, source: &SourceState) -> Result<(), FetchError> {
         let mirrors = &self.session.mirrors;
-        let Ok(place) = self.session.place(self.candidate, index) else {
+        let Ok(blob) = self.session.remote_blob(self.candidate, index) else {
             source.connections.set(0);
             return Ok(());
         };
@@ -360,11 +371,11 @@ impl Download<'_, '_> {
         let mut backoff = mirrors.backoff();
         while mirrors.get(index).is_some() {
             let Some(piece) = self.take_piece(index) else {
-                sleep(TICK).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             };
             let position_before = piece.position.get();
-            let error = match self.receive(&place, &piece).await? {
+            let error = match self.receive(&blob, &piece).await? {
                 Attempt::Complete => {
                     backoff.reset();
                     self.verify(piece).await?;
@@ -382,10 +393,11 @@ impl Download<'_, '_> {
             }
             self.enqueue(piece);
             if let Err(error) = mirrors.pause(index, &mut backoff, error).await {
-                // Only this connection ends: the source may serve fewer than were opened.
+                // The retries are used up. The source may merely limit its connections, so give up
+                // on it only when its last connection has failed.
                 source.connections.update(|connections| connections - 1);
                 if source.connections.get() == 0 {
-                    mirrors.lose(index, error);
+                    mirrors.give_up_on(index, error);
                 }
                 break;
             }
@@ -395,11 +407,11 @@ impl Download<'_, '_> {
 
     /// Assigns the first waiting piece to the source `index`.
     fn take_piece(&self, index: usize) -> Option<Piece> {
-        // A slow source would only hold up what a faster one can send.
-        if self.is_dispensable(index) {
+        // Leave the pieces to a faster source.
+        if self.should_yield_to_faster(index) {
             return None;
         }
-        let (start, mut piece) = self.waiting.borrow_mut().pop_first()?;
+        let (start, mut piece) = self.queue.borrow_mut().pop_first()?;
         if piece.sender != Some(index) {
             piece.sender = Some(index);
             piece.position.set(start);
@@ -409,17 +421,17 @@ impl Download<'_, '_> {
 
     /// Lets any source take `piece`.
     fn enqueue(&self, piece: Piece) {
-        self.waiting.borrow_mut().insert(piece.bytes.start, piece);
+        self.queue.borrow_mut().insert(piece.bytes.start, piece);
     }
 
     /// Receives the rest of `piece`, unless its source turns out to be too slow.
-    async fn receive(&self, place: &Place<'_>, piece: &Piece) -> Result<Attempt, FetchError> {
-        let source = &self.sources[place.source];
-        let count = |bytes| source.received.update(|received| received + bytes);
+    async fn receive(&self, blob: &RemoteBlob<'_>, piece: &Piece) -> Result<Attempt, FetchError> {
+        let source = &self.sources[blob.source];
+        let on_bytes = |bytes| source.received.update(|received| received + bytes);
         let size = self.metadata.length();
-        let received = place.receive(self.part, &piece.position, piece.bytes.end, size, count);
+        let received = blob.receive(self.part, &piece.position, piece.bytes.end, size, on_bytes);
 
-        match select(pin!(received), pin!(self.too_slow(place.source))).await {
+        match select(pin!(received), pin!(self.until_slow_or_lost(blob.source))).await {
             Either::Left((Ok(()), _)) => Ok(Attempt::Complete),
             Either::Left((Err(TransferError::Source(error)), _)) => Ok(Attempt::Failed(error)),
             Either::Left((Err(TransferError::Local(error)), _)) => Err(error),
@@ -428,12 +440,13 @@ impl Download<'_, '_> {
     }
 
     /// Whether a source is slow, and a faster one can take over.
-    fn is_dispensable(&self, index: usize) -> bool {
+    fn should_yield_to_faster(&self, index: usize) -> bool {
         self.sources[index].is_slow.get() && self.has_faster(index)
     }
 
-    /// Ends when a source was given up, or is slow while there is a faster one.
-    async fn too_slow(&self, index: usize) {
+    /// Measures the speed of a source. Completes when a faster source should take over, or when the
+    /// fetch has given up on the source.
+    async fn until_slow_or_lost(&self, index: usize) {
         let source = &self.sources[index];
         let mirrors = &self.session.mirrors;
         let min_bytes = self
@@ -447,7 +460,7 @@ impl Download<'_, '_> {
             if source.received.get() - before < min_bytes {
                 source.is_slow.set(true);
             }
-            if self.is_dispensable(index) || mirrors.get(index).is_none() {
+            if self.should_yield_to_faster(index) || mirrors.get(index).is_none() {
                 return;
             }
         }
@@ -463,9 +476,9 @@ impl Download<'_, '_> {
     }
 }
 
-/// The verifiers of a blob's rows. Each is used again, because making its memory takes half as long
-/// as verifying a piece.
-struct Verifiers<'a> {
+/// A pool of verifiers. They are reused, because allocating a verifier takes half as long as
+/// verifying a piece.
+struct VerifierPool<'a> {
     metadata: &'a BlobMetadata,
     /// The verifiers that no thread uses.
     idle: Mutex<Vec<Verifier>>,
@@ -487,7 +500,7 @@ impl Verifier {
     }
 }
 
-impl<'a> Verifiers<'a> {
+impl<'a> VerifierPool<'a> {
     fn new(metadata: &'a BlobMetadata, first: RowVerifier) -> Self {
         let idle = Mutex::new(vec![Verifier::new(first)]);
         Self { metadata, idle }
@@ -498,7 +511,7 @@ impl<'a> Verifiers<'a> {
     }
 
     /// Reads `rows` back from the partial file, and verifies them.
-    fn verify(&self, part: &Part, rows: Range<usize>) -> Result<Verdict, PublishError> {
+    fn verify(&self, part: &Part, rows: Range<usize>) -> Result<Verification, PublishError> {
         let idle = self.idle().pop();
         let mut verifier = idle.unwrap_or_else(|| Verifier::new(RowVerifier::new(self.metadata)));
         let buffer = &mut verifier.buffer;
@@ -510,19 +523,19 @@ impl<'a> Verifiers<'a> {
             let read = part.file.read_exact_at(buffer, start);
             read.map_err(failed("read back the unfinished file of", &part.path))?;
             if let Err(error) = verifier.rows.verify(row, buffer) {
-                return Ok(Verdict::Wrong(error));
+                return Ok(Verification::Invalid(error));
             }
 
             if end <= part.leftover {
-                // A disk error may have kept the earlier run's bytes from the disk, although they
-                // can be read from memory. Bytes that are written again are synced with the file.
+                // An earlier run wrote this row. After a disk error, its bytes may be only in the
+                // page cache. Write them again, so that the file's next sync includes them.
                 part.write(buffer, start)?;
             }
             checksums.add(start, buffer);
         }
 
         self.idle().push(verifier);
-        Ok(Verdict::Right(checksums))
+        Ok(Verification::Valid(checksums))
     }
 }
 

@@ -1,54 +1,64 @@
-//! Asks sources again for a snapshot, if their failure may not have been their own.
+//! Retries a failed download if the sources, the stores and servers that were asked for the
+//! snapshot, may not be at fault. The cause may be a stale HTTP cache, or another source's answers.
+//!
+//! Two errors lead to a retry. [`FetchError::Sources`] means that no source delivered the snapshot.
+//! [`FetchError::Unfit`] means that its header is unacceptable, for example because of its epoch.
 
 use super::interface::{FetchError, are_permanent};
 use super::session::Session;
 
 impl Session<'_> {
-    /// Calls `deliver`, and calls it again if it may have failed because of a cache: after a
-    /// repair, a store has another snapshot under the same name.
+    /// Calls `download`. If that fails and a cache may be stale, calls it again, bypassing the
+    /// cache. A cache can be stale because a repaired node publishes a new snapshot under the same
+    /// name.
     pub(super) fn despite_caches<T>(
         &self,
-        deliver: impl Fn() -> Result<T, FetchError>,
+        download: impl Fn() -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
-        let first = deliver();
+        let first = download();
         if !matches!(first, Err(FetchError::Sources { .. })) {
             return first;
         }
-        match self.mirrors.retry_past_caches(deliver) {
+        match self.mirrors.retry_bypassing_caches(download) {
             // Only the first error has the failures of all sources.
             None | Some(Err(FetchError::Sources { .. })) => first,
             Some(second) => second,
         }
     }
 
-    /// Calls `deliver` with all sources, and then with each source that may do better alone.
+    /// Calls `download` with all sources. If that fails, calls it again for each source that may
+    /// succeed on its own.
     ///
-    /// One source's answers decide how all are asked: in ranges or not, and for which file. If that
-    /// source then fails, the others must still get the requests that suit them.
+    /// In the first attempt, one source's answers can decide which file name all sources are asked
+    /// for, and whether in byte ranges. Another source may have the snapshot, but under a different
+    /// name or without support for ranges.
     pub(super) fn despite_other_sources<T>(
         &self,
-        deliver: impl Fn() -> Result<T, FetchError>,
+        download: impl Fn() -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
-        // An unverified header can make a snapshot look unfit.
-        let mut error = match deliver() {
+        // `Unfit` is retried too, because it may rest on an unverified header from a bad source.
+        let mut error = match download() {
             Err(error @ (FetchError::Sources { .. } | FetchError::Unfit(_))) => error,
             result => return result,
         };
 
         for index in self.mirrors.worth_asking_alone() {
-            let own_failures = match self.mirrors.retry_alone(index, &deliver) {
+            let new_failures = match self.mirrors.retry_alone(index, &download) {
                 Err(FetchError::Sources { sources, .. }) => sources,
-                // This source has the snapshot, so the error must not say that none has it.
-                Err(unfit @ FetchError::Unfit(_)) if is_hopeless(&error) => {
+                // This source has the snapshot, although it is unusable. Report that instead of an
+                // error that says that no source has it.
+                Err(unfit @ FetchError::Unfit(_)) if all_failed_permanently(&error) => {
                     error = unfit;
                     continue;
                 }
                 Err(FetchError::Nothing { .. } | FetchError::Unfit(_)) => continue,
                 result => return result,
             };
+
+            // Replace the failure of this source in the first attempt with its new failure.
             if let FetchError::Sources { sources, .. } = &mut error {
                 sources.retain(|failure| failure.source_name != self.mirrors.name(index));
-                sources.extend(own_failures);
+                sources.extend(new_failures);
             }
         }
         Err(error)
@@ -56,6 +66,6 @@ impl Session<'_> {
 }
 
 /// Whether `error` says that no source will deliver the snapshot, even in a later run.
-fn is_hopeless(error: &FetchError) -> bool {
+fn all_failed_permanently(error: &FetchError) -> bool {
     matches!(error, FetchError::Sources { sources, .. } if are_permanent(sources))
 }

@@ -1,10 +1,14 @@
-//! Selects the snapshot to fetch, by what catalogs list and certificates prove.
+//! Determines the blob ID of the snapshot to download, and the blob's name at each source.
+//!
+//! A *source*, or mirror, is an untrusted store or aggregator. A store names its files by epoch,
+//! and lists them in its *catalog*. It may also have a *certificate*, in which the committee has
+//! signed a snapshot's blob ID. An *aggregator* is a Walrus HTTP server that serves only blobs, by
+//! their ID.
 //!
 //! The result is a [`Candidate`]. There are two ways to get one:
 //!
-//! - If the blob ID is known, `locate` looks it up in the sources' catalogs, because a store names
-//!   its files by epoch. If that gives no place to fetch from, the sources are asked as
-//!   aggregators.
+//! - If the blob ID is known, `locate` looks up its epoch in the catalogs. If that yields no name
+//!   to request, it checks whether a source serves the blob as an aggregator.
 //! - If a certificate is the proof, `choices` lists the epochs to try, and `prove` takes the blob
 //!   ID from an epoch's certificate.
 
@@ -18,31 +22,32 @@ use snapshot_trust::{Certificate, Committee, ShardCount, Threshold, judge};
 use tokio::time::sleep;
 
 use super::interface::{FetchError, FetchOptions, Found, Refusal};
-use super::mirrors::{CatalogState, Mirrors, PATIENCE};
+use super::mirrors::{AGGREGATOR_PROBE, CatalogState, MAX_NORMAL_LATENCY, Mirrors};
 use crate::catalog::{CATALOG, Catalog, CatalogEntry, Files, MAX_CATALOG, MAX_CERTIFICATE};
 use crate::remote::{Asked, Remote, SourceError, blob_name};
 
 /// How many epochs without a committee are reported to the operator.
-const MAX_UNKNOWN: u32 = 10;
+const MAX_EPOCHS_WITHOUT_COMMITTEE: u32 = 10;
 
 /// A blob that may be fetched, and where each source has it.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
     pub(super) blob_id: BlobId,
     pub(super) shards: ShardCount,
-    /// The epoch for which the chain or a certificate names this blob; `None` if the caller did.
+    /// The epoch for which the chain or a certificate names this blob. `None` if the caller gave
+    /// only a blob ID.
     pub(super) certified_epoch: Option<Epoch>,
-    /// What a certificate adds, if one is the proof.
-    signed: Option<Signed>,
-    /// The size that the certificate states, or else a catalog.
+    /// Details from the certificate, if a certificate is the proof.
+    signed: Option<CertificateDetails>,
+    /// The blob's size according to the certificate or, without a certificate, the catalogs.
     pub(super) size: Option<u64>,
     /// The names to try at each source; `None` for a source that is not worth asking.
-    places: Vec<Option<Files>>,
+    files_by_source: Vec<Option<Files>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Signed {
-    /// The weight of the signers.
+struct CertificateDetails {
+    /// The number of shards that signed the certificate.
     weight: u16,
     framing: Framing,
 }
@@ -54,11 +59,12 @@ const ANY_EPOCH: Epoch = Epoch(0);
 type Choice<'a> = (Epoch, Option<&'a Committee>);
 
 impl Mirrors<'_> {
-    /// The catalogs of all sources that answer before `stop` ends. Once a catalog is `enough`, the
-    /// other sources get only a short time to answer.
+    /// Reads the catalogs of all sources that answer before `stop` completes, and returns them by
+    /// source index. Once a catalog satisfies `is_enough`, the other sources get only a short time
+    /// to answer.
     pub(super) async fn catalogs(
         &self,
-        enough: impl Fn(&Catalog) -> bool,
+        is_enough: impl Fn(&Catalog) -> bool,
         stop: impl Future<Output = ()>,
     ) -> BTreeMap<usize, Result<Catalog, SourceError>> {
         let ask = async |_, remote: &Remote| {
@@ -68,7 +74,7 @@ impl Mirrors<'_> {
             let document = remote.read(CATALOG, MAX_CATALOG).await?;
             Ok(Catalog::from_mirror(&document)?)
         };
-        let catalogs = self.ask_until(ask, enough, stop).await;
+        let catalogs = self.ask_all_until(ask, is_enough, stop).await;
         for (index, catalog) in &catalogs {
             self.mirrors[*index].catalog.set(match catalog {
                 Ok(_) => CatalogState::Read,
@@ -95,38 +101,34 @@ impl Mirrors<'_> {
             })
             .collect();
         let size = entries.iter().flatten().map(|entry| entry.size).min();
+
         for (index, mirror) in self.mirrors.iter().enumerate() {
-            let is_store = self.get(index).is_some_and(|it| !it.has_only_blobs());
+            let is_store = self
+                .get(index)
+                .is_some_and(|remote| !remote.has_only_blobs());
             let has_catalog = is_store && matches!(catalogs.get(&index), Some(Ok(_)));
             mirror
-                .omits_blob
+                .catalog_lacks_blob
                 .set(has_catalog && entries[index].is_none());
         }
 
-        let mut places = self.places_by_catalogs(&entries);
-        if places.iter().all(Option::is_none) {
+        let mut files_by_source = self.files_from_catalogs(&entries);
+        if files_by_source.iter().all(Option::is_none) {
             // No epoch is known, so no store can be asked. But a source may be an aggregator.
-            places = self.aggregators(blob_id, |_| true).await;
+            files_by_source = self.probe_aggregators(blob_id, |_| true).await;
         }
-        if places.iter().all(Option::is_none) {
-            let mut sources = self.failures();
-            for (index, catalog) in catalogs {
-                if self.get(index).is_none() {
-                    continue;
-                }
-                let reason = catalog.err().unwrap_or_else(|| absent(blob_id));
-                sources.push(self.note_failure(index, reason));
-            }
-            return Err(FetchError::Nothing { sources });
+        if files_by_source.iter().all(Option::is_none) {
+            return Err(self.not_found_error(blob_id, catalogs));
         }
 
-        // A store whose catalog is unreadable must not be said to lack the blob.
+        // If a store cannot be asked because its catalog is unreadable, report the catalog's error.
+        // Otherwise the store would later be reported as lacking the blob.
         for (index, catalog) in catalogs {
-            if places[index].is_none()
+            if files_by_source[index].is_none()
                 && let Err(error) = catalog
                 && !matches!(error, SourceError::Absent(_))
             {
-                self.lose(index, error);
+                self.give_up_on(index, error);
             }
         }
 
@@ -136,76 +138,103 @@ impl Mirrors<'_> {
             certified_epoch: None,
             signed: None,
             size,
-            places,
+            files_by_source,
         })
     }
 
-    /// Ends if the stores take long and an aggregator has the blob, which a silent store must not
-    /// hold up. Otherwise it never ends.
+    /// The error for a blob that no source is known to have, with each source's reason.
+    fn not_found_error(
+        &self,
+        blob_id: BlobId,
+        catalogs: BTreeMap<usize, Result<Catalog, SourceError>>,
+    ) -> FetchError {
+        let mut failures = self.failures();
+        for (index, catalog) in catalogs {
+            let has_failed_already = self.get(index).is_none();
+            if has_failed_already {
+                continue;
+            }
+            let reason = match catalog {
+                Ok(_) => absent(blob_id),
+                Err(error) => error,
+            };
+            failures.push(self.record_failure(index, reason));
+        }
+        FetchError::Nothing { sources: failures }
+    }
+
+    /// Gives the stores time to answer, and then completes if an aggregator has the blob. Otherwise
+    /// it never completes. This keeps a silent store from delaying a download from an aggregator.
     async fn until_aggregator_has(&self, blob_id: BlobId) {
-        sleep(PATIENCE).await;
-        let places = self.aggregators(blob_id, Remote::has_only_blobs).await;
-        if places.iter().all(Option::is_none) {
+        sleep(MAX_NORMAL_LATENCY).await;
+        let files_by_source = self
+            .probe_aggregators(blob_id, Remote::has_only_blobs)
+            .await;
+        if files_by_source.iter().all(Option::is_none) {
             pending::<()>().await;
         }
     }
 
     /// The names of a blob's files at each source, from the blob's entry in each catalog.
-    fn places_by_catalogs(&self, entries: &[Option<&CatalogEntry>]) -> Vec<Option<Files>> {
+    fn files_from_catalogs(&self, entries: &[Option<&CatalogEntry>]) -> Vec<Option<Files>> {
         // A source whose catalog lacks the blob may still have it under the name that it has
         // elsewhere.
         let newest = entries.iter().flatten().map(|entry| entry.epoch).max();
         let likely_epoch = self.options.epoch.or(newest);
 
-        let mut places = Vec::new();
+        let mut files_by_source = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
             let epoch = entry.map(|entry| entry.epoch).or(likely_epoch);
             let is_aggregator = self.get(index).is_some_and(Remote::has_only_blobs);
-            places.push(match epoch {
+            files_by_source.push(match epoch {
                 Some(epoch) => Some(Files::of(epoch)),
                 None if is_aggregator => Some(Files::of(ANY_EPOCH)),
                 None => None,
             });
         }
-        places
+        files_by_source
     }
 
-    /// Asks the sources that `is_asked` selects for a blob as if they were aggregators, because an
-    /// aggregator's URL need not start with `walrus+`. Returns the blob's names at each source.
-    async fn aggregators(
+    /// Requests the blob by its ID from each source that `should_probe` selects. Returns the blob's
+    /// names for each source that has it.
+    ///
+    /// This also finds aggregators whose URL lacks the prefix `walrus+`, which normally identifies
+    /// an aggregator.
+    async fn probe_aggregators(
         &self,
         blob_id: BlobId,
-        is_asked: fn(&Remote) -> bool,
+        should_probe: fn(&Remote) -> bool,
     ) -> Vec<Option<Files>> {
         let files = Files {
             snapshot: blob_name(blob_id),
             ..Files::of(ANY_EPOCH)
         };
         let ask = async |index, remote: &Remote| {
-            if !is_asked(remote) {
+            if !should_probe(remote) {
                 return Ok(false);
             }
-            self.request(index, remote, &files.snapshot, Some(0..1))
+            self.request(index, remote, &files.snapshot, Some(AGGREGATOR_PROBE))
                 .await?;
             Ok(true)
         };
-        let answers = self.ask(ask, |has_blob| *has_blob).await;
+        let answers = self.ask_all(ask, |has_blob| *has_blob).await;
 
-        let mut places = vec![None; self.len()];
+        let mut files_by_source = vec![None; self.len()];
         for (index, answer) in answers {
-            let is_no_store = self.mirrors[index].catalog.get() == CatalogState::Absent;
+            let has_no_catalog = self.mirrors[index].catalog.get() == CatalogState::Absent;
             match answer {
-                Ok(true) => places[index] = Some(files.clone()),
-                // This says more about an aggregator than its missing catalog does.
+                Ok(true) => files_by_source[index] = Some(files.clone()),
+                // A source without a catalog may be an aggregator. Report this error, which is more
+                // useful than the missing catalog.
                 Err(
                     error @ (SourceError::Status { .. }
                     | SourceError::Declined { .. }
                     | SourceError::Answer { .. }),
-                ) if is_no_store => self.lose(index, error),
+                ) if has_no_catalog => self.give_up_on(index, error),
                 _ => {}
             }
         }
-        places
+        files_by_source
     }
 
     /// The acceptable epochs, newest first.
@@ -215,8 +244,8 @@ impl Mirrors<'_> {
             epochs.entry(committee.epoch()).or_insert(Some(committee));
         }
 
-        // Newer epochs without a committee are included, to be refused with a message to the
-        // operator.
+        // Add the epochs that the catalogs list after the oldest committee's epoch. If the caller
+        // gave no committee for such an epoch, `prove` refuses it, so the operator learns of it.
         let oldest = epochs.keys().next().copied();
         let catalogs = self.catalogs(|_| true, pending()).await;
         for catalog in catalogs.into_values().filter_map(Result::ok) {
@@ -228,13 +257,13 @@ impl Mirrors<'_> {
         }
         epochs.retain(|epoch, _| self.options.accepts(*epoch));
 
-        // A catalog may list any number of epochs, so only the newest without a committee stay.
+        // A catalog may list any number of epochs, so limit the epochs without a committee.
         let mut choices = Vec::new();
-        let mut unknown = 0;
+        let mut without_committee = 0;
         for (epoch, committee) in epochs.into_iter().rev() {
             if committee.is_none() {
-                unknown += 1;
-                if unknown > MAX_UNKNOWN {
+                without_committee += 1;
+                if without_committee > MAX_EPOCHS_WITHOUT_COMMITTEE {
                     continue;
                 }
             }
@@ -257,32 +286,32 @@ impl Mirrors<'_> {
             read_certificate(remote, &files.certificate, committee, threshold).await
         };
 
-        // Sources that were given up are not asked again, so their failures are listed with the new
-        // ones.
+        // Sources that have already failed are not asked again, so start with their failures.
         let mut failures = self.failures();
         let mut valid = Vec::new();
-        for (index, answer) in self.ask(ask, |_| true).await {
+        for (index, answer) in self.ask_all(ask, |_| true).await {
             match answer {
                 Ok(certificate_and_weight) => valid.push(certificate_and_weight),
-                Err(SourceError::Absent(asked))
+                Err(SourceError::Absent(request))
                     if self.mirrors[index].catalog.get() == CatalogState::Absent =>
                 {
-                    failures.push(self.named(index, SourceError::NoStore(asked)));
+                    failures.push(self.source_failure(index, SourceError::NoStore(request)));
                 }
-                Err(error) => failures.push(self.named(index, error)),
+                Err(error) => failures.push(self.source_failure(index, error)),
             }
         }
+
         let Some((first, weight)) = valid.first() else {
             return Err(Refusal::Certificate(failures));
         };
         let statement = *first.statement();
-        let signed = Signed {
+        let signed = CertificateDetails {
             weight: *weight,
             framing: statement.framing,
         };
 
-        // Judging the certificates together detects a contradiction. A certificate in the other
-        // framing is left out, because it may be for the same rows.
+        // `judge` fails if the certificates contradict each other. Leave out certificates for the
+        // other framing, because the same rows have a different blob ID in each framing.
         let comparable: Vec<Certificate> = valid
             .into_iter()
             .map(|(certificate, _)| certificate)
@@ -296,20 +325,25 @@ impl Mirrors<'_> {
             certified_epoch: Some(epoch),
             signed: Some(signed),
             size: Some(statement.size),
-            places: vec![Some(files); self.len()],
+            files_by_source: vec![Some(files); self.len()],
         })
     }
 }
 
-/// The entry of `blob_id`. Of several, this is the latest that this release can read.
+/// The catalog entry of `blob_id`. If there are several, prefers entries in a format that this
+/// release can read, and among those the newest.
 fn newest_entry(catalog: &Catalog, blob_id: BlobId) -> Option<&CatalogEntry> {
     catalog
         .entries()
         .filter(|entry| entry.blob_id == blob_id)
-        .max_by_key(|entry| (catalog.newer_version(entry.epoch).is_none(), entry.epoch))
+        .max_by_key(|entry| {
+            let is_readable = catalog.newer_version(entry.epoch).is_none();
+            (is_readable, entry.epoch)
+        })
 }
 
-/// Reads the certificate `name`, and returns it with the weight of its signers if that is enough.
+/// Reads and verifies the certificate `name`, and returns it with the number of shards that signed
+/// it. Fails if that number is below `threshold`.
 async fn read_certificate(
     remote: &Remote,
     name: &str,
@@ -332,9 +366,9 @@ fn absent(blob_id: BlobId) -> SourceError {
 }
 
 impl Candidate {
-    /// The names of the blob's files at a source, if that has them.
+    /// The names of the blob's files at a source. Fails if no names are known for that source.
     pub(super) fn files(&self, source: usize) -> Result<&Files, SourceError> {
-        let files = self.places.get(source).and_then(Option::as_ref);
+        let files = self.files_by_source.get(source).and_then(Option::as_ref);
         files.ok_or_else(|| self.absent())
     }
 
@@ -352,25 +386,26 @@ impl Candidate {
         absent(self.blob_id)
     }
 
-    /// Describes the blob to the caller, with what its header says.
+    /// Describes the blob to the caller. `by_rows` says whether the blob can be verified piece by
+    /// piece during its download.
     pub(super) fn found(
         &self,
         size: u64,
         (header, version): (Header, FormatVersion),
-        rows: bool,
+        by_rows: bool,
     ) -> Found {
         Found {
             blob_id: self.blob_id,
             size,
             header,
             version,
-            rows,
+            rows: by_rows,
             signed: self.signed.map(|signed| signed.weight),
         }
     }
 
-    /// Fails if a snapshot with this header will not do.
-    pub(super) fn check(
+    /// Fails if the snapshot's header contradicts the proof, or does not satisfy `options`.
+    pub(super) fn check_header(
         &self,
         (header, _): &(Header, FormatVersion),
         options: &FetchOptions,
@@ -390,7 +425,8 @@ impl Candidate {
             return Err(FetchError::Unfit(contradiction(reason)));
         }
 
-        // A node replays the event that began the epoch.
+        // A restored node replays the event that began the epoch, which is the event before the
+        // cursor. That event must still be available.
         let next = header.event_cursor().element_index.saturating_sub(1);
         if let Some(first) = options.first_available_event
             && first > next

@@ -1,9 +1,10 @@
-//! Fetches a blob from one source at a time if its rows cannot be verified individually. The blob
-//! ID is verified at the end.
+//! Downloads a snapshot's blob from one source at a time, and verifies its blob ID at the end. A
+//! *source*, or mirror, is an untrusted store or server. This method is used if the blob cannot be
+//! verified piece by piece, because no source has its metadata or serves byte ranges.
 //!
-//! The sources wait in a queue. Each one in turn makes an *offer*: the blob's length and header,
-//! which nothing proves yet. If these are acceptable, `transfer` receives the bytes that `resume`
-//! finds missing. If the blob ID is then wrong, the next source is asked.
+//! The sources wait in a queue. Each in turn is asked for an [`Offer`]: the blob's size and header,
+//! which are not verified yet. If these are acceptable, `transfer` downloads the bytes that the
+//! partial file ([`Part`]) lacks. If the blob ID is then wrong, the next source is asked.
 
 mod offer;
 mod resume;
@@ -25,11 +26,15 @@ use super::session::{Arrived, Identity, Session, TransferError};
 use crate::net;
 use crate::remote::SourceError;
 
-/// Over how long the speed of a source is measured.
-const WINDOW: Duration = Duration::from_secs(30);
+/// The interval over which the speed of a source is measured.
+const SPEED_WINDOW: Duration = Duration::from_secs(30);
+
+/// The value of `Found::rows` here: the blob is not verified piece by piece.
+const VERIFIED_BY_ROWS: bool = false;
 
 impl Session<'_> {
-    /// Fetches a blob. Its `verified_size` is known if there is metadata.
+    /// Downloads the blob of `candidate` into `part`, or reads just its header if `part` is only
+    /// for that. `verified_size` is the size in the blob's metadata, if a source has the metadata.
     pub(super) fn arrive_as_whole(
         &self,
         candidate: &Candidate,
@@ -38,7 +43,7 @@ impl Session<'_> {
     ) -> Result<Arrived, FetchError> {
         let verified_size = verified_size.or(candidate.signed_size());
         let queue = (0..self.mirrors.len()).collect();
-        if part.is_for_beginning() {
+        if part.is_header_only() {
             self.take_header_from_any(candidate, queue, verified_size, part)
         } else {
             self.download_from_any(candidate, queue, verified_size, part)
@@ -53,12 +58,12 @@ impl Session<'_> {
         verified_size: Option<u64>,
         part: &Part,
     ) -> Result<Arrived, FetchError> {
-        // This error counts only if no other source offers a better header.
+        // This error is returned only if no source offers an acceptable header.
         let mut header_error = None;
-        let needs_all = false;
+        let needs_entire_blob = false;
 
         while let Some(offer) =
-            self.wait(self.next_offer(candidate, &mut queue, verified_size, needs_all))?
+            self.wait(self.next_offer(candidate, &mut queue, verified_size, needs_entire_blob))?
         {
             let header = match offer.header {
                 Ok(header) => header,
@@ -67,19 +72,19 @@ impl Session<'_> {
                     continue;
                 }
             };
-            if let Err(error) = candidate.check(&header, self.options) {
+            if let Err(error) = candidate.check_header(&header, self.options) {
                 header_error = Some(error);
                 continue;
             }
 
             return Ok(Arrived {
-                found: candidate.found(offer.size, header, false),
+                found: candidate.found(offer.size, header, VERIFIED_BY_ROWS),
                 prefix: Prefix::new(part.file.try_clone()?, offer.size),
                 resumed: 0,
                 sources: Vec::new(),
             });
         }
-        Err(header_error.unwrap_or_else(|| self.undelivered(candidate)))
+        Err(header_error.unwrap_or_else(|| self.all_sources_failed(candidate)))
     }
 
     /// Downloads the blob from one source after another, until its blob ID is right.
@@ -91,35 +96,37 @@ impl Session<'_> {
         part: &Part,
     ) -> Result<Arrived, FetchError> {
         let mut min_speed = self.options.min_speed;
-        // These errors count only if no source delivers: another one may offer another header, or
-        // another length.
+        // These errors are returned only if no source delivers the blob, because the next source
+        // may offer a different header or size.
         let mut header_error = None;
         let mut space_error = None;
 
         loop {
-            let needs_all = part.file.metadata()?.len() == 0;
-            let offer = self.next_offer(candidate, &mut queue, verified_size, needs_all);
+            let needs_entire_blob = part.file.metadata()?.len() == 0;
+            let offer = self.next_offer(candidate, &mut queue, verified_size, needs_entire_blob);
             let Some(offer) = self.wait(offer)? else {
                 break;
             };
 
-            // A header in a newer format cannot be checked. The blob ID shows whether it is real.
+            // `offer.header` is an error if the format is too new for this release. Download the
+            // blob anyway: only its blob ID shows whether the format is new or the file is corrupt.
             if let Ok(header) = &offer.header
-                && let Err(error) = candidate.check(header, self.options)
+                && let Err(error) = candidate.check_header(header, self.options)
             {
                 header_error = Some(error);
                 continue;
             }
 
-            // Computing the blob ID takes half the size for scratch files, and unverified bytes
-            // must never fill the disk.
+            // Require at least the blob's size as extra space. Half of that is for the temporary
+            // files that computing the blob ID needs. The rest ensures that unverified bytes never
+            // fill the disk.
             let extra_space = offer.size.max((self.options.extra_space)(offer.size));
             if let Err(error) = part.prepare(offer.size, extra_space) {
                 space_error = Some(error.into());
                 continue;
             }
 
-            // The last source may be as slow as it likes.
+            // The last source has no minimum speed, because no other source could take over.
             let required_speed = if queue.is_empty() { 0 } else { min_speed };
             let source = offer.place.source;
             match self.download(candidate, &offer, part, required_speed) {
@@ -130,18 +137,18 @@ impl Session<'_> {
                     queue.push_back(source);
                     min_speed /= 2;
                 }
-                Err(TransferError::Source(error)) => self.mirrors.lose(source, error),
+                Err(TransferError::Source(error)) => self.mirrors.give_up_on(source, error),
             }
         }
 
         if let Some(error) = space_error.or(header_error) {
             return Err(error);
         }
-        Err(self.undelivered(candidate))
+        Err(self.all_sources_failed(candidate))
     }
 
     /// The error after every source has failed.
-    fn undelivered(&self, candidate: &Candidate) -> FetchError {
+    fn all_sources_failed(&self, candidate: &Candidate) -> FetchError {
         FetchError::Sources {
             blob_id: candidate.blob_id,
             sources: self.mirrors.failures(),
@@ -161,13 +168,13 @@ impl Session<'_> {
             let resumed = self.wait_for_result(self.receive_unless_slow(offer, part, min_speed))?;
 
             let shards = candidate.shards;
-            let got = match self.identify(candidate, &part.file, shards, &part.path)? {
+            let actual_id = match self.identify(candidate, &part.file, shards, &part.path)? {
                 Identity::Other(blob_id) => blob_id,
                 Identity::Expected(prefix) => {
                     let source_name = self.mirrors.name(offer.place.source).to_owned();
                     // The offer's header is unverified, and may differ from the header of the blob.
                     return Ok(Arrived {
-                        found: self.announce(candidate, &prefix, offer.size, false)?,
+                        found: self.announce(candidate, &prefix, offer.size, VERIFIED_BY_ROWS)?,
                         prefix,
                         resumed,
                         sources: vec![(source_name, offer.size - resumed)],
@@ -177,13 +184,18 @@ impl Session<'_> {
 
             part.file.set_len(0)?;
             if resumed == 0 {
-                return Err(SourceError::OtherBlob { got, shards }.into());
+                return Err(SourceError::OtherBlob {
+                    got: actual_id,
+                    shards,
+                }
+                .into());
             }
-            // The wrong bytes may be from others, so this source sends the entire blob once more.
+            // The wrong bytes may stem from an earlier run or another source, so download the
+            // entire blob from this source. The file is now empty, so the loop repeats only once.
         }
     }
 
-    /// Fetches the missing bytes, and returns the number of bytes that were not fetched again.
+    /// Downloads the missing bytes, and returns the number of bytes that were reused from `part`.
     async fn receive_unless_slow(
         &self,
         offer: &Offer<'_>,
@@ -191,16 +203,16 @@ impl Session<'_> {
         min_speed: u64,
     ) -> Result<u64, TransferError> {
         let received = pin!(transfer::receive(self, offer, part));
-        let too_slow = pin!(self.too_slow(min_speed));
+        let too_slow = pin!(self.until_too_slow(min_speed));
         match select(received, too_slow).await {
             Either::Left((received, _)) => received,
             Either::Right(_) => Err(SourceError::Slow.into()),
         }
     }
 
-    /// Ends once less than `min_speed` bytes per second arrive.
-    async fn too_slow(&self, min_speed: u64) {
-        let window = net::scaled(WINDOW);
+    /// Completes once fewer than `min_speed` bytes per second arrive.
+    async fn until_too_slow(&self, min_speed: u64) {
+        let window = net::scaled(SPEED_WINDOW);
         loop {
             let before = self.progress.done();
             sleep(window).await;

@@ -1,9 +1,12 @@
-//! Asks sources for the length and the header of a blob whose rows cannot be verified individually,
-//! and rejects what cannot be that blob before anything is written.
+//! Asks the sources of a download for an [`Offer`]: the size and the header of a snapshot's blob.
 //!
-//! An aggregator is asked for the entire blob if all of it is needed: it then rebuilds the blob
-//! once, whereas each further request would miss a cache that is still filling. That answer stays
-//! open, and the download continues with it. Other sources are asked for the header's range.
+//! The sources are not trusted, and this blob can be verified only after its download. So a file
+//! that cannot be the snapshot is rejected here, before anything is written to disk.
+//!
+//! Most sources are asked only for the header's byte range. An *aggregator*, a Walrus HTTP server
+//! that rebuilds blobs from their slivers, is asked for the entire blob if all of it is needed. It
+//! then rebuilds the blob only once, whereas each further request would miss its cache, which is
+//! still filling. That answer stays open, and the download continues to read it.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -19,26 +22,26 @@ use tokio::time::timeout;
 
 use crate::fetch::interface::newer_version;
 use crate::fetch::select::Candidate;
-use crate::fetch::session::{HEADER_LENGTH, Place, Session, header_in};
+use crate::fetch::session::{HEADER_LENGTH, RemoteBlob, Session, decode_header};
 use crate::remote::{ANSWER_TIMEOUT, Body, SourceError, is_blob, refuse_text};
 
 /// How long a request runs alone before others are sent to speed things up.
 pub(super) const HEAD_START: Duration = Duration::from_secs(3);
 
-/// A longer blob is suspect, in bytes: this is twice the snapshot of Mainnet.
-const PLAUSIBLE: u64 = 512 << 20;
+/// The size in bytes above which a blob is suspect. This is twice the size of Mainnet's snapshot.
+const MAX_PLAUSIBLE_SIZE: u64 = 512 << 20;
 
 /// Bytes at the start of a suspect blob that must decode before it is downloaded.
-const SAMPLE: u64 = 16 << 20;
+const SAMPLE_SIZE: u64 = 16 << 20;
 
-/// Length and header that a source gives for a blob. Nothing proves them yet.
+/// The size and the header of a blob according to one source. They are not verified yet.
 pub(super) struct Offer<'a> {
-    pub(super) place: Place<'a>,
+    pub(super) place: RemoteBlob<'a>,
     pub(super) size: u64,
-    /// The error is a newer format version. Only the blob ID can show whether the source is to
-    /// blame for it.
+    /// The header, or an error if its format version is too new for this release. Only the blob ID
+    /// can show whether the snapshot really has that version, or the source sent wrong bytes.
     pub(super) header: Result<(Header, FormatVersion), ReadError>,
-    /// The answer that had the header, if it has the entire blob. The download takes it.
+    /// The open answer, if the entire blob was requested. The download takes it and reads the rest.
     pub(super) stream: Cell<Option<OpenAnswer>>,
 }
 
@@ -49,18 +52,20 @@ pub(super) struct OpenAnswer {
 }
 
 impl Session<'_> {
-    /// Takes the first source that makes an offer from `queue`. A silent source may be dead or
-    /// filling its cache, so it is not dropped, but the next one is asked too. `needs_all` says
-    /// that the entire blob is to be downloaded.
+    /// Asks the sources in `queue` in turn, and returns the first offer, or `None` if all fail.
+    /// `verified_size` is the blob's size, if its metadata or a certificate proves it.
+    ///
+    /// If a source does not answer within [`HEAD_START`], the next source is asked too. The first
+    /// request continues, because its source may just be filling its cache.
     pub(super) async fn next_offer<'a>(
         &'a self,
         candidate: &Candidate,
         queue: &mut VecDeque<usize>,
         verified_size: Option<u64>,
-        needs_all: bool,
+        needs_entire_blob: bool,
     ) -> Option<Offer<'a>> {
         let ask = async |source| {
-            let offer = self.ask_for_offer(candidate, source, verified_size, needs_all);
+            let offer = self.ask_for_offer(candidate, source, verified_size, needs_entire_blob);
             (source, offer.await)
         };
 
@@ -85,7 +90,7 @@ impl Session<'_> {
                     queue.extend(silent);
                     return Some(offer);
                 }
-                Err(error) => self.mirrors.lose(source, error),
+                Err(error) => self.mirrors.give_up_on(source, error),
             }
         }
     }
@@ -95,22 +100,26 @@ impl Session<'_> {
         candidate: &Candidate,
         source: usize,
         verified_size: Option<u64>,
-        needs_all: bool,
+        needs_entire_blob: bool,
     ) -> Result<Offer<'a>, SourceError> {
-        let place = self.place(candidate, source)?;
-        // Once this is cleared, retries do not request the entire blob either.
-        let as_stream = Cell::new(needs_all && is_blob(&place.name));
+        let place = self.remote_blob(candidate, source)?;
+        let is_aggregator = is_blob(&place.name);
+        // Whether to request the entire blob. If that request does not work, `request_header`
+        // clears the flag, so that retries ask only for a range.
+        let as_stream = Cell::new(needs_entire_blob && is_aggregator);
+
         let ask = async || {
-            let answer = open(&place, &as_stream).await?;
+            let answer = request_header(&place, &as_stream).await?;
+            // Reject plain text, such as a web filter's message.
             refuse_text(&place.name, &answer.beginning)?;
-            let header = header_in(&answer.beginning);
+            let header = decode_header(&answer.beginning);
             if let Err(error) = &header
                 && newer_version(error).is_none()
             {
-                return Err(no_snapshot(error));
+                return Err(not_a_snapshot(error));
             }
 
-            let size = check_size(candidate, &place, &answer.rest, verified_size).await?;
+            let size = determine_size(candidate, &place, &answer.rest, verified_size).await?;
             let stream = as_stream.get().then_some(answer);
             Ok((size, header, stream))
         };
@@ -127,7 +136,10 @@ impl Session<'_> {
 
 /// Reads the beginning of a blob. With `as_stream`, the request is for the entire blob. If that
 /// does not work, clears `as_stream` and requests a range.
-async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<OpenAnswer, SourceError> {
+async fn request_header(
+    place: &RemoteBlob<'_>,
+    as_stream: &Cell<bool>,
+) -> Result<OpenAnswer, SourceError> {
     if as_stream.get() {
         match read_beginning(place, None).await {
             Ok(answer) if answer.rest.part.length.is_some() => return Ok(answer),
@@ -139,17 +151,19 @@ async fn open(place: &Place<'_>, as_stream: &Cell<bool>) -> Result<OpenAnswer, S
     read_beginning(place, Some(0..HEADER_LENGTH)).await
 }
 
-/// Whether a range request would fail as the request for the entire blob did.
+/// Whether `error`, from a request for the entire blob, would also occur for a range request.
 const fn fails_ranges_too(error: &SourceError) -> bool {
-    matches!(
+    let is_unavailable = matches!(
         error,
         SourceError::Absent(_) | SourceError::Silent(_) | SourceError::Unreachable(_)
-    ) || matches!(error.status(), Some(429 | 503))
+    );
+    let is_overloaded = matches!(error.status(), Some(429 | 503));
+    is_unavailable || is_overloaded
 }
 
 /// Requests a blob or a `range` at its start, and reads the bytes that contain the header.
 async fn read_beginning(
-    place: &Place<'_>,
+    place: &RemoteBlob<'_>,
     range: Option<Range<u64>>,
 ) -> Result<OpenAnswer, SourceError> {
     let mut body = place.get(range).await?;
@@ -159,8 +173,8 @@ async fn read_beginning(
             match body.next().await {
                 Ok(Some(bytes)) => beginning.extend_from_slice(&bytes),
                 Ok(None) => break,
-                // If the length is not known, a file that is shorter than [`HEADER_LENGTH`] ends
-                // like this.
+                // If the answer does not state the file's size, a file that is shorter than the
+                // requested range looks like a truncated answer.
                 Err(SourceError::Cut { .. }) if body.part.length.is_none() => break,
                 Err(error) => return Err(error),
             }
@@ -176,18 +190,20 @@ async fn read_beginning(
 }
 
 /// The size of the file of which `body` is a part. Fails if that file is too long to be the blob.
-async fn check_size(
+async fn determine_size(
     candidate: &Candidate,
-    place: &Place<'_>,
+    place: &RemoteBlob<'_>,
     body: &Body,
     verified_size: Option<u64>,
 ) -> Result<u64, SourceError> {
     let max_size = candidate.shards.max_length();
-    let Some(size) = body.part.length else {
+    let stated_size = body.part.length;
+    let Some(size) = stated_size else {
         if let Some(verified_size) = verified_size {
             return Ok(verified_size);
         }
-        // Only reading the blob gives its size. It is then sent twice, which is better than never.
+        // The only way to learn the size is to read the entire blob, although the source must then
+        // send it a second time for the download.
         return decode_and_count(place, None, max_size).await;
     };
 
@@ -205,10 +221,14 @@ async fn check_size(
         return Ok(size);
     }
 
-    // A catalog is only a hint, so a longer file is rejected only if its start does not decode.
-    let expected_size = candidate.size.unwrap_or(PLAUSIBLE).min(PLAUSIBLE);
+    // `candidate.size` comes from a store's unverified list of snapshots. So a longer file is
+    // rejected only if its start does not decode.
+    let expected_size = candidate
+        .size
+        .unwrap_or(MAX_PLAUSIBLE_SIZE)
+        .min(MAX_PLAUSIBLE_SIZE);
     if size > expected_size {
-        decode_and_count(place, Some(0..size.min(SAMPLE)), max_size).await?;
+        decode_and_count(place, Some(0..size.min(SAMPLE_SIZE)), max_size).await?;
     }
     Ok(size)
 }
@@ -216,7 +236,7 @@ async fn check_size(
 /// Counts the bytes of a blob or of a `range` at its start, and fails at the first byte that is not
 /// part of a snapshot.
 async fn decode_and_count(
-    place: &Place<'_>,
+    place: &RemoteBlob<'_>,
     range: Option<Range<u64>>,
     max_size: u64,
 ) -> Result<u64, SourceError> {
@@ -227,10 +247,10 @@ async fn decode_and_count(
         length += bytes.len() as u64;
 
         if let Err(error) = decoder.push(&bytes, |_| {}).map_err(ReadError::from) {
-            // A newer format cannot be decoded, so only its length can show that it is no snapshot.
-            let may_be_snapshot = newer_version(&error).is_some() && length <= PLAUSIBLE;
+            // A newer format cannot be decoded, so accept it as long as its length is plausible.
+            let may_be_snapshot = newer_version(&error).is_some() && length <= MAX_PLAUSIBLE_SIZE;
             if !may_be_snapshot {
-                return Err(no_snapshot(&error));
+                return Err(not_a_snapshot(&error));
             }
         }
         if length > max_size {
@@ -242,7 +262,7 @@ async fn decode_and_count(
     Ok(length)
 }
 
-fn no_snapshot(error: &ReadError) -> SourceError {
+fn not_a_snapshot(error: &ReadError) -> SourceError {
     let cause = with_causes(error);
     SourceError::Wrong(format!("it did not send a snapshot: {cause}"))
 }
