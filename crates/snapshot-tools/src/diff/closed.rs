@@ -1,5 +1,8 @@
-//! Differences in the released, closed types, which hold only the first variant of a value. They
-//! are filled from an [`AnyDifference`], for programs that use them. No command does.
+//! Older forms of [`AnyDifference`], for other programs that use this library.
+//!
+//! The value of a row is an enum, and each *variant* is one layout of its fields. The types here
+//! hold only the first variant. They are *closed*: extending them would break those programs. The
+//! commands of `blob-snapshot` do not use them.
 
 use serde::Serialize;
 use snapshot_format::{Framing, ObjectId, Record, Table};
@@ -13,11 +16,13 @@ use crate::rows::Rows;
 use crate::side::{Side, Sides};
 use crate::table::AnyTable;
 
-/// As [`diff_any`](super::diff_any), for rows in the first variant of their value.
+/// Compares two snapshots like [`diff_any`](super::diff_any), but reports each differing row as a
+/// [`Difference`].
 ///
 /// # Errors
 ///
-/// As [`diff_any`](super::diff_any), and if a row that differs has a later variant.
+/// Fails where [`diff_any`](super::diff_any) does, and also if the value of a differing row is not
+/// in the first variant.
 pub fn diff_versioned<E, F>(
     a: &mut impl Rows<Error = E>,
     b: &mut impl Rows<Error = E>,
@@ -26,7 +31,7 @@ pub fn diff_versioned<E, F>(
     mut on_difference: impl FnMut(&Difference) -> Result<(), F>,
 ) -> Result<(), DiffError<E, F>> {
     for_each_difference(a, b, order, collector, |difference| {
-        on_difference(&Difference::closed(difference)?).map_err(DiffError::Consumer)
+        on_difference(&Difference::from_any(difference)?).map_err(DiffError::Consumer)
     })
 }
 
@@ -46,22 +51,24 @@ pub struct Difference {
 
 impl Difference {
     /// Converts `difference`. Fails if one of its rows has a later variant.
-    fn closed<E, F>(difference: &AnyDifference) -> Result<Self, DiffError<E, F>> {
+    fn from_any<E, F>(difference: &AnyDifference) -> Result<Self, DiffError<E, F>> {
         let table = difference.table;
         let key = difference.key;
-        let row = |side| {
-            let row = difference.rows[side].as_ref().map(Row::closed).transpose();
-            row.map_err(|source| DiffError::value(side, table, key, source))
+        let convert = |side| match &difference.rows[side] {
+            Some(row) => Row::closed(row)
+                .map(Some)
+                .map_err(|source| DiffError::value(side, table, key, source)),
+            None => Ok(None),
         };
         Ok(Self {
             table,
             key,
             fields: closed_changes(&difference.fields),
-            rows: Sides::new(row(Side::A)?, row(Side::B)?),
+            rows: Sides::new(convert(Side::A)?, convert(Side::B)?),
         })
     }
 
-    /// The side that has the row and the row, if it is missing on the other side.
+    /// If only one side has the row, returns that side and the row.
     #[must_use]
     pub const fn only(&self) -> Option<(Side, &Row)> {
         match (&self.rows.a, &self.rows.b) {
@@ -71,14 +78,15 @@ impl Difference {
         }
     }
 
-    /// The same difference, unless it is in the marks.
+    /// Converts the difference to a [`RowDifference`]; `None` unless it is in one of the three blob
+    /// info tables.
     pub(crate) fn of_objects(&self) -> Option<RowDifference> {
         let AnyTable::Objects(table) = self.table else {
             return None;
         };
         let [a, b] = [self.rows.a, self.rows.b].map(|row| match row {
             Some(Row::Object(_, record)) => Some(record),
-            // A wildcard would turn a new kind of row into a missing row.
+            // There is no `_` arm, because it would silently treat a new kind of `Row` as missing.
             Some(Row::Mark(_)) | None => None,
         });
         Some(RowDifference {
@@ -128,22 +136,23 @@ impl RowDifference {
 }
 
 impl Succession {
-    /// Finds out how a row changed.
+    /// Classifies how a row changed from the earlier snapshot to the later one.
     ///
-    /// The owner may delete a deletable or pooled blob, which leaves no trace. So [`Step::Lost`] is
-    /// never about these.
+    /// A deletable or pooled blob is never [`Step::Lost`], because its owner may have deleted it.
     #[must_use]
     pub fn step(&self, row: &RowDifference) -> Step {
-        let [a, b] = [row.a, row.b].map(|record| Some(Row::Object(row.key, record?).open()));
+        let to_any_row = |record| Row::Object(row.key, record).open();
+        let rows = Sides::new(row.a.map(to_any_row), row.b.map(to_any_row));
         let table = AnyTable::Objects(row.table);
-        self.step_of(&AnyDifference::new(table, row.key, Sides::new(a, b)))
+        self.step_of(&AnyDifference::new(table, row.key, rows))
     }
 
-    /// As [`Self::explains_any`], for rows in the first variant of their value.
+    /// Whether events and garbage collection explain `difference`. [`Self::explains_any`] supports
+    /// every variant of a value.
     #[must_use]
     pub fn explains(&self, difference: &Difference) -> bool {
-        let [a, b] = [difference.rows.a, difference.rows.b].map(|row| Some(row?.open()));
-        let rows = Sides::new(a, b);
+        let to_any_row = |side| difference.rows[side].as_ref().map(Row::open);
+        let rows = Sides::new(to_any_row(Side::A), to_any_row(Side::B));
         self.explains_any(&AnyDifference::new(difference.table, difference.key, rows))
     }
 }

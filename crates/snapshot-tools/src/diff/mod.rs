@@ -1,8 +1,13 @@
 //! Compares two snapshots row by row, and names the likely causes of the differences.
 //!
-//! [`diff_any`] pairs the rows of both snapshots. `collector` counts the differences, in bounded
-//! memory, and asks `class` for the kind of each; `history` keeps the ages of rows. `cause` draws
-//! conclusions from the counts, and `sentences` describes them.
+//! [`diff_any`] pairs the rows of both snapshots, which are called the *sides*. The differences
+//! then pass through these private modules:
+//!
+//! - `class` classifies each differing row.
+//! - `collector` counts the rows of each kind, in bounded memory. `summary` and `history` hold the
+//!   counts.
+//! - `cause` infers the likely causes from the counts.
+//! - `sentences` describes each cause for the operator.
 
 mod cause;
 mod class;

@@ -1,5 +1,5 @@
-//! Describes each cause in a sentence for operators (`docs/divergence.md`, "What a difference
-//! means").
+//! Describes each likely cause of a difference between two snapshots, in a sentence for operators
+//! (`docs/divergence.md`, "What a difference means").
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,8 +11,8 @@ use crate::side::{Side, Sides};
 use crate::text::Count;
 
 /// The fix for a node with wrong marks. A version 1 snapshot would leave the old marks in place.
-const REPLACE: &str = "replace its tables with a snapshot of version 2 or later that most nodes \
-                       agree on (docs/recovery.md)";
+const MARKS_FIX: &str = "replace its tables with a snapshot of version 2 or later that most nodes \
+                         agree on (docs/recovery.md)";
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,16 +24,16 @@ impl Cause {
     /// Describes the cause in a sentence, with these names for the snapshots.
     #[must_use]
     pub const fn named<'a>(&'a self, names: &'a Sides<&'a str>) -> impl fmt::Display + 'a {
-        Named { cause: self, names }
+        CauseSentence { cause: self, names }
     }
 }
 
-struct Named<'a> {
+struct CauseSentence<'a> {
     cause: &'a Cause,
     names: &'a Sides<&'a str>,
 }
 
-impl fmt::Display for Named<'_> {
+impl fmt::Display for CauseSentence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Sides { a, b } = self.names;
         // The name of the side that the cause is about, and the name of the other side.
@@ -41,6 +41,7 @@ impl fmt::Display for Named<'_> {
             Some(Side::B) => (b, a),
             _ => (a, b),
         };
+        // `Count` prints a number with its noun, such as "1 row" or "2 rows".
         let rows = Count(self.cause.rows(), "row");
         let marks = Count(self.cause.rows(), "mark");
         let text = match self.cause {
@@ -80,6 +81,8 @@ impl fmt::Display for Named<'_> {
                 key,
                 ..
             } => impossible_changes(self.names, &rows, by_field, *table, key),
+            // An `Any...` cause has other field types than its counterpart, and so needs its own
+            // arm.
             Cause::AnyImmutableChanged {
                 by_field,
                 table,
@@ -158,13 +161,13 @@ impl fmt::Display for Named<'_> {
                  a deletion event"
             ),
             Cause::Damaged {
-                one_bit,
+                one_bit: one_bit_rows,
                 table,
                 key,
-                rows: all,
+                rows: damaged_rows,
             } => format!(
                 "no event can explain the difference in {rows} (first: {key} in {table}): {}",
-                if one_bit == all {
+                if one_bit_rows == damaged_rows {
                     "a single bit is flipped, which suggests faulty memory or a faulty disk"
                 } else {
                     "the data is probably corrupt, or other software wrote it"
@@ -200,7 +203,7 @@ impl fmt::Display for Named<'_> {
             ),
             Cause::MarksMissing { epoch, .. } => format!(
                 "{this} is missing {marks}{}: its node started after the network's first events \
-                 had expired, or was restored without all marks; {REPLACE}",
+                 had expired, or was restored without all marks; {MARKS_FIX}",
                 epoch.map_or_else(String::new, |epoch| format!(" of epoch {epoch} or earlier"))
             ),
             Cause::MarksOnOneSide { epoch, .. } => format!(
@@ -210,11 +213,11 @@ impl fmt::Display for Named<'_> {
             ),
             Cause::WrongMarks { .. } => format!(
                 "{this} has {marks} that the majority does not have: its node was restored with a \
-                 wrong list of invalid blobs; {REPLACE}"
+                 wrong list of invalid blobs; {MARKS_FIX}"
             ),
             Cause::FirstMarkMissed { side: Some(_), .. } => format!(
                 "{this} has {marks} from a later event than {other}: its node missed the first \
-                 event that declared the blob invalid; {REPLACE}"
+                 event that declared the blob invalid; {MARKS_FIX}"
             ),
             Cause::FirstMarkMissed { side: None, .. } => format!(
                 "{a} and {b} differ in {marks}, and the order of the events is unknown: one node \

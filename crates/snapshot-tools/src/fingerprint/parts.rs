@@ -1,6 +1,9 @@
-//! What a fingerprint consists of: prefixes that name ranges of keys, and the digests of tables,
-//! ranges and rows, with their JSON form (`docs/fingerprint.md`, "The document"). `tree` computes
-//! the digests.
+//! The components of a fingerprint, and their JSON form (`docs/fingerprint.md`, "The document").
+//!
+//! A *fingerprint* summarizes a snapshot by digests of key ranges. A *range* has the rows of one
+//! table whose keys begin with a [`Prefix`]. The next byte of the keys divides a range into 256
+//! subranges, its *parts*. The `...Print` types are the fingerprints of one table, range or row.
+//! The module `tree` computes their digests.
 
 #![expect(missing_docs, reason = "the names say what most fields are")]
 
@@ -13,6 +16,9 @@ use hex::FromHex;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use snapshot_format::{BlobId, ObjectId};
+
+/// The maximum length of [`ParsePrefixError::input`].
+const MAX_QUOTED_CHARS: usize = 100;
 
 /// The first bytes of a key. A prefix names the range of all keys that begin with it. It is printed
 /// in hex.
@@ -53,8 +59,7 @@ impl Prefix {
         self.bytes.get(..usize::from(self.len)).unwrap_or_default()
     }
 
-    /// The length in bytes, which is the level of the range in the tree of ranges: 0 for all keys,
-    /// 32 for a single one.
+    /// The length of the prefix in bytes: 0 for the range of all keys, 32 for a single key.
     #[must_use]
     pub const fn level(&self) -> u8 {
         self.len
@@ -115,9 +120,9 @@ impl FromStr for Prefix {
     /// Parses hex digits, with or without `0x` before them.
     fn from_str(text: &str) -> Result<Self, ParsePrefixError> {
         let digits = text.strip_prefix("0x").unwrap_or(text);
-        let prefix = hex::decode(digits).ok().and_then(|it| Self::new(&it));
+        let prefix = hex::decode(digits).ok().and_then(|bytes| Self::new(&bytes));
         prefix.ok_or_else(|| ParsePrefixError {
-            input: text.chars().take(100).collect(),
+            input: text.chars().take(MAX_QUOTED_CHARS).collect(),
         })
     }
 }
@@ -190,7 +195,8 @@ impl<'de> Deserialize<'de> for RangeDigest {
 pub struct TablePrint {
     pub rows: u64,
     pub digest: RangeDigest,
-    /// The range that is examined closely; `None` if it is in another table.
+    /// The range that the fingerprint breaks down into parts; `None` if it breaks down only another
+    /// table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub range: Option<RangePrint>,
 }
@@ -205,7 +211,7 @@ pub struct RangePrint {
     pub part: Part,
 }
 
-/// The parts of a range, as closely as the number of its rows permits.
+/// The breakdown of a range. The fewer rows the range has, the more detailed it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The ranges whose prefix is one byte longer, without empty ones.
@@ -231,7 +237,8 @@ pub struct RowPrint {
     pub digest: RowDigest,
 }
 
-/// The JSON form of a [`TablePrint`] that lists its keys as blob IDs, as the marks do.
+/// The JSON form of the [`TablePrint`] of the marks. Their keys are blob IDs, which are held as
+/// [`ObjectId`] in memory, but are written differently.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MarksMembers {
@@ -252,17 +259,20 @@ impl MarksMembers {
     }
 
     pub(super) fn parse(self) -> Result<TablePrint, String> {
-        let key = |text: &str| Some(ObjectId::new(*text.parse::<BlobId>().ok()?.as_bytes()));
+        let parse_key = |text: &str| {
+            let blob_id: BlobId = text.parse().ok()?;
+            Some(ObjectId::new(*blob_id.as_bytes()))
+        };
         Ok(TablePrint {
             rows: self.rows,
             digest: self.digest,
-            range: self.range.map(|range| range.parse(key)).transpose()?,
+            range: self.range.map(|range| range.parse(parse_key)).transpose()?,
         })
     }
 }
 
-/// The JSON members of a [`RangePrint`]. Its parts are `counts` and `digests`, or `keys`, or
-/// `value`.
+/// The JSON form of a [`RangePrint`]. Depending on its [`Part`], it has either `counts` with
+/// `digests`, or `keys`, or `value`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RangeMembers {
@@ -275,7 +285,7 @@ struct RangeMembers {
     /// The digests of all parts with rows, one after the other, in base64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     digests: Option<String>,
-    /// All rows of the range: each a key, a blank, and 16 hex digits of its digest.
+    /// All rows of the range: each a key, a space, and 16 hex digits of its digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     keys: Option<Vec<String>>,
     /// The value of the only row, in hex.
@@ -299,48 +309,48 @@ impl TryFrom<RangeMembers> for RangePrint {
 
 impl RangeMembers {
     fn new(range: RangePrint, key_text: fn(ObjectId) -> String) -> Self {
-        let (mut counts, mut digests, mut keys, mut value) = (None, None, None, None);
+        let mut members = Self {
+            prefix: range.prefix,
+            rows: range.rows,
+            digest: range.digest,
+            counts: None,
+            digests: None,
+            keys: None,
+            value: None,
+        };
         match range.part {
             Part::Ranges(parts) => {
                 let rows_of = |byte| {
                     let part = parts.iter().find(|part| part.byte == byte);
                     part.map_or(0, |part| part.rows)
                 };
-                counts = Some((0..=u8::MAX).map(rows_of).collect());
+                members.counts = Some((0..=u8::MAX).map(rows_of).collect());
                 let bytes: Vec<u8> = parts.iter().flat_map(|part| part.digest.0).collect();
-                digests = Some(URL_SAFE_NO_PAD.encode(bytes));
+                members.digests = Some(URL_SAFE_NO_PAD.encode(bytes));
             }
             Part::Keys(rows) => {
                 let text =
                     |row: &RowPrint| format!("{} {}", key_text(row.key), hex::encode(row.digest.0));
-                keys = Some(rows.iter().map(text).collect());
+                members.keys = Some(rows.iter().map(text).collect());
             }
-            Part::Row(bytes) => value = Some(hex::encode(bytes)),
+            Part::Row(bytes) => members.value = Some(hex::encode(bytes)),
         }
-        Self {
-            prefix: range.prefix,
-            rows: range.rows,
-            digest: range.digest,
-            counts,
-            digests,
-            keys,
-            value,
-        }
+        members
     }
 
     fn parse(self, parse_key: fn(&str) -> Option<ObjectId>) -> Result<RangePrint, String> {
-        const COUNTS: &str =
+        const INVALID_COUNTS: &str =
             "a range needs 256 `counts`, and 4 bytes of `digests` per nonzero count";
         let part = match (self.counts, self.digests, self.keys, self.value) {
             (Some(counts), Some(digests), None, None) => {
-                Part::Ranges(sub_ranges(&counts, &digests).ok_or(COUNTS)?)
+                Part::Ranges(parse_sub_ranges(&counts, &digests).ok_or(INVALID_COUNTS)?)
             }
             (None, None, Some(keys), None) => {
-                let row = |text: String| {
-                    row_print(&text, parse_key)
+                let parse_row = |text: String| {
+                    parse_row_print(&text, parse_key)
                         .ok_or_else(|| format!("`{text}` is not a key and a digest"))
                 };
-                Part::Keys(keys.into_iter().map(row).collect::<Result<_, _>>()?)
+                Part::Keys(keys.into_iter().map(parse_row).collect::<Result<_, _>>()?)
             }
             (None, None, None, Some(value)) => {
                 Part::Row(hex::decode(value).map_err(|error| format!("`value`: {error}"))?)
@@ -360,22 +370,29 @@ impl RangeMembers {
     }
 }
 
-fn sub_ranges(counts: &[u64], digests: &str) -> Option<Vec<SubRange>> {
+/// Pairs each nonzero count with the next of the base64 `digests`. Returns `None` unless there are
+/// 256 counts, and exactly one digest for each nonzero count.
+fn parse_sub_ranges(counts: &[u64], digests: &str) -> Option<Vec<SubRange>> {
     let bytes = URL_SAFE_NO_PAD.decode(digests).ok()?;
-    let (digests, rest) = bytes.as_chunks();
-    let mut digests = digests.iter();
+    let (chunks, trailing_bytes) = bytes.as_chunks();
+    let mut remaining_digests = chunks.iter();
+
     let mut parts = Vec::new();
     for (byte, &rows) in (0..=u8::MAX).zip(counts) {
         if rows > 0 {
-            let digest = ShortDigest(*digests.next()?);
+            let digest = ShortDigest(*remaining_digests.next()?);
             parts.push(SubRange { byte, rows, digest });
         }
     }
-    let fits = counts.len() == 256 && rest.is_empty() && digests.next().is_none();
-    fits.then_some(parts)
+
+    let has_excess_bytes = !trailing_bytes.is_empty() || remaining_digests.next().is_some();
+    if counts.len() != 256 || has_excess_bytes {
+        return None;
+    }
+    Some(parts)
 }
 
-fn row_print(text: &str, parse_key: fn(&str) -> Option<ObjectId>) -> Option<RowPrint> {
+fn parse_row_print(text: &str, parse_key: fn(&str) -> Option<ObjectId>) -> Option<RowPrint> {
     let (key, digits) = text.split_once(' ')?;
     Some(RowPrint {
         key: parse_key(key)?,

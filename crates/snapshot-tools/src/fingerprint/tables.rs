@@ -1,4 +1,8 @@
-//! The field `tables` of a fingerprint's document, which has one field for each section.
+//! Reads and writes the `tables` object in the JSON document of a fingerprint
+//! (`docs/fingerprint.md`).
+//!
+//! The object has one member for each table, with the table's row count and digests (a
+//! [`TablePrint`]). The snapshot's format version determines which tables must be present.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,10 +15,11 @@ use snapshot_format::{FormatVersion, KeyKind};
 use super::parts::{MarksMembers, TablePrint};
 use crate::table::{AnyTable, Tables};
 
-/// The JSON form of [`Tables`]. An unknown or repeated table is an error, and `None` is `null`.
+/// The JSON form of [`Tables`]. `None` stands for a member that is `null`, which counts as absent.
 #[derive(Serialize)]
 pub(super) struct TableMembers(BTreeMap<AnyTable, Option<Member>>);
 
+/// The JSON form of one table. Its keys are written either as object IDs or as blob IDs.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Member {
@@ -35,7 +40,7 @@ impl TableMembers {
         Self(members)
     }
 
-    /// Fails unless the tables are exactly the tables of `version`.
+    /// Converts the members to [`Tables`]. Fails unless they are exactly the tables of `version`.
     pub(super) fn parse(self, version: FormatVersion) -> Result<Tables<TablePrint>, String> {
         let mut prints = BTreeMap::new();
         for (table, member) in self.0 {
@@ -49,7 +54,8 @@ impl TableMembers {
 
         for table in AnyTable::all() {
             if prints.contains_key(&table) != version.has(table.section()) {
-                let last_without = table.section().since().number() - 1;
+                let first_version_with_table = table.section().since().number();
+                let last_without = first_version_with_table - 1;
                 return Err(format!(
                     "version {last_without} must not have the table {table}, and later versions \
                      must"
@@ -70,7 +76,8 @@ impl<'de> Deserialize<'de> for TableMembers {
     }
 }
 
-/// Reports the same errors as serde does for a struct with a field for each table.
+/// Rejects unknown, duplicate and missing tables, with the errors that serde would derive for a
+/// struct with one field per table.
 struct TablesVisitor;
 
 impl<'de> Visitor<'de> for TablesVisitor {
@@ -93,12 +100,15 @@ impl<'de> Visitor<'de> for TablesVisitor {
                 return Err(A::Error::duplicate_field(table.name()));
             }
             let member = match table.section().key_kind() {
+                // The marks are optional, so their member may be `null`.
                 KeyKind::Blob => map.next_value::<Option<_>>()?.map(Member::ByBlobId),
                 _ => Some(Member::ByObjectId(map.next_value()?)),
             };
             members.insert(table, member);
         }
 
+        // The version is unknown here, so require only the tables that every version has.
+        // `TableMembers::parse` checks the others.
         for table in AnyTable::of_version(FormatVersion::V1) {
             if !members.contains_key(&table) {
                 return Err(A::Error::missing_field(table.name()));

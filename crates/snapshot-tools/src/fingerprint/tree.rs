@@ -1,5 +1,10 @@
-//! Takes the fingerprint of a snapshot from the events of its decoder (`docs/fingerprint.md`, "The
+//! Computes the digests of a fingerprint while a snapshot is decoded (`docs/fingerprint.md`, "The
 //! digests").
+//!
+//! A *fingerprint* summarizes a snapshot by digests of key ranges. A *range* has the rows of one
+//! table whose keys begin with a prefix. The next byte of the keys divides a range into 256
+//! *parts*, so the ranges form a tree. A fingerprint has the digest of each whole table, and breaks
+//! down the ranges in its *focus* into parts or single rows.
 //!
 //! The digest of a range depends on its rows, the table and the prefix alone, and not on other
 //! rows, framing or header. So equal ranges have equal digests in any two snapshots.
@@ -15,52 +20,56 @@ use super::parts::{
 use crate::table::{AnyTable, PerAnyTable, Tables};
 
 /// The context string from which BLAKE3 derives the key for digests of single rows.
-const ROW: &str = "blob-snapshot fingerprint v1: row";
+const ROW_CONTEXT: &str = "blob-snapshot fingerprint v1: row";
 
 /// The maximum number of rows that a fingerprint lists one by one; a range with more is divided
 /// into parts. In a table of 2,000,000 rows, about 30 keys share their first two bytes. 48 keys
 /// with digests take 4 KiB.
 pub const MOST_KEYS: usize = 48;
 
-/// The keys that a fingerprint examines closely: it has a digest for each part of their range, or
-/// for each row. They are the keys of one table that begin with a prefix, or with `None` all keys
-/// of all tables.
+/// The keys that a fingerprint breaks down, with a digest for each part of their range or for each
+/// row. `Some` selects the keys of one table that begin with a prefix. `None` selects all keys of
+/// all tables.
 pub type AnyFocus = Option<(AnyTable, Prefix)>;
 
-/// The prefix of the keys of `table` that are examined; `None` if none are.
-pub(super) fn examined(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
-    focus.map_or(Some(Prefix::EMPTY), |(of, prefix)| {
-        (of == table).then_some(prefix)
-    })
+/// The prefix of the keys that `focus` selects in `table`; `None` if it selects another table.
+pub(super) fn focused_prefix(focus: AnyFocus, table: AnyTable) -> Option<Prefix> {
+    match focus {
+        None => Some(Prefix::EMPTY),
+        Some((focused_table, prefix)) if focused_table == table => Some(prefix),
+        Some(_) => None,
+    }
 }
 
 /// Takes the fingerprint of a snapshot of any size and version, in either framing, in bounded
 /// memory.
 #[derive(Clone, Debug)]
 pub struct VersionedFingerprinter {
-    tables: PerAnyTable<TableTree>,
+    tables: PerAnyTable<TableHasher>,
 }
 
 impl VersionedFingerprinter {
-    /// Creates a fingerprinter that examines `focus` closely.
+    /// Creates a fingerprinter that breaks down the keys in `focus`.
     #[must_use]
     pub fn new(focus: AnyFocus) -> Self {
         Self {
-            tables: PerAnyTable::from_fn(|table| TableTree::new(table, examined(focus, table))),
+            tables: PerAnyTable::from_fn(|table| {
+                TableHasher::new(table, focused_prefix(focus, table))
+            }),
         }
     }
 
     /// Adds the next item of a decoder.
     pub fn item(&mut self, item: &Item<'_>) {
-        if let Some((tree, row)) = self.tables.admit(item) {
-            tree.row(&row.key, row.value());
+        if let Some((table_hasher, row)) = self.tables.admit(item) {
+            table_hasher.row(&row.key, row.value());
         }
     }
 
     /// Returns the digests of each table. Call this after the last item.
     #[must_use]
     pub fn finish(self) -> Tables<TablePrint> {
-        self.tables.finish(TableTree::finish)
+        self.tables.finish(TableHasher::finish)
     }
 }
 
@@ -77,8 +86,8 @@ pub(super) fn range_hasher(table: AnyTable, prefix: &[u8]) -> RangeHasher {
     RangeHasher::of_section(table.section(), prefix)
 }
 
-/// Computes the digest of a range: of all `rows` of `table` whose keys begin with `prefix`, in key
-/// order.
+/// Computes the digest of a range. `rows` must be all rows of `table` whose keys begin with
+/// `prefix`, in key order.
 #[must_use]
 pub fn range<'a>(
     table: Table,
@@ -99,40 +108,45 @@ pub fn row(table: Table, key: &ObjectId, value: &[u8]) -> RowDigest {
 }
 
 pub(crate) fn row_digest(table: AnyTable, key: &ObjectId, value: &[u8]) -> RowDigest {
-    let mut hasher = Hasher::new_derive_key(ROW);
+    let mut hasher = Hasher::new_derive_key(ROW_CONTEXT);
+    // The table is identified by its number in the sealed framing, whichever framing the snapshot
+    // has.
     hasher.update(&[table.section().tag(Framing::Sealed)]);
     hasher.update(key.as_bytes());
     hasher.update(value);
-    short(hasher.finalize().as_bytes())
+    shorten(hasher.finalize().as_bytes())
 }
 
-fn short<const LEN: usize>(digest: &[u8; 32]) -> ShortDigest<LEN> {
+fn shorten<const LEN: usize>(digest: &[u8; 32]) -> ShortDigest<LEN> {
     ShortDigest(digest.first_chunk().copied().unwrap_or([0; LEN]))
 }
 
+/// Computes the digest of one table, and the digests of its range in focus, if any.
 #[derive(Clone, Debug)]
-struct TableTree {
+struct TableHasher {
     rows: u64,
     hasher: RangeHasher,
     focus: Option<FocusHasher>,
 }
 
-/// Computes the digests of the range that is examined closely.
+/// Computes the digests of the range in focus.
 #[derive(Clone, Debug)]
 struct FocusHasher {
     prefix: Prefix,
     rows: u64,
-    /// Hashes all rows of the range, unless the range is the whole table.
+    /// Hashes all rows of the range. It is unused if the range is the whole table, which
+    /// [`TableHasher`] already hashes.
     hasher: RangeHasher,
     parts: PartsHasher,
-    /// The first rows, up to one more than [`MOST_KEYS`].
+    /// The first rows, up to [`MOST_KEYS`] + 1. The extra row shows that there are too many to
+    /// list.
     keys: Vec<RowPrint>,
     /// The value of the row whose key is the prefix.
     value: Option<Vec<u8>>,
 }
 
-impl TableTree {
-    /// Starts a table. Its keys that begin with `prefix` are examined closely.
+impl TableHasher {
+    /// Starts a table. Its keys that begin with `prefix` are in focus.
     fn new(table: AnyTable, prefix: Option<Prefix>) -> Self {
         Self {
             rows: 0,
@@ -185,22 +199,26 @@ impl FocusHasher {
         }
     }
 
-    /// Returns the digests. `whole` is that of the whole table.
-    fn finish(mut self, whole: RangeDigest) -> RangePrint {
+    /// Returns the digests of the range, in as much detail as its size permits.
+    fn finish(mut self, table_digest: RangeDigest) -> RangePrint {
         let part = match self.value {
             Some(value) => Part::Row(value),
             None if self.keys.len() <= MOST_KEYS => Part::Keys(self.keys),
             None => {
                 let parts = self.parts.finish();
-                let with_rows = parts.iter().filter_map(|(byte, part)| {
-                    let (rows, digest) = (part.rows, short(&part.digest?.0));
-                    Some(SubRange { byte, rows, digest })
+                let non_empty = parts.iter().filter_map(|(byte, part)| {
+                    let digest = part.digest?;
+                    Some(SubRange {
+                        byte,
+                        rows: part.rows,
+                        digest: shorten(&digest.0),
+                    })
                 });
-                Part::Ranges(with_rows.collect())
+                Part::Ranges(non_empty.collect())
             }
         };
         let digest = if self.prefix == Prefix::EMPTY {
-            whole
+            table_digest
         } else {
             RangeDigest(self.hasher.finalize())
         };
@@ -225,8 +243,8 @@ pub struct KeyRange {
     pub digest: Option<RangeDigest>,
 }
 
-/// The parts of a range by the byte of their keys after its prefix. Reports draw a map of
-/// differences from those of whole tables.
+/// The parts of a range, indexed by the key byte that follows its prefix. The `report` command uses
+/// the parts of whole tables to draw where snapshots differ.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeyRanges(Vec<KeyRange>);
 
@@ -254,7 +272,7 @@ pub(crate) struct PartsHasher {
     table: AnyTable,
     prefix: Prefix,
     parts: Vec<KeyRange>,
-    /// The part that the last row is in.
+    /// The part that is being hashed. Rows arrive in key order, so only one part is open at a time.
     open: Option<OpenPart>,
 }
 
@@ -277,11 +295,13 @@ impl PartsHasher {
 
     /// Adds the next row of the range. If the prefix is as long as a key, the range has no parts.
     pub(crate) fn row(&mut self, key: &ObjectId, value: &[u8]) {
-        let byte = self.prefix.next_byte(key);
-        if self.open.as_ref().map(|open| open.byte) != byte {
-            self.close();
-            let child = byte.and_then(|byte| Some((byte, self.prefix.child(byte)?)));
-            self.open = child.map(|(byte, prefix)| OpenPart {
+        let Some(byte) = self.prefix.next_byte(key) else {
+            return;
+        };
+        let starts_new_part = self.open.as_ref().is_none_or(|open| open.byte != byte);
+        if starts_new_part {
+            self.close_part();
+            self.open = self.prefix.child(byte).map(|prefix| OpenPart {
                 byte,
                 rows: 0,
                 hasher: range_hasher(self.table, prefix.as_bytes()),
@@ -295,11 +315,11 @@ impl PartsHasher {
 
     /// Returns the parts. Call this once, after the last row.
     pub(crate) fn finish(&mut self) -> KeyRanges {
-        self.close();
+        self.close_part();
         KeyRanges(mem::take(&mut self.parts))
     }
 
-    fn close(&mut self) {
+    fn close_part(&mut self) {
         if let Some(OpenPart { byte, rows, hasher }) = self.open.take()
             && let Some(part) = self.parts.get_mut(usize::from(byte))
         {

@@ -1,9 +1,10 @@
-//! Checks of a single snapshot, each with a verdict and a sentence for the operator.
+//! Checks whether a snapshot is plausible, judging by its [`Overview`], a summary of its header and
+//! rows. Each check gives a verdict and a sentence for the operator.
 
 use std::fmt;
 
 use serde::Serialize;
-use snapshot_format::{Framing, Table};
+use snapshot_format::{Epoch, Framing, Table};
 
 use super::{MOST_POOLS, Overview, Pools, Suspect, Suspects, VersionedOverview};
 #[doc(hidden)]
@@ -13,8 +14,8 @@ use crate::header::Origin;
 use crate::statistics::TableStatistics;
 use crate::text::Count;
 
-/// The lowest share of certified objects that is not doubtful.
-const CERTIFIED_PERCENT: u64 = 10;
+/// A lower percentage of certified objects gets the verdict [`Level::Doubt`].
+const MIN_CERTIFIED_PERCENT: u64 = 10;
 
 /// The verdict of a check, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -69,44 +70,55 @@ pub fn worst<'a>(all: impl IntoIterator<Item = &'a Check>) -> Level {
 /// Checks the header and the three tables.
 pub(crate) fn check_tables(overview: &Overview) -> Vec<Check> {
     vec![
-        whole(overview),
-        epoch(overview),
-        rows(overview),
-        expired_or_deleted(overview),
-        later(&overview.suspects.later),
-        pools(&overview.pools),
-        certified(overview),
-        impossible(&overview.suspects),
+        check_completeness(overview),
+        check_epoch(overview),
+        check_row_count(overview),
+        check_garbage_collection(overview),
+        check_rows_after_boundary(&overview.suspects.later),
+        check_pools(&overview.pools),
+        check_certified_share(overview),
+        check_impossible_rows(&overview.suspects),
     ]
 }
 
 /// Checks a snapshot that was decoded without an error, including the marks of format version 2.
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
-    let mut all = check_tables(&overview.base);
-    // The rows of all tables count, as in every other output.
-    let base_rows = good(Count(overview.base.rows(), "row"));
-    if let Some(check) = all.iter_mut().find(|it| **it == base_rows) {
+    let mut checks = check_tables(&overview.base);
+
+    // `check_tables` counts only the rows of the three blob info tables. Replace that result with
+    // the total of all tables, including the marks, which is the number that other outputs show.
+    let base_row_count = good(Count(overview.base.rows(), "row"));
+    if let Some(check) = checks.iter_mut().find(|check| **check == base_row_count) {
         let rows = overview.tables().iter().map(|(_, table)| table.rows).sum();
         *check = good(Count(rows, "row"));
     }
-    all.extend(overview.marks.as_ref().map(|marks| {
-        match marks.start_epoch.zip(overview.base.epoch()) {
-            Some((epochs, epoch)) if epochs.max >= epoch => bad(format_args!(
-                "a blob was marked invalid in epoch {}, after the epoch boundary: the snapshot was \
-                 taken too late",
-                epochs.max
-            )),
-            _ => good(format_args!(
-                "{} of invalid blobs",
-                Count(marks.rows, "mark")
-            )),
-        }
-    }));
-    all
+
+    if let Some(marks) = &overview.marks {
+        checks.push(check_marks(marks, overview.base.epoch()));
+    }
+    checks
 }
 
-fn whole(overview: &Overview) -> Check {
+fn check_marks(marks: &TableStatistics, snapshot_epoch: Option<Epoch>) -> Check {
+    if let Some(mark_epochs) = marks.start_epoch
+        && let Some(snapshot_epoch) = snapshot_epoch
+        && mark_epochs.max >= snapshot_epoch
+    {
+        return bad(format_args!(
+            "a blob was marked invalid in epoch {}, after the epoch boundary: the snapshot was \
+             taken too late",
+            mark_epochs.max
+        ));
+    }
+    good(format_args!(
+        "{} of invalid blobs",
+        Count(marks.rows, "mark")
+    ))
+}
+
+/// Checks that the input is a whole snapshot, and not one of several files (*chunks*).
+fn check_completeness(overview: &Overview) -> Check {
     let chunk = overview.header.chunk();
     if !chunk.is_whole() {
         return bad(format_args!(
@@ -114,22 +126,23 @@ fn whole(overview: &Overview) -> Check {
              again"
         ));
     }
-    match (overview.origin, overview.header.framing()) {
-        (Origin::Found, Framing::Counted) => {
-            good("complete and well-formed; a counted file has no checksum")
-        }
-        _ => good("complete and valid"),
+
+    let is_file = overview.origin == Origin::Found;
+    if is_file && overview.header.framing() == Framing::Counted {
+        good("complete and well-formed; a counted file has no checksum")
+    } else {
+        good("complete and valid")
     }
 }
 
-fn epoch(overview: &Overview) -> Check {
+fn check_epoch(overview: &Overview) -> Check {
     match overview.epoch() {
         Some(epoch) => good(format_args!("taken at the boundary of epoch {epoch}")),
         None => doubt("the epoch is unknown, so expired rows cannot be found"),
     }
 }
 
-fn rows(overview: &Overview) -> Check {
+fn check_row_count(overview: &Overview) -> Check {
     match overview.rows() {
         0 => bad("no rows: check that this is the right database"),
         _ if overview.tables[Table::PerObjectBlobInfo].rows == 0 => {
@@ -139,12 +152,13 @@ fn rows(overview: &Overview) -> Check {
     }
 }
 
-fn expired_or_deleted(overview: &Overview) -> Check {
+fn check_garbage_collection(overview: &Overview) -> Check {
     let sum = |count: fn(&TableStatistics) -> Option<u64>| -> u64 {
         let tables = overview.tables.iter();
         tables.filter_map(|(_, table)| count(table)).sum()
     };
-    let (expired, deleted) = (sum(|table| table.expired), sum(|table| table.deleted));
+    let expired = sum(|table| table.expired);
+    let deleted = sum(|table| table.deleted);
     match (expired, deleted) {
         (_, 0) if overview.epoch().is_none() => good("no deleted rows"),
         (0, 0) => good("no expired and no deleted rows"),
@@ -156,27 +170,29 @@ fn expired_or_deleted(overview: &Overview) -> Check {
     }
 }
 
-fn later(later: &Suspect) -> Check {
+fn check_rows_after_boundary(later: &Suspect) -> Check {
     match later.rows {
         0 => good("no rows from after the epoch boundary"),
         rows => bad(format_args!(
             "{} from after the epoch boundary{}: the snapshot was taken too late",
             Count(rows, "row"),
-            first(later)
+            first_row_note(later)
         )),
     }
 }
 
-fn pools(pools: &Pools) -> Check {
-    match (pools.blobs_without_pool, pools.first_missing) {
-        (None, _) => doubt(format_args!(
+fn check_pools(pools: &Pools) -> Check {
+    match pools.blobs_without_pool {
+        None => doubt(format_args!(
             "more than {MOST_POOLS} pools: the check for missing pools was skipped"
         )),
-        (Some(0), _) => good("the pool of every pooled blob exists"),
-        (Some(blobs), pool) => {
-            let pool = pool.map_or_else(String::new, |pool| format!(" (first: {pool})"));
+        Some(0) => good("the pool of every pooled blob exists"),
+        Some(blobs) => {
+            let first = pools
+                .first_missing
+                .map_or_else(String::new, |pool| format!(" (first: {pool})"));
             bad(format_args!(
-                "{} in pools that do not exist{pool}: rows are missing, or garbage collection did \
+                "{} in pools that do not exist{first}: rows are missing, or garbage collection did \
                  not finish",
                 Count(blobs, "pooled blob")
             ))
@@ -184,38 +200,39 @@ fn pools(pools: &Pools) -> Check {
     }
 }
 
-fn certified(overview: &Overview) -> Check {
+fn check_certified_share(overview: &Overview) -> Check {
     let (rows, certified) = overview.certified();
     let Some(percent) = (certified * 100).checked_div(rows) else {
         return good("no blobs to certify");
     };
     let text = format!("{percent}% of the blobs are certified");
-    if percent < CERTIFIED_PERCENT {
+    if percent < MIN_CERTIFIED_PERCENT {
         doubt(text)
     } else {
         good(text)
     }
 }
 
-fn impossible(suspects: &Suspects) -> Check {
-    let (contradictory, no_event) = (&suspects.contradictory, &suspects.no_event);
+fn check_impossible_rows(suspects: &Suspects) -> Check {
+    let contradictory = &suspects.contradictory;
+    let no_event = &suspects.no_event;
     match (contradictory.rows, no_event.rows) {
         (0, 0) => good("no suspicious epochs or events"),
         (0, rows) => doubt(format_args!(
             "{} with an all-zero event ID{}",
             Count(rows, "row"),
-            first(no_event)
+            first_row_note(no_event)
         )),
         (rows, _) => bad(format_args!(
             "{} in an impossible state, such as certified before it was registered{}: likely \
              corruption; compare with other nodes",
             Count(rows, "row"),
-            first(contradictory)
+            first_row_note(contradictory)
         )),
     }
 }
 
-fn first(suspect: &Suspect) -> String {
+fn first_row_note(suspect: &Suspect) -> String {
     suspect.first.map_or_else(String::new, |(table, key)| {
         format!(" (first: {key} in {table})")
     })

@@ -1,5 +1,7 @@
-//! Counts the objects in each storage pool, in bounded memory. The counts are exact up to
-//! [`MOST_POOLS`] pools; with more pools, the possible error is known.
+//! Counts the blob objects in each storage pool, in bounded memory.
+//!
+//! The counts are exact for up to [`MOST_POOLS`] pools. Beyond that, the smaller pools are dropped
+//! from memory, and a count may be too low by at most [`Pools::error`].
 
 use std::collections::BTreeMap;
 
@@ -26,7 +28,7 @@ pub struct Pools {
     pub first_missing: Option<ObjectId>,
     /// The number of pools without objects; `None` if there were too many pools to find out.
     pub empty: Option<u64>,
-    /// The maximum error of the counts in `largest`. They are never too high.
+    /// The maximum amount by which a count in `largest` may be too low. No count is too high.
     pub error: u64,
 }
 
@@ -41,7 +43,7 @@ pub struct PoolUse {
     pub end_epoch: Option<Epoch>,
 }
 
-/// Counts pools and the objects in them. Either table may come first.
+/// Counts pools and the objects in them. A pool may be counted before or after its objects.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PoolTally {
     pools: u64,
@@ -51,19 +53,19 @@ pub(super) struct PoolTally {
     /// for a time.
     error: u64,
     /// Whether any pool was dropped from memory.
-    is_incomplete: bool,
+    has_dropped_pools: bool,
 }
 
 impl PoolTally {
     pub(super) fn count_blob(&mut self, pool: ObjectId, is_certified: bool) {
-        let pool = self.pool(pool);
-        pool.blobs += 1;
-        pool.certified += u64::from(is_certified);
+        let counts = self.entry(pool);
+        counts.blobs += 1;
+        counts.certified += u64::from(is_certified);
     }
 
     pub(super) fn count_pool(&mut self, pool: ObjectId, end: Epoch) {
         self.pools += 1;
-        self.pool(pool).end_epoch = Some(end);
+        self.entry(pool).end_epoch = Some(end);
     }
 
     /// The end epoch and number of objects of each pool that was counted.
@@ -74,26 +76,34 @@ impl PoolTally {
 
     /// Returns the result. Call this after the last row.
     pub(super) fn finish(self) -> Pools {
-        let used = self.by_pool.values().filter(|pool| pool.blobs > 0);
-        let mut largest: Vec<PoolUse> = used.clone().copied().collect();
-        let empty = self.by_pool.len() - largest.len();
+        let non_empty_pools = || self.by_pool.values().filter(|pool| pool.blobs > 0);
+        let mut largest: Vec<PoolUse> = non_empty_pools().copied().collect();
+        let empty_pools = self.by_pool.len() - largest.len();
         largest.sort_by_key(|pool| (std::cmp::Reverse(pool.blobs), pool.pool));
         largest.truncate(MAX_LARGEST);
-        let mut missing = used.filter(|pool| pool.end_epoch.is_none());
-        let without_pool = missing.clone().map(|pool| pool.blobs).sum();
-        // A dropped pool may have had objects, or may exist although it is not found.
-        let is_known = !self.is_incomplete;
-        Pools {
+
+        let mut result = Pools {
             pools: self.pools,
             largest,
-            blobs_without_pool: is_known.then_some(without_pool),
-            first_missing: missing.next().filter(|_| is_known).map(|pool| pool.pool),
-            empty: is_known.then_some(empty as u64),
+            blobs_without_pool: None,
+            first_missing: None,
+            empty: None,
             error: self.error,
+        };
+        // A pool that was dropped from memory could wrongly appear to be empty or missing.
+        if self.has_dropped_pools {
+            return result;
         }
+
+        let missing_pools = || non_empty_pools().filter(|pool| pool.end_epoch.is_none());
+        result.blobs_without_pool = Some(missing_pools().map(|pool| pool.blobs).sum());
+        result.first_missing = missing_pools().next().map(|pool| pool.pool);
+        result.empty = Some(empty_pools as u64);
+        result
     }
 
-    fn pool(&mut self, pool: ObjectId) -> &mut PoolUse {
+    /// Returns the counts of `pool`, and adds the pool if necessary.
+    fn entry(&mut self, pool: ObjectId) -> &mut PoolUse {
         if self.by_pool.len() >= MOST_POOLS && !self.by_pool.contains_key(&pool) {
             self.drop_the_smaller_half();
         }
@@ -105,8 +115,8 @@ impl PoolTally {
         })
     }
 
-    /// Drops the smaller half of the pools from memory. A dropped pool that comes again has lost at
-    /// most the median count.
+    /// Drops all pools with at most the median number of objects. If such a pool appears again, its
+    /// count restarts at 0, and so is too low by at most that median.
     fn drop_the_smaller_half(&mut self) {
         let mut counts: Vec<u64> = self.by_pool.values().map(|pool| pool.blobs).collect();
         let middle = counts.len() / 2;
@@ -114,6 +124,6 @@ impl PoolTally {
         let median = *median;
         self.by_pool.retain(|_, pool| pool.blobs > median);
         self.error += median;
-        self.is_incomplete = true;
+        self.has_dropped_pools = true;
     }
 }
