@@ -1,5 +1,7 @@
-//! The bytes of an answer: decompressed if the server compressed them, cut to the range that was
-//! asked for, and refused if they are a web page in place of a file.
+//! Reads the body of a response from a source, such as a web server, a bucket or a directory.
+//!
+//! The body is decompressed if the server compressed it, and trimmed to the requested range. A web
+//! page that arrives instead of the requested file is rejected.
 
 use std::error::Error;
 use std::io::Write;
@@ -16,45 +18,46 @@ use reqwest::header::{CONTENT_ENCODING, HeaderValue};
 use super::error::{Asked, SourceError};
 use super::text::words;
 
-/// Compressed bytes that are decoded at once. They can grow a thousandfold, and all of that is in
-/// memory.
-const PIECE: usize = 4 << 10;
+/// How many compressed bytes are decoded at once. This limits memory use, because the output can be
+/// a thousand times as large.
+const DECODE_CHUNK_SIZE: usize = 4 << 10;
 
 /// The end of a range whose length the source has not stated.
 pub(super) const UNKNOWN_END: u64 = u64::MAX;
 
-/// The bytes of an answer, as they come.
+/// The bytes of a response, in the chunks in which they arrive.
 pub(crate) type Stream = BoxStream<'static, Result<Bytes, StreamError>>;
 
 type StreamError = Box<dyn Error + Send + Sync>;
 
-/// Which bytes of a file an answer has.
+/// The part of a file that a response contains.
 pub(crate) struct Part {
-    /// The bytes that were asked for and are still to come. The end may be [`UNKNOWN_END`].
+    /// The file offsets of the requested bytes that have not arrived yet. The end may be
+    /// [`UNKNOWN_END`].
     pub(crate) range: Range<u64>,
-    /// Bytes to skip: they come before the range, and were not asked for.
-    pub(super) before: u64,
+    /// How many unrequested bytes the response has before `range`.
+    pub(super) bytes_to_skip: u64,
     /// Length of the whole file, if that is known.
     pub(crate) length: Option<u64>,
 }
 
 impl Part {
-    /// The bytes `range` of a file, without any before them.
+    /// Describes a response that starts exactly at `range`, in a file of `length` bytes.
     pub(super) const fn of(range: Range<u64>, length: Option<u64>) -> Self {
         Self {
             range,
-            before: 0,
+            bytes_to_skip: 0,
             length,
         }
     }
 
-    /// Cuts the next `bytes` of an answer down to those that were asked for, and moves past them.
+    /// Trims the response's next `bytes` to the requested range, and advances `range` past them.
     fn accept(&mut self, mut bytes: Bytes) -> Bytes {
-        let skipped = self.before.min(bytes.len() as u64);
+        let skipped = self.bytes_to_skip.min(bytes.len() as u64);
         bytes.advance(skipped as usize);
-        self.before -= skipped;
+        self.bytes_to_skip -= skipped;
 
-        // The source may send the rest of the file too, which is never read.
+        // The response may continue after the end of the range. Those bytes are discarded.
         let missing = self.range.end - self.range.start;
         bytes.truncate(usize::try_from(missing).unwrap_or(usize::MAX));
         self.range.start += bytes.len() as u64;
@@ -62,37 +65,41 @@ impl Part {
     }
 }
 
-/// The answer to what was asked.
+/// The body of a response, which [`Self::next`] reads in chunks.
 pub(crate) struct Body {
+    /// The requested file and range, for error messages.
     pub(super) asked: Asked,
     pub(crate) part: Part,
     pub(super) stream: Stream,
 }
 
 impl Body {
-    /// Fails if the answer is a web page, such as the login page of a network. `hide` removes
-    /// secrets from its text.
+    /// Fails if the response is a web page, such as the login page of a network. The error quotes
+    /// the page's first words, after passing them through `hide_secrets`.
     pub(super) async fn refuse_page(
         mut self,
-        hide: impl Fn(String) -> String,
+        hide_secrets: impl Fn(String) -> String,
     ) -> Result<Self, SourceError> {
+        // A web page can be recognized only by its beginning.
         if self.part.range.start > 0 {
             return Ok(self);
         }
 
         let first = self.stream.next().await;
         if let Some(Ok(beginning)) = &first
-            && let Some(words) = words(beginning).map(hide)
+            && let Some(page_text) = words(beginning)
         {
-            let asked = self.asked;
-            return Err(SourceError::WebPage { asked, words });
+            return Err(SourceError::WebPage {
+                asked: self.asked,
+                words: hide_secrets(page_text),
+            });
         }
-        // Put the first piece back.
+        // Put the first chunk back.
         self.stream = stream::iter(first).chain(self.stream).boxed();
         Ok(self)
     }
 
-    /// The next bytes, or none after the last ones.
+    /// Reads the next chunk of the requested range. Returns `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, SourceError> {
         let Range { start, end } = self.part.range;
         let is_end_known = end != UNKNOWN_END;
@@ -108,7 +115,7 @@ impl Body {
         }
     }
 
-    /// The error for an answer that has ended before its range did.
+    /// The error for a response that has ended before the end of its range.
     fn truncated(&self) -> SourceError {
         let first_byte = self.asked.bytes.as_ref().map_or(0, |bytes| bytes.start);
         SourceError::Cut {
@@ -117,24 +124,29 @@ impl Body {
         }
     }
 
-    /// The error for an answer that is something else than was asked for.
+    /// The error for a response that does not match the request. `got` describes the response.
     pub(crate) fn unexpected(&self, got: String) -> SourceError {
         self.asked.answered(got)
     }
 
-    /// The error for a file whose length is not `size`.
+    /// The error for a file whose length differs from the expected `size`.
     pub(crate) fn wrong_length(&self, size: u64) -> SourceError {
-        let length = self.part.length;
-        if let Some(length) = length.filter(|length| *length < size) {
+        if let Some(length) = self.part.length
+            && length < size
+        {
             let name = self.asked.name.clone();
             return SourceError::Partial { name, length, size };
         }
-        let length = length.map_or_else(|| "unknown".to_owned(), |length| length.to_string());
+
+        let length = match self.part.length {
+            Some(length) => length.to_string(),
+            None => "unknown".to_owned(),
+        };
         self.unexpected(format!("a part of a different file (length {length})"))
     }
 }
 
-/// How the bytes of an answer are compressed.
+/// How the body of a response is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
     Gzip,
@@ -142,17 +154,18 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    /// The encoding of an answer, if it has one. An unknown encoding is an error.
-    pub(super) fn of(asked: &Asked, answer: &Response) -> Result<Option<Self>, SourceError> {
-        let name = answer.headers().get(CONTENT_ENCODING);
+    /// Parses the `Content-Encoding` header. Returns `None` if the body is not compressed, and
+    /// fails if the encoding is unknown.
+    pub(super) fn of(asked: &Asked, response: &Response) -> Result<Option<Self>, SourceError> {
+        let name = response.headers().get(CONTENT_ENCODING);
         let name = name.map(HeaderValue::as_bytes).unwrap_or_default();
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         match name.trim() {
             "" | "identity" => Ok(None),
             "gzip" | "x-gzip" => Ok(Some(Self::Gzip)),
             "deflate" => Ok(Some(Self::Deflate)),
-            // An error's status says more than its encoding.
-            _ if !answer.status().is_success() => Ok(None),
+            // If the request has failed, its status is more useful to report than the encoding.
+            _ if !response.status().is_success() => Ok(None),
             name => Err(asked.answered(format!("the unsupported content encoding {name}"))),
         }
     }
@@ -170,17 +183,19 @@ impl Encoding {
 
         let out = Vec::new();
         match self {
-            Self::Gzip => decoded(encoded, MultiGzDecoder::new(out), MultiGzDecoder::get_mut),
+            Self::Gzip => decode_with(encoded, MultiGzDecoder::new(out), MultiGzDecoder::get_mut),
             Self::Deflate if has_zlib_header => {
-                decoded(encoded, ZlibDecoder::new(out), ZlibDecoder::get_mut)
+                decode_with(encoded, ZlibDecoder::new(out), ZlibDecoder::get_mut)
             }
-            Self::Deflate => decoded(encoded, DeflateDecoder::new(out), DeflateDecoder::get_mut),
+            Self::Deflate => {
+                decode_with(encoded, DeflateDecoder::new(out), DeflateDecoder::get_mut)
+            }
         }
     }
 }
 
 /// Passes `encoded` through `decoder`. `output_of` returns the buffer that the decoder writes to.
-fn decoded<D: Write + Send + 'static>(
+fn decode_with<D: Write + Send + 'static>(
     encoded: Stream,
     decoder: D,
     output_of: fn(&mut D) -> &mut Vec<u8>,
@@ -218,7 +233,9 @@ impl<D: Write> Decompression<D> {
                 self.pending = next?;
             }
 
-            let input = self.pending.split_to(self.pending.len().min(PIECE));
+            let input = self
+                .pending
+                .split_to(self.pending.len().min(DECODE_CHUNK_SIZE));
             self.decoder.write_all(&input)?;
             self.decoder.flush()?;
 

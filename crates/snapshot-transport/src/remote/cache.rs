@@ -1,7 +1,8 @@
-//! Gets past the HTTP caches between this machine and a store, whose files change under one name.
+//! Bypasses the HTTP caches between this machine and a store. A store's files can be replaced under
+//! the same name, so a cached copy may be stale.
 //!
 //! The header `Cache-Control: no-cache` is the standard way, but most CDNs ignore it in a request.
-//! They do treat a URL with another query as another file.
+//! They do cache each query string separately, so a random query bypasses them.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -11,35 +12,38 @@ use reqwest::{RequestBuilder, Response};
 use url::Url;
 
 /// The start of the query that bypasses a cache.
-const BYPASS: &str = "nocache=";
+const BYPASS_QUERY_PREFIX: &str = "nocache=";
 
 /// Which copy of a file a request accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// Any copy. A snapshot is large, and is verified afterwards.
+    /// Any copy. This suits snapshots, which are large, and are verified after the download.
     #[default]
     Cached,
-    /// A copy that the cache has checked with the store, if it obeys the request.
+    /// A copy that the cache has checked with the store, provided that the cache obeys `no-cache`.
     Revalidated,
-    /// The store's own file, requested with a query that no cache has seen.
+    /// The store's current file. The request has this random number in its query, so that no cache
+    /// has seen the URL.
     Bypassing(u64),
 }
 
 impl Freshness {
     pub(super) fn bypassing() -> Self {
-        Self::Bypassing(RandomState::new().hash_one(0))
+        let random_nonce = RandomState::new().hash_one(0);
+        Self::Bypassing(random_nonce)
     }
 
-    /// Adds the query. A URL that has one stays as it is, because a signature may cover it.
-    pub(super) fn mark_url(self, url: &mut Url) {
+    /// Adds the random query to `url` if caches are to be bypassed. An existing query is not
+    /// changed, because the URL may be signed.
+    pub(super) fn add_bypass_query(self, url: &mut Url) {
         if let Self::Bypassing(nonce) = self
             && url.query().is_none()
         {
-            url.set_query(Some(&format!("{BYPASS}{nonce:016x}")));
+            url.set_query(Some(&format!("{BYPASS_QUERY_PREFIX}{nonce:016x}")));
         }
     }
 
-    pub(super) fn mark_request(self, request: RequestBuilder) -> RequestBuilder {
+    pub(super) fn add_cache_headers(self, request: RequestBuilder) -> RequestBuilder {
         if self == Self::Cached {
             return request;
         }
@@ -50,13 +54,17 @@ impl Freshness {
 }
 
 /// Removes the query that bypasses a cache, which a redirect may have passed on.
-pub(super) fn unmark_url(url: &mut Url) {
-    if url.query().is_some_and(|query| query.starts_with(BYPASS)) {
+pub(super) fn remove_bypass_query(url: &mut Url) {
+    if url
+        .query()
+        .is_some_and(|query| query.starts_with(BYPASS_QUERY_PREFIX))
+    {
         url.set_query(None);
     }
 }
 
-/// How long a cache has held `response`, if it says so.
+/// How long a cache has held `response`, according to its `Age` header. Zero if that header is
+/// missing or invalid.
 pub(super) fn age(response: &Response) -> Duration {
     let header = response.headers().get(AGE);
     let seconds = header.and_then(|age| age.to_str().ok()?.trim().parse().ok());

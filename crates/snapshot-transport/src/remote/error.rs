@@ -1,4 +1,5 @@
-//! What is wrong with a source.
+//! The errors of reading from a *source*: a directory, a bucket, a web server or a Walrus
+//! aggregator that snapshots are downloaded from.
 
 use std::error::Error;
 use std::ops::Range;
@@ -11,17 +12,17 @@ use tokio::time::error::Elapsed;
 
 use crate::catalog::CatalogError;
 
-/// What was asked of a source: a file, or some of its bytes.
+/// A request to a source for a file, or for a byte range of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
-    /// The file, as the source names it.
+    /// The file's name, relative to the source's address.
     pub name: String,
-    /// Which of its bytes, if not all.
+    /// The requested byte range, or `None` for the entire file.
     pub bytes: Option<Range<u64>>,
 }
 
 impl Asked {
-    /// All of a file.
+    /// A request for an entire file.
     pub(crate) fn file(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -29,7 +30,7 @@ impl Asked {
         }
     }
 
-    /// The error of a source that answered with something else.
+    /// The error for a response that does not match this request. `got` describes the response.
     pub(super) fn answered(&self, got: impl Into<String>) -> SourceError {
         SourceError::Answer {
             asked: self.clone(),
@@ -42,15 +43,15 @@ impl fmt::Display for Asked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         match &self.bytes {
-            // Counted as in the header `Range`, to match the logs of a server: the last byte is
-            // included.
+            // The end is inclusive, as in the `Range` header, so that it matches the server's logs.
             Some(bytes) => write!(f, ", bytes {}-{}", bytes.start, bytes.end.saturating_sub(1)),
             None => Ok(()),
         }
     }
 }
 
-/// What is wrong with a source.
+/// Why a source did not deliver a file. In the messages, "it" is the source, which the caller
+/// names.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
@@ -61,23 +62,25 @@ pub enum SourceError {
     /// source's own.
     #[error("access denied: {0}")]
     Denied(String),
-    /// There is no connection to it, or its provider refuses, and trying again soon would not help.
-    /// The message says what to do.
+    /// The connection failed, or the cloud provider refused the request, and retrying soon would
+    /// not help. The message says what to do.
     #[error("{0}")]
     Unreachable(String),
     #[error("it does not have {0}")]
     Absent(Asked),
-    /// It has no catalog either, so its address may be that of something else.
+    /// The source has neither the file nor a catalog (a store's list of its snapshots), so its
+    /// address may not point to a store.
     #[error("it has neither a catalog.json nor {0}")]
     NoStore(Asked),
     #[error("HTTP status {status} for {asked}")]
     Status {
         asked: Asked,
         status: u16,
-        /// The pause that it asks for.
+        /// How long the source asks the client to wait before a retry.
         retry_after: Option<Duration>,
     },
-    /// As [`Self::Status`], if the source gives a reason. [`Self::status`] covers both.
+    /// Like [`Self::Status`], but the source also gave a reason. [`Self::status`] returns the
+    /// status of either variant.
     #[error("HTTP status {status} for {asked}: {reason:?}")]
     #[non_exhaustive]
     Declined {
@@ -86,23 +89,23 @@ pub enum SourceError {
         retry_after: Option<Duration>,
         reason: String,
     },
-    /// A web page comes in place of a file, such as the login page of a network.
+    /// The source sent a web page instead of the file, such as the login page of a network.
     #[error("it answered the request for {asked} with a web page: {words:?}")]
     WebPage {
         asked: Asked,
-        /// What the page begins with, for people to read.
+        /// The first words of the page's text.
         words: String,
     },
     #[error("it answered the request for {asked} with {got}")]
     Answer { asked: Asked, got: String },
-    /// Its file is shorter than the blob, perhaps because it is still being copied.
+    /// The source's file is shorter than the blob, perhaps because it is still being copied.
     #[error("it has only {length} of the {size} bytes of {name}")]
     Partial {
         name: String,
         length: u64,
         size: u64,
     },
-    /// It answers with all of a file, whatever part is asked for.
+    /// The source sends the entire file, whatever range is requested.
     #[error("it does not support range requests ({0})")]
     NoRanges(Asked),
     #[error("cannot get {asked}")]
@@ -110,26 +113,27 @@ pub enum SourceError {
         asked: Asked,
         source: Box<dyn Error + Send + Sync>,
     },
-    /// It does not accept the connection, or stops sending.
+    /// The source does not accept the connection, or has stopped sending.
     #[error("timed out waiting for {0}")]
     Silent(Asked),
     #[error("{asked} ends after {received} bytes")]
     Cut { asked: Asked, received: u64 },
     #[error("it is too slow")]
     Slow,
-    /// Its catalog cannot be read.
+    /// The source's catalog cannot be read.
     #[error(transparent)]
     Catalog(CatalogError),
-    /// It has a file that a later release wrote. The message says which.
+    /// The source has a file that a later release wrote. The message says which.
     #[error("{0}")]
     Newer(String),
-    /// Its certificate proves nothing.
+    /// The source's certificate failed verification.
     #[error(transparent)]
     Judge(#[from] JudgeError),
     /// The source sent another blob, or the expected ID was computed for another number of shards.
     #[error("it sent a different blob ({got} for {shards} shards)")]
     OtherBlob { got: BlobId, shards: ShardCount },
-    /// What it sent is damaged, or that of something else. The message says how.
+    /// The source sent corrupt data, or a different file than expected. The message has the
+    /// details.
     #[error("{0}")]
     Wrong(String),
 }
@@ -144,7 +148,8 @@ impl From<CatalogError> for SourceError {
 }
 
 impl SourceError {
-    /// The error of a file that cannot be decoded. Its source is not to blame if it `is_newer`.
+    /// The error for a file that cannot be decoded. `is_newer` means that a later release wrote the
+    /// file, in which case it does not count as wrong data.
     pub(crate) fn undecodable(error: &(dyn Error + 'static), is_newer: bool) -> Self {
         let message = snapshot_file::with_causes(error);
         if is_newer {
@@ -153,7 +158,8 @@ impl SourceError {
         Self::Wrong(message)
     }
 
-    /// The HTTP status with which the source rejected a request, unless it means a missing file.
+    /// The HTTP status with which the source rejected a request. `None` for other errors, including
+    /// [`Self::Absent`], which stands for the statuses 404 and 410.
     #[must_use]
     pub const fn status(&self) -> Option<u16> {
         match self {
@@ -171,11 +177,12 @@ impl SourceError {
         )
     }
 
-    /// Whether the source may have sent an earlier file of the same name.
+    /// Whether the cause may be a stale copy of a file that has been replaced under the same name.
     pub(crate) const fn may_be_earlier_file(&self) -> bool {
+        let is_range_past_end = matches!(self.status(), Some(416));
         self.is_wrong()
             || matches!(self, Self::Partial { .. } | Self::Answer { .. })
-            || matches!(self.status(), Some(416))
+            || is_range_past_end
     }
 
     /// Whether the same request may succeed later.
@@ -183,26 +190,32 @@ impl SourceError {
     pub const fn is_transient(&self) -> bool {
         match self {
             Self::Network { .. } | Self::Silent(_) | Self::Cut { .. } => true,
+            // Request Timeout, Too Early, Too Many Requests, and all server errors.
             _ => matches!(self.status(), Some(408 | 425 | 429 | 500..=599)),
         }
     }
 
-    /// Whether the source may deliver in a later run.
+    /// Whether the problem may be gone when the command is run again later.
     pub(crate) const fn may_pass(&self) -> bool {
         self.is_transient() || matches!(self, Self::Unreachable(_))
     }
 
-    /// The error of a connection that failed with `source`.
-    pub(crate) fn network(asked: &Asked, source: Box<dyn Error + Send + Sync>) -> Self {
+    /// The error for a connection that failed with `cause`. A timeout becomes [`Self::Silent`].
+    pub(crate) fn network(asked: &Asked, cause: Box<dyn Error + Send + Sync>) -> Self {
         let asked = asked.clone();
-        let request = source.downcast_ref();
-        if source.is::<Elapsed>() || request.is_some_and(reqwest::Error::is_timeout) {
+        let http_error = cause.downcast_ref::<reqwest::Error>();
+        let is_timeout =
+            cause.is::<Elapsed>() || http_error.is_some_and(reqwest::Error::is_timeout);
+        if is_timeout {
             return Self::Silent(asked);
         }
-        Self::Network { asked, source }
+        Self::Network {
+            asked,
+            source: cause,
+        }
     }
 
-    /// Turns an I/O error of reading the file `asked` into an error of its source.
+    /// Returns a function for `map_err` that converts an I/O error from reading the file `asked`.
     pub(crate) fn io(asked: &Asked) -> impl Fn(io::Error) -> Self {
         move |error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Self::Absent(asked.clone()),

@@ -1,12 +1,15 @@
-//! Reads from a web server or an aggregator of Walrus, and copes with what proxies and caches do to
-//! answers.
+//! Downloads files over HTTP, and handles redirects, proxies and caches.
+//!
+//! The server is either a store or an *aggregator*. A store serves static files, including its
+//! *catalog*, which lists its snapshots. An aggregator is a Walrus server that rebuilds a blob from
+//! slivers on request. The server's URL may have secrets: a password, or a token in its query.
 //!
 //! A request passes through these layers, from the top:
 //!
 //! 1. `get` asks for the entire file if a range does not work, and decompresses the answer.
 //! 2. `send_to_aggregator` and `send_for_catalog` add the rules for blobs and for the catalog.
 //! 3. `send` chooses which cached copies are acceptable.
-//! 4. `send_as` follows redirects, and keeps the URL's secrets from other hosts.
+//! 4. `send_with_redirects` follows redirects, and keeps the URL's secrets from other hosts.
 //! 5. `send_once` sends one request.
 
 use std::cell::{Cell, RefCell};
@@ -24,9 +27,9 @@ use super::aggregator::is_blob;
 use super::answer::{Body, Encoding, Stream};
 use super::cache::{self, Freshness};
 use super::error::{Asked, SourceError};
-use super::range::part_in;
+use super::range::file_part_in;
 use super::role::Role;
-use super::status::{check_status, mentions};
+use super::status::{check_status, error_body_contains};
 use crate::catalog::CATALOG;
 use crate::location::{Location, is_authenticated};
 use crate::obstacle::{Obstacle, PROXY_PASSWORD, Server};
@@ -34,34 +37,40 @@ use crate::resolver::BlockingResolver;
 use crate::secrets::Secrets;
 use crate::{net, tls};
 
-/// How long an aggregator may take to start its answer. Behind a cold cache, it first rebuilds the
-/// whole blob: about 30 seconds for 130 MB.
-const AGGREGATOR_START: Duration = Duration::from_secs(300);
+/// How long an aggregator may take to start its response. If the blob is not cached, the aggregator
+/// first rebuilds all of it, which takes about 30 seconds for 130 MB.
+const AGGREGATOR_START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How long an aggregator may pause within an answer. A cache may be fetching its next slice.
-const AGGREGATOR_SILENCE: Duration = Duration::from_secs(90);
+/// How long an aggregator may pause within a response. A cache in front of it may be fetching the
+/// next slice of the blob.
+const AGGREGATOR_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// No shorter range is requested after `BLOB_TOO_LARGE`. The limit counts whole slivers, and none
-/// is this short.
+/// The shortest range that is tried after an aggregator has answered `BLOB_TOO_LARGE`, in bytes. A
+/// shorter range would not help: the aggregator's limit counts whole slivers, which are longer.
 const MIN_RANGE: u64 = 1 << 10;
 
 const MAX_REDIRECTS: usize = 10;
 
-/// A peer's catalog that a cache has held for longer is rejected. Peers publish every hour.
+/// The shortest query value that counts as a secret in a redirect's path. A shorter value, such as
+/// `testnet`, can be in a path by chance.
+const MIN_SECRET_LENGTH: usize = 8;
+
+/// A peer's catalog is rejected if a cache has held it for longer than this. Peers publish every
+/// hour.
 const MAX_CATALOG_AGE: Duration = Duration::from_secs(60 * 60);
 
 /// The client for the files under one address.
 pub(crate) struct Http {
     client: Client,
     base: Url,
-    /// The address with `http://`, for the advice to servers without encryption.
-    plain: String,
+    /// The address with the scheme `http://`. Error messages suggest it if the server has no TLS.
+    plain_url: String,
     role: Role,
-    /// Which copies of a snapshot are accepted.
+    /// Which cached copies are accepted. [`Self::send`] is stricter for files other than snapshots.
     freshness: Cell<Freshness>,
-    /// Whether answers are trusted only because they come over TLS or loopback, as a peer's are. No
-    /// redirect may then lead to a URL without that protection.
-    is_believed: bool,
+    /// Whether every redirect must use TLS or stay on this machine, as `base` does. This applies to
+    /// peers: their responses cannot be verified, so only the connection prevents forgery.
+    requires_secure_channel: bool,
     /// The URL that last sent the catalog, if a redirect led there.
     redirected_catalog: RefCell<Option<Url>>,
     /// The longest range that is requested, in bytes. It shrinks to fit an aggregator's
@@ -75,22 +84,24 @@ pub(crate) struct Http {
 impl Http {
     /// Makes a client for the files under `base`, the address in `location`.
     pub(super) fn new(location: &Location, base: &Url, role: Role) -> Result<Self, SourceError> {
-        let is_believed = role == Role::Peer && is_authenticated(base);
+        let requires_secure_channel = role == Role::Peer && is_authenticated(base);
         let mut options = net::options();
         if role == Role::Peer {
+            // Each peer is read on a thread of the caller, which can block on the DNS lookup.
             options = options.dns_resolver(BlockingResolver);
         }
-        if is_believed && base.scheme() == "http" {
-            // The answer is believed because it never leaves this machine.
+        if requires_secure_channel && base.scheme() == "http" {
+            // Plain HTTP is secure only while it stays on this machine, so it must not go through a
+            // proxy.
             options = options.no_proxy();
         }
         Ok(Self {
             client: net::client(options).map_err(|error| SourceError::Open(error.into()))?,
             base: base.clone(),
-            plain: location.to_string().replacen("https://", "http://", 1),
+            plain_url: location.to_string().replacen("https://", "http://", 1),
             role,
             freshness: Cell::default(),
-            is_believed,
+            requires_secure_channel,
             redirected_catalog: RefCell::default(),
             max_range: Cell::new(u64::MAX),
             cached_blob: Mutex::default(),
@@ -100,14 +111,15 @@ impl Http {
     /// The URL of the store that last sent the catalog, if a redirect led there.
     pub(super) fn redirected_to(&self) -> Option<Url> {
         let mut url = self.redirected_catalog.borrow().clone()?;
-        // If the catalog has another file name, that name stays in the store's URL, because one
-        // directory may have the catalogs of several stores.
+        // The store's URL is the catalog's URL without `catalog.json`. If the redirect led to a
+        // different file name, that name stays in the URL, because one directory may have the
+        // catalogs of several stores.
         let file = url.path().trim_end_matches('/');
         let store = file.strip_suffix(&format!("/{CATALOG}")).unwrap_or(file);
         let path = format!("{store}/");
         url.set_path(&path);
         url.set_fragment(None);
-        cache::unmark_url(&mut url);
+        cache::remove_bypass_query(&mut url);
         Some(url)
     }
 
@@ -120,7 +132,7 @@ impl Http {
         });
     }
 
-    /// Asks for a file, or a part of it. The answer may have only the start of the part.
+    /// Requests a file, or a range of it. The response may end before the range does.
     pub(super) async fn get(&self, asked: Asked) -> Result<Body, SourceError> {
         let mut response = self.send_for_file(&asked).await?;
         if let Some(advice) = self.advice_on_setup(&mut response).await {
@@ -139,13 +151,15 @@ impl Http {
         }
 
         check_status(&mut response, &asked).await?;
-        let part = part_in(&response, &asked, encoding.is_some())?;
-        let silence = if is_blob(&asked.name) {
-            AGGREGATOR_SILENCE
+        let is_compressed = encoding.is_some();
+        let part = file_part_in(&response, &asked, is_compressed)?;
+
+        let idle_timeout = if is_blob(&asked.name) {
+            AGGREGATOR_IDLE_TIMEOUT
         } else {
             net::SILENCE
         };
-        let mut stream = stream_of(response, silence);
+        let mut stream = stream_of(response, idle_timeout);
         if let Some(encoding) = encoding {
             stream = encoding.decode(stream).await;
         }
@@ -186,13 +200,15 @@ impl Http {
         }
 
         let is_plain = self.base.scheme() == "http";
-        // nginx completes the handshake, and sends this page instead of an alert.
-        if !is_plain && mentions(response, b"No required SSL certificate").await {
+        // If nginx requires a client certificate and gets none, it still completes the TLS
+        // handshake, and then sends an error page with this text.
+        if !is_plain && error_body_contains(response, b"No required SSL certificate").await {
             return Some(format!("the server {}", tls::CLIENT_CERTIFICATE));
         }
-        // nginx, Apache and servers in Go name the protocol that they expect.
-        if is_plain && mentions(response, b"HTTPS").await {
-            let address = self.plain.replacen("http://", "https://", 1);
+        // If plain HTTP arrives on a TLS port, nginx, Apache and Go servers mention HTTPS in their
+        // error page.
+        if is_plain && error_body_contains(response, b"HTTPS").await {
+            let address = self.plain_url.replacen("http://", "https://", 1);
             return Some(format!("the server only accepts TLS: use {address}"));
         }
         None
@@ -201,14 +217,18 @@ impl Http {
     /// Asks for the catalog, and asks again if a cache answers with an old copy.
     async fn send_for_catalog(&self, asked: &Asked) -> Result<Response, SourceError> {
         let mut response = self.send(asked, None).await?;
-        if !cache::age(&response).is_zero()
-            && let Ok(fresh) = self.send_as(Freshness::bypassing(), asked, None).await
+        let is_from_cache = !cache::age(&response).is_zero();
+        if is_from_cache
+            && let Ok(fresh) = self
+                .send_with_redirects(Freshness::bypassing(), asked, None)
+                .await
             && fresh.status().is_success()
         {
             response = fresh;
         }
 
-        // A mirror's catalog is only a hint, but a peer's is its vote.
+        // A mirror's catalog only helps to find files, which are verified later. But a peer's
+        // catalog says which snapshots that peer votes for, so it must be recent.
         let age = cache::age(&response);
         if self.role == Role::Peer && age > MAX_CATALOG_AGE {
             return Err(asked.answered(format!(
@@ -220,10 +240,11 @@ impl Http {
         Ok(response)
     }
 
-    /// Asks for a blob, and for ever shorter ranges while the aggregator answers that they are too
+    /// Requests a blob. Halves the requested range each time the aggregator rejects it as too
     /// large.
     async fn send_to_aggregator(&self, asked: &Asked) -> Result<Response, SourceError> {
-        // The lock is held only if the blob is not yet in the aggregator's cache.
+        // If the aggregator has not cached this blob yet, keep the lock until it responds. Other
+        // requests then wait, instead of making it rebuild the blob again.
         let cached_blob = self.cached_blob.lock().await;
         let mut held_lock = if *cached_blob == asked.name {
             drop(cached_blob);
@@ -245,38 +266,43 @@ impl Http {
             }
 
             let is_too_large = response.status().is_client_error()
-                && mentions(&mut response, b"BLOB_TOO_LARGE").await;
+                && error_body_contains(&mut response, b"BLOB_TOO_LARGE").await;
             if !is_too_large {
                 return Ok(response);
             }
 
-            let half = wanted.map_or(0, |range| (range.end - range.start) / 2);
+            let half = match wanted {
+                Some(range) => (range.end - range.start) / 2,
+                // A request for the entire blob has no range to shorten.
+                None => 0,
+            };
             if half < MIN_RANGE {
                 return Err(
                     asked.answered("BLOB_TOO_LARGE: its max-blob-size is too small for this blob")
                 );
             }
-            self.max_range.update(|most| most.min(half));
+            self.max_range.update(|max_range| max_range.min(half));
         }
     }
 
-    /// Sends a request for the range `wanted`, or for the entire file. It may differ from the range
-    /// in `asked`, which error messages name.
+    /// Requests the range `wanted` of the file in `asked`, or the entire file if `wanted` is
+    /// `None`. The range in `asked` is used only in error messages.
     async fn send(
         &self,
         asked: &Asked,
         wanted: Option<&Range<u64>>,
     ) -> Result<Response, SourceError> {
-        // Some of the small files cannot be verified, so an old copy would go unnoticed.
+        // Files other than snapshots are always revalidated. Some of them cannot be verified, so a
+        // stale copy would go unnoticed.
         let freshness = match self.freshness.get() {
             Freshness::Cached if !is_snapshot(&asked.name) => Freshness::Revalidated,
             freshness => freshness,
         };
-        self.send_as(freshness, asked, wanted).await
+        self.send_with_redirects(freshness, asked, wanted).await
     }
 
     /// Sends a request, and follows its redirects.
-    async fn send_as(
+    async fn send_with_redirects(
         &self,
         freshness: Freshness,
         asked: &Asked,
@@ -286,11 +312,11 @@ impl Http {
         let mut url = url.map_err(|error| SourceError::Open(error.into()))?;
         // The query can be a secret that gives access to all files under the address.
         url.set_query(self.base.query());
-        freshness.mark_url(&mut url);
+        freshness.add_bypass_query(&mut url);
 
         for redirects in 0..MAX_REDIRECTS {
             let response = self.send_once(&url, freshness, asked, wanted).await?;
-            let Some(next) = self.redirect(&url, &response) else {
+            let Some(next) = self.redirect_target(&url, &response) else {
                 if asked.name == CATALOG {
                     let redirected = (redirects > 0).then_some(url);
                     self.redirected_catalog.replace(redirected);
@@ -303,7 +329,7 @@ impl Http {
                     asked.answered("a redirect that would send the URL's query to another host")
                 );
             }
-            if self.is_believed && !is_authenticated(&next) {
+            if self.requires_secure_channel && !is_authenticated(&next) {
                 return Err(asked.answered("a redirect to http://, where the answer can be forged"));
             }
             url = next;
@@ -322,28 +348,29 @@ impl Http {
             .client
             .get(url.clone())
             .header(ACCEPT_ENCODING, "identity");
-        let mut request = freshness.mark_request(request);
+        let mut request = freshness.add_cache_headers(request);
         if let Some(Range { start, end }) = wanted {
             // Aggregators refuse a range without an end.
             request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
         }
 
-        let patience = if is_blob(&asked.name) {
-            AGGREGATOR_START
+        let start_timeout = if is_blob(&asked.name) {
+            AGGREGATOR_START_TIMEOUT
         } else {
             net::SILENCE
         };
-        let Ok(response) = timeout(net::scaled(patience), request.send()).await else {
+        let Ok(response) = timeout(net::scaled(start_timeout), request.send()).await else {
             return Err(SourceError::Silent(asked.clone()));
         };
-        response.map_err(|error| self.explain(url, asked, error))
+        response.map_err(|error| self.connection_error(url, asked, error))
     }
 
-    /// The error for a request to `url` that got no answer.
-    fn explain(&self, url: &Url, asked: &Asked, error: reqwest::Error) -> SourceError {
+    /// The error for a request to `url` that got no response. It has advice if the cause is a known
+    /// [`Obstacle`].
+    fn connection_error(&self, url: &Url, asked: &Asked, error: reqwest::Error) -> SourceError {
         let server = Server {
             host: &url[Position::BeforeHost..Position::AfterPort],
-            plain_url: &self.plain,
+            plain_url: &self.plain_url,
             proxied_scheme: Some(url.scheme()),
         };
         match Obstacle::find(&error, &server) {
@@ -352,42 +379,42 @@ impl Http {
         }
     }
 
-    /// Whether `url` is on the mirror's own server.
-    fn is_own(&self, url: &Url) -> bool {
+    /// Whether `url` is on the same server as the base URL. An upgrade from HTTP to HTTPS counts as
+    /// the same server.
+    fn is_same_server(&self, url: &Url) -> bool {
         let base = &self.base;
         let is_upgrade =
             base.scheme() == "http" && url.scheme() == "https" && url.host() == base.host();
         is_upgrade || url.origin() == base.origin()
     }
 
-    /// Whether the path of `url` would give another host a value of the mirror's query, as the URL
-    /// of a login page can.
+    /// Whether `url` is on another server, and has a secret from the base URL's query in its path.
+    /// A redirect to a login page can embed the original URL in this way.
     fn reveals_secret(&self, url: &Url) -> bool {
-        if self.is_own(url) {
+        if self.is_same_server(url) {
             return false;
         }
 
-        let mut tokens = Secrets::default();
-        tokens.add(&format!("?{}", self.base.query().unwrap_or_default()));
+        let mut secrets = Secrets::default();
+        secrets.add(&format!("?{}", self.base.query().unwrap_or_default()));
         for (_, value) in self.base.query_pairs() {
-            // A short value, such as `testnet`, can be in a path by chance.
-            if value.len() >= 8 {
-                tokens.add(&value);
+            if value.len() >= MIN_SECRET_LENGTH {
+                secrets.add(&value);
             }
         }
-        tokens.are_in(url.path())
+        secrets.are_in(url.path())
     }
 
-    /// The target of a redirect. Only the mirror's own server gets the password and the query of
-    /// the mirror's URL.
-    fn redirect(&self, from: &Url, response: &Response) -> Option<Url> {
+    /// The URL that `response` redirects to, or `None` if it is not a valid redirect. The base
+    /// URL's password and query are passed on only to the same server.
+    fn redirect_target(&self, from: &Url, response: &Response) -> Option<Url> {
         if !response.status().is_redirection() {
             return None;
         }
         let location = response.headers().get(LOCATION)?.to_str().ok()?;
         let mut next = from.join(location).ok()?;
 
-        if self.is_own(&next) {
+        if self.is_same_server(&next) {
             next.set_username(self.base.username()).ok()?;
             next.set_password(self.base.password()).ok()?;
         } else {
@@ -396,15 +423,16 @@ impl Http {
         matches!(next.scheme(), "http" | "https").then_some(next)
     }
 
-    /// Removes the parameters that repeat the mirror's query. Servers often append the query of the
-    /// request to a redirect's target, or embed the request's URL in a parameter.
+    /// Removes the query parameters of `target` that repeat the base URL's query or contain its
+    /// secrets. Servers often append the request's query to a redirect's target, or embed the
+    /// request's URL in a parameter.
     fn remove_secrets_from_query(&self, target: &mut Url) {
-        let (Some(own_query), Some(target_query)) = (self.base.query(), target.query()) else {
+        let (Some(base_query), Some(target_query)) = (self.base.query(), target.query()) else {
             return;
         };
 
         let secrets = Secrets::of(&self.base);
-        let is_copied = |pair: &str| own_query.split('&').any(|own_pair| own_pair == pair);
+        let is_copied = |pair: &str| base_query.split('&').any(|base_pair| base_pair == pair);
         let harmless: Vec<&str> = target_query
             .split('&')
             .filter(|pair| !is_copied(pair) && !secrets.are_in(pair))
@@ -419,10 +447,10 @@ impl Http {
     }
 }
 
-/// The body of `response`, which fails after `silence` without a byte.
-fn stream_of(response: Response, silence: Duration) -> Stream {
+/// Streams the body of `response`. The stream fails if no byte arrives for `idle_timeout`.
+fn stream_of(response: Response, idle_timeout: Duration) -> Stream {
     let pieces = stream::try_unfold(response, move |mut response| async move {
-        let received = timeout(net::scaled(silence), response.chunk()).await?;
+        let received = timeout(net::scaled(idle_timeout), response.chunk()).await?;
         let piece = received.map_err(reqwest::Error::without_url)?;
         Ok(piece.map(|piece| (piece, response)))
     });

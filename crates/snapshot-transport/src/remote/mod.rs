@@ -1,5 +1,7 @@
-//! Reads a file or a range of it from any kind of [`Location`], as a stream. Retries and proofs are
-//! the caller's part.
+//! Reads a file, or a range of it, from a *source*: a directory, a web server, a bucket or a Walrus
+//! aggregator. [`Remote`] gives all of them one interface.
+//!
+//! The caller is responsible for retries, and for verifying the bytes.
 
 mod aggregator;
 mod answer;
@@ -34,26 +36,27 @@ use crate::location::{Location, explain_missing_directory};
 use crate::net;
 
 /// Bytes of a local file that are read at once.
-const PIECE: usize = 256 << 10;
+const READ_CHUNK_SIZE: usize = 256 << 10;
 
-/// How long a source may take for a small file or a header. A silent connection fails earlier, and
-/// is tried again.
+/// How long a source may take to send a small file or a snapshot's header. A connection that sends
+/// nothing times out sooner, and is retried.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open source.
 pub(crate) enum Remote {
     Directory(PathBuf),
     Http(Http),
+    /// An aggregator: a Walrus HTTP server that serves blobs by their ID.
     Walrus(Http),
     Bucket(Box<Bucket>),
 }
 
 impl Remote {
-    /// Opens a source, without a request to it.
+    /// Opens a source. Sends no request yet.
     pub(crate) fn open(location: &Location, role: Role) -> Result<Self, SourceError> {
         Ok(match location {
             Location::Directory(path) => {
-                // Reported at once: an address without `http://` is taken for a directory.
+                // Check the directory now, because it may be a URL whose `http://` was forgotten.
                 fs::read_dir(path).map_err(|error| {
                     SourceError::Open(explain_missing_directory(path, error).into())
                 })?;
@@ -71,7 +74,8 @@ impl Remote {
         })
     }
 
-    /// The name under which this source has the blob that others have as the file `name`.
+    /// The name by which to request a snapshot from this source. A store has the snapshot as the
+    /// file `name`, while an aggregator serves it by `blob_id`.
     pub(crate) fn name_of(&self, name: &str, blob_id: BlobId) -> String {
         match self {
             Self::Walrus(_) => blob_name(blob_id),
@@ -97,7 +101,8 @@ impl Remote {
         }
     }
 
-    /// The store that last sent the catalog, if a redirect led there.
+    /// The store to which the last request for the catalog (a store's list of its snapshots) was
+    /// redirected. `None` if there was no redirect.
     pub(crate) fn redirected_to(&self) -> Option<Location> {
         match self {
             Self::Http(http) => http.redirected_to().map(Location::Http),
@@ -138,13 +143,15 @@ impl Remote {
         match self {
             Self::Http(http) | Self::Walrus(http) => {
                 let body = http.get(asked).await?;
-                // `Mirrors::named` hides the secrets of the URL later.
+                // The error quotes the page unchanged. `Mirrors::named` removes the URL's secrets
+                // before the error is shown.
                 body.refuse_page(|words| words).await
             }
             Self::Directory(root) => get_from_directory(root, asked),
             Self::Bucket(bucket) => {
                 let body = get_from_bucket(bucket, asked).await?;
-                // The endpoint of a bucket may be a web console by mistake.
+                // The operator may have configured the URL of a web console as the bucket's
+                // endpoint.
                 body.refuse_page(|words| bucket.hide(&words)).await
             }
         }
@@ -154,7 +161,7 @@ impl Remote {
 fn get_from_directory(root: &Path, asked: Asked) -> Result<Body, SourceError> {
     let path = root.join(&asked.name);
     let metadata = fs::metadata(&path).map_err(SourceError::io(&asked))?;
-    // Opening a pipe blocks until another process writes to it.
+    // Check the type first, because opening a named pipe blocks until another process writes to it.
     if !metadata.is_file() {
         return Err(SourceError::Absent(asked));
     }
@@ -163,7 +170,8 @@ fn get_from_directory(root: &Path, asked: Asked) -> Result<Body, SourceError> {
     let length = metadata.len();
     let wanted = asked.bytes.clone().unwrap_or(0..length);
     let range = wanted.start.min(length)..wanted.end.min(length);
-    let pieces = net::pieces(file, range.clone(), PIECE).map(|piece| piece.map_err(Into::into));
+    let pieces =
+        net::pieces(file, range.clone(), READ_CHUNK_SIZE).map(|piece| piece.map_err(Into::into));
     Ok(Body {
         asked,
         part: Part::of(range, Some(length)),
@@ -194,7 +202,7 @@ fn bucket_error(bucket: &Bucket, asked: &Asked, error: &object_store::Error) -> 
     let reason = bucket.explain(error);
     match error {
         error if is_absent(error) => SourceError::Absent(asked),
-        // The refusal may be about this file alone.
+        // Unlike a failed authentication, this error may affect only the requested file.
         PermissionDenied { .. } => SourceError::Denied(reason),
         Unauthenticated { .. } => SourceError::Open(reason.into()),
         error if is_transient(error) => SourceError::Network {

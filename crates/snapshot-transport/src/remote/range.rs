@@ -1,4 +1,5 @@
-//! Decides from the status and headers of an answer which bytes of a file it has.
+//! Determines from the status and headers of an HTTP response which bytes of a file it contains.
+//! Servers and caches do not always send exactly the requested range.
 
 use std::ops::Range;
 
@@ -8,12 +9,14 @@ use reqwest::{Response, StatusCode};
 use super::answer::{Part, UNKNOWN_END};
 use super::error::{Asked, SourceError};
 
-/// The part of the file that `response` has. The length of a compressed file is not known.
-pub(super) fn part_in(
+/// The part of the file that `response` contains. Fails if that part does not suit the request
+/// `asked`.
+pub(super) fn file_part_in(
     response: &Response,
     asked: &Asked,
     is_compressed: bool,
 ) -> Result<Part, SourceError> {
+    // The `Content-Length` of a compressed body does not give its length after decompression.
     let body_length = if is_compressed {
         None
     } else {
@@ -28,7 +31,8 @@ pub(super) fn part_in(
         return Ok(part);
     }
 
-    // The server ignored the range, and sends the entire file. Only its start is of use.
+    // The server ignored the range, and sends the entire file. That is useful only if the range
+    // starts at offset 0.
     if wanted.start > 0 {
         return Err(SourceError::NoRanges(asked.clone()));
     }
@@ -46,15 +50,16 @@ fn part_by_content_range(
     let has_partial_status = response.status() == StatusCode::PARTIAL_CONTENT;
     let header = response.headers().get(CONTENT_RANGE);
     let header = header.and_then(|value| value.to_str().ok()).unwrap_or("");
-    let other_range = || asked.answered(format!("the range {header:?}"));
+    let wrong_range_error = || asked.answered(format!("the range {header:?}"));
 
-    let Some((sent, file_length)) = content_range(header) else {
+    let Some((sent, file_length)) = parse_content_range(header) else {
         if has_partial_status {
-            return Err(other_range());
+            return Err(wrong_range_error());
         }
         return Ok(None);
     };
-    // Some servers send a range with the status 200, so the length must confirm that status.
+    // The status 200 should mean the entire file, but some servers also use it for a range. So the
+    // body must have the file's length too.
     let is_entire_file = !has_partial_status && body_length.is_some() && body_length == file_length;
     if is_entire_file {
         return Ok(None);
@@ -62,18 +67,18 @@ fn part_by_content_range(
 
     let lengths_agree = body_length.is_none_or(|length| length == sent.end - sent.start);
     if !lengths_agree || !sent.contains(&wanted.start) {
-        return Err(other_range());
+        return Err(wrong_range_error());
     }
     // A cache may start or end its answer at the boundary of one of its blocks.
     Ok(Some(Part {
-        before: wanted.start - sent.start,
+        bytes_to_skip: wanted.start - sent.start,
         range: wanted.start..wanted.end.min(sent.end),
         length: file_length,
     }))
 }
 
 /// Parses `bytes 0-99/1234` into the range, and the length of the file unless that is `*`.
-fn content_range(header: &str) -> Option<(Range<u64>, Option<u64>)> {
+fn parse_content_range(header: &str) -> Option<(Range<u64>, Option<u64>)> {
     let (range, length) = header.strip_prefix("bytes ")?.split_once('/')?;
     let (first, last) = range.split_once('-')?;
     let first: u64 = first.parse().ok()?;
@@ -95,7 +100,8 @@ mod tests {
 
     use super::*;
 
-    /// Mostly small numbers, so that ranges overlap, and those at which arithmetic overflows.
+    /// Generates mostly small offsets, so that ranges overlap, and some near `u64::MAX`, where
+    /// arithmetic overflows.
     fn offset() -> impl Strategy<Value = u64> {
         prop_oneof![8 => 0_u64..12, 1 => u64::MAX - 2..=u64::MAX]
     }
@@ -124,7 +130,8 @@ mod tests {
         ) {
             let expected =
                 (first <= last && last < length).then(|| (first..last + 1, Some(length)));
-            prop_assert_eq!(content_range(&format!("bytes {first}-{last}/{length}")), expected);
+            let header = format!("bytes {first}-{last}/{length}");
+            prop_assert_eq!(parse_content_range(&header), expected);
         }
 
         #[test]
@@ -141,7 +148,7 @@ mod tests {
                 .body(vec![0; body_length as usize])
                 .expect("a valid response");
             let asked = Asked { name: "file".to_owned(), bytes: Some(start..start + count) };
-            let Ok(part) = part_in(&response.into(), &asked, is_compressed) else {
+            let Ok(part) = file_part_in(&response.into(), &asked, is_compressed) else {
                 return Ok(());
             };
 
@@ -149,19 +156,19 @@ mod tests {
             prop_assert!((start..=start + count).contains(&part.range.end));
             prop_assert!(part.length.is_none_or(|length| part.range.end <= length));
             if !is_compressed {
-                prop_assert!(part.before + (part.range.end - start) <= body_length);
+                prop_assert!(part.bytes_to_skip + (part.range.end - start) <= body_length);
             }
             // The body starts where the header says, or else it is the entire file.
-            let body_start = start - part.before;
-            let stated_start = content_range(&header).map(|(range, _)| range.start);
+            let body_start = start - part.bytes_to_skip;
+            let stated_start = parse_content_range(&header).map(|(range, _)| range.start);
             prop_assert!(stated_start == Some(body_start) || (status, body_start) == (200, 0));
         }
     }
 
     #[test]
-    fn a_content_range_is_read_strictly() {
-        assert_eq!(content_range("bytes 0-9/20"), Some((0..10, Some(20))));
-        assert_eq!(content_range("bytes 5-9/*"), Some((5..10, None)));
+    fn content_range_rejects_malformed_headers() {
+        assert_eq!(parse_content_range("bytes 0-9/20"), Some((0..10, Some(20))));
+        assert_eq!(parse_content_range("bytes 5-9/*"), Some((5..10, None)));
         for wrong in [
             "",
             "bytes */20",
@@ -170,7 +177,7 @@ mod tests {
             "0-9/20",
             "bytes 0-18446744073709551615/*",
         ] {
-            assert_eq!(content_range(wrong), None, "{wrong}");
+            assert_eq!(parse_content_range(wrong), None, "{wrong}");
         }
     }
 }

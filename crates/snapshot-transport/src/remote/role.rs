@@ -1,10 +1,12 @@
 //! Whether a source is read as a mirror or as a peer.
 
-/// What a source is asked for.
+/// The purpose for which a source is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Files that are verified afterwards. Several mirrors share one thread.
+    /// An untrusted source of downloads. Its files are verified after they arrive. Several mirrors
+    /// are read concurrently on one thread.
     Mirror,
-    /// Only its catalog, which nothing verifies. Each peer is read on a thread of the caller.
+    /// Another operator's store, whose catalog (its list of snapshots) counts as a vote. Only the
+    /// catalog is read, and it cannot be verified. Reading a peer blocks the calling thread.
     Peer,
 }

@@ -1,4 +1,5 @@
-//! Turns an answer with an error status into an error with the server's own reason.
+//! Converts an HTTP response with an error status into a [`SourceError`], which quotes the reason
+//! that the server gives in the body.
 
 use std::time::Duration;
 
@@ -10,17 +11,18 @@ use tokio::time::timeout;
 
 use super::answer::Encoding;
 use super::error::{Asked, SourceError};
-use super::text::{quoted, text_of};
+use super::text::{excerpt, text_of};
 use crate::markup::xml_element;
 use crate::net::retry_after;
 
 /// Reading an error's body stops after this many bytes.
 const MAX_BODY: usize = 4096;
 
-/// How long an error's body may take.
+/// How long to wait for the body of an error response.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The start of an error's body. It stays with its response, whose body can be read only once.
+/// The start of an error response's body. It is cached in the response's extensions, because a body
+/// can be read only once.
 #[derive(Clone)]
 struct ErrorBody(Bytes);
 
@@ -57,12 +59,13 @@ pub(super) async fn check_status(
     })
 }
 
-/// Whether the start of an error's body has `word`.
-pub(super) async fn mentions(response: &mut Response, word: &[u8]) -> bool {
+/// Whether the start of an error response's body contains `word`.
+pub(super) async fn error_body_contains(response: &mut Response, word: &[u8]) -> bool {
     let body = error_body(response).await;
     body.windows(word.len()).any(|window| window == word)
 }
 
+/// Reads the start of the body, or returns the bytes that an earlier call has read.
 async fn error_body(response: &mut Response) -> Bytes {
     if let Some(ErrorBody(body)) = response.extensions().get() {
         return body.clone();
@@ -84,15 +87,20 @@ async fn error_body(response: &mut Response) -> Bytes {
     body
 }
 
+/// Decompresses the start of `body`. Returns `None` if it is empty or corrupt.
 async fn decompressed_start(body: &Bytes, encoding: Encoding) -> Option<Bytes> {
     let encoded = stream::iter([Ok(body.clone())]).boxed();
-    let mut start = encoding.decode(encoded).await.next().await?.ok()?;
+    let mut decoded = encoding.decode(encoded).await;
+    let Some(Ok(mut start)) = decoded.next().await else {
+        return None;
+    };
     start.truncate(MAX_BODY);
     Some(start)
 }
 
-/// The code and message in an aggregator's JSON or a bucket's XML, or else the start of a text. A
-/// web page has no reason, because it usually only repeats the status.
+/// Extracts the server's reason from the `body` of an error response. The reason is the code and
+/// the message in a Walrus service's JSON or a bucket's XML, or else the start of a plain text.
+/// Returns `None` for a web page, which usually only repeats the status.
 fn reason_in(body: &[u8]) -> Option<String> {
     let text = &text_of(body);
     let json: Value = serde_json::from_str(text).unwrap_or_default();
@@ -106,18 +114,26 @@ fn reason_in(body: &[u8]) -> Option<String> {
         vec![text.to_owned()]
     };
 
-    let parts: Vec<String> = parts.iter().map(|part| quoted(part)).collect();
+    let parts: Vec<String> = parts.iter().map(|part| excerpt(part)).collect();
     let reason = parts.join(": ");
-    (!reason.is_empty()).then_some(reason)
+    if reason.is_empty() {
+        return None;
+    }
+    Some(reason)
 }
 
-/// The reason code and the message in the `error` of a Walrus service, or else all of its JSON.
+/// Extracts the reason code and the message from the JSON field `error` of a Walrus service's
+/// response. Either may be missing. If both are missing, returns the entire field as text.
 pub(crate) fn code_and_message(error: &Value) -> Vec<String> {
-    let mut details = error["details"].as_array().into_iter().flatten();
-    let code = details.find_map(|detail| detail["reason"].as_str());
+    let code = match error["details"].as_array() {
+        Some(details) => details.iter().find_map(|detail| detail["reason"].as_str()),
+        None => None,
+    };
     let message = error["message"].as_str().or(error.as_str());
-    if code.is_none() && message.is_none() {
-        return vec![error.to_string()];
+
+    match (code, message) {
+        (Some(code), Some(message)) => vec![code.to_owned(), message.to_owned()],
+        (Some(text), None) | (None, Some(text)) => vec![text.to_owned()],
+        (None, None) => vec![error.to_string()],
     }
-    code.into_iter().chain(message).map(str::to_owned).collect()
 }

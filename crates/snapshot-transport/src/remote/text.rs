@@ -6,8 +6,8 @@ use snapshot_trust::plain_text;
 use super::error::{Asked, SourceError};
 use crate::markup::unescaped;
 
-/// Characters of a page that are quoted.
-const QUOTED: usize = 120;
+/// The maximum number of characters that an error message quotes.
+const MAX_EXCERPT_CHARS: usize = 120;
 
 /// A web page starts with one of these, and no file of a store does.
 const PAGE_STARTS: [&str; 6] = ["<!doctype html", "<html", "<head", "<body", "<!--", "<?xml"];
@@ -25,7 +25,7 @@ pub(crate) fn words(beginning: &[u8]) -> Option<String> {
     if !PAGE_STARTS.iter().any(|tag| lower.starts_with(tag)) {
         return None;
     }
-    Some(quoted(&without_tags(text)))
+    Some(excerpt(&without_tags(text)))
 }
 
 /// Replaces each tag with a space.
@@ -41,19 +41,20 @@ fn without_tags(html: &str) -> String {
     text
 }
 
-/// Returns what follows the tag whose name `html` starts with; `None` if the tag does not end. The
-/// content of a script or style is skipped too.
+/// Skips one tag, and returns the text after it. `html` starts just after the tag's `<`. A script
+/// or style element is skipped up to and including its closing tag. Returns `None` if the tag does
+/// not end.
 fn skip_tag(html: &str) -> Option<&str> {
     let lower = html.to_ascii_lowercase();
     let code_element = ["script", "style"]
         .into_iter()
         .find(|name| lower.starts_with(name));
-    let last_tag = match code_element {
+    let last_tag_start = match code_element {
         Some(name) => lower.find(&format!("</{name}"))?,
         None => 0,
     };
 
-    let (_, after) = html.get(last_tag..)?.split_once('>')?;
+    let (_, after) = html.get(last_tag_start..)?.split_once('>')?;
     Some(after)
 }
 
@@ -62,20 +63,22 @@ fn skip_tag(html: &str) -> Option<&str> {
 pub(crate) fn refuse_text(name: &str, file: &[u8]) -> Result<(), SourceError> {
     let text = plain_text(file);
     let text = String::from_utf8_lossy(&text);
-    let is_document = JSON_FIELDS.iter().any(|field| text.contains(field));
-    if is_binary(&text) || is_document || text.trim().is_empty() {
+    let is_store_json = JSON_FIELDS.iter().any(|field| text.contains(field));
+    if is_binary(&text) || is_store_json || text.trim().is_empty() {
         return Ok(());
     }
 
     let asked = Asked::file(name);
-    let words = quoted(&text);
+    let words = excerpt(&text);
     Err(SourceError::WebPage { asked, words })
 }
 
-/// The text in the `body` of an error, which may be truncated. It is empty if the body is binary.
+/// Decodes the `body` of an error response, which may be truncated. Returns an empty string if the
+/// body is binary.
 pub(crate) fn text_of(body: &[u8]) -> String {
     let body = plain_text(body);
-    // UTF-16 may have no byte order mark.
+    // `plain_text` converts UTF-16 only if it has a byte order mark. Without that mark, removing
+    // the zero bytes makes its ASCII characters readable.
     let text = String::from_utf8_lossy(&body).replace('\0', "");
     if str::from_utf8(&body).is_err() && is_binary(&text) {
         return String::new();
@@ -87,17 +90,18 @@ fn is_binary(text: &str) -> bool {
     text.contains(|c: char| c.is_control() && !c.is_whitespace())
 }
 
-/// The start of `text` on one line, without escapes.
-pub(super) fn quoted(text: &str) -> String {
+/// The start of `text` on one line, with escapes such as `&amp;` decoded.
+pub(super) fn excerpt(text: &str) -> String {
     let text = unescaped(text);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let start: String = text.chars().take(QUOTED).collect();
+    let start: String = text.chars().take(MAX_EXCERPT_CHARS).collect();
     if start == text {
         return text;
     }
 
-    // The last word may be a truncated secret, which would not be recognized and hidden.
+    // Drop the last word, which may be part of a secret. Secrets are hidden later by searching for
+    // them, and that search would miss a truncated secret.
     let is_separator = |c: char| " \"'?&".contains(c);
-    let words = start.trim_end_matches(|c| !is_separator(c));
-    format!("{words}...")
+    let whole_words = start.trim_end_matches(|c| !is_separator(c));
+    format!("{whole_words}...")
 }

@@ -1,8 +1,10 @@
 //! A bucket as a [`Store`]: S3 or a compatible service, Google Cloud Storage, or Azure.
 //!
-//! Each method blocks on its requests. A snapshot is sent as a multipart upload. A bucket has no
-//! locks, so the catalog is changed by a conditional write, which succeeds only if the catalog
-//! still has the version that was read.
+//! Each method blocks on its requests. A snapshot is sent as a multipart upload.
+//!
+//! Several machines may update the *catalog*, the file that lists the store's snapshots. A bucket
+//! has no locks, so the catalog is changed by a conditional write, which succeeds only if the
+//! catalog still has the version that was read.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -28,53 +30,54 @@ use crate::location::without_secrets;
 use crate::net::{self, runtime};
 use crate::remote::{text_of, words};
 
-/// Bytes that one request sends. S3 demands 5 MiB or more, and permits 10,000 parts, which hold any
-/// blob.
+/// The size of each part of a multipart upload, in bytes. S3 requires at least 5 MiB, and allows
+/// 10,000 parts. That many parts of this size are enough for any blob.
 const PART_SIZE: usize = 8 << 20;
 
-/// Parts that are sent at the same time, each in memory.
+/// How many parts are uploaded concurrently. Each of them is held in memory.
 const PARTS_AT_ONCE: usize = 4;
 
-/// How often a request is repeated after a transient failure, which takes some ten seconds.
+/// How many times a request is retried after a transient failure. The retries take about ten
+/// seconds in total.
 const RETRIES: usize = 6;
 
-/// How much longer the pause is each time that others changed the catalog first.
+/// The pause after a failed conditional write grows by this much with each attempt.
 const PAUSE_STEP: Duration = Duration::from_millis(50);
 
-/// How long a store may take to forget an upload that is given up.
+/// How long to wait for the store to abort a failed upload.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often a change of the catalog is tried while others change it, too.
+/// How many times an update of the catalog is tried if it conflicts with other writers.
 const UPDATE_ATTEMPTS: u32 = 50;
 
-/// How often a conditional write of an unchanged catalog may be rejected.
+/// An update fails after this many consecutive conditional writes were rejected although no other
+/// writer had changed the catalog.
 const MAX_REJECTIONS: u32 = 4;
 
-/// How often a conditional write is repeated after an answer with the status 400.
+/// How many times a conditional write is retried after the status 400 (Bad Request).
 const BAD_REQUEST_RETRIES: u32 = 2;
 
 /// The attribute with the blob ID of a snapshot. Azure permits no hyphen in its name.
-const BLOB_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("blobid"));
+const BLOB_ID_ATTRIBUTE: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("blobid"));
 
-/// A bucket, or what is in it under a prefix.
+/// A store in a bucket, either at its root or under a prefix.
 pub struct BucketStore<'a> {
     address: String,
     bucket: Bucket,
     runtime: Runtime,
     progress: &'a Progress,
     on_delay: &'a dyn Fn(&str),
-    /// Whether `on_delay` was called.
-    is_delayed: Cell<bool>,
+    has_reported_delay: Cell<bool>,
 }
 
 impl<'a> BucketStore<'a> {
-    /// The store at an address that begins with `s3://`, `gs://` or `az://`. Credentials and
+    /// Opens the store at an address that begins with `s3://`, `gs://` or `az://`. Credentials and
     /// settings come from the environment, under the names that each provider's own tools use.
-    /// `on_delay` is told why a request is tried again, when that happens for the first time.
+    /// `on_delay` is called at most once, with the reason for the first retry of a request.
     ///
     /// # Errors
     ///
-    /// If settings are missing or make no sense. Nothing is asked of the store yet.
+    /// If settings are missing or invalid. No request is sent yet.
     pub fn open(
         address: &Url,
         progress: &'a Progress,
@@ -95,25 +98,27 @@ impl<'a> BucketStore<'a> {
             runtime,
             progress,
             on_delay,
-            is_delayed: Cell::new(false),
+            has_reported_delay: Cell::new(false),
         })
     }
 
     /// Calls `on_delay`, unless it was called before.
     fn report_delay(&self, reason: &str) {
-        if !self.is_delayed.replace(true) {
+        if !self.has_reported_delay.get() {
+            self.has_reported_delay.set(true);
             (self.on_delay)(reason);
         }
     }
 
-    /// Runs a request about the file `name`, unless the job is cancelled.
+    /// Runs `request`, and blocks until it finishes or is cancelled through `self.progress`.
+    /// `action` and the file's `name` are for the error message.
     fn run<T>(
         &self,
         action: &'static str,
         name: &str,
         request: impl AsyncFnMut(&dyn ObjectStore) -> object_store::Result<T>,
     ) -> Result<T, StoreError> {
-        let check = || {
+        let periodic_check = || {
             if let Some(reason) = self.bucket.delay() {
                 self.report_delay(reason);
             }
@@ -125,13 +130,13 @@ impl<'a> BucketStore<'a> {
             source,
         };
 
-        let waiting = net::wait(self.bucket.call(request), check);
+        let waiting = net::wait(self.bucket.call(request), periodic_check);
         // Waiting fails only if the job is cancelled.
         let answer = self.runtime.block_on(waiting).map_err(failed)?;
-        answer.map_err(|error| failed(self.explain(&error)))
+        answer.map_err(|error| failed(self.to_io_error(&error)))
     }
 
-    fn explain(&self, error: &Error) -> io::Error {
+    fn to_io_error(&self, error: &Error) -> io::Error {
         let kind = if is_full(error) {
             io::ErrorKind::StorageFull
         } else {
@@ -140,7 +145,7 @@ impl<'a> BucketStore<'a> {
         io::Error::new(kind, self.bucket.explain(error))
     }
 
-    /// As [`Self::run`], but returns `None` if the file is missing.
+    /// Like [`Self::run`], but returns `None` if the file is missing.
     fn run_unless_missing<T>(
         &self,
         action: &'static str,
@@ -153,8 +158,7 @@ impl<'a> BucketStore<'a> {
         })
     }
 
-    /// As [`Store::read`], with the file's version, by which a later write notices that others
-    /// replaced it.
+    /// Like [`Store::read`], but also returns the file's version, for a later conditional write.
     fn read_with_version(
         &self,
         name: &str,
@@ -177,17 +181,19 @@ impl<'a> BucketStore<'a> {
             }
             bytes.truncate(limit);
 
-            // A web page ends up in an error message, and may repeat the request's secrets.
-            if words(&bytes).is_some() {
+            // A wrong endpoint may send a web page instead of the file. An error message will quote
+            // that page, so hide any of the request's secrets that it repeats.
+            let is_web_page = words(&bytes).is_some();
+            if is_web_page {
                 bytes = self.bucket.hide(&text_of(&bytes)).into();
             }
             Ok((bytes, version))
         })
     }
 
-    /// Writes `catalog` if the stored one still has the `expected` version, or is still missing if
-    /// that is `None`. Returns whether it was written. A store without conditional writes replaces
-    /// the catalog in any case.
+    /// Writes `catalog` if the stored catalog still has the `expected` version. If `expected` is
+    /// `None`, the store must still have no catalog. Returns whether `catalog` was written. A store
+    /// without conditional writes replaces its catalog in any case.
     fn replace_catalog(
         &self,
         catalog: &Catalog,
@@ -204,7 +210,7 @@ impl<'a> BucketStore<'a> {
             }) => PutMode::Overwrite,
             Some(version) => PutMode::Update(version),
         };
-        let unconditional = PutOptions::from(uncached());
+        let unconditional = PutOptions::from(no_cache_attributes());
         let conditional = PutOptions {
             mode,
             ..unconditional.clone()
@@ -214,8 +220,9 @@ impl<'a> BucketStore<'a> {
             let put =
                 |options: &PutOptions| store.put_opts(&path, json.clone().into(), options.clone());
 
-            // A write without the condition can lose another writer's change. So one rejection is
-            // not enough to conclude that the store does not support it.
+            // The status 400 can mean that the store does not support conditional writes. Retry
+            // before concluding that, because an unconditional write can lose another writer's
+            // change.
             let mut written = put(&conditional).await;
             for _ in 0..BAD_REQUEST_RETRIES {
                 if !written.as_ref().is_err_and(is_bad_request) {
@@ -227,7 +234,7 @@ impl<'a> BucketStore<'a> {
             match written {
                 Ok(_) => return Ok(true),
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => return Ok(false),
-                // The library itself declines, as the operator's settings tell it to.
+                // The operator has disabled conditional writes in the settings of `object_store`.
                 Err(Error::NotImplemented { .. }) => {}
                 Err(error) if is_unsupported(&error) => self.report_delay(
                     "the store does not support conditional writes, so publish from one \
@@ -235,6 +242,8 @@ impl<'a> BucketStore<'a> {
                 ),
                 Err(error) => return Err(error),
             }
+
+            // Conditional writes are not available.
             put(&unconditional).await?;
             Ok(true)
         })
@@ -292,18 +301,18 @@ impl Store for BucketStore<'_> {
             return Ok(false);
         };
 
-        // Some stores keep no attributes, so only the size can be compared.
+        // Some stores do not save attributes. In that case, only the size is compared.
         let has_same_id = object
             .attributes
-            .get(&BLOB_ID)
+            .get(&BLOB_ID_ATTRIBUTE)
             .is_none_or(|blob_id| blob_id.as_ref() == snapshot.blob_id.to_string());
         Ok(object.meta.size == snapshot.size && has_same_id)
     }
 
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError> {
         let path = self.bucket.path(name);
-        let mut attributes = uncached();
-        attributes.insert(BLOB_ID, snapshot.blob_id.to_string().into());
+        let mut attributes = no_cache_attributes();
+        attributes.insert(BLOB_ID_ATTRIBUTE, snapshot.blob_id.to_string().into());
         let options = PutMultipartOptions::from(attributes);
         let mut upload = self.run("start to upload", name, async |store| {
             store.put_multipart_opts(&path, options.clone()).await
@@ -326,7 +335,7 @@ impl Store for BucketStore<'_> {
         let payload = Bytes::copy_from_slice(bytes);
         self.run("write", name, async |store| {
             store
-                .put_opts(&path, payload.clone().into(), uncached().into())
+                .put_opts(&path, payload.clone().into(), no_cache_attributes().into())
                 .await
         })?;
         Ok(())
@@ -368,6 +377,7 @@ impl Store for BucketStore<'_> {
         let mut rejections = 0;
 
         for attempt in 0..UPDATE_ATTEMPTS {
+            // The extra byte lets the parser detect a catalog that is too long.
             let stored = self.read_with_version(CATALOG, MAX_CATALOG + 1)?;
             let (document, mut version) = stored.unzip();
             let before = parse_catalog(self, document)?;
@@ -379,8 +389,8 @@ impl Store for BucketStore<'_> {
                 return Ok(());
             }
 
-            // The previous attempt's change is missing. If the version is still the same, no other
-            // writer is the cause: the store rejected the condition itself.
+            // If this is not the first attempt, the previous write had no effect. If the version is
+            // also unchanged, no other writer was the cause: the store rejected a valid condition.
             let was_rejected = attempt > 0 && last_version == version;
             rejections = if was_rejected { rejections + 1 } else { 0 };
             if rejections == MAX_REJECTIONS {
@@ -422,7 +432,7 @@ fn with_other_quoting(tag: &str) -> String {
 
 /// The attributes that make a cache check each copy with the bucket. The catalog changes in every
 /// epoch, and a repair replaces the other files under the same name.
-fn uncached() -> Attributes {
+fn no_cache_attributes() -> Attributes {
     Attributes::from_iter([(Attribute::CacheControl, "no-cache")])
 }
 

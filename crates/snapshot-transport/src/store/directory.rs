@@ -1,7 +1,8 @@
 //! A directory as a [`Store`].
 //!
-//! Each file is written atomically and synced. Processes that change the catalog exclude each other
-//! with a lock on its temporary file.
+//! The directory has a subdirectory for each epoch, and a *catalog*, the file that lists the
+//! snapshots. Each file is written atomically and synced. Processes that change the catalog exclude
+//! each other with a lock on its temporary file.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -25,17 +26,17 @@ use crate::location::explain_missing_directory;
 use crate::net;
 
 /// Bytes that are read and written at once.
-const PIECE: usize = 1 << 20;
+const PIECE_SIZE: usize = 1 << 20;
 
 /// The catalog while it is being written. A process holds a lock on this file as long as it changes
 /// the catalog.
-const UNFINISHED_CATALOG: &str = ".catalog.json.tmp";
+const TEMPORARY_CATALOG: &str = ".catalog.json.tmp";
 
 /// Time between two attempts to lock the catalog.
 const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Attempts to lock the catalog, for ten minutes: the run that holds the lock may be comparing a
-/// large snapshot.
+/// How many times to try to lock the catalog. The attempts last ten minutes, because the process
+/// that holds the lock may be comparing a large snapshot.
 const LOCK_ATTEMPTS: u32 = 60_000;
 
 /// A directory that holds snapshots, for a web server or other machines to read.
@@ -46,12 +47,12 @@ pub struct DirectoryStore<'a> {
 }
 
 impl<'a> DirectoryStore<'a> {
-    /// Opens the store in the directory `root`, which has to exist: a store on a disk that is not
-    /// mounted must not be made anew below the mount point.
+    /// Opens the store in the existing directory `root`. A missing directory is not created,
+    /// because the store's disk may just not be mounted.
     ///
     /// # Errors
     ///
-    /// If it is no directory.
+    /// If `root` is not a directory, or is the subdirectory of one epoch.
     pub fn open(root: PathBuf, progress: &'a Progress) -> Result<Self, StoreError> {
         let store = Self { root, progress };
         store.with_context("open", "", check_root(&store.root))?;
@@ -84,7 +85,7 @@ impl<'a> DirectoryStore<'a> {
         snapshot: &Snapshot<'_>,
     ) -> impl Iterator<Item = io::Result<Bytes>> {
         net::enter(self.progress, stage, snapshot.size);
-        net::pieces(snapshot.file, 0..snapshot.size, PIECE).map(|piece| {
+        net::pieces(snapshot.file, 0..snapshot.size, PIECE_SIZE).map(|piece| {
             self.progress.check()?;
             let piece = piece?;
             self.progress.advance(piece.len() as u64);
@@ -94,13 +95,14 @@ impl<'a> DirectoryStore<'a> {
 
     /// Whether the file `name` has the bytes of a snapshot.
     fn is_equal(&self, name: &str, snapshot: &Snapshot<'_>) -> io::Result<bool> {
-        let there = File::open(self.root.join(name))?;
-        if there.metadata()?.len() != snapshot.size {
+        let stored_file = File::open(self.root.join(name))?;
+        if stored_file.metadata()?.len() != snapshot.size {
             return Ok(false);
         }
-        let theirs = net::pieces(there, 0..snapshot.size, PIECE);
-        for (ours, theirs) in self.pieces("comparing", snapshot).zip(theirs) {
-            if ours? != theirs? {
+
+        let stored_pieces = net::pieces(stored_file, 0..snapshot.size, PIECE_SIZE);
+        for (piece, stored_piece) in self.pieces("comparing", snapshot).zip(stored_pieces) {
+            if piece? != stored_piece? {
                 return Ok(false);
             }
         }
@@ -108,10 +110,15 @@ impl<'a> DirectoryStore<'a> {
     }
 
     /// Appends `bytes`, renames the file into place, and lets others read it.
-    fn finish(&self, mut file: AtomicFile, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+    fn append_and_commit(
+        &self,
+        mut file: AtomicFile,
+        name: &str,
+        bytes: &[u8],
+    ) -> Result<(), StoreError> {
         file.append(bytes)?;
         file.commit()?;
-        self.share(&self.root.join(name));
+        self.grant_access(&self.root.join(name));
         Ok(())
     }
 
@@ -122,23 +129,23 @@ impl<'a> DirectoryStore<'a> {
         if !directory.is_dir() {
             let created = create_dirs(directory).and_then(|()| sync_dir(&self.root));
             self.with_context("create the directory of", name, created)?;
-            self.share(directory);
+            self.grant_access(directory);
         }
         Ok(AtomicFile::create(&path, Replace::Allow)?)
     }
 
-    /// Lets other users read a new file or directory if they may read the store: a web server runs
-    /// as another user, and a strict umask would lock it out. A group that may change the store may
-    /// change a new directory too.
-    fn share(&self, path: &Path) {
-        // If modes cannot be changed, the mount decides who may read.
+    /// Lets other users read the new file or directory at `path` if they may read the store. A web
+    /// server runs as another user, and a strict umask would lock it out. If the group may write to
+    /// the store, it also gets write access to a new directory.
+    fn grant_access(&self, path: &Path) {
+        // Some file systems cannot change modes. There, the mount options decide who may read.
         let _ = inherit_permissions(path, &self.root);
     }
 
-    /// Creates the catalog's temporary file, as soon as no other process has it locked.
-    fn lock(&self) -> Result<AtomicFile, StoreError> {
+    /// Creates and locks the catalog's temporary file. Waits while another process has the lock.
+    fn lock_catalog(&self) -> Result<AtomicFile, StoreError> {
         let path = self.root.join(CATALOG);
-        let temporary = self.root.join(UNFINISHED_CATALOG);
+        let temporary = self.root.join(TEMPORARY_CATALOG);
         let mut attempts = 0;
         loop {
             let created = AtomicFile::create_as(&path, &temporary, Replace::Allow);
@@ -151,7 +158,7 @@ impl<'a> DirectoryStore<'a> {
             self.with_context("wait for", CATALOG, self.progress.check())?;
             #[expect(
                 clippy::disallowed_methods,
-                reason = "a lock that is waited for in the kernel cannot be given up"
+                reason = "polls, because a blocking wait for the lock could not be cancelled"
             )]
             thread::sleep(LOCK_INTERVAL);
         }
@@ -163,10 +170,10 @@ impl<'a> DirectoryStore<'a> {
         accessat(CWD, path, access, AtFlags::EACCESS).map_err(io::Error::from)
     }
 
-    /// The names in the directory of `epoch`. One empty name stands for a directory that this user
-    /// may not read, so that [`Store::list`] has it as `<epoch>/`.
+    /// The file names in the directory of `epoch`. If this user may not read that directory,
+    /// returns a single empty name, so that [`Store::list`] reports the directory as `<epoch>/`.
     fn names_in_epoch(&self, epoch: &str) -> Result<Vec<String>, StoreError> {
-        match names(&self.root.join(epoch)) {
+        match file_names(&self.root.join(epoch)) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 Ok(vec![String::new()])
             }
@@ -186,13 +193,13 @@ impl fmt::Display for DirectoryStore<'_> {
 
 impl Store for DirectoryStore<'_> {
     fn read(&self, name: &str, limit: usize) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut bytes = Vec::new();
-        let read = File::open(self.root.join(name))
-            .and_then(|file| file.take(limit as u64).read_to_end(&mut bytes));
-        let exists = self
-            .with_context("read", name, unless_missing(read))?
-            .is_some();
-        Ok(exists.then_some(bytes))
+        let read = || {
+            let file = File::open(self.root.join(name))?;
+            let mut bytes = Vec::new();
+            file.take(limit as u64).read_to_end(&mut bytes)?;
+            Ok(bytes)
+        };
+        self.with_context("read", name, unless_missing(read()))
     }
 
     fn read_part(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
@@ -230,11 +237,11 @@ impl Store for DirectoryStore<'_> {
             let piece = self.with_context("copy the snapshot to", name, piece)?;
             file.append(&piece)?;
         }
-        self.finish(file, name, &[])
+        self.append_and_commit(file, name, &[])
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        self.finish(self.create(name)?, name, bytes)
+        self.append_and_commit(self.create(name)?, name, bytes)
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
@@ -246,7 +253,7 @@ impl Store for DirectoryStore<'_> {
             Err(error) => Err(error),
         };
 
-        // An epoch's directory goes with its last file. Until then, this fails.
+        // Remove the epoch's directory with its last file. `remove_dir` fails while files remain.
         if directory != self.root {
             let _ = fs::remove_dir(directory);
         }
@@ -265,8 +272,8 @@ impl Store for DirectoryStore<'_> {
 
         // Locking opens the catalog's temporary file, which another user may have left.
         if name == CATALOG {
-            let access = self.check_access(UNFINISHED_CATALOG, read_write);
-            self.with_context("modify", UNFINISHED_CATALOG, unless_missing(access))?;
+            let access = self.check_access(TEMPORARY_CATALOG, read_write);
+            self.with_context("modify", TEMPORARY_CATALOG, unless_missing(access))?;
         }
         Ok(())
     }
@@ -277,13 +284,14 @@ impl Store for DirectoryStore<'_> {
                 let error = io::Error::new(io::ErrorKind::StorageFull, error);
                 self.with_context("write", name, Err(error))
             }
+            // There is enough space, or the free space is unknown.
             _ => Ok(()),
         }
     }
 
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError> {
         let mut files = Vec::new();
-        let epochs = self.with_context("list", "", names(&self.root))?;
+        let epochs = self.with_context("list", "", file_names(&self.root))?;
         for epoch in epochs.iter().filter(|name| name.parse::<Epoch>().is_ok()) {
             for name in self.names_in_epoch(epoch)? {
                 let name = format!("{epoch}/{name}");
@@ -299,14 +307,14 @@ impl Store for DirectoryStore<'_> {
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let file = self.lock()?;
+        let file = self.lock_catalog()?;
         let before = self.catalog()?;
         let mut catalog = before.clone();
         change(&mut catalog)?;
         if catalog == before {
             return Ok(());
         }
-        self.finish(file, CATALOG, &catalog.to_json())
+        self.append_and_commit(file, CATALOG, &catalog.to_json())
     }
 }
 
@@ -317,7 +325,8 @@ fn check_root(root: &Path) -> io::Result<()> {
         return Err(io::ErrorKind::NotADirectory.into());
     }
 
-    // The name of a snapshot starts with its epoch's directory, so this looks inside `root`.
+    // Detect a `root` such as `store/7`, which is one epoch's directory. A snapshot's name has the
+    // form `7/<file>`, so replacing the last component of `root` gives `store/7/<file>`.
     let epoch = root
         .file_name()
         .and_then(|name| name.to_str()?.parse().ok());
@@ -335,7 +344,7 @@ fn check_root(root: &Path) -> io::Result<()> {
 fn inherit_permissions(path: &Path, root: &Path) -> io::Result<()> {
     /// Everything for the group; reading and entering for others.
     const FOR_DIRECTORY: u32 = 0o075;
-    /// Reading for both.
+    /// Reading for the group and others.
     const FOR_FILE: u32 = 0o044;
 
     let root_mode = fs::metadata(root)?.mode();
@@ -349,15 +358,16 @@ fn inherit_permissions(path: &Path, root: &Path) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// The time of the last change of a file's inode, which a writer cannot set.
+/// When the file's inode last changed. Unlike the modification time, a writer cannot set this time.
 fn ctime(metadata: &fs::Metadata) -> Option<SystemTime> {
     let seconds = metadata.ctime().try_into().ok()?;
     let nanoseconds = metadata.ctime_nsec().try_into().ok()?;
     SystemTime::UNIX_EPOCH.checked_add(Duration::new(seconds, nanoseconds))
 }
 
-/// The names in a directory, except those that are not UTF-8, which no file of a store has.
-fn names(directory: &Path) -> io::Result<Vec<String>> {
+/// The file names in `directory`. Skips names that are not UTF-8, because a store uses no such
+/// names.
+fn file_names(directory: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {
         if let Ok(name) = entry?.file_name().into_string() {
@@ -367,8 +377,8 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Turns the error of a missing file into `None`. Where the directory of an epoch should be, there
-/// can be a file.
+/// Turns the error for a missing file into `None`. That includes `NotADirectory`, which occurs if a
+/// regular file has the name of an epoch's directory.
 fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match result {

@@ -1,5 +1,10 @@
-//! Finds out what a store really has, from its files instead of its catalog. This is how a lost or
-//! corrupt catalog is rebuilt.
+//! Determines a store's contents from its files, instead of from its *catalog*, the file that lists
+//! the store's snapshots. This is how a lost or corrupt catalog is rebuilt.
+//!
+//! Each epoch has a directory with its [`Files`]: the snapshot, its blob metadata, the list of
+//! invalid blobs, and *certificates*, in which nodes have signed a statement about the snapshot or
+//! the list. Reads go one byte past a file's size limit, so that an oversized file is not mistaken
+//! for a shorter one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +14,12 @@ use snapshot_trust::{Attestation, BlobMetadata, Certificate, KeyedSignature, MAX
 use super::{Store, StoreError};
 use crate::catalog::{Catalog, CatalogEntry, Files, MAX_LIST, MAX_METADATA, out_of_order_marker};
 
-/// What a store has, but its catalog does not list.
+/// The contents of a store that are missing from its catalog.
 pub(crate) struct Unlisted {
-    /// The complete snapshots, lists of invalid blobs and out-of-order marks.
+    /// The missing entries: complete snapshots, lists of invalid blobs, and the epochs that were
+    /// published out of order, that is, after a higher epoch.
     pub(crate) found: Catalog,
-    /// The epochs that cannot be read. They must not hide the others.
+    /// The error for each epoch that cannot be read. Such an error does not stop the search.
     pub(crate) unreadable: BTreeMap<Epoch, StoreError>,
 }
 
@@ -35,8 +41,8 @@ impl<'a> Listing<'a> {
 
     /// The epochs that have a directory.
     pub(crate) fn epochs(&self) -> BTreeSet<Epoch> {
-        let epoch = |name: &String| name.split('/').next()?.parse().ok();
-        self.lengths.keys().filter_map(epoch).collect()
+        let epoch_of = |name: &String| name.split('/').next()?.parse().ok();
+        self.lengths.keys().filter_map(epoch_of).collect()
     }
 
     /// The epochs that have the files of a snapshot and its certificate. Their content is not read.
@@ -47,7 +53,8 @@ impl<'a> Listing<'a> {
         })
     }
 
-    /// Whether a snapshot has its full length and its metadata, which is sent after it.
+    /// Whether the snapshot of `entry` was published completely: its file has the full length, and
+    /// its metadata file, which is uploaded afterwards, exists.
     pub(crate) fn is_complete(&self, entry: &CatalogEntry) -> bool {
         self.has(&Files::of(entry.epoch).metadata) && self.has_full_length(entry)
     }
@@ -69,7 +76,7 @@ impl<'a> Listing<'a> {
         Unlisted { found, unreadable }
     }
 
-    /// Adds to `found` what the store has of `epoch`, and `catalog` does not.
+    /// Adds entries to `found` for the files of `epoch` that `catalog` does not list.
     fn add_unlisted(
         &self,
         epoch: Epoch,
@@ -93,7 +100,7 @@ impl<'a> Listing<'a> {
         Ok(())
     }
 
-    /// The catalog entry that the files of `epoch` give, if its snapshot is complete.
+    /// Builds a catalog entry from the files of `epoch`. `None` if its snapshot is incomplete.
     fn complete_entry(&self, epoch: Epoch) -> Result<Option<CatalogEntry>, StoreError> {
         if !self.has(&Files::of(epoch).metadata) {
             return Ok(None);
@@ -130,8 +137,8 @@ impl<'a> Listing<'a> {
     }
 }
 
-/// The certificate of an epoch's snapshot in a store, with its valid signatures only. `None` if it
-/// is missing, corrupt or an attestation.
+/// Reads the certificate of an epoch's snapshot, and drops its invalid signatures. Returns `None`
+/// if the file is missing or corrupt, or is only an attestation, which a single node has signed.
 pub(crate) fn certificate(
     store: &dyn Store,
     epoch: Epoch,
@@ -140,6 +147,7 @@ pub(crate) fn certificate(
     let Some(document) = store.read(&name, MAX_DOCUMENT + 1)? else {
         return Ok(None);
     };
+    // `Certificate::from_json` would also accept an attestation.
     let is_attestation = serde_json::from_slice::<Attestation>(&document).is_ok();
     if is_attestation {
         return Ok(None);
@@ -153,8 +161,9 @@ pub(crate) fn certificate(
     Ok(Certificate::new(statement, signatures).ok())
 }
 
-/// The `signatures` that match `statement` and their own key, sorted, one per key. Only a committee
-/// gives them a weight.
+/// Returns those `signatures` that are valid for `statement` under the public key that they carry.
+/// The result is sorted, and has one signature per key. This does not check that the keys belong to
+/// the committee.
 pub(crate) fn valid_signatures<'a>(
     statement: &[u8],
     signatures: impl IntoIterator<Item = &'a KeyedSignature>,
@@ -167,8 +176,7 @@ pub(crate) fn valid_signatures<'a>(
     signatures.into_iter().collect()
 }
 
-/// The catalog's entry of a snapshot with this metadata and, if the store has one, this
-/// certificate.
+/// Builds the catalog entry of a snapshot from its metadata and its certificate, if it has one.
 pub(crate) fn entry(
     epoch: Epoch,
     metadata: &BlobMetadata,
@@ -189,7 +197,7 @@ pub(crate) fn entry(
     }
 }
 
-/// The blob ID that metadata begins with.
+/// Reads the blob ID at the start of encoded `metadata`. `None` if `metadata` is too short.
 pub(crate) fn blob_id_of(metadata: &[u8]) -> Option<BlobId> {
     metadata.first_chunk().copied().map(BlobId::new)
 }

@@ -1,7 +1,9 @@
 //! The [`Store`] trait, which `publish` and `prune` work with, and its errors.
 //!
-//! `bucket` and `directory` implement the trait. `listing` finds out what a store really has, and
-//! `newer` which of its files a later release wrote.
+//! A store has a directory for each epoch, and a *catalog*, the file that lists its snapshots.
+//!
+//! `bucket` and `directory` implement the trait. `listing` determines a store's contents without
+//! the catalog. `newer` recognizes files that a later release wrote.
 
 mod bucket;
 mod directory;
@@ -28,7 +30,7 @@ pub use self::newer::{has_newer_file, require_known_files};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::remote::words;
 
-/// A snapshot, which is all of a file.
+/// A local snapshot file to publish.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the names say what the fields are")]
 pub struct Snapshot<'a> {
@@ -37,18 +39,20 @@ pub struct Snapshot<'a> {
     pub blob_id: BlobId,
 }
 
-/// A place for files. Their names are relative to it, with `/` between directories. A file appears
-/// whole or not at all. `Display` shows the place as an operator names it. Its
-/// [`Progress`](snapshot_file::Progress) can cancel each method.
+/// A directory or bucket that snapshots are published to.
+///
+/// File names are relative to the store, with `/` between directories. Files are written
+/// atomically. `Display` prints the store's path or URL. Each method can be cancelled through the
+/// [`Progress`](snapshot_file::Progress) that the store was opened with.
 #[expect(
     clippy::missing_errors_doc,
-    reason = "each method fails if the store does not do it, or the job is cancelled"
+    reason = "each method fails if the store reports an error, or the job is cancelled"
 )]
 pub trait Store: Display {
-    /// Reads the first `limit` bytes of a file, if it is there.
+    /// Reads up to `limit` bytes from the start of a file. Returns `None` if the file is missing.
     fn read(&self, name: &str, limit: usize) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Reads the bytes `range` of a file, or those of them that it has.
+    /// Reads a byte range of a file. Returns fewer bytes if the file ends before the range does.
     fn read_part(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
         let beginning = self.read(name, range.end as usize)?.unwrap_or_default();
         let part = beginning.get(range.start as usize..);
@@ -60,24 +64,26 @@ pub trait Store: Display {
         Ok(None)
     }
 
-    /// As [`Self::modified`], but a time that the writer cannot set, if the store keeps one.
+    /// Like [`Self::modified`], but prefers a time that a writer cannot set, such as the Unix
+    /// `ctime`.
     fn changed(&self, name: &str) -> Result<Option<SystemTime>, StoreError> {
         self.modified(name)
     }
 
-    /// Whether a file is this snapshot, as far as can be told without a download.
+    /// Whether the file `name` equals `snapshot`, as far as the store can check without a download.
     fn holds(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<bool, StoreError>;
 
-    /// Writes a snapshot, in place of what is there.
+    /// Writes a snapshot, and replaces any existing file.
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError>;
 
-    /// Writes a small file, in place of what is there.
+    /// Writes a small file, and replaces any existing file.
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError>;
 
     /// Removes a file, if it is there.
     fn remove(&self, name: &str) -> Result<(), StoreError>;
 
-    /// Fails if this user is known to lack the permission to write or remove a file. For dry runs.
+    /// Fails if this user is known to lack the permission to write or remove a file. Dry runs use
+    /// this check.
     fn require_writable(&self, _name: &str) -> Result<(), StoreError> {
         Ok(())
     }
@@ -87,17 +93,19 @@ pub trait Store: Display {
         Ok(())
     }
 
-    /// The names of all files in directories whose name is a number, and their lengths in bytes. A
-    /// directory that this user may not read is listed as `<epoch>/`.
+    /// Lists the name and the length in bytes of each file in the epochs' directories. A directory
+    /// that this user may not read is listed as `<epoch>/`.
     fn list(&self) -> Result<Vec<(String, u64)>, StoreError>;
 
-    /// Reads the catalog. A store that has none is empty.
+    /// Reads the catalog. Returns an empty catalog if the file is missing.
     fn catalog(&self) -> Result<Catalog, StoreError> {
+        // The extra byte lets the parser detect a catalog that is too long.
         parse_catalog(self, self.read(CATALOG, MAX_CATALOG + 1)?)
     }
 
-    /// Changes the catalog and loses no change that others make at the same time: `change` may be
-    /// called again with a newer catalog. If it fails, the catalog stays as it is.
+    /// Applies `change` to the catalog, without losing concurrent changes by other writers.
+    /// `change` may therefore be called again with a newer catalog. If `change` fails, the catalog
+    /// stays as it is.
     fn update(
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
@@ -109,21 +117,22 @@ pub trait Store: Display {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say what variants and fields are")]
 pub enum StoreError {
-    /// The store did not do what it was asked, or the job was cancelled.
+    /// An operation on the store failed, or was cancelled.
     #[error("cannot {action} {name}")]
     Io {
         action: &'static str,
-        /// The file, with its store.
+        /// The file's full path or URL.
         name: String,
         /// The cause, or what a store on another machine answered.
         source: io::Error,
     },
     #[error(transparent)]
     Write(Box<PublishError>),
-    /// A file of the store is not what it should be, or others change it meanwhile.
+    /// A file in the store is invalid or cannot be updated, for example because other writers keep
+    /// changing it.
     #[error("{name} {what}")]
     Unusable {
-        /// The file, with its store.
+        /// The file's full path or URL.
         name: String,
         /// What is wrong with it, and what to do.
         what: String,
@@ -160,7 +169,8 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether the store was read, and disagrees with what was to be published.
+    /// Whether this is a conflict: the store already has a snapshot, list or certificate that
+    /// differs from the one being published.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {
         matches!(
@@ -185,7 +195,8 @@ impl From<PublishError> for StoreError {
     }
 }
 
-/// Parses a catalog. A store without one is empty, and a full disk can leave a blank one.
+/// Parses the content of the catalog file. Returns an empty catalog if the file is missing, or if
+/// it is blank, as it can be after the disk was full.
 fn parse_catalog(
     store: &(impl Display + ?Sized),
     document: Option<Vec<u8>>,
@@ -196,7 +207,8 @@ fn parse_catalog(
     }
 
     Catalog::from_json(&document).map_err(|error| {
-        let what = match words(&document) {
+        let web_page_text = words(&document);
+        let what = match web_page_text {
             Some(words) => {
                 format!("is a web page ({words:?}): check the URL of the store and of its endpoint")
             }

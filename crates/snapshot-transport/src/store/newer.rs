@@ -1,6 +1,7 @@
 //! Recognizes the files in a store that newer software wrote. They are never replaced or removed.
 //!
-//! Only a file's version or its fields count. The rows of a snapshot are not read.
+//! A binary file is newer if it has a later version than this release knows, and a JSON file is
+//! newer if it has an unknown field. The rows of a snapshot are not read.
 
 use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs, InvalidBlobsDecodeError, VersionedDecoder};
@@ -12,7 +13,7 @@ use super::{Store, StoreError};
 use crate::catalog::{Catalog, Files};
 
 /// The number of bytes at the start of a binary file that are read for its version.
-const BEGINNING: usize = 256;
+const VERSION_PREFIX_LENGTH: usize = 256;
 
 /// One of the [`Files`] of an epoch.
 #[derive(Clone, Copy)]
@@ -20,6 +21,7 @@ pub(crate) enum EpochFile {
     Snapshot,
     Metadata,
     Certificate,
+    /// The list of invalid blobs.
     List,
     ListCertificate,
 }
@@ -53,31 +55,34 @@ impl EpochFile {
     ) -> Result<(), StoreError> {
         let name = self.name(epoch);
         let limit = match self {
-            Self::Snapshot | Self::Metadata | Self::List => BEGINNING,
+            Self::Snapshot | Self::Metadata | Self::List => VERSION_PREFIX_LENGTH,
             Self::Certificate | Self::ListCertificate => MAX_DOCUMENT + 1,
         };
         let bytes = store.read(&name, limit)?.unwrap_or_default();
 
+        // The unknown version or field, if there is one, as text for the error message.
         let unknown = match self {
-            Self::Snapshot => snapshot_version(&bytes).map(format_version),
+            Self::Snapshot => newer_snapshot_version(&bytes).map(describe_format_version),
             Self::Metadata => catalog
                 .get(epoch)
-                .and_then(|entry| metadata_version(&bytes, entry.blob_id)),
-            Self::List => list_version(&bytes),
-            Self::Certificate => unknown_field(Certificate::from_json(&bytes).err()),
-            Self::ListCertificate => {
-                unknown_field(InvalidBlobsCertificate::from_json(&bytes).err())
-            }
+                .and_then(|entry| newer_metadata_version(&bytes, entry.blob_id)),
+            Self::List => newer_list_version(&bytes),
+            Self::Certificate => unknown_field(Certificate::from_json(&bytes)),
+            Self::ListCertificate => unknown_field(InvalidBlobsCertificate::from_json(&bytes)),
         };
         if let Some(unknown) = unknown {
             return Err(StoreError::Newer { name, unknown });
         }
 
-        // The advice to delete what is corrupt must not name a sound snapshot.
-        if let (Self::Snapshot, Some(version)) = (self, catalog.newer_version(epoch)) {
+        // The catalog also records the snapshot's format version. If only that record is newer, the
+        // error names the record. The message suggests deleting the named item if it is corrupt, so
+        // it must not name a snapshot that may be intact.
+        if matches!(self, Self::Snapshot)
+            && let Some(version) = catalog.newer_version(epoch)
+        {
             return Err(StoreError::Newer {
                 name: format!("the record of epoch {epoch} under \"nodes\" in catalog.json"),
-                unknown: format_version(version),
+                unknown: describe_format_version(version),
             });
         }
         Ok(())
@@ -88,7 +93,8 @@ impl EpochFile {
 ///
 /// # Errors
 ///
-/// [`StoreError::Newer`] if newer software wrote one of them, or if the store cannot be read.
+/// [`StoreError::Newer`] if newer software wrote one of the files. Another error if the store
+/// cannot be read.
 #[doc(hidden)]
 pub fn require_known_files(
     store: &dyn Store,
@@ -119,21 +125,22 @@ pub fn has_newer_file(
     }
 }
 
-fn format_version(version: u32) -> String {
+fn describe_format_version(version: u32) -> String {
     format!("format version {version}")
 }
 
-fn snapshot_version(beginning: &[u8]) -> Option<u32> {
+/// The snapshot's format version, if the decoder rejects it as too new.
+fn newer_snapshot_version(beginning: &[u8]) -> Option<u32> {
     let error = VersionedDecoder::new().push(beginning, |_| {}).err()?;
     error.newer_version()
 }
 
-fn metadata_version(beginning: &[u8], blob_id: BlobId) -> Option<String> {
+fn newer_metadata_version(beginning: &[u8], blob_id: BlobId) -> Option<String> {
     let version = BlobMetadata::newer_version(beginning, blob_id)?;
     Some(format!("version {version}"))
 }
 
-fn list_version(beginning: &[u8]) -> Option<String> {
+fn newer_list_version(beginning: &[u8]) -> Option<String> {
     match InvalidBlobs::decode(beginning) {
         Err(error @ InvalidBlobsDecodeError::UnknownVersion { got }) if error.is_newer() => {
             Some(format!("version {got}"))
@@ -142,8 +149,12 @@ fn list_version(beginning: &[u8]) -> Option<String> {
     }
 }
 
-fn unknown_field(error: Option<CertificateError>) -> Option<String> {
-    let error = error.filter(CertificateError::is_newer)?;
+/// Describes the unknown field, if such a field is why a certificate could not be parsed.
+fn unknown_field<T>(parsed: Result<T, CertificateError>) -> Option<String> {
+    let error = parsed.err()?;
+    if !error.is_newer() {
+        return None;
+    }
     let cause = std::error::Error::source(&error)?;
     Some(with_causes(cause))
 }
