@@ -1,14 +1,16 @@
-//! The epochs whose events a network still stores, and from which a node can therefore resume.
+//! Checks whether a snapshot is too old to restore. A restored node replays all events since its
+//! snapshot, but the network stores only the events of its most recent epochs.
 
 use snapshot_format::Epoch;
 
 /// The number of epochs for which Mainnet and Testnet keep their events.
 const ASSUMED_LENGTH: u32 = 53;
 
+/// The epochs whose events the network still stores.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventWindow {
     pub(crate) current: Epoch,
-    /// In epochs; `None` if the chain's answer does not show it.
+    /// The number of these epochs; `None` if the chain does not report it.
     length: Option<u32>,
 }
 
@@ -20,10 +22,12 @@ impl EventWindow {
         }
     }
 
-    /// Why a node cannot resume from a snapshot of `epoch`, if that is too old.
+    /// Explains why a node cannot resume from a snapshot of `epoch`. Returns `None` if the snapshot
+    /// is recent enough.
     pub(crate) fn why_too_old(self, epoch: Epoch) -> Option<String> {
         let length = self.length.unwrap_or(ASSUMED_LENGTH);
-        if self.current.0.saturating_sub(epoch.0) < length {
+        let age = self.current.0.saturating_sub(epoch.0);
+        if age < length {
             return None;
         }
 

@@ -18,12 +18,14 @@ use crate::output::Output;
 /// A node as the options and its files describe it. Its directories may not exist.
 #[derive(Debug, Default)]
 pub(crate) struct Installation {
-    /// The chain's options, with the configuration that applies.
+    /// The chain options. They include the path of the node's configuration, which may be the
+    /// default path.
     pub(crate) chain: ChainArgs,
-    /// Empty if it is unknown, which only `fetch` allows.
+    /// The database's directory. The path is empty if it is unknown, which only `fetch` allows.
     pub(crate) db: PathBuf,
-    /// Whether the operator was warned that `db` may be a container's path.
+    /// Whether the operator was warned that `db` may be valid only inside the node's container.
     pub(crate) has_container_warning: bool,
+    /// The directory with the node's snapshots and checkpoints, which is normally inside `db`.
     pub(crate) snapshots: PathBuf,
     pub(crate) names: NodeNames,
     /// Empty until [`Self::read_peers`] has succeeded.
@@ -32,7 +34,8 @@ pub(crate) struct Installation {
 }
 
 impl Installation {
-    /// The node of the configuration in `chain`, or else of the official installation.
+    /// Finds the node from the configuration that `chain` names, or else from the default
+    /// configuration.
     pub(crate) fn of_config(chain: &ChainArgs, out: &mut Output) -> Result<Self> {
         let chain = chain.or_default_node();
         let config = chain.config()?.expect("there is a default");
@@ -44,34 +47,44 @@ impl Installation {
         })
     }
 
-    /// The same node, with the database above its snapshots if the storage path only links to them.
+    /// Corrects `db` if it has none of a node's files, but only a symlink to the snapshot directory
+    /// of a database elsewhere. That database is then used.
     pub(crate) fn with_linked_database(mut self) -> Self {
         if !Contents::of(&self.db).is_of_node()
-            && let Ok(above) = self.snapshots.join("..").canonicalize()
-            && Contents::of(&above).is_database()
+            && let Ok(real_parent) = self.snapshots.join("..").canonicalize()
+            && Contents::of(&real_parent).is_database()
         {
-            remember_path(&above);
-            self.db = above;
+            remember_path(&real_parent);
+            self.db = real_parent;
         }
         self
     }
 
-    /// The node with these `snapshots`. They may be copies, so no configuration is assumed.
+    /// Finds the node from its directory of `snapshots`. The snapshots may be copies from another
+    /// machine, so the default configuration is not used.
     pub(crate) fn of_snapshots(chain: &ChainArgs, snapshots: &Path) -> Result<Self> {
-        // These differ if the path is a symlink to another disk, or `.`.
-        let mut candidates = vec![snapshots.with_file_name("."), snapshots.join("..")];
+        // The database is normally the parent directory. The parent in the path differs from the
+        // parent on disk if `snapshots` is a symlink or `.`, so try both.
+        let parent_in_path = snapshots.with_file_name(".");
+        let parent_on_disk = snapshots.join("..");
+        let mut candidates = vec![parent_in_path, parent_on_disk];
         candidates.extend(chain.config()?.and_then(NodeConfig::known_storage_path));
 
         let found = candidates.into_iter().find(|db| has_database(db));
         let db = found.unwrap_or_else(|| snapshots.join(".."));
+        // This removes a trailing `/.`.
+        let db: PathBuf = db.components().collect();
         Ok(Self {
             snapshots: snapshots.to_owned(),
-            ..Self::new(chain.clone(), db.components().collect())?
+            ..Self::new(chain.clone(), db)?
         })
     }
 
-    /// The node for which a snapshot is downloaded. Its database is `db`, or else the configured
-    /// one. The official installation is assumed only if the download `needs_network`.
+    /// Finds the node for which a snapshot is downloaded. Its database is `db`, or else the
+    /// configured storage path.
+    ///
+    /// `needs_network` says whether the download must know the Walrus network. The default
+    /// configuration is used only in that case, and only if no option names the network.
     pub(crate) fn of_download(
         chain: &ChainArgs,
         db: Option<&Path>,
@@ -90,6 +103,7 @@ impl Installation {
     }
 
     fn new(chain: ChainArgs, db: PathBuf) -> Result<Self> {
+        // Messages must not be wrapped at a space inside this path.
         remember_path(&db);
         let names = chain.config()?.map(|config| config.names.clone());
         Ok(Self {

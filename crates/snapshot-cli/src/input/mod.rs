@@ -1,4 +1,5 @@
-//! What several commands read: snapshots, databases and documents, and what is expected of them.
+//! Reads and checks the inputs that several commands share: snapshots, databases, certificates, the
+//! node's configuration and the chain.
 //!
 //! An [`InputPath`] is a path from the command line. Opening it gives an [`Input`], which reads a
 //! file, a stream or a database in the same way. Start with `snapshot/opened.rs`.

@@ -7,8 +7,10 @@ use crate::args::decimal;
 /// Parses a blob ID in base64, as Walrus prints it, or in decimal, as the chain has it.
 pub(crate) fn parse_pasted_blob_id(text: &str) -> Result<BlobId, ParseIdError> {
     let text = cleaned(text);
-    text.parse()
-        .or_else(|error| decimal::parse(&text).or(Err(error)))
+    match text.parse() {
+        Ok(blob_id) => Ok(blob_id),
+        Err(base64_error) => decimal::parse(&text).map_err(|_| base64_error),
+    }
 }
 
 /// Parses the blob ID that was given with `option`.
@@ -26,7 +28,8 @@ pub(crate) fn parse_expected_blob_id(text: &str) -> Result<BlobId, String> {
     parse_blob_id("--expect-blob-id", text)
 }
 
-/// As [`parse_expected_blob_id`], but 43 digits are a number, although they may be base64 too.
+/// Like [`parse_expected_blob_id`], but tries decimal first. The order matters for a number with 43
+/// digits, which can also be a valid blob ID in base64.
 pub(crate) fn parse_decimal_blob_id(text: &str) -> Result<BlobId, String> {
     decimal::parse(text).or_else(|_| parse_expected_blob_id(text))
 }

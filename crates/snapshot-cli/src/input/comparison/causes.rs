@@ -1,7 +1,8 @@
-//! Describes the likely causes of the differences between two inputs, with advice.
+//! Describes the likely causes of the differences between two inputs, the *sides* A and B.
 //!
-//! `snapshot-tools` finds the causes. The advice depends on what else is known: for some causes,
-//! two inputs alone do not show which one is wrong.
+//! `snapshot-tools` infers the causes from the rows, and has a standard sentence for each. This
+//! module adjusts them with facts that the rows do not show: whether the inputs are at the same
+//! event, and which side the other nodes agree with.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -16,11 +17,12 @@ use crate::input::database::moment::Moment;
 use crate::output::counted;
 
 const NO_MAJORITY: &str = "there is no majority, so compare with more nodes";
-const UNPLACED: &str = "the inputs may be at different events, so repair no node yet";
+const EVENTS_MAY_DIFFER: &str = "the inputs may be at different events, so repair no node yet";
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Causes {
     pub(crate) causes: Vec<CauseReport>,
+    /// The number of differing rows that no cause explains.
     pub(crate) unexplained: u64,
 }
 
@@ -35,18 +37,20 @@ pub(crate) struct CauseReport {
 /// is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Others {
+    /// Only these two inputs were compared.
     Unknown,
     /// More than two nodes were compared, and no group has the majority.
     Split,
     /// Nothing shows that the two inputs are at the same event.
     Unplaced,
+    /// Most nodes agree with this side.
     Majority(Side),
-    /// The format versions differ, so the majority does not decide about the marks.
+    /// Most nodes agree with this side in the three tables. They do not decide about the marks,
+    /// because the inputs have different format versions, and version 1 has no marks.
     MajorityOfTables(Side),
-    /// `status` gives its own advice. Side B is correct if it is `certified`.
-    Status {
-        certified: bool,
-    },
+    /// The caller is `status`, which gives its own advice. `certified` means that the chain has
+    /// certified side B, which is therefore correct.
+    Status { certified: bool },
 }
 
 impl Others {
@@ -59,25 +63,27 @@ impl Others {
         }
     }
 
-    /// The advice that replaces a repair of `side`, if that repair would copy a minority's rows.
+    /// Returns the advice to print instead of suggesting a repair of `side`, if that repair might
+    /// copy wrong rows. Returns `None` if the repair may be suggested.
     fn advice_against_repair_of(
         self,
         side: Side,
         names: &Sides<&str>,
-        nodes: &Sides<String>,
+        node_names: &Sides<String>,
     ) -> Option<String> {
         match self {
             Self::Majority(majority) | Self::MajorityOfTables(majority) if majority == side => {
-                // The minority may have the only complete tables, so they are not given up either.
+                // The minority may have the only complete tables, so do not suggest replacing its
+                // tables either.
                 Some(format!(
                     "the majority agrees with {}, so keep its tables, and compare with more nodes \
                      before you repair {}",
                     names[side],
-                    nodes[side.other()]
+                    node_names[side.other()]
                 ))
             }
             Self::Split => Some(NO_MAJORITY.to_owned()),
-            Self::Unplaced => Some(UNPLACED.to_owned()),
+            Self::Unplaced => Some(EVENTS_MAY_DIFFER.to_owned()),
             Self::Status { certified: true } if side == Side::B => {
                 Some(format!("{} is certified", names[side]))
             }
@@ -86,16 +92,16 @@ impl Others {
     }
 
     /// The text to append to a cause that does not show which side is wrong.
-    fn advice(self, names: &Sides<&str>, nodes: &Sides<String>) -> String {
+    fn advice(self, names: &Sides<&str>, node_names: &Sides<String>) -> String {
         match self {
             Self::Unknown => {
                 "; compare with a third node to find out which side is correct".to_owned()
             }
             Self::Split => format!("; {NO_MAJORITY}"),
-            Self::Unplaced => format!("; {UNPLACED}"),
+            Self::Unplaced => format!("; {EVENTS_MAY_DIFFER}"),
             Self::Majority(side) => {
                 let right = names[side];
-                let wrong = &nodes[side.other()];
+                let wrong = &node_names[side.other()];
                 format!("; the majority agrees with {right}, so replace the tables of {wrong}")
             }
             Self::MajorityOfTables(side) => {
@@ -110,9 +116,9 @@ impl Others {
 impl ComparedRows {
     /// Describes the likely causes, with advice.
     pub(crate) fn causes(&self, names: &Sides<&str>, others: Others) -> Causes {
-        let reading = self.reading();
+        let diagnosis = self.diagnose();
         let mut causes = Vec::new();
-        for mut cause in reading.causes {
+        for mut cause in diagnosis.causes {
             if let Some(side) = others.correct_side() {
                 cause = cause.with_majority(side);
             }
@@ -121,41 +127,52 @@ impl ComparedRows {
         }
         Causes {
             causes,
-            unexplained: reading.unexplained,
+            unexplained: diagnosis.unexplained,
         }
     }
 
-    /// The causes. Most of them blame a node for an event that only the other side has, which is no
-    /// fault if the inputs are at different events.
-    fn reading(&self) -> Reading {
-        let mut reading = self.differences.reading();
-        // If the headers have different epochs, the causes allow for the events in between.
+    /// Finds the likely causes.
+    ///
+    /// Most causes blame a node for missing an event. That is no fault if the inputs are at
+    /// different events, so [`Cause::DifferentEvents`] then replaces those causes.
+    fn diagnose(&self) -> Reading {
+        let mut diagnosis = self.differences.reading();
+        // If the headers have different epochs, the causes already allow for the events in between.
         let has_different_epochs = self.differences.base.succession.is_some();
-        let may_be_apart = self.undated_file.is_some() && self.differences.differences() > 0;
-        let are_apart = self.moments.a.is_apart_from(self.moments.b);
-        if !(are_apart || may_be_apart) || has_different_epochs {
-            return reading;
+        if has_different_epochs {
+            return diagnosis;
         }
 
-        reading.causes.retain(|cause| match *cause {
+        let differing_rows = self.differences.differences();
+        let has_unknown_event = self.file_without_epoch.is_some() && differing_rows > 0;
+        let are_at_different_events = self.moments.a.is_apart_from(self.moments.b);
+        if !has_unknown_event && !are_at_different_events {
+            return diagnosis;
+        }
+
+        diagnosis.causes.retain(|cause| match *cause {
             Cause::DifferentVersions { .. } | Cause::AnyDifferentVersions { .. } => true,
-            _ if may_be_apart => false,
+            _ if has_unknown_event => false,
+            // A node's database may be past the boundary, but a snapshot or checkpoint must not be.
             Cause::TakenAfterBoundary { side, .. } => !self.is_node_database[side],
-            // This is then described as an input from an earlier epoch.
-            Cause::CollectionDisabled { side, .. } => self.outdated[side].is_some(),
+            // `describe` uses this cause to say that the input is from an earlier epoch.
+            Cause::CollectionDisabled { side, .. } => self.outdated_since[side].is_some(),
             _ => false,
         });
-        let explained = reading.causes.iter().map(Cause::rows).sum();
-        let rows = self.differences.differences().saturating_sub(explained);
+
+        let explained_rows = diagnosis.causes.iter().map(Cause::rows).sum();
+        let rows = differing_rows.saturating_sub(explained_rows);
         if rows > 0 {
-            reading.causes.insert(0, Cause::DifferentEvents { rows });
+            diagnosis.causes.insert(0, Cause::DifferentEvents { rows });
         }
-        reading.unexplained = 0;
-        reading
+        diagnosis.unexplained = 0;
+        diagnosis
     }
 
     fn describe(&self, cause: &Cause, names: &Sides<&str>, others: Others) -> String {
-        if let (Cause::DifferentEvents { .. }, Some(side)) = (cause, self.undated_file) {
+        if matches!(cause, Cause::DifferentEvents { .. })
+            && let Some(side) = self.file_without_epoch
+        {
             return format!(
                 "{} has the placeholder epoch 0, so the inputs may be at different events, and \
                  their rows can differ without a fault; compare the snapshots that the nodes wrote \
@@ -166,14 +183,14 @@ impl ComparedRows {
 
         // Expired rows may mean that the input is old, not that its node fails to remove them.
         if let Cause::CollectionDisabled { side, .. } = *cause
-            && let Some(last_registration) = self.outdated[side]
+            && let Some(last_registration) = self.outdated_since[side]
         {
             return describe_outdated(names[side], last_registration, others);
         }
 
-        let nodes = self.nodes_to_repair(names);
+        let node_names = self.node_names(names);
         if let Some((side, text)) = describe_without_repair(cause, names)
-            && let Some(advice) = others.advice_against_repair_of(side, names, &nodes)
+            && let Some(advice) = others.advice_against_repair_of(side, names, &node_names)
         {
             return format!("{text}; {advice}");
         }
@@ -187,7 +204,7 @@ impl ComparedRows {
         );
         let mut text = cause.named(names).to_string();
         if needs_advice {
-            text += &others.advice(names, &nodes);
+            text += &others.advice(names, &node_names);
         }
         if matches!(cause, Cause::TakenAfterBoundary { .. })
             && let Some(doubt) = self.describe_unknown_event(names)
@@ -197,9 +214,11 @@ impl ComparedRows {
         text
     }
 
-    /// How advice names the node of each side. A checkpoint has tables too, but replacing them
-    /// would leave its node wrong, and would hide that from the next comparison.
-    fn nodes_to_repair(&self, names: &Sides<&str>) -> Sides<String> {
+    /// The name by which advice to repair refers to each side.
+    ///
+    /// For a checkpoint, this is the node that took it. An operator who repaired the checkpoint
+    /// itself would leave the node wrong, and would hide that from the next comparison.
+    fn node_names(&self, names: &Sides<&str>) -> Sides<String> {
         let [a, b] = Side::ALL.map(|side| {
             if self.is_checkpoint[side] {
                 return format!("the node that took {}", names[side]);
@@ -209,11 +228,13 @@ impl ComparedRows {
         Sides { a, b }
     }
 
-    /// Says that a node's database may be at another event than an input that records none.
+    /// Warns that the sides may be at different events, if one side is a node's database and the
+    /// other side does not record its event.
     fn describe_unknown_event(&self, names: &Sides<&str>) -> Option<String> {
         let database = [Side::A, Side::B].into_iter().find(|&side| {
-            let other = self.moments[side.other()];
-            self.is_node_database[side] && matches!(other, Moment::Unknown | Moment::StartOf(_))
+            let other_moment = self.moments[side.other()];
+            self.is_node_database[side]
+                && matches!(other_moment, Moment::Unknown | Moment::StartOf(_))
         })?;
         Some(format!(
             "the inputs may be at different events, because {} is {}, and the event of {} is \
@@ -225,8 +246,10 @@ impl ComparedRows {
     }
 }
 
-/// For a cause whose usual sentence advises giving one side the other side's rows: the side that
-/// would be repaired, and a sentence that leaves open which side is wrong.
+/// Rewords a cause whose standard sentence blames one side and suggests repairing it.
+///
+/// Returns the blamed side, and a sentence that leaves open which side is wrong. Returns `None` for
+/// all other causes.
 fn describe_without_repair(cause: &Cause, names: &Sides<&str>) -> Option<(Side, String)> {
     let rows = counted(cause.rows(), "row");
     let started_late = "started after the network's first events had expired";
@@ -257,14 +280,15 @@ fn describe_without_repair(cause: &Cause, names: &Sides<&str>) -> Option<(Side, 
         _ => return None,
     };
 
-    let this = names[side];
+    let blamed = names[side];
     let other = names[side.other()];
-    let text = format!("{this} {finding}: either {other} is wrong, or the node of {this} {fault}");
+    let text =
+        format!("{blamed} {finding}: either {other} is wrong, or the node of {blamed} {fault}");
     Some((side, text))
 }
 
 /// Says which of the named inputs have which format version, with one sentence for each version
-/// after the oldest; `None` if all have the same.
+/// after the oldest; `None` if all inputs have the same version.
 pub(crate) fn describe_versions(
     inputs: impl IntoIterator<Item = (FormatVersion, impl Display)>,
 ) -> Option<String> {
@@ -282,7 +306,8 @@ pub(crate) fn describe_versions(
             a: oldest,
             b: version,
         });
-        let (a, b) = (older_names.join(", "), newer_names.join(", "));
+        let a = older_names.join(", ");
+        let b = newer_names.join(", ");
         cause.named(&Sides { a: &a, b: &b }).to_string()
     };
     let sentences: Vec<String> = names.into_iter().map(describe).collect();

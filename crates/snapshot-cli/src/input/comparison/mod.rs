@@ -1,4 +1,7 @@
-//! Comparing inputs: which of them vote together, how two differ row by row, and the likely causes.
+//! Compares snapshots and databases.
+//!
+//! `participant`, `polls` and `votes` find the majority among several inputs. `row_diff` finds the
+//! rows in which two inputs differ, and `causes` explains these differences.
 
 pub(super) mod causes;
 pub(super) mod participant;

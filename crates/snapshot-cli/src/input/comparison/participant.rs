@@ -1,5 +1,11 @@
-//! What `compare`, `report` and `digest` know about an input before they vote: the moment of its
-//! rows, and the node that it is from.
+//! Describes an input of `compare`, `report` or `digest`, for the vote that finds the majority.
+//!
+//! Only inputs at the same event can be compared, and each node has only one vote. So a
+//! [`Participant`] records which event and which node its rows are from. The node is inferred from
+//! the input's path.
+//!
+//! An input can also be a *fingerprint*: a small file with hashes of the rows of a snapshot or
+//! database. It records the path of that original, which may be on another machine.
 
 use std::path::{Path, PathBuf};
 
@@ -20,22 +26,26 @@ use crate::source::InputPath;
 pub(crate) struct Participant {
     pub(super) name: String,
     pub(super) header: Header,
-    /// The epoch that the input claims to start. A node's database claims none, and neither does a
-    /// file with the placeholder epoch 0.
+    /// The epoch at whose boundary the input says it was taken. `None` for a node's database, and
+    /// for a file with epoch 0, which is the placeholder for an unknown epoch.
     pub(crate) epoch: Option<Epoch>,
+    /// The point in the stream of events that the rows are from.
     pub(super) moment: Moment,
+    /// `None` if the path does not show which node the input is from.
     pub(super) home: Option<Home>,
-    /// Whether a fingerprint was left out because it may be this input's own.
+    /// Whether a fingerprint with the same path and rows was dropped as a duplicate of this input.
+    /// That fingerprint may really be from a second node.
     pub(crate) may_be_two_nodes: bool,
 }
 
-/// The place of an input among the files of its node.
+/// Identifies the node that an input is from, and which of the node's files the input is.
 #[derive(Clone, Debug)]
 pub(super) struct Home {
     /// The directory in which the node keeps its snapshots and checkpoints.
     pub(super) dir: PathBuf,
     pub(super) form: Form,
-    /// False for the path in a fingerprint, because most nodes use the same paths.
+    /// Whether `dir` identifies the node for certain. A path from a fingerprint does not, because
+    /// most nodes use the same paths on their machines.
     pub(super) is_certain: bool,
 }
 
@@ -49,14 +59,14 @@ pub(super) enum Form {
 impl Participant {
     /// A snapshot or database on this machine.
     pub(crate) fn new(source: &InputPath, header: Header, moment: Moment) -> Self {
-        let (origin, home) = match source {
-            InputPath::Database(path) => (Origin::Assumed, Home::of(path, true)),
-            InputPath::File(path) => (Origin::Found, Home::of(path, false)),
+        let (header_origin, home) = match source {
+            InputPath::Database(path) => (Origin::Assumed, Some(Home::of_database(path))),
+            InputPath::File(path) => (Origin::Found, Home::of_file(path)),
             InputPath::Stdin | InputPath::Special(_) => (Origin::Found, None),
         };
         Self {
             name: source.name(),
-            epoch: HeaderFacts::new(&header, origin).epoch(),
+            epoch: HeaderFacts::new(&header, header_origin).epoch(),
             header,
             moment,
             home,
@@ -65,34 +75,35 @@ impl Participant {
     }
 
     /// A fingerprint that was read from `source`.
-    pub(crate) fn of_document(source: &InputPath, document: &VersionedFingerprint) -> Self {
-        let is_database = document.kind == InputKind::Database;
-        let origin = if is_database {
-            Origin::Assumed
-        } else {
-            Origin::Found
-        };
-
-        // A relative path may start in the document's directory, or in the current directory.
-        let mut path = source.path().with_file_name(&document.input);
+    pub(crate) fn of_document(source: &InputPath, fingerprint: &VersionedFingerprint) -> Self {
+        // If the original's path is relative, it may start in the fingerprint's directory or in the
+        // current directory.
+        let mut path = source.path().with_file_name(&fingerprint.input);
         if !path.exists() {
-            path = PathBuf::from(&document.input);
+            path = PathBuf::from(&fingerprint.input);
         }
-        let home = Home::of(&path, is_database).map(|home| Home {
+
+        let (header_origin, home) = if fingerprint.kind == InputKind::Database {
+            (Origin::Assumed, Some(Home::of_database(&path)))
+        } else {
+            (Origin::Found, Home::of_file(&path))
+        };
+        let home = home.map(|home| Home {
             is_certain: false,
             ..home
         });
 
         Self {
             name: source.name(),
-            header: document.header,
-            epoch: HeaderFacts::new(&document.header, origin).epoch(),
-            moment: Moment::of_snapshot((&document.header).into()),
+            header: fingerprint.header,
+            epoch: HeaderFacts::new(&fingerprint.header, header_origin).epoch(),
+            moment: Moment::of_snapshot((&fingerprint.header).into()),
             home,
             may_be_two_nodes: false,
         }
     }
 
+    /// Which part of a split snapshot the input is.
     pub(super) fn chunk(&self) -> ChunkPosition {
         self.header.chunk()
     }
@@ -107,24 +118,36 @@ impl Participant {
 }
 
 impl Home {
-    /// `None` for a file whose name a node does not use, because it may be any node's.
-    fn of(path: &Path, is_database: bool) -> Option<Self> {
-        // The target of a symlink shows the node better than the directory of the link.
-        let target = resolved(path);
-        let by_name = [target.as_path(), path]
-            .into_iter()
-            .find_map(|path| Some((parent(path), form_by_name(path)?)));
+    fn of_file(path: &Path) -> Option<Self> {
+        Self::from_file_name(path, &resolved(path))
+    }
 
-        let (dir, form) = match by_name {
-            Some((dir, form)) => (resolved(dir), form),
-            None if is_database => (resolved(&target.join(SNAPSHOTS)), Form::Database),
-            None => return None,
-        };
-        Some(Self {
-            dir,
-            form,
+    /// The home of a checkpoint, or of a node's database.
+    fn of_database(path: &Path) -> Self {
+        let target = resolved(path);
+        Self::from_file_name(path, &target).unwrap_or_else(|| Self {
+            dir: resolved(&target.join(SNAPSHOTS)),
+            form: Form::Database,
             is_certain: true,
         })
+    }
+
+    /// The home of a snapshot or checkpoint that has the name which its node gave it. Returns
+    /// `None` for any other name, because such a file may be a copy from any node.
+    ///
+    /// `target` is `path` with its symlinks resolved.
+    fn from_file_name(path: &Path, target: &Path) -> Option<Self> {
+        // The target of a symlink identifies the node better than the directory of the link does.
+        for candidate in [target, path] {
+            if let Some(form) = form_by_name(candidate) {
+                return Some(Self {
+                    dir: resolved(parent(candidate)),
+                    form,
+                    is_certain: true,
+                });
+            }
+        }
+        None
     }
 }
 
@@ -141,8 +164,8 @@ fn form_by_name(path: &Path) -> Option<Form> {
     }
 
     let name = name.strip_suffix(".zst").unwrap_or(name);
-    let original = name.split(RENAMED_BY_RESTORE).next()?;
-    match ArtifactName::parse(original)?.kind {
+    let name_before_restore = name.split(RENAMED_BY_RESTORE).next()?;
+    match ArtifactName::parse(name_before_restore)?.kind {
         ArtifactKind::Snapshot => Some(Form::Snapshot),
         ArtifactKind::Checkpoint => Some(Form::Checkpoint),
         ArtifactKind::Attestation => None,

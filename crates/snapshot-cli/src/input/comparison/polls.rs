@@ -1,8 +1,12 @@
-//! Decides which inputs of `compare`, `report` and `digest` vote together.
+//! Decides which inputs of `compare`, `report` and `digest` can be compared with each other.
 //!
-//! Correct nodes have the same rows only in the same epoch, at the same event and in the same
-//! chunk. The inputs for which these are the same, as far as they are known, form a *poll*.
-//! `votes` then counts the nodes of each poll.
+//! Inputs from correct nodes have the same rows only if they have the same epoch, event and *chunk*
+//! (part of a split snapshot). The inputs that match in all three, as far as these are known, form
+//! a *poll*. The module `votes` then finds the majority in each poll.
+//!
+//! A snapshot or checkpoint is normally labeled with the epoch that it starts. A node's database
+//! has no such label, and can be at any event. Two inputs are *apart* if they are known to be at
+//! different events.
 
 use snapshot_format::{ChunkPosition, Epoch, EventCursor};
 use snapshot_tools::groups::{by_epoch, by_key};
@@ -11,7 +15,8 @@ use super::participant::Participant;
 use crate::input::database::moment::{Moment, describe_places};
 use crate::output::{Escaped, joined};
 
-/// All inputs of a command, divided into polls. Inputs are given by their index.
+/// All inputs of a command, divided into polls. An input is identified by its index in
+/// `participants`.
 #[derive(Debug)]
 pub(crate) struct Polls {
     pub(super) participants: Vec<Participant>,
@@ -23,26 +28,29 @@ pub(crate) struct Polls {
 /// Inputs that vote together.
 #[derive(Debug)]
 pub(crate) struct Poll {
-    /// The epoch that the members claim to start; `None` if no member claims one.
+    /// The epoch that the members are labeled with; `None` if no member has a label.
     pub(crate) epoch: Option<Epoch>,
     pub(crate) chunk: ChunkPosition,
     /// In the order of the arguments.
     pub(crate) members: Vec<usize>,
 }
 
-/// Inputs that were given as one epoch, but have different rows and are at different events.
+/// Records that inputs of one epoch were put into several polls, because they are at different
+/// events and have different rows.
 #[derive(Debug)]
 pub(crate) struct Separation {
     /// The inputs at each event.
     pub(crate) parts: Vec<Vec<usize>>,
-    /// Whether all claim to start the epoch, so that some of them must be wrong.
+    /// Whether the inputs disagree about the event that starts the epoch, so that some of them must
+    /// be wrong.
     pub(crate) is_contradiction: bool,
     /// Names the inputs and their events.
     pub(crate) reason: String,
 }
 
 impl Polls {
-    /// `has_same_rows` says whether two inputs are equal in the tables that both have.
+    /// Divides the `participants` into polls. `has_same_rows` says whether two inputs are equal in
+    /// the tables that both have.
     pub(crate) fn new(
         participants: Vec<Participant>,
         has_same_rows: impl Fn(usize, usize) -> bool,
@@ -53,27 +61,33 @@ impl Polls {
             separations: Vec::new(),
         };
         let inputs = 0..polls.participants.len();
-        for epoch in by_epoch(inputs, |input| polls.participants[*input].epoch) {
-            for chunk in by_key(epoch.members, |input| polls.participants[*input].chunk()) {
-                for same_event in polls.split_by_event(&chunk.members, &has_same_rows) {
-                    for members in polls.split_by_cursor(same_event, &has_same_rows) {
-                        let epoch = members
-                            .iter()
-                            .find_map(|input| polls.participants[*input].epoch);
-                        polls.all.push(Poll {
-                            epoch,
-                            chunk: chunk.key,
-                            members,
-                        });
+        for same_epoch in by_epoch(inputs, |input| polls.participants[*input].epoch) {
+            let chunk_of = |input: &usize| polls.participants[*input].chunk();
+            for same_chunk in by_key(same_epoch.members, chunk_of) {
+                for same_event in polls.split_by_database_event(&same_chunk.members, &has_same_rows)
+                {
+                    for members in polls.split_by_boundary_event(same_event, &has_same_rows) {
+                        polls.add_poll(same_chunk.key, members);
                     }
                 }
             }
         }
-        polls.join_recorded_epochs();
+        polls.merge_database_polls();
         polls
     }
 
-    /// Whether the inputs claim to start different epochs.
+    fn add_poll(&mut self, chunk: ChunkPosition, members: Vec<usize>) {
+        let epoch = members
+            .iter()
+            .find_map(|input| self.participants[*input].epoch);
+        self.all.push(Poll {
+            epoch,
+            chunk,
+            members,
+        });
+    }
+
+    /// Whether the inputs are labeled with different epochs.
     pub(crate) fn has_several_epochs(&self) -> bool {
         let epochs = self.all.iter().filter_map(|poll| poll.epoch);
         by_key(epochs, |epoch| *epoch).len() > 1
@@ -106,35 +120,37 @@ impl Polls {
         ))
     }
 
-    /// Names the inputs that fit none of several epochs; `None` if there is no such input.
+    /// If the inputs have several epochs, names the inputs that could not be assigned to any of
+    /// these epochs. Returns `None` if there is no such input.
     pub(crate) fn describe_inputs_without_epoch(&self) -> Option<String> {
         if !self.has_several_epochs() {
             return None;
         }
 
-        let mut places = Vec::new();
+        let mut descriptions = Vec::new();
         for poll in self.all.iter().filter(|poll| poll.epoch.is_none()) {
             for input in poll.members.iter().map(|input| &self.participants[*input]) {
-                places.push(format!("{} is {}", Escaped(&input.name), input.moment));
+                descriptions.push(format!("{} is {}", Escaped(&input.name), input.moment));
             }
         }
-        if places.is_empty() {
+        if descriptions.is_empty() {
             return None;
         }
         Some(format!(
             "an input without an epoch is compared only with snapshots of the same event, and none \
              was given: {}; compare the snapshots or checkpoints of one epoch instead",
-            joined(places, ", ")
+            joined(descriptions, ", ")
         ))
     }
 
-    /// A heading that tells `poll` from the others, such as "epoch 6".
+    /// A heading that distinguishes `poll` from the other polls, such as "epoch 6".
     pub(crate) fn heading(&self, poll: &Poll) -> String {
         let mut heading = match poll.epoch {
             Some(epoch) => format!("epoch {epoch}"),
             None => "epoch unknown".to_owned(),
         };
 
+        // If an epoch has several polls, the heading must name the event too.
         let is_separated = self
             .separations
             .iter()
@@ -154,7 +170,7 @@ impl Polls {
     }
 
     /// Separates databases from the inputs that are at other events.
-    fn split_by_event(
+    fn split_by_database_event(
         &mut self,
         inputs: &[usize],
         has_same_rows: &impl Fn(usize, usize) -> bool,
@@ -162,7 +178,7 @@ impl Polls {
         let is_apart = |a: &Participant, b: &Participant| a.moment.is_apart_from(b.moment);
         let parts = self.split(inputs, is_apart, has_same_rows);
         if parts.len() > 1 {
-            let places: Vec<_> = inputs
+            let named_moments: Vec<_> = inputs
                 .iter()
                 .map(|input| &self.participants[*input])
                 .map(|input| (input.name.clone(), input.moment))
@@ -170,32 +186,33 @@ impl Polls {
             self.separations.push(Separation {
                 parts: parts.clone(),
                 is_contradiction: false,
-                reason: describe_places(&places),
+                reason: describe_places(&named_moments),
             });
         }
         parts
     }
 
     /// Separates snapshots and checkpoints that start their epoch at different events.
-    fn split_by_cursor(
+    fn split_by_boundary_event(
         &mut self,
         inputs: Vec<usize>,
         has_same_rows: &impl Fn(usize, usize) -> bool,
     ) -> Vec<Vec<usize>> {
-        // One of the two is wrong in any case, and neither can outvote the other.
+        // Separating inputs keeps one event's inputs from outvoting another's. Two inputs can stay
+        // together: neither can outvote the other, and if they differ, one is wrong in any case.
         if inputs.len() <= 2 {
             return vec![inputs];
         }
 
         let parts = self.split(&inputs, start_at_different_events, has_same_rows);
         if parts.len() > 1 {
-            let places = inputs
+            let descriptions = inputs
                 .iter()
                 .map(|input| describe_cursor(&self.participants[*input]));
             let reason = format!(
                 "the inputs are at different events, although an epoch starts at only one: {}; \
                  find out which event cursor is correct before you repair a node",
-                joined(places, ", ")
+                joined(descriptions, ", ")
             );
             self.separations.push(Separation {
                 parts: parts.clone(),
@@ -219,13 +236,15 @@ impl Polls {
                 .iter()
                 .flat_map(|a| inputs.iter().map(move |b| (*a, *b)))
         };
-        // If all rows are equal, the events in between have changed nothing.
-        if !pairs().any(|(a, b)| is_apart(a, b)) || pairs().all(|(a, b)| has_same_rows(a, b)) {
+        let are_any_apart = pairs().any(|(a, b)| is_apart(a, b));
+        // Different events do not matter if the events in between have changed no row.
+        if !are_any_apart || pairs().all(|(a, b)| has_same_rows(a, b)) {
             return vec![inputs.to_vec()];
         }
 
-        // A snapshot without an event cursor fits the boundary and any database of its epoch. It
-        // belongs to the boundary, so it is placed before the databases.
+        // Each input joins the first part that it fits, so the order matters. A snapshot without an
+        // event cursor (`StartOf`) fits both the boundary and any database of its epoch. It should
+        // join the boundary, so it comes before the databases.
         let mut ordered = inputs.to_vec();
         ordered.sort_by_key(|input| match self.participants[*input].moment {
             Moment::Boundary(_) => 0,
@@ -244,12 +263,12 @@ impl Polls {
             if fitting.len() > 1 {
                 // Only equal events or equal rows show to which of these parts the input belongs.
                 let event_of = |input: usize| self.participants[input].moment.next_event();
-                let matches = |other: &usize| {
+                let has_same_event_or_rows = |other: &usize| {
                     let has_same_event =
                         event_of(input).is_some() && event_of(input) == event_of(*other);
                     has_same_event || has_same_rows(input, *other)
                 };
-                fitting.retain(|part| part.iter().any(matches));
+                fitting.retain(|part| part.iter().any(has_same_event_or_rows));
             }
             match fitting.into_iter().next() {
                 Some(part) => part.push(input),
@@ -264,9 +283,11 @@ impl Polls {
         parts
     }
 
-    /// Among snapshots of several epochs, databases first form polls of their own. This moves each
-    /// of those to the poll of the epoch that it records, if that poll is at the same event.
-    fn join_recorded_epochs(&mut self) {
+    /// Merges each poll of nodes' databases into the poll of the snapshots at the same event.
+    ///
+    /// If the snapshots have several epochs, `by_epoch` cannot assign the unlabeled databases to
+    /// any of them. This step uses the epoch that is recorded inside the databases.
+    fn merge_database_polls(&mut self) {
         if !self.has_several_epochs() {
             return;
         }
@@ -277,18 +298,19 @@ impl Polls {
             .collect();
         for databases in without_epoch {
             let inputs = &self.participants;
-            let recorded = databases
+            let recorded_epoch = databases
                 .members
                 .iter()
                 .find_map(|input| inputs[*input].recorded_epoch());
-            let is_apart = |other: &usize| {
+            let is_apart_from_databases = |other: &usize| {
                 let mut moments = databases.members.iter().map(|input| inputs[*input].moment);
                 moments.any(|moment| moment.is_apart_from(inputs[*other].moment))
             };
             let fitting = self.all.iter_mut().find(|poll| {
-                poll.epoch.is_some_and(|epoch| Some(epoch) == recorded)
+                let has_same_epoch = poll.epoch.is_some() && poll.epoch == recorded_epoch;
+                has_same_epoch
                     && poll.chunk == databases.chunk
-                    && !poll.members.iter().any(is_apart)
+                    && !poll.members.iter().any(is_apart_from_databases)
             });
 
             match fitting {
@@ -303,9 +325,11 @@ impl Polls {
     }
 }
 
-/// Whether two inputs that claim to start one epoch show that they do so at different events.
+/// Whether two inputs of one epoch disagree about the event that starts it.
 fn start_at_different_events(a: &Participant, b: &Participant) -> bool {
-    // A checkpoint that lacks events is at fault, but a later one is from another moment.
+    // A `NamedCheckpoint` does not record the boundary's event, so its database's position is
+    // compared instead. Only a position past the boundary counts as another event. A checkpoint
+    // that lacks events is faulty, and stays in the poll.
     if let (Moment::NamedCheckpoint(position), Moment::Boundary(boundary))
     | (Moment::Boundary(boundary), Moment::NamedCheckpoint(position)) = (a.moment, b.moment)
         && position.is_past(boundary)
@@ -313,15 +337,23 @@ fn start_at_different_events(a: &Participant, b: &Participant) -> bool {
         return true;
     }
 
-    let (Some(a), Some(b)) = (known_cursor(a), known_cursor(b)) else {
+    let (Some(cursor_a), Some(cursor_b)) = (known_cursor(a), known_cursor(b)) else {
         return false;
     };
-    let ids_differ = a.event_id.zip(b.event_id).is_some_and(|(a, b)| a != b);
-    ids_differ || a.element_index != b.element_index
+    let ids_differ = match (cursor_a.event_id, cursor_b.event_id) {
+        (Some(id_a), Some(id_b)) => id_a != id_b,
+        _ => false,
+    };
+    ids_differ || cursor_a.element_index != cursor_b.element_index
 }
 
+/// The event cursor in the input's header, unless it is the default, which means "unknown".
 fn known_cursor(input: &Participant) -> Option<EventCursor> {
-    Some(input.header.event_cursor()).filter(|cursor| *cursor != EventCursor::default())
+    let cursor = input.header.event_cursor();
+    if cursor == EventCursor::default() {
+        return None;
+    }
+    Some(cursor)
 }
 
 fn describe_cursor(input: &Participant) -> String {

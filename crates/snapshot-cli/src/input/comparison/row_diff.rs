@@ -1,8 +1,10 @@
-//! Compares two inputs row by row. The command decides what to do with the differences.
+//! Compares two inputs, the *sides* A and B, row by row. The command decides what to do with the
+//! differences.
 //!
 //! Each input is read on its own thread, and sends its rows to the calling thread, which compares
-//! them. Both must send their tables in the same order. So an input in the other framing is read in
-//! several passes, and must not be a stream.
+//! them. Both must send their tables in the same order, but the two framings order the tables
+//! differently. If the framings differ, one input is therefore read in several passes. That input
+//! must not be a stream, such as a pipe.
 
 use std::fmt::Display;
 use std::mem;
@@ -22,9 +24,10 @@ use crate::input::{Input, Moment, Summary};
 use crate::interrupt::cancellable_progress;
 use crate::output::one_line;
 
-/// An event of the comparison: the headers come first, then each row that differs.
+/// A finding that [`diff_rows`] passes to its caller. The headers come first, then each row that
+/// differs.
 pub(crate) enum DiffEvent<'a> {
-    /// Both headers, and the collector, which knows the fields in which they differ.
+    /// Both headers, and the collector of differences, which lists the header fields that differ.
     Headers(&'a Sides<Header>, &'a Collector),
     Row(&'a AnyDifference),
     /// Neither input can be read. This is the first input's error; [`diff_rows`] returns the second
@@ -32,18 +35,21 @@ pub(crate) enum DiffEvent<'a> {
     Unreadable(&'a CliError),
 }
 
+/// The result of a comparison, with the facts that are needed to explain its differences.
 pub(crate) struct ComparedRows {
     pub(crate) snapshots: Sides<Summary>,
     pub(crate) differences: VersionedSummary,
-    /// The last epoch in which a row was registered, for an input whose rows are too old for its
-    /// epoch.
-    pub(super) outdated: Sides<Option<Epoch>>,
+    /// For an input whose rows are older than its header says, the last epoch in which a row was
+    /// registered. `None` for other inputs.
+    pub(super) outdated_since: Sides<Option<Epoch>>,
+    /// The point in the stream of events that each input's rows are from.
     pub(super) moments: Sides<Moment>,
     /// Whether an input is a node's database, which may be at any event without a fault.
     pub(super) is_node_database: Sides<bool>,
     pub(super) is_checkpoint: Sides<bool>,
-    /// A file with the placeholder epoch 0, unless both inputs are known to be at one event.
-    pub(super) undated_file: Option<Side>,
+    /// The side that is a file with an unknown epoch, and so may be from any event. `None` if there
+    /// is no such file, or if both inputs have the same event cursor.
+    pub(super) file_without_epoch: Option<Side>,
 }
 
 /// The framing in whose order both inputs send their tables. A stream decides it, because a stream
@@ -72,13 +78,9 @@ pub(crate) fn diff_rows(
         a: a.moment(),
         b: b.moment(),
     };
-    let mut collecting = None;
-    if !moments.a.is_apart_from(moments.b) {
-        collecting = moments.a.collecting().or(moments.b.collecting());
-    }
     let comparison = Comparison {
         order,
-        collecting,
+        unfinished_gc_epoch: unfinished_gc_epoch(moments),
         origins: Sides {
             a: a.origin(),
             b: b.origin(),
@@ -92,7 +94,7 @@ pub(crate) fn diff_rows(
     // Both sides advance together, so only the progress of side A is shown.
     let hidden_progress = cancellable_progress();
     let mut statistics: Sides<Statistics> = Sides::default();
-    let (read, compared) = side_by_side(
+    let (read_results, diff_result) = side_by_side(
         |rows| send_rows(a, order, progress, rows, &mut statistics.a),
         |rows| send_rows(b, order, &hidden_progress, rows, &mut statistics.b),
         |rows_a, rows_b| comparison.run(rows_a, rows_b, &mut on_event),
@@ -104,8 +106,8 @@ pub(crate) fn diff_rows(
         )
     })?;
 
-    // An input that cannot be read interrupts the comparison too, so its own error comes first.
-    let snapshots = match (read.a, read.b) {
+    // A read error also makes the comparison fail. Check for it first, because it is the cause.
+    let snapshots = match (read_results.a, read_results.b) {
         (Ok(a), Ok(b)) => Sides { a, b },
         (Err(error), Ok(_)) | (Ok(_), Err(error)) => return Err(error),
         (Err(error_a), Err(error_b)) => {
@@ -113,27 +115,29 @@ pub(crate) fn diff_rows(
             return Err(error_b);
         }
     };
-    let differences = match compared {
+    let differences = match diff_result {
         Ok(differences) => differences,
         Err(DiffError::Consumer(error)) => return Err(error),
         Err(error) => return Err(not_comparable(one_line(&error))),
     };
 
-    // The headers were read in a pass of their own.
+    // The compared headers were read before the rows, and a file may have changed in between.
     for (side, summary) in snapshots.iter() {
-        let first = comparison.headers[side].map(|header| header.fields());
-        if first != Some(summary.map(|summary| summary.header).fields()) {
+        let compared_fields = comparison.headers[side].map(|header| header.fields());
+        let reread_fields = summary.map(|summary| summary.header).fields();
+        if compared_fields != Some(reread_fields) {
             return Err(inputs[side].source.changed("its header changed"));
         }
     }
-    // The decoders have hashed every row, so their digests expose a row that was not compared.
+    // The content digests cover every row. If they differ although no difference was found, the
+    // comparison has skipped a row.
     if differences.is_same() && snapshots.a.content != snapshots.b.content {
         return Err(inputs.a.source.rows_overlooked("compared"));
     }
 
     Ok(ComparedRows {
         moments,
-        undated_file: undated_file(&snapshots, comparison.origins),
+        file_without_epoch: find_file_without_epoch(&snapshots, comparison.origins),
         is_node_database: Sides {
             a: inputs.a.is_node_database(),
             b: inputs.b.is_node_database(),
@@ -142,28 +146,42 @@ pub(crate) fn diff_rows(
             a: inputs.a.is_checkpoint(),
             b: inputs.b.is_checkpoint(),
         },
-        outdated: outdated(&mut inputs, statistics, &differences, progress)?,
+        outdated_since: find_outdated(&mut inputs, statistics, &differences, progress)?,
         snapshots,
         differences,
     })
 }
 
-fn undated_file(snapshots: &Sides<Summary>, origins: Sides<Origin>) -> Option<Side> {
+/// The epoch whose garbage collection one side has not finished. Returns `None` if the sides are
+/// known to be at different events.
+fn unfinished_gc_epoch(moments: Sides<Moment>) -> Option<Epoch> {
+    let Sides { a, b } = moments;
+    if a.is_apart_from(b) {
+        return None;
+    }
+    a.unfinished_gc_epoch().or(b.unfinished_gc_epoch())
+}
+
+fn find_file_without_epoch(snapshots: &Sides<Summary>, origins: Sides<Origin>) -> Option<Side> {
     let cursor = snapshots.a.header.event_cursor();
-    if cursor != EventCursor::default() && cursor == snapshots.b.header.event_cursor() {
+    let is_cursor_known = cursor != EventCursor::default();
+    if is_cursor_known && cursor == snapshots.b.header.event_cursor() {
         return None;
     }
     Side::ALL.into_iter().find(|&side| {
         let facts = HeaderFacts::new(&snapshots[side].header, origins[side]);
-        origins[side] == Origin::Found && facts.epoch().is_none()
+        let is_file = origins[side] == Origin::Found;
+        is_file && facts.epoch().is_none()
     })
 }
 
-/// What the comparing thread must know about the inputs, which the reading threads have borrowed.
+/// Facts about the inputs for the comparing thread. That thread cannot access the inputs
+/// themselves, because the reading threads have borrowed them.
 struct Comparison {
     order: Framing,
     /// The epoch of a garbage collection that one side has not completed.
-    collecting: Option<Epoch>,
+    unfinished_gc_epoch: Option<Epoch>,
+    /// Whether each header was found in a file, or assumed for a database.
     origins: Sides<Origin>,
     /// A header is `None` if it is unreadable.
     headers: Sides<Option<Versioned<Header>>>,
@@ -181,21 +199,25 @@ impl Comparison {
             let source = Interrupted;
             self.headers[side].ok_or(DiffError::Rows { side, source })
         };
-        let (header_a, header_b) = (header(Side::A)?, header(Side::B)?);
+        let header_a = header(Side::A)?;
+        let header_b = header(Side::B)?;
 
         let mut facts = Sides {
             a: HeaderFacts::of(header_a, self.origins.a),
             b: HeaderFacts::of(header_b, self.origins.b),
         };
-        // Without an epoch, the rows that are yet to be collected would look like the other side's
-        // loss.
-        if let Some(epoch) = self.collecting
-            && facts.a.epoch().or(facts.b.epoch()).is_none()
+        // An unfinished garbage collection leaves expired rows on one side. The collector needs an
+        // epoch to recognize them as expired, or it would conclude that the other side has lost
+        // them. So supply the epoch if neither header has one.
+        if let Some(epoch) = self.unfinished_gc_epoch
+            && facts.a.epoch().is_none()
+            && facts.b.epoch().is_none()
         {
-            let in_epoch = |_| Header::Sealed(SealedHeader::offline(epoch));
-            facts.a = HeaderFacts::of(header_a.map(in_epoch), Origin::Assumed);
-            facts.b = HeaderFacts::of(header_b.map(in_epoch), Origin::Assumed);
+            let header_with_epoch = |_| Header::Sealed(SealedHeader::offline(epoch));
+            facts.a = HeaderFacts::of(header_a.map(header_with_epoch), Origin::Assumed);
+            facts.b = HeaderFacts::of(header_b.map(header_with_epoch), Origin::Assumed);
         }
+
         let headers = Sides {
             a: header_a.base,
             b: header_b.base,
@@ -215,7 +237,7 @@ impl Comparison {
 ///
 /// Such an input has expired rows, as if its node never removed any. But a network registers blobs
 /// in every epoch, so the last registration shows the input's real age.
-fn outdated(
+fn find_outdated(
     inputs: &mut Sides<&mut Input>,
     mut stream_statistics: Sides<Statistics>,
     differences: &VersionedSummary,
@@ -233,9 +255,10 @@ fn outdated(
 
         // A snapshot is taken at the start of its epoch, so its last registration is normally from
         // the epoch before.
-        let is_too_old =
-            |last: &Epoch| epoch.is_some_and(|epoch| last.0.saturating_add(1) < epoch.0);
-        outdated[side] = last_registration(statistics).filter(is_too_old);
+        outdated[side] = match (last_registration(statistics), epoch) {
+            (Some(last), Some(epoch)) if last.0.saturating_add(1) < epoch.0 => Some(last),
+            _ => None,
+        };
     }
     Ok(outdated)
 }
@@ -250,7 +273,7 @@ fn last_registration(statistics: Statistics) -> Option<Epoch> {
         .max()
 }
 
-/// The error of inputs that are sound, and cannot be compared for another reason.
+/// The error for inputs that are valid, but cannot be compared.
 pub(crate) fn not_comparable(why: impl Display) -> CliError {
     CliError::new(
         FailureKind::Snapshot,
@@ -258,10 +281,11 @@ pub(crate) fn not_comparable(why: impl Display) -> CliError {
     )
 }
 
-/// Reads an input as often as it takes to send its tables in the order of the framing `order`.
+/// Sends the rows of `input`, with the tables in the order of the framing `order`. This takes
+/// several passes if the input has the other framing.
 ///
-/// Few comparisons need statistics, but a stream cannot be read again for them. So only a stream
-/// fills `stream_statistics`.
+/// If the input is a stream, this also fills `stream_statistics` for [`find_outdated`]. Other
+/// inputs are read again in the rare case that their statistics are needed.
 fn send_rows(
     input: &mut Input,
     order: Framing,
@@ -271,7 +295,7 @@ fn send_rows(
 ) -> Result<Summary> {
     let is_stream = input.is_stream();
     let passes = passes(input.framing, order);
-    let mut first_reading: Option<Summary> = None;
+    let mut first_summary: Option<Summary> = None;
     for (index, tables) in passes.iter().enumerate() {
         let is_last_pass = index + 1 == passes.len();
         let on_item = |item: Item<'_>| {
@@ -280,8 +304,8 @@ fn send_rows(
             }
             rows.item(&item, tables, is_last_pass);
         };
-        match &first_reading {
-            None => first_reading = Some(input.read(Hashing::FileAndContent, progress, on_item)?),
+        match &first_summary {
+            None => first_summary = Some(input.read(Hashing::FileAndContent, progress, on_item)?),
             Some(first) => {
                 let again = input.read(Hashing::File, progress, on_item)?;
                 input.require_same(first, &again)?;
@@ -289,7 +313,7 @@ fn send_rows(
         }
     }
 
-    let summary = first_reading.ok_or_else(|| not_comparable("a snapshot has no tables"))?;
+    let summary = first_summary.ok_or_else(|| not_comparable("a snapshot has no tables"))?;
     rows.finish();
     Ok(summary)
 }

@@ -1,31 +1,40 @@
-//! Counts the votes of one poll, for `compare`, `report` and `digest`.
+//! Finds the majority in a *poll*, which is a set of inputs that should have the same rows.
+//! `compare`, `report` and `digest` use this.
 //!
-//! The command divides the poll into *groups* of inputs with the same rows. A node has one vote,
-//! however many inputs are from it, and it supports a group only if all its inputs are in that
-//! group. Where a guess is needed, a majority must hold even if the guess is wrong.
+//! The command divides the poll into *groups* of inputs that do have the same rows. A node has one
+//! vote, however many inputs are from it, and it supports a group only if all its inputs are in
+//! that group. Both groups and nodes are represented as lists of input indexes.
+//!
+//! An input's node is inferred from its path. That is only a guess for a *fingerprint*, a small
+//! file with hashes of a snapshot or checkpoint that may be on another machine. A majority must
+//! hold even if such a guess is wrong.
 
 use std::cmp::Reverse;
+use std::path::Path;
 
 use snapshot_tools::groups::by_key;
 
-use super::participant::{Home, Participant};
+use super::participant::{Form, Home, Participant};
 use super::polls::Polls;
 use crate::input::database::moment::Moment;
 use crate::output::{Escaped, Output, joined};
 
-/// The result of a poll.
+/// The result of a poll. Its first group is the group with the most votes.
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
     /// Whether more than half of the nodes certainly support the first group.
     pub(crate) has_majority: bool,
     /// The number of nodes that support the first group.
     pub(crate) supporters: usize,
+    /// The number of nodes in the poll.
     pub(crate) nodes: usize,
-    /// The inputs that may differ only because they are at another event.
+    /// The inputs that are not known to be at the same event as the others. Their rows may differ
+    /// for that reason alone.
     pub(crate) unplaced: Vec<usize>,
-    /// Which inputs share a vote, or may be outvoted without a fault. Empty if all rows are equal.
+    /// Notes about inputs that share a vote, or that are outvoted but may be correct. Empty if all
+    /// rows are equal.
     pub(crate) notes: Vec<String>,
-    /// Why the groups show less than they seem to. Empty if all rows are equal.
+    /// The reasons why an apparent majority does not count. Empty if all rows are equal.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -40,16 +49,23 @@ impl Votes {
     }
 }
 
-/// What an input shows about the event that its rows are from.
+/// How much is known about the event that an input's rows are from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Placement {
-    /// The start of an epoch, with the event.
-    Boundary,
-    /// The start of an epoch, without the event.
-    Epoch,
-    /// An event, which may or may not start an epoch.
-    Event,
+    /// The input is at an epoch boundary, whose event is known.
+    BoundaryWithEvent,
+    /// The input is at an epoch boundary, but does not record the event.
+    BoundaryWithoutEvent,
+    /// The input is a node's database at a known event, which may or may not start an epoch.
+    DatabaseAtEvent,
     Unknown,
+}
+
+/// A lower bound on the number of distinct nodes.
+struct FewestNodes {
+    count: usize,
+    /// The inputs that seem to be from several nodes, but may be from the same node.
+    ambiguous_inputs: Vec<usize>,
 }
 
 impl Polls {
@@ -58,8 +74,7 @@ impl Polls {
     pub(crate) fn count(&self, groups: &mut [Vec<usize>]) -> Votes {
         let nodes = self.nodes(&groups.concat());
         let supporters_of = |group: &[usize]| -> Vec<&Vec<usize>> {
-            let supports = |node: &&Vec<usize>| node.iter().all(|input| group.contains(input));
-            nodes.iter().filter(supports).collect()
+            nodes.iter().filter(|node| supports(node, group)).collect()
         };
         groups.sort_by_cached_key(|group| {
             (Reverse(supporters_of(group).len()), group.first().copied())
@@ -80,34 +95,27 @@ impl Polls {
         }
 
         for node in nodes.iter().filter(|node| node.len() > 1) {
-            let agrees = groups
-                .iter()
-                .any(|group| supporters_of(group).contains(&node));
-            let vote = if agrees {
-                "so they have one vote"
-            } else {
-                "but differ, so that node supports no side"
-            };
-            let names = self.names(node);
-            votes
-                .notes
-                .push(format!("{names} are from one node, {vote}"));
+            votes.notes.push(self.describe_shared_vote(node, groups));
         }
 
-        let left_out = groups[1..]
+        // A fingerprint that was dropped as a duplicate of an opposing input may really be from
+        // another node, so it counts as an opponent.
+        let possible_extra_opponents = groups[1..]
             .iter()
             .flatten()
-            .filter(|input| self.participants[**input].may_be_two_nodes);
-        let most_opponents = nodes.len() - supporters.len() + left_out.count();
-        votes.has_majority = supporters.len() > most_opponents;
+            .filter(|input| self.participants[**input].may_be_two_nodes)
+            .count();
+        let max_opponents = nodes.len() - supporters.len() + possible_extra_opponents;
+        votes.has_majority = supporters.len() > max_opponents;
 
-        let (fewest_supporters, doubtful) = self.fewest_nodes(&supporters);
-        if votes.has_majority && fewest_supporters <= most_opponents {
+        // Conversely, several supporters may really be one node.
+        let min_supporters = self.fewest_nodes(&supporters);
+        if votes.has_majority && min_supporters.count <= max_opponents {
             votes.has_majority = false;
             votes.warnings.push(format!(
                 "{} may be from one node, because a fingerprint records only a path, and no \
                  majority may depend on that; use the fingerprint of one snapshot from each node",
-                self.names(&doubtful)
+                self.names(&min_supporters.ambiguous_inputs)
             ));
         }
 
@@ -120,15 +128,28 @@ impl Polls {
                 self.names(&votes.unplaced)
             ));
         }
-        if votes.has_majority {
-            votes
-                .notes
-                .extend(self.describe_minority_without_cursor(groups));
+
+        if votes.has_majority
+            && let Some(note) = self.describe_minority_without_cursor(groups)
+        {
+            votes.notes.push(note);
         }
         votes
     }
 
-    /// A file that was created from a stopped node may be from any event.
+    /// Explains how a `node` with several inputs votes.
+    fn describe_shared_vote(&self, node: &[usize], groups: &[Vec<usize>]) -> String {
+        let vote = if groups.iter().any(|group| supports(node, group)) {
+            "so they have one vote"
+        } else {
+            "but differ, so that node supports no side"
+        };
+        let names = self.names(node);
+        format!("{names} are from one node, {vote}")
+    }
+
+    /// Names the outvoted files that have no event cursor. Such a file may have been created from a
+    /// stopped node at any event, so its node may be correct.
     fn describe_minority_without_cursor(&self, groups: &[Vec<usize>]) -> Option<String> {
         let (majority, minorities) = groups.split_first()?;
         let lacks_cursor =
@@ -136,7 +157,8 @@ impl Polls {
         let lacks_epoch =
             |input: &usize| placement(&self.participants[*input]) == Placement::Unknown;
 
-        // Files of plain checkpoints all have an epoch but no cursor, and are comparable.
+        // A file that was created from a checkpoint without a `BOUNDARY` file also has an epoch but
+        // no cursor. If the whole majority is like that, a missing cursor is not suspicious.
         let may_be_checkpoints = majority.iter().all(lacks_cursor);
         let mut outvoted = minorities.concat();
         outvoted.retain(|input| lacks_epoch(input) || (lacks_cursor(input) && !may_be_checkpoints));
@@ -153,11 +175,18 @@ impl Polls {
 
     /// Groups `inputs` by the node that they are certainly from.
     pub(crate) fn nodes(&self, inputs: &[usize]) -> Vec<Vec<usize>> {
+        #[derive(PartialEq)]
+        enum NodeKey<'a> {
+            SnapshotDir(&'a Path),
+            /// An input from an unknown node counts as a node of its own.
+            Input(usize),
+        }
+
         let mut inputs = inputs.to_vec();
         inputs.sort_unstable();
         let nodes = by_key(inputs, |input| match &self.participants[*input].home {
-            Some(home) if home.is_certain => (Some(&home.dir), None),
-            _ => (None, Some(*input)),
+            Some(home) if home.is_certain => NodeKey::SnapshotDir(&home.dir),
+            _ => NodeKey::Input(*input),
         });
         nodes.into_iter().map(|node| node.members).collect()
     }
@@ -168,57 +197,70 @@ impl Polls {
         joined(inputs.iter().map(name), " and ")
     }
 
-    /// The number of `nodes` if each fingerprint of a checkpoint is from the same node as a
-    /// snapshot beside its path, and the inputs which that guess concerns.
-    fn fewest_nodes(&self, nodes: &[&Vec<usize>]) -> (usize, Vec<usize>) {
-        let home = |input: usize| -> Option<&Home> { self.participants[input].home.as_ref() };
-        let mut fewest = 0;
-        let mut doubtful = Vec::new();
-        for same_path in by_key(nodes, |node| home(node[0]).map(|home| &home.dir)) {
-            if same_path.key.is_none() {
-                fewest += same_path.members.len();
+    /// Counts how many of `nodes` are certainly distinct. For example, the fingerprints of a
+    /// snapshot and of a checkpoint in the same directory may be from one node.
+    fn fewest_nodes(&self, nodes: &[&Vec<usize>]) -> FewestNodes {
+        let home_of = |input: usize| -> Option<&Home> { self.participants[input].home.as_ref() };
+        let has_form = |node: &[usize], form: Form| {
+            let mut homes = node.iter().filter_map(|input| home_of(*input));
+            homes.any(|home| home.form == form)
+        };
+
+        let mut count = 0;
+        let mut ambiguous_inputs = Vec::new();
+        for same_dir in by_key(nodes, |node| home_of(node[0]).map(|home| &home.dir)) {
+            let candidates = same_dir.members;
+            if same_dir.key.is_none() {
+                count += candidates.len();
                 continue;
             }
 
-            // A node has one snapshot of an epoch, so two snapshots at one path are two nodes.
-            let forms = same_path.members.iter().flat_map(|node| {
-                let homes = node.iter().filter_map(|input| home(*input));
-                by_key(homes, |home| home.form)
-            });
-            let by_form = by_key(forms, |form| form.key);
-            let certain = by_form.iter().map(|form| form.members.len()).max();
-            let certain = certain.unwrap_or_default();
+            // A node has only one snapshot of an epoch, so two snapshots with the same path are
+            // from two nodes. The same holds for checkpoints and databases.
+            let mut distinct = 0;
+            for form in [Form::Snapshot, Form::Checkpoint, Form::Database] {
+                let with_form = candidates.iter().filter(|node| has_form(node, form));
+                distinct = distinct.max(with_form.count());
+            }
 
-            fewest += certain;
-            if certain < same_path.members.len() {
-                doubtful.extend(same_path.members.into_iter().flat_map(|node| node.iter()));
+            count += distinct;
+            if distinct < candidates.len() {
+                ambiguous_inputs.extend(candidates.into_iter().flat_map(|node| node.iter()));
             }
         }
-        (fewest, doubtful)
+        FewestNodes {
+            count,
+            ambiguous_inputs,
+        }
     }
 
-    /// The members of those `groups` that nothing places at the event of the other groups.
+    /// Returns the inputs of all groups that are not *placed*, that is, not known to be at the same
+    /// event as the other groups. One input can place its whole group, because the group's rows are
+    /// equal.
     fn unplaced(&self, groups: &[Vec<usize>]) -> Vec<usize> {
         let has = |group: &[usize], wanted: Placement| {
             let mut inputs = group.iter().map(|input| &self.participants[*input]);
             inputs.any(|input| placement(input) == wanted)
         };
-        let any_has = |wanted| groups.iter().any(|group| has(group, wanted));
-        let has_start =
-            |group: &[usize]| has(group, Placement::Boundary) || has(group, Placement::Epoch);
-
-        // The databases of a poll are all at one event. That event is the start of the epoch if a
-        // cursor says so, or if one of the databases has the rows of a snapshot.
-        let are_databases_placed = any_has(Placement::Boundary)
-            || !any_has(Placement::Epoch)
-            || groups
-                .iter()
-                .any(|group| has(group, Placement::Event) && has_start(group));
-        let is_placed = |group: &[usize]| {
-            has_start(group) || (are_databases_placed && has(group, Placement::Event))
+        let any_group_has = |wanted| groups.iter().any(|group| has(group, wanted));
+        let is_at_boundary = |group: &[usize]| {
+            has(group, Placement::BoundaryWithEvent) || has(group, Placement::BoundaryWithoutEvent)
         };
 
-        // If nothing is known about any input, the operator's choice of inputs is all there is.
+        // The databases of a poll are all at one event, which is also the boundary's event if any
+        // input records that. Otherwise, only equal rows show that they are at the boundary.
+        let is_boundary_event_unknown = any_group_has(Placement::BoundaryWithoutEvent)
+            && !any_group_has(Placement::BoundaryWithEvent);
+        let database_has_boundary_rows = groups
+            .iter()
+            .any(|group| has(group, Placement::DatabaseAtEvent) && is_at_boundary(group));
+        let are_databases_placed = !is_boundary_event_unknown || database_has_boundary_rows;
+        let is_placed = |group: &[usize]| {
+            is_at_boundary(group)
+                || (are_databases_placed && has(group, Placement::DatabaseAtEvent))
+        };
+
+        // If no group is placed, trust that the operator has chosen comparable inputs.
         if !groups.iter().any(|group| is_placed(group)) {
             return Vec::new();
         }
@@ -227,13 +269,19 @@ impl Polls {
     }
 }
 
+/// Whether all inputs of `node` are in `group`.
+fn supports(node: &[usize], group: &[usize]) -> bool {
+    node.iter().all(|input| group.contains(input))
+}
+
 fn placement(input: &Participant) -> Placement {
     let has_epoch = input.epoch.or(input.recorded_epoch()).is_some();
     match input.moment {
-        Moment::Database(_) if input.moment.has_event() => Placement::Event,
-        moment if moment.has_event() => Placement::Boundary,
-        // A database without an event was restored, and no node has run on it since.
-        _ if has_epoch => Placement::Epoch,
+        Moment::Database(_) if input.moment.has_event() => Placement::DatabaseAtEvent,
+        moment if moment.has_event() => Placement::BoundaryWithEvent,
+        // This includes a database with an epoch but no event. Such a database was restored, and no
+        // node has run on it since.
+        _ if has_epoch => Placement::BoundaryWithoutEvent,
         _ => Placement::Unknown,
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a node can start on a database, as far as its files show.
+//! Checks whether a node can start on a database, by examining the database's files.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -19,17 +19,22 @@ pub(crate) enum FilesCondition {
     Complete,
     Damaged,
     Missing,
+    /// A restore is running.
     Restoring,
+    /// Walrus's `db-tool` has not finished wiping the database.
     Wiping,
+    /// A restore was killed before it finished.
     Interrupted,
 }
 
 pub(crate) struct FilesCheck {
     pub(crate) condition: FilesCondition,
-    /// The condition for people: `problem`, if there is one.
+    /// A description of the condition. It equals `problem` if there is a problem.
     pub(crate) text: String,
+    /// Details about the damage, the unfinished wipe, or the files that were found in place of a
+    /// database.
     pub(crate) problem: Option<String>,
-    /// The error behind the `problem` of a damaged database.
+    /// The error that caused the `problem` of a damaged database.
     pub(crate) damage: Option<OpenError>,
     pub(crate) warnings: Vec<OpenWarning>,
     /// `Some` if the database is complete.
@@ -40,15 +45,17 @@ pub(crate) struct FilesCheck {
 pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
     let inspection = match meter.stages(|progress| Inspection::of(db, progress)) {
         Ok(inspection) => inspection,
+        // This error proves that the database is corrupt or incomplete.
         Err(RestoreError::Open(error)) if error.is_verdict() => {
             let problem = Some(one_line(&error));
             return Ok(FilesCheck {
                 damage: Some(error),
-                ..FilesCheck::new(FilesCondition::Damaged, "", problem)
+                ..FilesCheck::with_problem(FilesCondition::Damaged, problem)
             });
         }
         Err(error) => {
-            // The files of a running node come and go, so no option lets this check run on them.
+            // Do not suggest `--allow-live`. This check cannot examine a running node even with
+            // that option, because the node keeps creating and deleting files.
             let mut error = CliError::from(error);
             error.advice.omit("allow-live");
             return Err(error);
@@ -58,15 +65,18 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
     Ok(match &inspection.condition {
         Condition::Whole { warnings } => {
             require_readable(db)?;
-            // A checkpoint's WAL may end within the next write, which is all that was tolerated.
+            // The hook may take its checkpoint while the node is appending to the WAL, so an
+            // incomplete last record is normal there. Worse damage would have been an error.
             let mut warnings = warnings.clone();
-            if rocksdb_logs::is_checkpoint(db) && db.join(BoundaryRecord::FILE).exists() {
+            let is_from_hook =
+                rocksdb_logs::is_checkpoint(db) && db.join(BoundaryRecord::FILE).exists();
+            if is_from_hook {
                 warnings.retain(|warning| !matches!(warning, OpenWarning::DamagedWal { .. }));
             }
             FilesCheck {
                 warnings,
                 complete: Some(inspection),
-                ..FilesCheck::new(FilesCondition::Complete, "complete", None)
+                ..FilesCheck::new(FilesCondition::Complete, "complete")
             }
         }
         Condition::Absent => {
@@ -74,20 +84,25 @@ pub(crate) fn check_files(db: &Path, meter: Meter) -> Result<FilesCheck> {
                 Some(contents) => Some(contents.to_string()),
                 None => file_in_place_of(db).map(|wrong| wrong.to_string()),
             };
-            FilesCheck::new(FilesCondition::Missing, "there is no database", problem)
+            if problem.is_some() {
+                FilesCheck::with_problem(FilesCondition::Missing, problem)
+            } else {
+                FilesCheck::new(FilesCondition::Missing, "there is no database")
+            }
         }
         Condition::Restoring => {
             let text = "a restore is running: wait until it has finished";
-            FilesCheck::new(FilesCondition::Restoring, text, None)
+            FilesCheck::new(FilesCondition::Restoring, text)
         }
         Condition::Wiping => {
             let problem = unfinished_wipe(db).map(|finding| finding.to_string());
-            FilesCheck::new(FilesCondition::Wiping, "", problem)
+            FilesCheck::with_problem(FilesCondition::Wiping, problem)
         }
-        // `Condition::Unnamed`. The enum is non-exhaustive.
+        // Only `Condition::Unnamed`, an interrupted restore, remains. The wildcard is needed
+        // because the enum is non-exhaustive.
         _ => {
             let text = "a restore was interrupted: run the same command again";
-            FilesCheck::new(FilesCondition::Interrupted, text, None)
+            FilesCheck::new(FilesCondition::Interrupted, text)
         }
     })
 }
@@ -101,16 +116,20 @@ fn file_in_place_of(db: &Path) -> Option<WrongKind> {
 }
 
 impl FilesCheck {
-    /// `text` describes the condition if there is no `problem`.
-    fn new(condition: FilesCondition, text: &str, problem: Option<String>) -> Self {
+    fn new(condition: FilesCondition, text: &str) -> Self {
         Self {
             condition,
-            text: problem.clone().unwrap_or_else(|| text.to_owned()),
-            problem,
+            text: text.to_owned(),
+            problem: None,
             damage: None,
             warnings: Vec::new(),
             complete: None,
         }
+    }
+
+    fn with_problem(condition: FilesCondition, problem: Option<String>) -> Self {
+        let check = Self::new(condition, problem.as_deref().unwrap_or_default());
+        Self { problem, ..check }
     }
 }
 

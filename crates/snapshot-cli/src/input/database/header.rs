@@ -12,7 +12,7 @@ use crate::args::{format_version, framing};
 use crate::error::{CliError, Result};
 use crate::input::parse_blob_id;
 
-/// The advice of every command that needs an event cursor which its input does not record.
+/// The advice to print if a command needs an event cursor, and its input has none.
 pub(crate) const WITHOUT_CURSOR: &str =
     "`blob-snapshot compare` and `blob-snapshot digest` compare rows without an event cursor";
 
@@ -79,10 +79,12 @@ impl CursorArgs {
     /// These options, completed with the cursor `found` in a header. Fails if the two contradict
     /// each other.
     fn merged_with(&self, found: EventCursor) -> Result<Self> {
-        // An index of 0 without an event means that the cursor is unknown, as in a snapshot that
-        // was created offline.
-        let is_known = found != EventCursor::default();
-        let found_index = is_known.then_some(found.element_index);
+        // The default cursor, with index 0 and no event, means that the cursor is unknown.
+        let found_index = if found == EventCursor::default() {
+            None
+        } else {
+            Some(found.element_index)
+        };
 
         let event = reconcile("--event-tx-digest", self.event_id(), found.event_id)?;
         let index = reconcile("--next-event-index", self.next_event_index, found_index)?;
@@ -97,8 +99,8 @@ impl HeaderArgs {
             && !self.cursor.is_given()
             && self.prev_snapshot_blob_id.is_none();
         if only_cursor_is_missing {
-            // The counted format requires an event cursor, which the node may have recorded in its
-            // checkpoint.
+            // The counted framing requires an event cursor, but that is no error yet: the
+            // checkpoint may supply the cursor when it is opened.
             return Ok(());
         }
 
@@ -151,7 +153,7 @@ impl HeaderArgs {
             ));
         }
 
-        let add = |missing: &str| {
+        let missing_options = |missing: &str| {
             Err(CliError::usage(format!(
                 "a counted file requires the event cursor: add {missing}, or use --framing sealed"
             ))
@@ -163,39 +165,44 @@ impl HeaderArgs {
                 event_id,
                 next_event_index,
             }),
-            (Some(_), None) => add("--next-event-index"),
-            (None, Some(_)) => add("--event-tx-digest, --event-seq"),
-            (None, None) => add("--event-tx-digest, --event-seq, --next-event-index"),
+            (Some(_), None) => missing_options("--next-event-index"),
+            (None, Some(_)) => missing_options("--event-tx-digest, --event-seq"),
+            (None, None) => missing_options("--event-tx-digest, --event-seq, --next-event-index"),
         }
     }
 
-    /// The header for a conversion of the snapshot with the header `from`, by default to the other
-    /// framing. Options may add values that `from` lacks, but must not contradict it.
-    pub(crate) fn converted(&self, from: &Header) -> Result<Header> {
-        let cursor = self.cursor.merged_with(from.event_cursor())?;
-        reconcile("--epoch", self.epoch, Some(from.epoch()))?;
+    /// Builds the header of a converted snapshot from its `original` header. By default, the result
+    /// has the other framing. Options may add values that `original` lacks, but must not contradict
+    /// it.
+    pub(crate) fn converted(&self, original: &Header) -> Result<Header> {
+        let cursor = self.cursor.merged_with(original.event_cursor())?;
+        reconcile("--epoch", self.epoch, Some(original.epoch()))?;
         let given_id = self.prev_snapshot_blob_id;
-        let merged_id = reconcile("--prev-snapshot-blob-id", given_id, previous_blob_id(from))?;
+        let merged_id = reconcile(
+            "--prev-snapshot-blob-id",
+            given_id,
+            previous_blob_id(original),
+        )?;
 
-        let other_framing = match from {
+        let other_framing = match original {
             Header::Sealed(_) => Framing::Counted,
             Header::Counted(_) => Framing::Sealed,
         };
         let framing = self.framing.unwrap_or(other_framing);
-        // A counted file cannot store the ID. The ID in `from` is dropped, but an ID from the
-        // option is passed on, so that `header` rejects it.
+        // A counted file cannot store the ID. The original's ID is dropped, but an ID from the
+        // option is passed on, so that `counted_header` rejects it.
         let prev_snapshot_blob_id = match framing {
             Framing::Sealed => merged_id,
             Framing::Counted => given_id,
         };
 
-        let fields = Self {
+        let merged_options = Self {
             framing: Some(framing),
             cursor,
             prev_snapshot_blob_id,
             ..*self
         };
-        fields.header(from.epoch())
+        merged_options.header(original.epoch())
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads what a directory claims about its database. A command does this once for each input.
+//! Reads a checkpoint's *labels*, which say at which epoch boundary it was taken. They are its
+//! name, `checkpoint_epoch_<N>`, and the `BOUNDARY` file that the hook writes into it.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -11,10 +12,12 @@ use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::{Escaped, Output, one_line};
 
-/// A corrupt `BOUNDARY` file causes a warning. Fails if the file may be intact, but cannot be read
-/// or is newer than this release.
+/// Reads the labels of the database in `path`. A command does this once for each input.
+///
+/// A corrupt `BOUNDARY` file is ignored with a warning. A file that is unreadable or from a newer
+/// release is an error, because it may be intact.
 pub(crate) fn read_labels(path: &Path, out: &mut Output) -> Result<Labels> {
-    // Opening the database reports why `path` is not one.
+    // If `path` is not a database, the caller gets the error when it opens `path`.
     if !has_database(path) {
         return Ok(Labels::default());
     }
@@ -34,6 +37,7 @@ pub(crate) fn read_labels(path: &Path, out: &mut Output) -> Result<Labels> {
     }
 
     let advice = match error.kind() {
+        // Without an OS error code, this means that the file is from a newer release.
         ErrorKind::Unsupported if error.raw_os_error().is_none() => {
             "upgrade blob-snapshot".to_owned()
         }

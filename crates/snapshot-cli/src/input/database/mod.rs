@@ -1,7 +1,8 @@
-//! A database or checkpoint as an input: opening it, and deciding what its rows are a snapshot of.
+//! Reads a database or checkpoint as if it were a snapshot.
 //!
-//! `labels` reads what the directory claims, `resolve` combines that with the options, and `opened`
-//! checks the result against the database.
+//! A database has no snapshot header, so a header must be built. `labels` reads a checkpoint's name
+//! and `BOUNDARY` file, `resolve` combines their values with the options, and `opened` opens the
+//! database and checks the result against it.
 
 #[cfg(feature = "database")]
 pub(super) mod files;

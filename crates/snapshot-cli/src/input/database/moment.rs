@@ -1,7 +1,9 @@
-//! Decides whether inputs can be expected to have the same rows.
+//! Decides whether two inputs are at the same event, and so should have the same rows.
 //!
-//! Correct nodes have the same rows only after the same events. Snapshots show that in their
-//! headers, but the database of a stopped node can be at any event.
+//! A snapshot names its boundary in its header. A checkpoint does so with its *labels*: its name,
+//! `checkpoint_epoch_<N>`, and the `BOUNDARY` file that the hook writes into it. The database of a
+//! stopped node can be at any event. It has only a [`Position`], which is the event cursor and
+//! epoch that are stored in the database itself.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -11,18 +13,19 @@ use snapshot_format::Epoch;
 
 use crate::output::{Escaped, joined};
 
-/// The moment that the rows of an input are from.
+/// The point in the stream of events that the rows of an input are from.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Moment {
     #[default]
     Unknown,
-    /// A snapshot, or a checkpoint whose database confirms its `BOUNDARY` file.
+    /// A snapshot with an event cursor, or a checkpoint whose position agrees with its `BOUNDARY`
+    /// file.
     Boundary(Boundary),
     /// A snapshot without an event cursor. It may have been created from a database at any event
     /// of its epoch.
     StartOf(Epoch),
-    /// A checkpoint without that file, whose database does not contradict its name. It claims to be
-    /// at a boundary, so missing events are a fault.
+    /// A checkpoint that has no `BOUNDARY` file, and whose position agrees with its name. Unlike a
+    /// node's database, it should be at the boundary, so it is faulty if it lacks events.
     NamedCheckpoint(Position),
     /// Any other database.
     Database(Position),
@@ -38,18 +41,21 @@ impl Moment {
         }
     }
 
-    /// The moment of a database. Checkpoints of one boundary can have different event cursors, so a
-    /// true `BOUNDARY` file is more exact than the `position`.
+    /// The moment of a database. A valid `BOUNDARY` file is preferred to the `position`, because a
+    /// running node's event cursor can lag, and so differs between checkpoints of one boundary.
     pub(crate) fn of_database(labels: &Labels, position: &Position) -> Self {
-        match (labels.true_epoch(position), &labels.record) {
-            (None, _) => Self::Database(*position),
-            (Some(_), None) => Self::NamedCheckpoint(*position),
-            (Some(_), Some(record)) => Self::Boundary(record.into()),
+        let has_valid_labels = labels.true_epoch(position).is_some();
+        if !has_valid_labels {
+            return Self::Database(*position);
+        }
+        match &labels.record {
+            Some(boundary_record) => Self::Boundary(boundary_record.into()),
+            None => Self::NamedCheckpoint(*position),
         }
     }
 
-    /// The epoch whose garbage a node was collecting when it stopped.
-    pub(crate) fn collecting(self) -> Option<Epoch> {
+    /// The epoch whose garbage collection was in progress when the node stopped, if any.
+    pub(crate) fn unfinished_gc_epoch(self) -> Option<Epoch> {
         match self {
             Self::Database(position) if position.is_collecting => position.epoch(),
             _ => None,
@@ -69,8 +75,11 @@ impl Moment {
         self.next_event().is_some()
     }
 
-    /// Whether one input is a database at another event than the other input. Garbage collection
-    /// changes rows before its event counts as handled, so the epochs are compared too.
+    /// Whether the two inputs are known to be at different events, and at least one of them is a
+    /// [`Self::Database`].
+    ///
+    /// The epochs are compared too, because garbage collection changes rows before the event cursor
+    /// advances.
     pub(crate) fn is_apart_from(self, other: Self) -> bool {
         match (self, other) {
             (Self::Database(a), Self::Database(b) | Self::NamedCheckpoint(b))
@@ -84,13 +93,14 @@ impl Moment {
             }
             (Self::Database(position), Self::StartOf(epoch))
             | (Self::StartOf(epoch), Self::Database(position)) => !position.can_be_in(epoch),
-            // Two boundaries are compared as header fields.
+            // Callers detect different boundaries by comparing the headers.
             _ => false,
         }
     }
 }
 
-/// Says at which events the named `inputs` are, some of which are apart.
+/// Builds the message for `inputs` that are at different events. It lists each input's name and
+/// moment.
 pub(crate) fn describe_places(inputs: &[(String, Moment)]) -> String {
     let are_databases = inputs
         .iter()

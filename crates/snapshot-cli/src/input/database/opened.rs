@@ -1,4 +1,8 @@
-//! Databases that are open for reading.
+//! Opens a database for reading, warns about its problems, and writes its rows as a snapshot.
+//!
+//! Besides the tables, a database has the *node state*, such as the event cursor. That state gives
+//! the database's [`Position`]: the event and epoch that it has reached. A checkpoint also has
+//! [`Labels`], its name and `BOUNDARY` file, which say where it should be.
 
 use std::fs::File;
 use std::io::Write;
@@ -14,7 +18,8 @@ use snapshot_file::position::Position;
 use snapshot_file::{Hashing, Progress};
 use snapshot_format::Header;
 use snapshot_store::{
-    CreateOptions, OpenOptions, OpenWarning, Opener, Replay, WalRecovery, create_versioned,
+    CreateOptions, OpenError, OpenOptions, OpenWarning, Opener, Replay, WalRecovery,
+    create_versioned,
 };
 
 use super::history::explain_missing_row;
@@ -27,13 +32,16 @@ use crate::interrupt::clean_up_on_signals;
 use crate::output::{Escaped, OUTPUT_DISK, Output, one_line};
 use crate::source::Summary;
 
+/// The note for a *torn tail*, which is a WAL that ends in the middle of a record.
 pub(crate) const TORN_TAIL_IS_IGNORED: &str =
     "an incomplete last record of the WAL is ignored, as a node ignores it";
 
 /// A database that is read as a snapshot.
 pub(crate) struct Database {
     pub(crate) opened: snapshot_store::Database,
+    /// The header and format version that the snapshot gets.
     pub(crate) resolved: Resolved,
+    /// The point in the stream of events that the rows are from.
     pub(crate) moment: Moment,
     /// Whether events are known to have changed the tables since the epoch began.
     pub(crate) is_past_boundary: bool,
@@ -44,15 +52,20 @@ pub(crate) struct Database {
 /// How a database is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
+    /// The node is stopped. [`Replay`] says whether RocksDB replays the whole WAL, or only the
+    /// writes to the requested column families.
     Stopped(Replay),
-    /// A snapshot does not need the node's state, so corruption there must not prevent one.
+    /// Like `Stopped`, but if opening fails, it is retried without the node state. A snapshot does
+    /// not need that state, so corruption there must not prevent the snapshot.
     ForSnapshot,
     /// The node may be running. The WAL is read once.
     Running,
 }
 
-/// Opens the column families given and the state of the node. Prints the database's warnings, and
-/// warns if its position contradicts its `labels`.
+/// Opens `column_families` and the node state. Prints the database's warnings, and warns if its
+/// position contradicts its `labels`.
+///
+/// The position is returned as a separate `Result`, because some callers can do without it.
 pub(crate) fn open_families(
     path: &Path,
     labels: &Labels,
@@ -65,7 +78,8 @@ pub(crate) fn open_families(
         wal_recovery: args.wal_recovery.into(),
         allow_live: args.allow_live,
     };
-    // The hook's checkpoint has all rows in SST files, and its WAL may end within the next write.
+    // The hook may take its checkpoint while the node is appending to the WAL. The resulting torn
+    // tail is harmless, because all rows of the tables are already in SST files.
     let is_from_hook = labels.record.is_some() && rocksdb_logs::is_checkpoint(path);
     let expects_torn_tail = is_from_hook && args.wal_recovery != WalMode::PointInTime;
     if expects_torn_tail {
@@ -74,7 +88,7 @@ pub(crate) fn open_families(
 
     // Opening may create temporary directories.
     clean_up_on_signals();
-    let mut state_error = None;
+    let mut node_state_error = None;
     let opened = out.meter().stages(|progress| {
         let mut opener = Opener {
             path,
@@ -86,7 +100,7 @@ pub(crate) fn open_families(
         match access {
             Access::Stopped(replay) => Ok(opener.open(&options, replay, |_| {})?),
             Access::ForSnapshot => opener.open(&options, Replay::Wal, |_| {}).or_else(|error| {
-                state_error = Some(error);
+                node_state_error = Some(error);
                 opener.with_node_state = false;
                 Ok(opener.open(&options, Replay::Wal, |_| {})?)
             }),
@@ -107,13 +121,27 @@ pub(crate) fn open_families(
         }
     }
 
-    let position = match state_error {
+    let position = match node_state_error {
         Some(error) => Err(error),
         None => opened.position(),
     };
-    match &position {
+    warn_about_position(path, &position, labels, access, out);
+    Ok((opened, position.map_err(CliError::from)))
+}
+
+/// Warns if the `position` shows that the node lacks the network's first events, or if it
+/// contradicts the `labels` or cannot be checked against them.
+fn warn_about_position(
+    path: &Path,
+    position: &Result<Position, OpenError>,
+    labels: &Labels,
+    access: Access,
+    out: &mut Output,
+) {
+    let name = Escaped(path.display());
+    match position {
         Ok(position) => {
-            // The commands for a running node say what this means for their result.
+            // Commands that read a running node print their own message about incomplete history.
             if position.has_incomplete_history && access != Access::Running {
                 out.warn_once(format!(
                     "{name}: rows may be missing, because the node has incomplete history"
@@ -129,15 +157,15 @@ pub(crate) fn open_families(
         )),
         Err(_) => {}
     }
-    Ok((opened, position.map_err(CliError::from)))
 }
 
+/// Opens the database of a node that may be running.
 pub(crate) fn open_running(
     opener: &Opener<'_, impl Copy + Into<AnyFamily>>,
     recovery: WalRecovery,
 ) -> Result<snapshot_store::Database> {
-    // All logs are open at once, and a busy node can have more than the usual soft limit of 1,024.
-    // If the limit cannot be raised and is too low, opening reports that.
+    // Raise the limit on open files. All WAL files are open at once, and a busy node can have more
+    // than the usual soft limit of 1,024. If the limit stays too low, opening reports that.
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     let _ = setrlimit(Resource::Nofile, limit);
@@ -146,7 +174,8 @@ pub(crate) fn open_running(
         .open_running(recovery, |_| {})
         .map_err(CliError::from);
 
-    // A running node is always read in the same way, whatever these options say.
+    // Do not suggest these options if a node holds the lock, because they do not affect how a
+    // running node is read.
     if let Err(error) = &mut opened
         && let Ok(LockState::Held { .. }) = lock::holder(opener.path)
     {
@@ -175,15 +204,16 @@ impl Database {
 
         // The default position is unknown in every respect, and so contradicts nothing.
         let position = position.unwrap_or_default();
-        let past_boundary = resolved
-            .unconfirmed_boundary(&position)
+        let past_boundary_text = resolved
+            .boundary_to_check(&position)
             .and_then(|epoch| past_boundary::describe(&opened, &position, epoch));
-        let is_past_boundary = past_boundary.is_some();
+        let is_past_boundary = past_boundary_text.is_some();
 
-        out.warn_all(resolved.overrides(path));
-        out.warn_all(resolved.doubts(path, &position, is_past_boundary)?);
-        match past_boundary {
-            // Nothing in the file's header will show this to a later comparison.
+        out.warn_all(resolved.describe_overridden_labels(path));
+        out.warn_all(resolved.check_against_position(path, &position, is_past_boundary)?);
+        match past_boundary_text {
+            // A file deserves a warning, because its header will not show a later comparison that
+            // its rows are past the boundary.
             Some(text) if resolved.writes_file() => out.warn(text),
             Some(text) => out.note_once(&text),
             None => {}
@@ -201,8 +231,8 @@ impl Database {
         })
     }
 
-    /// Writes a snapshot to `sink`. `file` is the file that has exactly the bytes written to
-    /// `sink`, if there is one.
+    /// Writes a snapshot to `sink`. If `sink` passes its bytes unchanged to a file, `file` is that
+    /// file.
     pub(crate) fn write(
         &self,
         header: &Header,

@@ -3,8 +3,9 @@
 //! A stopped node is usually in the middle of an epoch. Its rows then differ from every correct
 //! snapshot of that epoch, and a comparison would make the node look wrong.
 //!
-//! A database does not record which event began its epoch. The node's own snapshot does. Without
-//! one, a row that was registered or certified in the epoch is the evidence.
+//! A database does not record which event began its epoch, so that event is read from the node's
+//! snapshot or checkpoint of the epoch. If neither records it, the tables are searched for a row
+//! that was registered or certified during the epoch.
 
 use std::path::{Path, PathBuf};
 
@@ -24,10 +25,10 @@ const SAMPLED_ROWS: usize = 100_000;
 /// Says that `database` is past the boundary of `epoch`, and what to compare instead. Returns
 /// `None` if nothing shows that.
 pub(super) fn describe(database: &Database, position: &Position, epoch: Epoch) -> Option<String> {
-    let alternative = match artifact_of(database.path(), epoch) {
-        // Events that have changed no table do not matter.
-        Some((path, next_event)) if position.last_applied_event >= Some(next_event) => {
-            Escaped(path.display()).to_string()
+    let alternative = match find_saved_boundary(database.path(), epoch) {
+        // Only events that have changed a table count as applied.
+        Some(saved) if position.last_applied_event >= Some(saved.next_event) => {
+            Escaped(saved.path.display()).to_string()
         }
         None if has_later_row(database, epoch) => {
             "the snapshot that the node writes at its next boundary".to_owned()
@@ -41,8 +42,15 @@ pub(super) fn describe(database: &Database, position: &Position, epoch: Epoch) -
     ))
 }
 
-/// The node's snapshot or checkpoint of `epoch`, and the index of the first event after it.
-fn artifact_of(db: &Path, epoch: Epoch) -> Option<(PathBuf, u64)> {
+/// A snapshot or checkpoint that records the event of its boundary.
+struct SavedBoundary {
+    path: PathBuf,
+    /// The index of the first event after the boundary.
+    next_event: u64,
+}
+
+/// Finds the node's snapshot or checkpoint of `epoch`, including a snapshot that a restore saved.
+fn find_saved_boundary(db: &Path, epoch: Epoch) -> Option<SavedBoundary> {
     let names = [
         ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string(),
         ArtifactName::finished(ArtifactKind::Checkpoint, epoch).to_string(),
@@ -51,11 +59,13 @@ fn artifact_of(db: &Path, epoch: Epoch) -> Option<(PathBuf, u64)> {
     names.into_iter().find_map(|name| {
         let path = db.join(SNAPSHOTS).join(name);
         let boundary = Boundary::of_artifact(&path).filter(|found| found.epoch == epoch)?;
-        Some((path, boundary.next_event?))
+        let next_event = boundary.next_event?;
+        Some(SavedBoundary { path, next_event })
     })
 }
 
-/// Errors are ignored here, because the command reports them when it reads all rows.
+/// Whether a sampled row was registered or certified after the boundary of `epoch`. Errors are
+/// ignored here, because the command reports them when it reads all rows.
 fn has_later_row(database: &Database, epoch: Epoch) -> bool {
     for table in Table::ALL {
         let Ok(mut rows) = database.scan(table, &KeyRange::default()) else {

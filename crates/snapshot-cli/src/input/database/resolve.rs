@@ -1,7 +1,12 @@
-//! Decides which header and format version a database gets. Nothing here reads or prints.
+//! Chooses the header and format version for a database that is read as a snapshot. This module
+//! does no I/O.
 //!
-//! [`resolve`] comes before the database is opened, because the version decides which tables to
-//! open. The database's position changes no value: it can only [contradict](Resolved::doubts) one.
+//! The values come from the options, or else from a checkpoint's *labels*: its name,
+//! `checkpoint_epoch_<N>`, and its `BOUNDARY` file. An unknown epoch becomes the placeholder 0.
+//!
+//! [`resolve`] runs before the database is opened, because the version decides which tables to
+//! open. Opening then reveals the database's *position*, which is the event and epoch that it has
+//! really reached. The position is used only to check the chosen values, and never changes them.
 
 use std::path::Path;
 
@@ -23,25 +28,26 @@ pub(crate) enum Basis {
     Given,
     /// The checkpoint's labels. No other input changes such a value.
     Recorded,
-    /// The other inputs.
+    /// The command's other inputs. Only a format version can come from them.
     Assumed,
     /// Nothing, so the value is a default.
     Unknown,
 }
 
-/// The use that a command makes of a database. A note names only defaults that affect this use.
+/// What a command does with the database. This decides which notes and warnings are relevant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
     #[default]
     CompareRows,
     PrintRows,
-    /// The result has a file digest, which covers the header.
+    /// The command prints the snapshot's file digest, which depends on the header.
     DescribeFile,
-    /// As `DescribeFile`, and that digest is compared with the digests of the other inputs.
+    /// Like `DescribeFile`, but the digest is also compared with the digests of the other inputs.
     CompareFiles,
     WriteFile,
 }
 
+/// A command's requirements for the header and format version.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Request {
     pub(crate) options: HeaderArgs,
@@ -50,8 +56,9 @@ pub(crate) struct Request {
     pub(crate) selected: Option<FormatVersion>,
     /// The newest version that the other inputs have or record.
     pub(crate) others: Option<FormatVersion>,
-    /// Whether a checkpoint stands for the counted file that its node writes. That needs a recorded
-    /// event cursor, and no option that asks for another header.
+    /// Whether to default to the counted framing, so that a checkpoint gives the same file that its
+    /// node writes. This applies only if the event cursor comes from the `BOUNDARY` file, and no
+    /// option needs the sealed framing.
     pub(crate) prefers_counted: bool,
 }
 
@@ -65,6 +72,7 @@ impl Request {
     }
 }
 
+/// The chosen header and format version, and the source of each value.
 pub(crate) struct Resolved {
     pub(crate) header: Header,
     pub(crate) version: FormatVersion,
@@ -79,28 +87,29 @@ pub(crate) struct Resolved {
 /// neither has.
 pub(crate) fn resolve(labels: Labels, request: &Request) -> Result<Resolved> {
     let mut options = request.options;
-    let (epoch, epoch_basis) = choose(options.epoch, labels.epoch(), None);
+    let (epoch, epoch_basis) = choose(options.epoch, labels.epoch());
 
+    // The cursor in the `BOUNDARY` file is valid only for that file's epoch.
     let record = labels.record.filter(|record| record.epoch == epoch);
     let recorded_cursor = record.map(|record| {
         let cursor = record.event_cursor();
         CursorArgs::new(cursor.event_id, Some(cursor.element_index))
     });
-    let given_cursor = Some(options.cursor).filter(CursorArgs::is_given);
-    let (cursor, cursor_basis) = choose(given_cursor, recorded_cursor, None);
+    let given_cursor = if options.cursor.is_given() {
+        Some(options.cursor)
+    } else {
+        None
+    };
+    let (cursor, cursor_basis) = choose(given_cursor, recorded_cursor);
     options.cursor = cursor;
 
-    let has_nodes_header =
+    let can_reproduce_node_file =
         cursor_basis == Basis::Recorded && options.prev_snapshot_blob_id.is_none();
-    if request.prefers_counted && has_nodes_header {
+    if request.prefers_counted && can_reproduce_node_file {
         options.framing.get_or_insert(Framing::Counted);
     }
 
-    // Selecting a table gives its version, but never lowers a recorded one.
-    let selected = request.selected.and(request.selected.max(labels.version));
-    let given_version = options.format_version.or(selected);
-    let (version, version_basis) = choose(given_version, labels.version, request.others);
-
+    let (version, version_basis) = choose_version(request, labels.version);
     Ok(Resolved {
         header: options.header(epoch)?,
         version,
@@ -112,24 +121,42 @@ pub(crate) fn resolve(labels: Labels, request: &Request) -> Result<Resolved> {
     })
 }
 
-fn choose<T: Default>(given: Option<T>, recorded: Option<T>, assumed: Option<T>) -> (T, Basis) {
-    match (given, recorded, assumed) {
-        (Some(value), _, _) => (value, Basis::Given),
-        (_, Some(value), _) => (value, Basis::Recorded),
-        (_, _, Some(value)) => (value, Basis::Assumed),
-        _ => (T::default(), Basis::Unknown),
+fn choose<T: Default>(given: Option<T>, recorded: Option<T>) -> (T, Basis) {
+    match (given, recorded) {
+        (Some(value), _) => (value, Basis::Given),
+        (None, Some(value)) => (value, Basis::Recorded),
+        (None, None) => (T::default(), Basis::Unknown),
+    }
+}
+
+fn choose_version(request: &Request, recorded: Option<FormatVersion>) -> (FormatVersion, Basis) {
+    if let Some(version) = request.options.format_version {
+        return (version, Basis::Given);
+    }
+    // Selecting a table implies a version that has the table, but never lowers a recorded version.
+    if let Some(selected) = request.selected {
+        let version = selected.max(recorded.unwrap_or(selected));
+        return (version, Basis::Given);
+    }
+    match (recorded, request.others) {
+        (Some(version), _) => (version, Basis::Recorded),
+        (None, Some(version)) => (version, Basis::Assumed),
+        (None, None) => (FormatVersion::default(), Basis::Unknown),
     }
 }
 
 impl Resolved {
-    /// The defaults that affect the result. The texts name no input, so that each is printed once.
-    /// `newest` is the newest version in which the database can be read.
+    /// Returns a note for each default value that affects the result. The notes do not name the
+    /// input, so equal notes of several inputs can be printed once.
+    ///
+    /// `newest` is the newest format version in which the database can be read.
     pub(crate) fn notes(&self, newest: FormatVersion) -> Vec<String> {
         let mut notes = Vec::new();
-        // A checkpoint has the rows of newer sections too, even if its node's snapshot omits them.
-        let prints_all_rows =
+        // A checkpoint also has rows that only newer versions include, such as the marks. A user
+        // who prints rows without choosing a version should learn that these rows are left out.
+        let expects_all_rows =
             self.purpose == Purpose::PrintRows && self.version_basis != Basis::Given;
-        if self.version_basis == Basis::Unknown || prints_all_rows {
+        if self.version_basis == Basis::Unknown || expects_all_rows {
             notes.extend(describe_omitted_sections(self.version, newest));
         }
         let prints_file_digest =
@@ -142,8 +169,8 @@ impl Resolved {
         notes
     }
 
-    /// Describes each label of the checkpoint in `path` that is not followed.
-    pub(super) fn overrides(&self, path: &Path) -> Vec<String> {
+    /// Returns a warning for each value in the labels of the checkpoint `path` that is not used.
+    pub(super) fn describe_overridden_labels(&self, path: &Path) -> Vec<String> {
         let boundary_path = path.join(BoundaryRecord::FILE);
         let file = Escaped(boundary_path.display());
         let name = Escaped(path.display());
@@ -151,12 +178,16 @@ impl Resolved {
         let version = self.version;
 
         let mut warnings = Vec::new();
-        if let Some(recorded) = self.labels.epoch().filter(|recorded| *recorded != epoch) {
+        if let Some(recorded) = self.labels.epoch()
+            && recorded != epoch
+        {
             warnings.push(format!(
                 "--epoch {epoch} overrides epoch {recorded} of {name}"
             ));
         }
-        if let Some(recorded) = self.labels.version.filter(|recorded| *recorded > version) {
+        if let Some(recorded) = self.labels.version
+            && recorded > version
+        {
             warnings.push(format!(
                 "{name} is a checkpoint for format version {recorded}: dropping everything that \
                  version {version} cannot hold"
@@ -184,16 +215,20 @@ impl Resolved {
         self.purpose == Purpose::WriteFile
     }
 
-    /// The epoch whose snapshot the result may be taken for, unless the database's `position`
-    /// already confirms or contradicts that.
-    pub(super) fn unconfirmed_boundary(&self, position: &Position) -> Option<Epoch> {
+    /// Returns an epoch if the caller must check that the database is not past that epoch's
+    /// boundary.
+    ///
+    /// The check is needed if the result will be treated as that epoch's snapshot. It is skipped if
+    /// the `position` confirms the `BOUNDARY` file, or already shows a different epoch.
+    pub(super) fn boundary_to_check(&self, position: &Position) -> Option<Epoch> {
         let compares_given_epoch =
             self.epoch_basis == Basis::Given && self.purpose != Purpose::PrintRows;
+        let is_used_as_snapshot = self.writes_file() || compares_given_epoch;
         let is_confirmed = matches!(
             Moment::of_database(&self.labels, position),
             Moment::Boundary(_)
         );
-        if is_confirmed || !(self.writes_file() || compares_given_epoch) {
+        if is_confirmed || !is_used_as_snapshot {
             return None;
         }
 
@@ -205,20 +240,20 @@ impl Resolved {
         }
     }
 
-    /// Describes each given value that the `position` of the database in `path` contradicts, and a
-    /// placeholder that goes into a file.
+    /// Checks the header against the `position` of the database in `path`. Returns a warning for
+    /// each option that the position contradicts, and for writing a file with an unknown epoch.
     ///
-    /// Fails if a file would get a value from a false label. A node that started from that file
-    /// would skip or repeat events.
-    pub(super) fn doubts(
+    /// Fails if a file's header would get a value from a label that the position proves wrong. A
+    /// node that started from that file would skip or repeat events.
+    pub(super) fn check_against_position(
         &self,
         path: &Path,
         position: &Position,
         is_past_boundary: bool,
     ) -> Result<Vec<String>> {
         let name = Escaped(path.display());
-        let claimed = Boundary::from(&self.header);
-        let epoch = claimed.epoch;
+        let header_boundary = Boundary::from(&self.header);
+        let epoch = header_boundary.epoch;
         let writes_file = self.writes_file();
 
         let uses_label = [self.epoch_basis, self.cursor_basis].contains(&Basis::Recorded);
@@ -253,10 +288,10 @@ impl Resolved {
         }
 
         let has_other_cursor = match Moment::of_database(&self.labels, position) {
-            Moment::Boundary(recorded) => recorded.next_event != claimed.next_event,
-            _ => position.is_at_other_event(claimed),
+            Moment::Boundary(recorded) => recorded.next_event != header_boundary.next_event,
+            _ => position.is_at_other_event(header_boundary),
         };
-        if let Some(next_event) = claimed.next_event
+        if let Some(next_event) = header_boundary.next_event
             && self.cursor_basis == Basis::Given
             && has_other_cursor
         {
@@ -270,7 +305,7 @@ impl Resolved {
     }
 }
 
-/// How to set the epoch of a database that may be at its boundary.
+/// Advises how to set the epoch of a database that may be at its boundary.
 fn advice_on_epoch(position: &Position) -> String {
     let option = match position.epoch() {
         Some(epoch) => format!("the database records epoch {epoch}, so pass --epoch {epoch}"),
@@ -279,7 +314,8 @@ fn advice_on_epoch(position: &Position) -> String {
     format!("{option} if the node stopped exactly where it takes its snapshot")
 }
 
-/// Names the sections of `newest` that `version` lacks, and the version that has all of them.
+/// Names the sections (kinds of rows) that `newest` has and `version` lacks, and the oldest version
+/// that has them all. Returns `None` if `version` lacks no section.
 fn describe_omitted_sections(version: FormatVersion, newest: FormatVersion) -> Option<String> {
     let omitted = || added_sections(version, newest);
     let complete = omitted().map(SectionId::since).max()?;

@@ -1,8 +1,12 @@
-//! The options that name a Walrus network and its Sui full nodes, and reading that chain.
+//! Defines the options that name a Walrus network, and reads that network's state from the chain.
 //!
-//! The network comes from the command line or from the node's configuration; if both name one, they
-//! must agree. The *endpoints*, the URLs of full nodes, come from `--sui-rpc`, or else from the
-//! configuration. Without any, `snapshot-transport` uses the network's public full node.
+//! The network comes from the command line or from the node's configuration. If both name a
+//! network, they must agree.
+//!
+//! The chain is read from *full nodes*, which are Sui's servers. Their URLs, the *endpoints*, come
+//! from `--sui-rpc`, or else from the configuration. Without any endpoint, the network's public
+//! full node is used. An endpoint is *trusted* if its answers cannot be forged in transit, because
+//! it uses HTTPS or is on this machine. A [`Chain`] is a client that tries a list of endpoints.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,7 +28,7 @@ use crate::error::{CliError, FailureKind, Result};
 use crate::input::node::config::NodeConfig;
 use crate::output::{Output, quoted};
 
-/// The node's configuration in the official installation.
+/// The path of the node's configuration in a standard Walrus installation.
 const DEFAULT_CONFIG: &str = "/opt/walrus/config/walrus-node.yaml";
 
 const HEADING: &str = "Chain options";
@@ -49,11 +53,12 @@ pub(crate) struct ChainArgs {
     #[arg(long, value_name = "URL", value_hint = ValueHint::Url, help_heading = HEADING)]
     #[arg(short_help = "gRPC endpoint of a Sui full node that you trust")]
     sui_rpc: Vec<String>,
-    /// The contents of `config`, which may be a pipe or change during a run. Clones share them.
+    /// The cached contents of `config`, which clones share. The file is read only once, because it
+    /// may be a pipe or change during a run.
     #[arg(skip)]
     parsed: Arc<OnceLock<NodeConfig>>,
-    /// The public full node that a lone `--network` stands for. It is asked after the full nodes of
-    /// the default configuration.
+    /// The network's public full node, if the user named a network without `--config` or
+    /// `--sui-rpc`. It is tried after the endpoints in the default configuration.
     #[arg(skip)]
     public_fallback: Option<String>,
 }
@@ -74,7 +79,7 @@ impl ChainArgs {
             || !self.sui_rpc.is_empty()
     }
 
-    /// These options, with the configuration of the official installation if they name none.
+    /// Returns these options, with the default configuration if `--config` is not given.
     pub(in crate::input) fn or_default_node(&self) -> Self {
         let mut args = self.clone();
         if self.config.is_some() {
@@ -83,7 +88,7 @@ impl ChainArgs {
 
         args.config = Some(DEFAULT_CONFIG.into());
         if self.sui_rpc.is_empty()
-            && let Some(network) = self.named_network()
+            && let Some(network) = self.network_from_options()
             && let Ok(public) = Chain::new(network, &[])
         {
             args.public_fallback = public.hosts().next();
@@ -91,16 +96,17 @@ impl ChainArgs {
         args
     }
 
-    /// As [`Self::or_default_node`], for a command that needs only a network.
+    /// Like [`Self::or_default_node`], but adds nothing if an option names the network. This is for
+    /// a command that would read only the network from the configuration.
     pub(in crate::input) fn or_default_network(&self) -> Self {
-        match self.named_network() {
+        match self.network_from_options() {
             Some(_) => self.clone(),
             None => self.or_default_node(),
         }
     }
 
-    /// The `--config` among [`Self::as_options`]. It is left out if it would keep another command
-    /// from asking the public full node.
+    /// The value of `--config` for a suggested command. Returns `None` if this run falls back to
+    /// the public full node, because an explicit `--config` would disable that fallback.
     pub(crate) fn config_option(&self) -> Option<&Path> {
         if self.public_fallback.is_some() {
             return None;
@@ -125,7 +131,7 @@ impl ChainArgs {
             }
         };
 
-        if let Some(named) = self.named_network()
+        if let Some(named) = self.network_from_options()
             && let Some(configured) = config.network
             && named != configured
         {
@@ -138,7 +144,7 @@ impl ChainArgs {
         Ok(Some(config))
     }
 
-    /// The advice to use peers, for a chain that cannot be the proof.
+    /// The advice to use peers, for when the chain cannot say which snapshot is correct.
     fn advice_on_peers(&self) -> Advice {
         let how = PeersFile::next_to(self.config_path()).how_to_name_peers();
         let text = format!(
@@ -148,48 +154,54 @@ impl ChainArgs {
         Advice::with("peer", text)
     }
 
-    fn named_network(&self) -> Option<Network> {
+    fn network_from_options(&self) -> Option<Network> {
         self.network.or(self.system_object.map(Network::new))
     }
 
-    /// The chain that the options or the configuration name, if any. Nothing is contacted.
+    /// A client for the network that the options or the configuration name, if any. Nothing is
+    /// contacted.
     pub(crate) fn chain(&self) -> Result<Option<Chain>> {
         let Some((network, endpoints)) = self.network_and_endpoints()? else {
             return Ok(None);
         };
-        endpoints
-            .chain(network, &endpoints.usable(network))
-            .map(Some)
+        let urls = endpoints.usable(network);
+        Ok(Some(endpoints.client(network, &urls)?))
     }
 
     /// Reads the chain from the first full node that answers, and shows the progress. All commands
-    /// read it here. Full nodes whose answers can be forged are asked last, or not at all.
+    /// read the chain through this function. Untrusted endpoints are tried last, if they are
+    /// `allowed`.
     pub(crate) fn read(
         &self,
-        endpoint: Endpoint,
+        allowed: Endpoint,
         deadline: Option<Instant>,
         out: &mut Output,
     ) -> Result<ChainAnswer> {
         let mut faults = BTreeSet::new();
         let mut failure = None;
-        for chain in self.chains_in_order(endpoint, out)? {
+        for chain in self.clients_in_order(allowed, out)? {
             let is_trusted = chain.hosts().all(|host| is_authenticated(&host));
             if !is_trusted {
                 let consequence = "cannot be a proof for a recovery";
-                out.warn_all(chain.hosts().map(|host| forgeable(&host, consequence)));
+                out.warn_all(
+                    chain
+                        .hosts()
+                        .map(|host| describe_untrusted(&host, consequence)),
+                );
             }
 
             let chain = chain.until(deadline);
             let mut on_fault = |fault| {
                 faults.insert(fault);
             };
-            let read = out
+            let result = out
                 .meter()
                 .stages(|progress| chain.read_reporting(progress, &mut on_fault));
-            match read {
+            match result {
                 Ok(state) => return Ok(ChainAnswer { state, is_trusted }),
-                Err(error) => failure = Some(after_failure(failure, error)),
+                Err(error) => failure = Some(with_earlier_causes(failure, error)),
             }
+            // Try the next client only if none of this client's full nodes answered.
             if !matches!(failure, Some(ChainError::Unanswered { .. })) {
                 break;
             }
@@ -204,17 +216,17 @@ impl ChainArgs {
         Err(CliError::new(FailureKind::Chain, error).advise(advice))
     }
 
-    /// The chain with the trusted full nodes, and then the chain with the others if they may be
-    /// asked. One of the two may be missing.
-    fn chains_in_order(&self, endpoint: Endpoint, out: &mut Output) -> Result<Vec<Chain>> {
+    /// Returns a client for the trusted endpoints, followed by a client for the untrusted endpoints
+    /// if those are `allowed`. A client that would have no endpoints is omitted.
+    fn clients_in_order(&self, allowed: Endpoint, out: &mut Output) -> Result<Vec<Chain>> {
         let (network, endpoints) = self.network_and_endpoints()?.ok_or_else(no_network)?;
         let urls = endpoints.usable(network);
-        let all = endpoints.chain(network, &urls)?;
+        let client_for_all = endpoints.client(network, &urls)?;
 
         let mut trusted = Vec::new();
         let mut untrusted = Vec::new();
         let mut untrusted_hosts = Vec::new();
-        for (url, host) in urls.into_iter().zip(all.hosts()) {
+        for (url, host) in urls.into_iter().zip(client_for_all.hosts()) {
             if is_authenticated(&host) {
                 trusted.push(url);
             } else {
@@ -223,12 +235,12 @@ impl ChainArgs {
             }
         }
         let Some(first_untrusted) = untrusted_hosts.first() else {
-            return Ok(vec![all]);
+            return Ok(vec![client_for_all]);
         };
 
-        if endpoint == Endpoint::Trusted {
+        if allowed == Endpoint::Trusted {
             if trusted.is_empty() {
-                let message = forgeable(first_untrusted, "cannot be a proof");
+                let message = describe_untrusted(first_untrusted, "cannot be a proof");
                 return Err(CliError::usage(message).advise(
                     "pass an https:// full node with --sui-rpc, or reach this one through a tunnel \
                      on localhost",
@@ -237,22 +249,22 @@ impl ChainArgs {
             out.warn_all(
                 untrusted_hosts
                     .iter()
-                    .map(|host| forgeable(host, "is not used")),
+                    .map(|host| describe_untrusted(host, "is not used")),
             );
             untrusted.clear();
         }
         [trusted, untrusted]
             .iter()
             .filter(|urls| !urls.is_empty())
-            .map(|urls| endpoints.chain(network, urls))
+            .map(|urls| endpoints.client(network, urls))
             .collect()
     }
 
-    /// `None` if nothing names a network.
+    /// Returns `None` if neither the options nor the configuration name a network.
     fn network_and_endpoints(&self) -> Result<Option<(Network, Endpoints<'_>)>> {
         let config = self.config()?;
         let configured_network = config.and_then(|config| config.network);
-        let Some(network) = self.named_network().or(configured_network) else {
+        let Some(network) = self.network_from_options().or(configured_network) else {
             if !self.sui_rpc.is_empty() {
                 return Err(no_network());
             }
@@ -276,14 +288,14 @@ impl ChainArgs {
         }
     }
 
-    /// The options that name the same chain in another command. A URL that may contain a token is
-    /// left to fill in.
+    /// Formats these options for a suggested command. A URL that may contain a secret token is
+    /// replaced by the placeholder `URL`.
     pub(crate) fn as_options(&self) -> String {
         let mut options = String::new();
         if let Some(path) = self.config_option() {
             options += &format!(" --config {}", quoted_path(path));
         }
-        if let Some(network) = self.named_network() {
+        if let Some(network) = self.network_from_options() {
             options += &format!(" --network {network}");
         }
         for url in &self.sui_rpc {
@@ -293,7 +305,8 @@ impl ChainArgs {
         options
     }
 
-    /// Reads the chain as a proof. A chain that has certified no snapshot is an error.
+    /// Reads the chain's state and its certified snapshots from a trusted endpoint. Fails if no
+    /// snapshot is certified.
     pub(crate) fn certified(
         &self,
         deadline: Option<Instant>,
@@ -322,7 +335,7 @@ impl ChainArgs {
 pub(crate) enum Endpoint {
     /// Only full nodes whose answers cannot be forged on the way.
     Trusted,
-    /// The others too, if no trusted one answers.
+    /// Untrusted full nodes too, if no trusted full node answers.
     Any,
 }
 
@@ -333,13 +346,14 @@ pub(crate) struct ChainAnswer {
 }
 
 /// Adds the causes of the `earlier` failure to `error`.
-fn after_failure(earlier: Option<ChainError>, mut error: ChainError) -> ChainError {
+fn with_earlier_causes(earlier: Option<ChainError>, mut error: ChainError) -> ChainError {
     if let Some(ChainError::Unanswered {
-        causes: earlier, ..
+        causes: earlier_causes,
+        ..
     }) = earlier
         && let ChainError::Unanswered { causes, .. } = &mut error
     {
-        causes.insert_str(0, &earlier);
+        causes.insert_str(0, &earlier_causes);
     }
     error
 }
@@ -349,14 +363,16 @@ struct Endpoints<'a> {
     urls: &'a [String],
     /// The configuration that lists them. `None` if they are from `--sui-rpc`.
     config_path: Option<&'a Path>,
+    /// The public full node, if it is to be tried after `urls`.
     fallback: Option<&'a String>,
 }
 
 impl Endpoints<'_> {
-    /// The chain with these `urls`, which are some of the endpoints.
-    fn chain(&self, network: Network, urls: &[String]) -> Result<Chain> {
+    /// Creates a client for `urls`, which are a subset of these endpoints.
+    fn client(&self, network: Network, urls: &[String]) -> Result<Chain> {
         let mut chain = Chain::new(network, urls).map_err(|error| self.invalid(error))?;
-        // The headers are for the first endpoint's provider, and must not go to a fallback.
+        // The user's HTTP headers may contain an API key for the first endpoint, so they must not
+        // be sent to any other endpoint.
         if urls.first() == self.urls.first() {
             add_provider_headers(&mut chain)?;
         }
@@ -365,12 +381,14 @@ impl Endpoints<'_> {
 
     /// The URLs to give to [`Chain::new`].
     fn usable(&self, network: Network) -> Vec<String> {
-        // A node runs with an invalid endpoint next to a valid one, so a configured URL is skipped.
-        // A URL from the command line is kept, so that it causes an error.
-        let is_kept = |url: &&String| {
-            self.config_path.is_none() || Chain::new(network, slice::from_ref(url)).is_ok()
+        // An invalid URL in the configuration is skipped, because the node itself can run as long
+        // as another URL is valid. An invalid URL on the command line stays, so that it causes an
+        // error.
+        let is_from_command_line = self.config_path.is_none();
+        let should_include = |url: &&String| {
+            is_from_command_line || Chain::new(network, slice::from_ref(url)).is_ok()
         };
-        let mut usable: Vec<String> = self.urls.iter().filter(is_kept).cloned().collect();
+        let mut usable: Vec<String> = self.urls.iter().filter(should_include).cloned().collect();
         usable.extend(self.fallback.cloned());
 
         // An empty list would select the public full node, and hide that every URL is invalid.
@@ -380,7 +398,7 @@ impl Endpoints<'_> {
         usable
     }
 
-    /// The error of an invalid list, with the place where the operator can correct it.
+    /// Adds to `error` the file or option in which the operator can correct the endpoints.
     fn invalid(&self, error: ChainError) -> CliError {
         match self.config_path {
             Some(path) => CliError::new(FailureKind::Config, error).context(path.display()),
@@ -389,7 +407,8 @@ impl Endpoints<'_> {
     }
 }
 
-/// Adds the headers in [`HEADER_VARIABLE`], which `chain` sends to its first endpoint.
+/// Adds the HTTP headers from the environment variable [`HEADER_VARIABLE`]. `chain` sends them only
+/// to its first endpoint.
 fn add_provider_headers(chain: &mut Chain) -> Result<()> {
     let headers = env::var(HEADER_VARIABLE).unwrap_or_default();
     for line in headers.lines().filter(|line| !line.trim().is_empty()) {
@@ -429,24 +448,24 @@ fn is_authenticated(host: &str) -> bool {
         .is_ok_and(|location| location.is_authenticated())
 }
 
-fn forgeable(host: &str, consequence: &str) -> String {
+fn describe_untrusted(host: &str, consequence: &str) -> String {
     format!(
         "the full node {host} {consequence}: without https://, its answers can be forged on the way"
     )
 }
 
 fn advice_on_fault(fault: ChainFault) -> Advice {
-    let key = format!(
+    let add_key = format!(
         "put the provider's API key in the URL, or for the first full node in {HEADER_VARIABLE}, \
          as in `x-api-key: KEY`"
     );
     let other = "or name another full node with --sui-rpc";
     let or_other = |step| Advice::with("sui-rpc", format!("{step}, {other}"));
     match fault {
-        ChainFault::Denied => key.into(),
+        ChainFault::Denied => add_key.into(),
         ChainFault::NoService => {
             let grpc = "pass the gRPC endpoint of a Sui full node with --sui-rpc";
-            Advice::with("sui-rpc", format!("{grpc}, or {key}"))
+            Advice::with("sui-rpc", format!("{grpc}, or {add_key}"))
         }
         ChainFault::Clock => "check the clock of this machine with `timedatectl`".into(),
         ChainFault::Unavailable => or_other("retry later"),
@@ -458,7 +477,7 @@ fn advice_on_fault(fault: ChainFault) -> Advice {
 mod tests {
     use super::*;
 
-    /// A test of the binary would contact the public full node.
+    /// This is a unit test because a test of the binary would contact the public full node.
     #[test]
     fn network_option_keeps_public_full_node_unless_config_is_given() {
         let file = tempfile::NamedTempFile::new().expect("created");

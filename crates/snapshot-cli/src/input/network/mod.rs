@@ -1,4 +1,4 @@
-//! The other machines that a command asks: the chain, peers, stores and mirrors.
+//! Locates and contacts the other machines that a command uses: the chain, peers and stores.
 
 pub(super) mod chain;
 pub(super) mod peers_file;

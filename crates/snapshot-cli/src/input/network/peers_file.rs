@@ -1,6 +1,7 @@
-//! Reads `blob-snapshot-peers`, the file next to a node's configuration that replaces `--peer`.
+//! Reads `blob-snapshot-peers`, the file next to a node's configuration that lists its peers. Each
+//! line has one URL or directory. The file is ignored if `--peer` is given.
 //!
-//! A URL may contain a token, so no error quotes a line.
+//! A URL may contain a secret token, so no error quotes a line.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -26,6 +27,8 @@ const MAX_LEN: usize = 64 << 10;
 /// The bit of a mode that lets every user write.
 const WRITABLE_BY_OTHERS: u32 = 0o002;
 
+const ROOT_UID: u32 = 0;
+
 /// Opening and closing quotes, including those of word processors and Markdown.
 const QUOTES: [(char, char); 5] = [
     ('"', '"'),
@@ -37,7 +40,8 @@ const QUOTES: [(char, char); 5] = [
 
 const ONE_PER_LINE: &str = "expected one location and nothing else";
 
-/// Advice must not say only "add --peer", because that one peer would replace the whole file.
+/// Completes the advice "add a peer ...". That advice must not mention only `--peer`, because a
+/// single `--peer` would replace all peers in the file.
 pub(crate) const WHERE_PEERS_ARE_ADDED: &str = "to blob-snapshot-peers or to your --peer options";
 
 /// A node's peers file, which may not exist.
@@ -54,6 +58,7 @@ enum FileState {
     #[default]
     Unused,
     Used(Vec<PeerLine>),
+    /// The file is unreadable, invalid, or not protected from other users.
     Refused,
 }
 
@@ -67,7 +72,9 @@ struct PeerLine {
 
 impl PeersFile {
     pub(in crate::input) fn next_to(config: Option<&Path>) -> Self {
-        // `status` remembers peers by name, so no name may depend on the working directory.
+        // Make the path absolute, because relative peers are resolved against it. `status`
+        // identifies a peer across runs by its path, which must therefore not depend on the working
+        // directory.
         let path = config
             .filter(|config| config.is_file())
             .and_then(|config| path::absolute(config.with_file_name(NAME)).ok());
@@ -120,7 +127,8 @@ impl PeersFile {
         matches!(self.state, FileState::Refused)
     }
 
-    /// How to write `peer` as a URL, if it is a missing directory whose line looks like a host.
+    /// Suggests writing `peer` as a URL, if its line looks like a host name without a scheme. Such
+    /// a line is parsed as a directory, which does not exist.
     pub(crate) fn advice_on_scheme(&self, peer: &Location) -> Option<String> {
         let FileState::Used(lines) = &self.state else {
             return None;
@@ -161,7 +169,8 @@ fn read_lines(path: &Path, config: &Path) -> Result<Vec<PeerLine>> {
 
     let file = File::open(path).map_err(unreadable)?;
     let bytes = read_limited(file, MAX_LEN, "a peers file").map_err(unreadable)?;
-    // A comment may be in any encoding.
+    // `plain_text` handles byte order marks and UTF-16. Invalid UTF-8 is tolerated here, because it
+    // may be in a comment. `parse_line` rejects it in a location.
     let text = String::from_utf8_lossy(&plain_text(&bytes)).replace("\r\n", "\n");
 
     let mut peers = Vec::new();
@@ -170,14 +179,16 @@ fn read_lines(path: &Path, config: &Path) -> Result<Vec<PeerLine>> {
             refused(format!("line {number}: {}", Escaped(cause)))
                 .advise("write one URL or directory on each line, and start a comment with #")
         })?;
-        peers.extend(peer);
+        if let Some(peer) = peer {
+            peers.push(peer);
+        }
     }
     Ok(peers)
 }
 
-/// Fails if any user of this host could have chosen the peers.
+/// Fails if an arbitrary user of this host could have written the file, and so chosen the peers.
 fn require_protected(path: &Path, metadata: &Metadata, config: &Path) -> Result<()> {
-    let fix = |command: &str| {
+    let advice_to_run = |command: &str| {
         let path = quoted_path(path);
         format!(
             "it decides whom a restore trusts: check its lines, and run {}",
@@ -185,18 +196,19 @@ fn require_protected(path: &Path, metadata: &Metadata, config: &Path) -> Result<
         )
     };
     if metadata.mode() & WRITABLE_BY_OTHERS != 0 {
-        return Err(refused("it is writable by everyone").advise(fix("chmod o-w")));
+        return Err(refused("it is writable by everyone").advise(advice_to_run("chmod o-w")));
     }
 
-    // Anyone can create the file next to a configuration in /tmp. The directory's mode alone proves
-    // nothing, because volumes of containers often have it too.
+    // In a world-writable directory such as /tmp, anyone could have created the file. But the
+    // volumes of containers are often world-writable too, so accept the file if its owner is
+    // trusted.
     let directory = fs::metadata(path.with_file_name(".")).map_err(unreadable)?;
     let owner = fs::symlink_metadata(path).map_err(unreadable)?.uid();
     let config_owner = fs::metadata(config).map_err(unreadable)?.uid();
-    let has_trusted_owner = [0, geteuid().as_raw(), config_owner].contains(&owner);
+    let has_trusted_owner = [ROOT_UID, geteuid().as_raw(), config_owner].contains(&owner);
     if directory.mode() & WRITABLE_BY_OTHERS != 0 && !has_trusted_owner {
         let cause = "it belongs to another user, in a directory that is writable by everyone";
-        return Err(refused(cause).advise(fix("chown -h root")));
+        return Err(refused(cause).advise(advice_to_run("chown -h root")));
     }
     Ok(())
 }
@@ -244,7 +256,7 @@ fn parse_line(line: &str, directory: &Path) -> Result<Option<PeerLine>, Cause> {
     Ok(Some(PeerLine { written, resolved }))
 }
 
-/// The value of a `line` that starts with a quote.
+/// Returns the text between the quotes, or `None` if `line` does not start with a quote.
 fn between_quotes(line: &str) -> Result<Option<&str>, Cause> {
     for (opening, closing) in QUOTES {
         let Some(rest) = line.strip_prefix(opening) else {
@@ -259,8 +271,9 @@ fn between_quotes(line: &str) -> Result<Option<&str>, Cause> {
     Ok(None)
 }
 
-/// The value of a `line` without quotes. Almost any text is a valid path, so a heading or an item
-/// of a list would otherwise become a peer that never answers.
+/// Returns the location on an unquoted `line`, and rejects text that looks like a heading or a list
+/// item. Almost any text is a valid path, so such a line would otherwise become a peer that never
+/// answers.
 fn bare_value<'a>(line: &'a str, directory: &Path) -> Result<&'a str, Cause> {
     let text = without_comment(line);
     let has_several_words = text.contains(is_blank) && !text.starts_with(['/', '.']);
@@ -272,7 +285,7 @@ fn bare_value<'a>(line: &'a str, directory: &Path) -> Result<&'a str, Cause> {
     Ok(text)
 }
 
-/// As in a shell, a `#` inside a word does not start a comment.
+/// Removes a trailing comment. As in a shell, a `#` inside a word does not start a comment.
 fn without_comment(text: &str) -> &str {
     let before_comment = text
         .match_indices('#')
@@ -281,7 +294,8 @@ fn without_comment(text: &str) -> &str {
     before_comment.unwrap_or(text).trim_matches(is_blank)
 }
 
-/// Web pages leave zero-width spaces, and concatenated files have byte order marks inside.
+/// Whether `c` is whitespace, a zero-width space (from text that was copied from a web page), or a
+/// byte order mark (from concatenated files).
 const fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')
 }
@@ -310,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_file_line_with_anything_else_is_invalid() {
+    fn peers_file_rejects_lines_that_are_not_one_location() {
         for line in [
             "https://b.example https://c.example",
             "https://b.example,https://c.example",

@@ -1,4 +1,5 @@
-//! The locations that snapshots are published to and fetched from.
+//! Parses, prints and opens *locations*: the directories, buckets and URLs that snapshots are
+//! published to and fetched from.
 
 use std::path::Path;
 
@@ -23,8 +24,8 @@ pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
     })
 }
 
-/// Whether `text` is a list such as `A,B`. A single URL or directory may contain a comma too.
-/// Relative paths start at `base`.
+/// Guesses whether `text` is a list such as `A,B`, rather than a single URL or directory that
+/// happens to contain a separator. Relative paths start at `base`.
 pub(super) fn is_list_of_locations(text: &str, base: &Path) -> bool {
     let before_query = text.split('?').next().unwrap_or_default();
     let parts: Vec<&str> = before_query
@@ -37,7 +38,9 @@ pub(super) fn is_list_of_locations(text: &str, base: &Path) -> bool {
 
     let is_url = |part: &&str| part.contains("://");
     let is_directory = |part: &&str| base.join(part).is_dir();
-    // No host name has a comma, but a password may.
+
+    // Detect `https://a,b`. In `scheme://user:password@host/path`, the password may contain a
+    // comma, but the host cannot.
     let authority = before_query.split('/').nth(2).unwrap_or_default();
     let host = authority.rsplit('@').next().unwrap_or_default();
     let has_several_hosts = is_url(&parts[0]) && host.contains(',');
@@ -49,15 +52,16 @@ pub(super) fn is_list_of_locations(text: &str, base: &Path) -> bool {
     parts.iter().all(|part| is_url(part) || is_directory(part))
 }
 
-/// The option `name` for each of `locations`. A password is shown as ***, and a query is not shown
-/// at all.
+/// Formats `locations` for a suggested command, each as a value of the option `name`. Passwords and
+/// URL queries are replaced by `***`.
 pub(crate) fn location_options(name: &str, locations: &[Location]) -> String {
     let option = |location: &Location| {
         let query = match location {
             Location::Http(url) | Location::Walrus(url) if url.query().is_some() => "?***",
             _ => "",
         };
-        // Quoting may change a secret, so that the output would not recognize it.
+        // Mask secrets before quoting. Quoting may change a secret's characters, and the masking of
+        // the final output would then miss it.
         let shown = without_secrets(format!("{location}{query}"));
         format!(" {name} {}", quoted(&shown))
     };
@@ -73,7 +77,7 @@ pub(crate) fn with_store<T>(
     out.warn_all(ignored_settings(location));
     let on_delay = note_delay(out);
     out.meter().stages(|progress| {
-        let done = match location {
+        let result = match location {
             Location::Directory(path) => {
                 DirectoryStore::open(path.clone(), progress).and_then(|store| work(&store))
             }
@@ -82,7 +86,7 @@ pub(crate) fn with_store<T>(
             }
             _ => return Err(read_only(location)),
         };
-        done.map_err(|error| CliError::store(location, error))
+        result.map_err(|error| CliError::store(location, error))
     })
 }
 
@@ -95,6 +99,7 @@ fn read_only(location: &Location) -> CliError {
     CliError::new(FailureKind::Transport, message).advise(advice)
 }
 
+/// Returns a callback that tells the user why a request is being retried.
 pub(crate) fn note_delay(out: &Output) -> impl Fn(&str) {
     move |reason| {
         out.meter().erase_bar();
