@@ -25,18 +25,19 @@ use crate::output::Output;
 /// A restore appends this to the names of the artifacts that describe the replaced tables.
 pub(crate) const RENAMED_BY_RESTORE: &str = ".before-restore";
 
-/// The finished artifacts in `dir`. A snapshot replaces the checkpoint of its epoch.
+/// The finished artifacts in `dir`. If an epoch has both kinds, only its snapshot is listed.
 ///
-/// Fails if `dir` has no artifacts and appears to be a directory above the right one.
+/// Fails if `dir` has no artifacts, and appears to be a parent of `blob_info_snapshots` that was
+/// given by mistake.
 pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
     require_no_backup(dir)?;
 
     // The node creates the directory at its first boundary.
-    let may_be_new = dir.ends_with(SNAPSHOTS) && Contents::of(parent(dir)).is_database();
+    let may_not_exist_yet = dir.ends_with(SNAPSHOTS) && Contents::of(parent(dir)).is_database();
     let is_database = has_database(dir);
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == ErrorKind::NotFound && may_be_new => {
+        Err(error) if error.kind() == ErrorKind::NotFound && may_not_exist_yet => {
             return Ok(BTreeMap::new());
         }
         Err(error) => return Err(error),
@@ -66,7 +67,8 @@ pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
     Ok(artifacts)
 }
 
-/// Fails if the directory of snapshots `dir`, or its storage path, belongs to a backup repository.
+/// Fails if the snapshot directory `dir`, or the database directory that contains it, belongs to a
+/// RocksDB backup repository.
 pub(crate) fn require_no_backup(dir: &Path) -> io::Result<()> {
     let storage_path = match dir.parent() {
         Some(parent) if dir.ends_with(SNAPSHOTS) => parent,
@@ -93,7 +95,8 @@ pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
     let record =
         RestoreRecord::read(db).map_err(|error| CliError::scratch("read", &path, error))?;
 
-    // After the node's own backup and restore, only a copy is left. Its error names that file.
+    // Walrus's own backup and restore loses the record, but preserves a copy, which `last_restore`
+    // reads. The errors of `last_restore` already name the copy's path.
     #[cfg(feature = "database")]
     if record.is_none() {
         return snapshot_store::restore::last_restore(db).map_err(|error| {
@@ -104,13 +107,14 @@ pub(crate) fn restore_record(db: &Path) -> Result<Option<RestoreRecord>> {
     Ok(record)
 }
 
-/// Where a restore of `db` keeps its snapshot. A node would vote for a file with the usual name.
+/// The path at which a restore of `db` saves the snapshot that it used. The name differs from an
+/// artifact's, because the node would otherwise vote for the file on chain as its own.
 pub(crate) fn restored_snapshot(db: &Path) -> PathBuf {
     db.join(SNAPSHOTS).join(RestoreRecord::SNAPSHOT)
 }
 
-/// A text that changes whenever the file at `path` is modified or replaced. For a checkpoint, it
-/// also covers the `BOUNDARY` file, from which the header is built.
+/// A string that changes whenever the artifact at `path` is modified or replaced. For a checkpoint,
+/// it also covers the `BOUNDARY` file, which holds the values for the snapshot's header.
 pub(crate) fn stamp_of(path: &Path) -> Result<String> {
     let stamp = stamp_of_inode(path)?;
     let boundary = path.join(BoundaryRecord::FILE);
@@ -132,7 +136,7 @@ fn stamp_of_inode(path: &Path) -> Result<String> {
     Ok(format!("{} {} {times:?}", metadata.ino(), metadata.size()))
 }
 
-/// The time of a file's last change, which a rename sets too.
+/// The file's ctime, which a rename updates too.
 pub(crate) fn changed(path: &Path) -> Option<SystemTime> {
     let metadata = fs::metadata(path).ok()?;
     let seconds = metadata.ctime().try_into().ok()?;
@@ -140,14 +144,19 @@ pub(crate) fn changed(path: &Path) -> Option<SystemTime> {
     Some(UNIX_EPOCH + Duration::new(seconds, nanos))
 }
 
-/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in the version that it
-/// records, or else in `like`.
-pub(crate) fn open(path: &Path, like: Option<FormatVersion>, out: &mut Output) -> Result<Input> {
+/// Opens a snapshot or a checkpoint of the node. A checkpoint is read in the format version that it
+/// records, or else in `fallback_version`.
+pub(crate) fn open(
+    path: &Path,
+    fallback_version: Option<FormatVersion>,
+    out: &mut Output,
+) -> Result<Input> {
     let request = Request {
-        others: Some(like.unwrap_or_default()),
+        others: Some(fallback_version.unwrap_or_default()),
         ..Request::default()
     };
-    // The node took this checkpoint, even if it has no `BOUNDARY` file to show that.
+    // The WAL of a checkpoint that a running node took may end in the middle of a write.
+    // `Input::open` tolerates that by default only if the checkpoint has a `BOUNDARY` file.
     let args = OpenArgs {
         wal_recovery: WalMode::TolerateTornTail,
         ..OpenArgs::default()

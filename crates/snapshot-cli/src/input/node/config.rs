@@ -1,4 +1,5 @@
-//! Reads the storage path, the chain and the node's names from a node's `walrus-node.yaml`.
+//! Reads a node's `walrus-node.yaml`: the path of its database, its network and RPC endpoints, and
+//! the settings that identify the node.
 //!
 //! The file can hold private keys and tokens, so no error quotes it, not even through the parser's
 //! message.
@@ -33,7 +34,8 @@ const DEFAULT_PUBLIC_PORT: u16 = 9185;
 pub(crate) const ADVICE_IF_CONTAINER: &str = "if the node runs in a container, write a \
     configuration for this host (docs/recovery.md, \"Docker Compose\")";
 
-/// The settings that tell one node from another. Each may be a placeholder.
+/// The settings that identify a node. They are not validated, so each may be a placeholder that
+/// many nodes share, such as the host `127.0.0.1`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeNames {
     pub(crate) storage_node_cap: Option<String>,
@@ -42,8 +44,8 @@ pub(crate) struct NodeNames {
 }
 
 impl NodeNames {
-    /// A value of the wrong type names nothing. It is not an error, because most commands do not
-    /// need these settings.
+    /// Reads the settings. A value of the wrong type is treated as missing rather than as an error,
+    /// because most commands do not need these settings.
     fn read(yaml: &Document) -> Self {
         let text = |key| yaml.text(&[key]).ok().flatten();
         let port = text("public_port").and_then(|port| port.parse().ok());
@@ -55,12 +57,14 @@ impl NodeNames {
     }
 }
 
-/// The keys that are read. Each release of the node changes some of the others.
+/// The parts of a node's configuration that this program needs. All other keys are ignored, because
+/// each release of the node changes some of them.
 #[derive(Debug)]
 pub(crate) struct NodeConfig {
     path: PathBuf,
     storage_path: PathBuf,
-    /// A sign that `storage_path` belongs to another file system.
+    /// A file that was found near the configuration instead of at its configured path. This
+    /// suggests that `storage_path` is a path inside a container.
     moved_file: Option<MovedFile>,
     /// `None` if the file has no `sui.system_object`.
     pub(crate) network: Option<Network>,
@@ -85,23 +89,29 @@ impl NodeConfig {
         let bytes = plain_text(&bytes);
         let invalid = |error| reject(&explain(&String::from_utf8_lossy(&bytes), &error));
         let yaml = parse_yaml(&bytes).map_err(invalid)?;
-        let keys = Keys::read(&yaml).map_err(invalid)?;
-        // Without this check, any YAML file would stand for the default database.
-        if keys.storage_path.is_none() && keys.system_object.is_none() && keys.rpc.is_none() {
+        let settings = RawSettings::read(&yaml).map_err(invalid)?;
+        // Without this check, an unrelated YAML file would select the default database.
+        if settings.storage_path.is_none()
+            && settings.system_object.is_none()
+            && settings.rpc.is_none()
+        {
             return Err(reject("it has no storage_path and no sui section"));
         }
 
-        let storage_path = keys.storage_path.unwrap_or(DEFAULT_STORAGE_PATH);
+        let storage_path = settings.storage_path.unwrap_or(DEFAULT_STORAGE_PATH);
         let storage_path = expand_home(Path::new(storage_path), &file);
-        let network = keys
+        let network = settings
             .system_object
             .map(str::parse)
             .transpose()
             .map_err(|_| reject("sui.system_object is not 0x and 64 hex digits"))?;
-        let endpoints = keys.rpc.into_iter().chain(keys.additional_rpc_endpoints);
+        let endpoints = settings
+            .rpc
+            .into_iter()
+            .chain(settings.additional_rpc_endpoints);
         Ok(Self {
             path: path.to_owned(),
-            moved_file: container::suspect(&yaml, path, &storage_path),
+            moved_file: container::find_evidence(&yaml, path, &storage_path),
             storage_path,
             network,
             endpoints: endpoints.map(str::to_owned).collect(),
@@ -109,8 +119,8 @@ impl NodeConfig {
         })
     }
 
-    /// The node's storage directory. Fails if the file does not say where that is, and warns if it
-    /// may be a container's path.
+    /// The node's storage directory. Fails if the configured path cannot be resolved, and warns if
+    /// it may be a path inside a container.
     pub(crate) fn storage_path(&self, out: &mut Output) -> Result<&Path> {
         if let Some(cause) = self.problem_with_storage_path() {
             let snapshots = "or pass its blob_info_snapshots directory with --snapshot-dir";
@@ -125,10 +135,12 @@ impl NodeConfig {
         Ok(&self.storage_path)
     }
 
-    /// The storage directory if there is no doubt about it, for a command that can do without it.
+    /// Like [`Self::storage_path`], but returns `None` instead of failing or warning.
     pub(crate) fn known_storage_path(&self) -> Option<PathBuf> {
-        let is_known = self.problem_with_storage_path().is_none() && self.moved_file.is_none();
-        is_known.then(|| self.storage_path.clone())
+        if self.problem_with_storage_path().is_some() || self.moved_file.is_some() {
+            return None;
+        }
+        Some(self.storage_path.clone())
     }
 
     fn problem_with_storage_path(&self) -> Option<&'static str> {
@@ -162,14 +174,14 @@ impl NodeConfig {
 }
 
 /// The values that locate the database and the chain, as the file has them.
-struct Keys<'a> {
+struct RawSettings<'a> {
     storage_path: Option<&'a str>,
     system_object: Option<&'a str>,
     rpc: Option<&'a str>,
     additional_rpc_endpoints: Vec<&'a str>,
 }
 
-impl<'a> Keys<'a> {
+impl<'a> RawSettings<'a> {
     fn read(yaml: &'a Document) -> Result<Self, YamlError> {
         Ok(Self {
             storage_path: yaml.text(&["storage_path"])?,
@@ -181,10 +193,10 @@ impl<'a> Keys<'a> {
 }
 
 fn parse_yaml(bytes: &[u8]) -> Result<Document, YamlError> {
-    // The node rejects invalid UTF-8 and control characters, and this parser does not. `explain`
-    // finds the line that has them.
+    // The node rejects invalid UTF-8 and control characters, but our YAML parser does not check for
+    // them. Line 1 is a placeholder: `explain` finds the actual line.
     match str::from_utf8(bytes) {
-        Ok(text) if !text.contains(is_control) => Document::parse(text.to_owned()),
+        Ok(text) if !text.contains(is_forbidden_control) => Document::parse(text.to_owned()),
         _ => Err(YamlError::Line(1)),
     }
 }
@@ -195,12 +207,12 @@ fn unusable(path: &Path, cause: &str) -> CliError {
 }
 
 /// Whether `c` is a control character that YAML forbids. It allows tabs and line breaks.
-fn is_control(c: char) -> bool {
+fn is_forbidden_control(c: char) -> bool {
     c.is_control() && !"\t\r\n\u{85}".contains(c)
 }
 
-/// Describes `error`. Editors and web pages leave characters that are hard to see, and the parser
-/// may fail at another line.
+/// Describes why `text` failed with `error`. A stray character from an editor or a web page is
+/// reported first, because it is hard to see, and can make the parser fail at a different line.
 fn explain(text: &str, error: &YamlError) -> String {
     for (line, number) in text.lines().zip(1..) {
         if let Some(problem) = problem_with_characters(line) {
@@ -218,15 +230,15 @@ fn explain(text: &str, error: &YamlError) -> String {
 
 /// Completes the sentence "line N ...", if `line` has a character that breaks the file.
 fn problem_with_characters(line: &str) -> Option<&'static str> {
-    // The first two problems are errors in a comment too. U+FFFD has replaced any invalid UTF-8,
-    // and UTF-16 has NUL bytes.
+    // Invalid UTF-8 has been replaced with U+FFFD, and NUL bytes indicate UTF-16.
     if line.contains(['\0', '\u{fffd}']) {
         return Some("is not UTF-8: save the file as UTF-8");
     }
-    if line.contains(is_control) {
+    if line.contains(is_forbidden_control) {
         return Some("has a control character: remove it");
     }
 
+    // The remaining characters are harmless in a comment.
     let before_comment = line.split('#').next()?.trim_matches(' ');
     if before_comment.starts_with('\t') {
         Some("is indented with a tab: use spaces")
@@ -252,8 +264,12 @@ fn expand_home(path: &Path, config_file: &File) -> PathBuf {
 /// The home directory of the node's user. That is the user of this command, or, if root runs it,
 /// the owner of `config_file`.
 fn home_of_node(config_file: &File) -> Option<PathBuf> {
-    let owner = config_file.metadata().map_or(0, |metadata| metadata.uid());
-    if owner == 0 || !rustix::process::geteuid().is_root() {
+    const ROOT_UID: u32 = 0;
+
+    let owner = config_file
+        .metadata()
+        .map_or(ROOT_UID, |metadata| metadata.uid());
+    if owner == ROOT_UID || !rustix::process::geteuid().is_root() {
         return std::env::home_dir();
     }
     account(owner).map(|user| user.dir)
@@ -263,7 +279,8 @@ fn home_of_node(config_file: &File) -> Option<PathBuf> {
 mod tests {
     use super::*;
 
-    /// A test of the binary would read the database of a node on this machine.
+    /// This is a unit test, because the binary would go on to read the default path, where this
+    /// machine may have a real node's database.
     #[test]
     fn node_config_without_storage_path_uses_the_default() {
         let file = tempfile::NamedTempFile::new().expect("created");

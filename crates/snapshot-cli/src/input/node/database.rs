@@ -1,5 +1,5 @@
-//! The database of a node that may be running, as `publish --config`, `status` and
-//! `bootstrap --if-absent` read it.
+//! Reads the database of a node that may be running, and checks it for damage. `publish --config`,
+//! `status` and `bootstrap --if-absent` use this module.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use snapshot_file::position::Position;
 
 use crate::advice::procedure::Procedure;
 
-/// The advice for a database `db` that is behind a snapshot of its own node.
+/// The advice if the database `db` is at an earlier event than a snapshot that its node wrote.
 pub(crate) fn advice_if_behind(db: &Path) -> String {
     format!(
         "if the database is from a backup, let the node catch up; otherwise {}",
@@ -15,9 +15,12 @@ pub(crate) fn advice_if_behind(db: &Path) -> String {
     )
 }
 
-/// The node's position, its marks of invalid blobs and its storage pools, from one pass over the
-/// WAL. It keeps files on the disk that the node deletes, so it should be dropped early.
+/// A read-only view of a node's database at one moment, with its marks of invalid blobs and its
+/// storage pools.
+///
+/// Drop it early: while it is open, files that the node deletes still take up disk space.
 pub(crate) struct NodeDatabase {
+    /// How far the node has advanced through the events and epochs.
     pub(crate) position: Position,
     #[cfg(feature = "database")]
     pub(super) opened: snapshot_store::Database,
@@ -44,12 +47,14 @@ mod with_rocksdb {
     use crate::output::{Escaped, Meter, OUTPUT_DISK, Output, one_line};
 
     impl NodeDatabase {
-        /// Reads the WAL as far as the node reads it after a crash, and prints the warnings.
+        /// Opens `db`, and prints any warnings. A damaged WAL is read as far as the node itself
+        /// would read it after a crash.
         pub(crate) fn open(db: &Path, out: &mut Output) -> Result<Self> {
             let meter = out.meter();
             let read = |recovery| Self::read(db, &[AggregateBlobInfo], recovery, meter);
 
-            // The second mode would also accept a missing log, which no crash explains.
+            // Try the stricter mode first, and fall back to `PointInTime` only for a corrupt
+            // record. `PointInTime` also accepts a missing WAL file, which no crash can cause.
             let mut result = read(WalRecovery::TolerateTornTail);
             let has_corrupt_record = result.as_ref().is_err_and(|error| {
                 matches!(
@@ -78,15 +83,17 @@ mod with_rocksdb {
             Ok(database)
         }
 
-        /// Opens the node's state, its storage pools and these `tables`. Fails if a column family
-        /// has flushed since a damaged log.
+        /// Opens the node's state, its storage pools and these `tables`. Fails if the WAL is
+        /// corrupt and later writes were already flushed, because RocksDB cannot recover such a
+        /// database to a consistent state.
         pub(crate) fn read(
             db: &Path,
             tables: &[ColumnFamily],
             recovery: WalRecovery,
             meter: Meter,
         ) -> Result<Self> {
-            // Older nodes have no storage pools. Opening reports a manifest that cannot be read.
+            // Older nodes have no table of storage pools. An unreadable manifest is ignored here,
+            // because `open_running` reports it.
             let mut families = tables.to_vec();
             let manifest = rocksdb_logs::read_manifest(db);
             if manifest.is_ok_and(|manifest| manifest.family(StoragePoolInfo.name()).is_some()) {
@@ -111,8 +118,8 @@ mod with_rocksdb {
             Ok(Self { position, opened })
         }
 
-        /// Fails if the node's status does not match its checksum. The position tolerates a status
-        /// that cannot be read, because newer software may have written it.
+        /// Fails if the node's stored status has a wrong checksum. Opening does not check this: it
+        /// tolerates an unreadable status, which newer software may have written.
         pub(crate) fn require_intact_status(self) -> Result<Self> {
             match self.opened.node_state().status() {
                 Err(error) if error.is_checksum_mismatch() => Err(error.into()),
@@ -129,7 +136,8 @@ mod with_rocksdb {
         }
 
         /// Fails if the node is stopped, and an SST file of any column family is missing or
-        /// truncated. A blob file causes only a warning, because the node starts without it.
+        /// truncated. The same damage to a RocksDB blob file, which holds large values, causes only
+        /// a warning, because the node can still start.
         pub(crate) fn require_files(db: &Path, out: &mut Output) -> Result<()> {
             let Some(damage) = snapshot_store::find_damaged_file(db) else {
                 return Ok(());
@@ -143,8 +151,8 @@ mod with_rocksdb {
             Ok(())
         }
 
-        /// Describes the extension of an unknown storage pool, if the database has one. Fails only
-        /// if the table of storage pools is corrupt.
+        /// Returns a message if the node has recorded the extension of a storage pool for which it
+        /// has no row, which makes the node panic. Fails only if the table of pools is corrupt.
         pub(crate) fn unknown_pool(&self) -> Result<Option<String>> {
             let row = self.opened.unknown_pool().map_err(|source| {
                 let path = self.opened.path().to_path_buf();
@@ -154,7 +162,7 @@ mod with_rocksdb {
         }
     }
 
-    /// If the database is damaged, says whether the node can start, and names the way out.
+    /// If `error` is due to damage, adds advice on whether the node can start, and how to recover.
     fn with_diagnosis(error: CliError) -> CliError {
         match error.cause().and_then(advice_for_node) {
             Some(advice) => error.advise(advice),

@@ -1,11 +1,13 @@
-//! The ID of a node's host, which identifies a node whose configuration does not.
+//! Derives an ID for a node from its host and the path of its database. This ID identifies the node
+//! in stores even if its configuration has no identifying settings.
 
 use std::fs;
 use std::path::Path;
 
 use crate::advice::mount::resolved;
 
-/// The ID of the database `db` on this host. It is public, so it is a hash.
+/// The ID of the node with the database `db` on this host. The ID is published, so its inputs are
+/// hashed.
 ///
 /// Stores that release 0.3 wrote have only this ID, so its value must not change.
 pub(crate) fn host_id(db: &Path) -> String {

@@ -17,22 +17,26 @@ use crate::output::Output;
 /// The marks that a node has for one epoch's snapshot.
 pub(crate) struct NodeMarks {
     pub(crate) list: InvalidBlobs,
+    /// Set if `list` may lack some marks.
     pub(crate) incompleteness: Option<Incompleteness>,
 }
 
 /// The reason why a node may not know all invalid blobs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Incompleteness {
+    /// The node never saw the network's oldest events.
     IncompleteHistory,
+    /// The database was restored without a complete list of invalid blobs.
     RestoredWithoutList,
-    /// The node lags, but has seen all events before a snapshot that it wrote or was restored from.
+    /// The node has yet to handle recent events. It does have all marks for any snapshot that it
+    /// wrote or was restored from.
     CatchingUp,
 }
 
 /// Reads the marks from before `boundary`. Fails unless the node has handled all events before it.
 ///
-/// The marks and the position are of one moment. So if the position shows that the node has reached
-/// an epoch, the database has all marks from before that epoch.
+/// `database` shows the marks and the node's position in the event stream at the same moment. So if
+/// the position has reached the boundary, the database has all earlier marks.
 pub(crate) fn read(database: &NodeDatabase, boundary: Boundary, out: &Output) -> Result<NodeMarks> {
     let NodeDatabase { opened, position } = database;
     require_reached(opened.path(), position, boundary)?;

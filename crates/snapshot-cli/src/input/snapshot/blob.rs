@@ -1,8 +1,8 @@
 //! Computes the Walrus blob ID of a file.
 //!
-//! The encoder reads a file several times and at any offset, so streams and compressed files are
-//! copied to a temporary file first. A [`Blob`] keeps its file open, so a snapshot is verified in
-//! the same bytes from which its blob ID is computed.
+//! The erasure coder reads a file several times and at any offset, so streams and compressed files
+//! are copied to a temporary file first. A [`Blob`] keeps its file open, so verifying a snapshot
+//! and computing its blob ID read the same bytes, even if the file is replaced in between.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
@@ -30,8 +30,8 @@ use crate::output::{CountingWriter, Meter, Output};
 /// The maximum number of threads: the node may need the other CPUs.
 const MAX_THREADS: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
 
-/// How much is copied of an input that should be a snapshot, but does not start like one. It is
-/// enough to reject the input when it is verified.
+/// The number of bytes to copy from an input that should be a snapshot, but does not start like
+/// one. They are enough for [`Blob::verify`] to reject the input.
 const NON_SNAPSHOT_LEN: u64 = 4096;
 
 /// Parses a number of shards.
@@ -68,9 +68,11 @@ pub(crate) fn blob_id(
 /// Which bytes of a file are the blob.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bytes {
+    /// The bytes as they are stored, even if they are compressed.
     AsIs,
+    /// The content, which is decompressed if necessary.
     Decompressed,
-    /// As `Decompressed`, but copying stops early if the content is not a snapshot.
+    /// Like `Decompressed`, but copying stops early if the content is not a snapshot.
     Snapshot,
 }
 
@@ -78,9 +80,9 @@ pub(crate) enum Bytes {
 pub(crate) struct Blob {
     pub(crate) source: InputPath,
     pub(crate) file: File,
-    /// The time of the last change before the file was opened.
+    /// The file's modification time when it was opened, to detect later writes.
     modified: Option<SystemTime>,
-    /// Whether the file was compressed, and this is its content.
+    /// Whether `source` is compressed, and `file` is its decompressed copy.
     pub(crate) is_decompressed: bool,
 }
 
@@ -90,7 +92,7 @@ impl Blob {
         Self::open_as(source, Bytes::Snapshot, shards, meter)
     }
 
-    /// As [`Self::open`], for a file of any kind.
+    /// Opens `source`, which need not be a snapshot. `bytes` says whether to decompress it.
     pub(crate) fn open_as(
         source: &InputPath,
         bytes: Bytes,
@@ -120,7 +122,7 @@ impl Blob {
         Self::copy(source, file, bytes, shards, meter)
     }
 
-    /// The bytes of `file`, which messages name after `source`.
+    /// Wraps an open `file`. Messages refer to it by the name of `source`.
     pub(crate) fn of(source: &InputPath, file: File) -> Self {
         Self {
             source: source.clone(),
@@ -162,7 +164,7 @@ impl Blob {
         })
     }
 
-    /// Joins the `chunks` of a snapshot in a temporary file.
+    /// Joins `chunks`, the files of a split snapshot, into one temporary file.
     pub(crate) fn join(chunks: &[PathBuf], meter: Meter) -> Result<Self> {
         let (mut file, _) = temporary_file()?;
         meter.during("joining", Unit::Bytes, |progress| {
@@ -176,8 +178,8 @@ impl Blob {
         Ok(Self::of(&InputPath::File(first), file))
     }
 
-    /// The open file at its first byte, even if it was renamed or removed. It shares its position
-    /// with `self.file`.
+    /// Returns a second handle to the open file, rewound to the start. This works even if the file
+    /// was renamed or removed. The handle shares its position with `self.file`.
     pub(crate) fn rewound(&self) -> Result<File> {
         let failed = |error| self.source.unreadable(ReadError::new(0, error));
         let mut file = self.file.try_clone().map_err(failed)?;
@@ -211,7 +213,8 @@ impl Blob {
     pub(crate) fn encode(&self, shards: ShardCount, meter: Meter) -> Result<BlobMetadata> {
         let threads = thread::available_parallelism()
             .map_or(NonZeroUsize::MIN, |threads| threads.min(MAX_THREADS));
-        // The encoder creates its own file. This call only finds a directory that is writable.
+        // The erasure coder needs a directory for its scratch file. Creating and discarding a
+        // temporary file finds a writable one.
         let (_, scratch_dir) = temporary_file()?;
         let encoded = meter.during("encoding", Unit::Bytes, |progress| {
             encode_blob(&self.file, shards, &scratch_dir, threads, progress)
@@ -240,8 +243,8 @@ struct Copied {
     is_decompressed: bool,
 }
 
-/// Copies the `bytes` of `reader` to `file`. A stream may be endless, so this stops one byte after
-/// `max`.
+/// Copies `reader` to `file`, and decompresses it if `bytes` says so. A stream may be endless, so
+/// this stops after `max + 1` bytes, which is enough to show that the input is too long.
 fn copy_limited(
     reader: impl Read,
     file: &mut File,
@@ -267,7 +270,7 @@ fn copy_limited(
         max
     };
 
-    // `Tee` writes the copy. The writer only counts the bytes, and stops on a signal.
+    // `Tee` writes the copy. `counter` only counts the bytes, and stops on a signal.
     let mut tee = Tee {
         reader: magic.as_slice().chain(reader).take(limit.saturating_add(1)),
         copy: file,

@@ -1,4 +1,4 @@
-//! The options that say what a snapshot is expected to be, and how a snapshot differs from that.
+//! Parses the `--expect-*` options, and checks a snapshot or a list of invalid blobs against them.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -66,6 +66,7 @@ impl FromStr for AnyDigest {
     }
 }
 
+// Clap parses `ExpectOptions`, and `from_arg_matches` converts them to `ExpectArgs`.
 impl Args for ExpectArgs {
     fn augment_args(command: Command) -> Command {
         ExpectOptions::augment_args(command)
@@ -87,14 +88,14 @@ impl FromArgMatches for ExpectArgs {
 
         // Each digest goes to the field of its kind, whichever option it was given with.
         for digest in given.expect_content.into_iter().chain(given.expect_digest) {
-            let is_second = match digest {
+            let is_duplicate = match digest {
                 AnyDigest::Content(digest) => expected.expect_content.replace(digest).is_some(),
                 AnyDigest::File(digest) => expected.expect_digest.replace(digest).is_some(),
             };
-            if is_second {
-                let what = "--expect-content and --expect-digest were given the same kind of \
+            if is_duplicate {
+                let message = "--expect-content and --expect-digest were given the same kind of \
                     digest: omit one\n";
-                return Err(clap::Error::raw(ErrorKind::ArgumentConflict, what));
+                return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
             }
         }
         Ok(expected)
@@ -122,8 +123,8 @@ impl ExpectArgs {
         differences
     }
 
-    /// As [`Self::differences`], for an `input` that may be a database. A database has no framing
-    /// of its own, so it matches the file digest of either.
+    /// Like [`Self::differences`], but `input` may be a database. A database can be serialized in
+    /// either framing, so the file digest of either framing is accepted.
     pub(crate) fn input_differences(
         &self,
         input: &mut Input,
@@ -131,15 +132,18 @@ impl ExpectArgs {
         out: &Output,
     ) -> Result<Vec<CliError>> {
         let name = input.source.name();
-        let misses_file_digest = self
+        let file_digest_differs = self
             .expect_digest
             .is_some_and(|expected| expected != summary.digest);
-        if !misses_file_digest || input.origin() == Origin::Found {
+        let is_database = input.origin() != Origin::Found;
+        let needs_other_framing = is_database && file_digest_differs;
+        if !needs_other_framing {
             return Ok(self.differences(&name, summary));
         }
 
-        let can_be_counted = summary.map(|summary| summary.header).can_be_counted();
-        if !can_be_counted {
+        // The counted framing, which nodes write, needs the event cursor.
+        let header = summary.map(|base| base.header);
+        if !header.can_be_counted() {
             out.note(format_args!(
                 "the file digest that a node logs covers the event cursor, which is unknown for \
                  {}; {WITHOUT_CURSOR}",
@@ -160,8 +164,10 @@ impl ExpectArgs {
             Escaped(&name),
             other.digest
         ));
-        let is_expected = self.expect_digest == Some(other.digest);
-        Ok(self.differences(&name, if is_expected { &other } else { summary }))
+        if self.expect_digest == Some(other.digest) {
+            return Ok(self.differences(&name, &other));
+        }
+        Ok(self.differences(&name, summary))
     }
 
     fn content_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {
@@ -192,7 +198,7 @@ impl ExpectArgs {
         )))
     }
 
-    /// As [`Self::differences`], for a list of invalid blobs.
+    /// The ways in which the list of invalid blobs called `name` is not as expected.
     pub(crate) fn list_differences(&self, name: &str, list: &InvalidBlobs) -> Vec<CliError> {
         let expected = self.expect_invalid_blobs;
         let mut differences = Vec::new();
@@ -209,9 +215,9 @@ impl ExpectArgs {
         self.expect_content.is_some() || self.expect_digest.is_some()
     }
 
-    /// Tries the expected file digest on the same rows without the event cursor, and returns their
-    /// summary if it matches. A file that was created from a checkpoint without a recorded cursor
-    /// has that digest.
+    /// Checks whether `input` would have the expected file digest if its header had no event
+    /// cursor. If so, warns and returns the summary of that form. The expected digest may come from
+    /// a checkpoint that recorded no cursor.
     pub(crate) fn match_without_cursor(
         &self,
         input: &mut Input,
@@ -236,6 +242,7 @@ impl ExpectArgs {
         Ok(matching)
     }
 
+    /// Which expected digest, if any, proves that `summary` describes the right snapshot.
     pub(crate) fn proof(&self, summary: &Summary) -> Option<Proof> {
         if self.expect_digest == Some(summary.digest) {
             Some(Proof::ExpectedDigest)
@@ -247,22 +254,28 @@ impl ExpectArgs {
     }
 }
 
+/// The name that messages use for the digest of a list of invalid blobs.
 pub(crate) const LIST_DIGEST: &str = "digest of invalid blobs";
 
-/// The error if a value is `expected` for the `property` of `name`, and `got` differs from it.
+/// Returns an error if the `property` of the input `name` is `got`, but another value is
+/// `expected`.
 pub(crate) fn mismatch<T: Copy + PartialEq + Display>(
     name: &str,
     property: &str,
     expected: Option<T>,
     got: T,
 ) -> Option<CliError> {
-    let expected = expected.filter(|expected| *expected != got)?;
+    let expected = expected?;
+    if expected == got {
+        return None;
+    }
     let message = format!("{name}: {property} is {got}, expected {expected}");
     Some(CliError::unexpected(message))
 }
 
-/// As [`mismatch`], for a digest that looks like a SHA-256. `name` is the input's path, and the
-/// `remark` follows a real difference.
+/// Like [`mismatch`], but for a digest of 64 hex digits, which users can confuse with the output of
+/// `sha256sum`. If `expected` is the SHA-256 of the file at the path `name`, the error says so.
+/// Otherwise, `remark` is appended to the usual message.
 fn digest_mismatch<T: Copy + PartialEq + Display>(
     name: &str,
     property: &str,
@@ -280,6 +293,7 @@ fn digest_mismatch<T: Copy + PartialEq + Display>(
     if matches!(source, InputPath::File(_)) {
         return Some(error);
     }
+    // Only a file can be hashed, so a SHA-256 has not been ruled out for this input.
     Some(error.advise(sha256::MAY_BE_SHA256))
 }
 
@@ -289,9 +303,11 @@ pub(crate) fn list_mismatch(
     expected: Option<InvalidBlobsDigest>,
     list: &InvalidBlobs,
 ) -> Option<CliError> {
-    digest_mismatch(name, LIST_DIGEST, expected, list.digest(), "")
+    let remark = "";
+    digest_mismatch(name, LIST_DIGEST, expected, list.digest(), remark)
 }
 
+/// The error for a list of invalid blobs where a snapshot was expected.
 pub(crate) fn list_for_snapshot(name: &str) -> CliError {
     CliError::unexpected(format!(
         "{name} is a list of invalid blobs, not a snapshot: pass its expected digest with \
@@ -299,6 +315,7 @@ pub(crate) fn list_for_snapshot(name: &str) -> CliError {
     ))
 }
 
+/// The error for a snapshot where a list of invalid blobs was expected.
 pub(crate) fn snapshot_for_list(name: &str) -> CliError {
     CliError::unexpected(format!("{name} is a snapshot, not a list of invalid blobs"))
 }

@@ -1,5 +1,4 @@
-//! Lists of invalid blobs among the files that commands are given. Their first bytes tell them from
-//! snapshots.
+//! Reads and describes lists of invalid blobs, and builds the suggested commands that write them.
 
 use std::fmt::{self, Display, Formatter};
 use std::io;
@@ -17,8 +16,8 @@ use crate::error::{CliError, Result};
 use crate::input::{InputPath, LIST_DIGEST};
 use crate::output::counted;
 
-/// The longest list that is read, in bytes. It has more than three million blobs, where a network
-/// has a few. Without a limit, a small compressed file could take all memory.
+/// The longest list that is read, in bytes. Without a limit, a small compressed file could use up
+/// all memory. The limit allows over three million blobs, while a real list has only a few.
 const MAX_LEN: usize = 256 << 20;
 
 /// The properties of a list, as every command prints them.
@@ -57,16 +56,16 @@ pub(crate) fn writing_command(db: &Path, snapshot: &Path, list: &Path) -> String
     format!("blob-snapshot invalid-blobs {db} --all --snapshot {snapshot} -o {list}")
 }
 
-/// The command that writes the list of `epoch` on a healthy node, whose database is left to fill
-/// in. It names no snapshot, because that node may not have the file.
+/// The command that writes the list of `epoch` on another, healthy node. The database's path is a
+/// placeholder. The command names no snapshot, because that node may not have the file.
 pub(crate) fn writing_command_of(epoch: Epoch) -> String {
     let snapshot = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
     let list = quoted_path(&invalid_blobs_path(&snapshot));
     format!("blob-snapshot invalid-blobs /path/to/db --all --epoch {epoch} -o {list}")
 }
 
-/// Reads the list in `source`, if that is a file that begins as one. Streams are taken for
-/// snapshots.
+/// Reads `source` if it is a file whose first bytes identify it as a list. A stream is always
+/// assumed to be a snapshot.
 pub(crate) fn read_if_list(source: &InputPath) -> Result<Option<InvalidBlobs>> {
     match source {
         InputPath::File(path) if FileKind::of(path) == Some(FileKind::InvalidBlobs) => {

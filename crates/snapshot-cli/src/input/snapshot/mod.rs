@@ -1,4 +1,4 @@
-//! One input that is read as a snapshot or a list of invalid blobs, and the digests that it has.
+//! Opens, reads, hashes and checks an input, either as a snapshot or as a list of invalid blobs.
 
 pub(super) mod blob;
 pub(super) mod expect;

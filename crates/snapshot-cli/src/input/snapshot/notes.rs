@@ -1,4 +1,5 @@
-//! Notes, warnings and errors about an input that proves less than it seems to.
+//! Messages about inputs that could give a misleading result, such as a file that was given twice,
+//! has no checksum, or is only part of a snapshot.
 
 use snapshot_file::filesystem::is_same_file;
 use snapshot_format::{Framing, Header};
@@ -11,8 +12,8 @@ use crate::source::{InputPath, Proof};
 /// The advice for inputs that agree because they are empty.
 pub(crate) const ADVICE_IF_EMPTY: &str = "check that these are the right databases";
 
-/// The sources that count as nodes: a file or directory with several names counts once, with a
-/// warning.
+/// Returns `sources` without duplicates, and warns of each duplicate. A file or directory that was
+/// given under several names must count as only one node.
 pub(crate) fn distinct_nodes(sources: &[InputPath], out: &mut Output) -> Vec<InputPath> {
     let mut distinct: Vec<InputPath> = Vec::new();
     for source in sources {
@@ -29,6 +30,7 @@ pub(crate) fn distinct_nodes(sources: &[InputPath], out: &mut Output) -> Vec<Inp
     distinct
 }
 
+/// Prints a note if `source` has no checksum, so that only the format's rules can be checked.
 pub(crate) fn note_unproven(source: &InputPath, framing: Framing, out: &Output) {
     if Proof::of(source, framing) == Some(Proof::Rules) {
         out.note(format_args!(
@@ -48,6 +50,7 @@ pub(crate) fn note_not_compared(name: &str, fields: &[&str], out: &Output) {
     }
 }
 
+/// Fails if `header` belongs to a *chunk*: one file of a snapshot that was split into several.
 pub(crate) fn require_whole(header: &Header, name: &str) -> Result<()> {
     header.require_whole().map_err(|source| {
         CliError::unsound(source)

@@ -9,7 +9,7 @@ use super::opened::{Input, version_of_file};
 use crate::args::short_help::ShortHelp as _;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::Result;
-use crate::input::{HeaderArgs, InputPath, Purpose, Request, read_labels};
+use crate::input::{HeaderArgs, InputPath, Labels, Purpose, Request, read_labels};
 use crate::output::Output;
 
 /// One input. Flatten this last: clap puts the options that follow under the headings of these.
@@ -62,8 +62,8 @@ impl ReadArgs {
         Ok(())
     }
 
-    /// The options with which a suggested command reads the same rows from a database that was
-    /// read in `version`. Each starts with a space.
+    /// The options to put in a suggested command, so that it reads the same rows from a database as
+    /// this command did in format `version`. Each option starts with a space.
     pub(crate) fn database_options(&self, version: FormatVersion) -> String {
         let mut options = String::new();
         if version != FormatVersion::default() || self.header.format_version.is_some() {
@@ -94,50 +94,64 @@ impl ReadArgs {
         Input::open(source, &request, &self.open, out)
     }
 
-    /// Opens inputs that are compared with each other, and passes each to `read`. Returns the
+    /// Opens inputs that will be compared with each other, and passes each to `read`. Returns the
     /// results in the order of `sources`.
     ///
-    /// Databases come last, because a stream or a document shows its format version only when it
-    /// is read. `version` finds that version in a result.
+    /// The format version and framing in which a database is serialized can depend on the other
+    /// inputs. A stream or a JSON document reveals its version only when it is read, so databases
+    /// are opened last. `version_of_result` extracts that version from a result of `read`.
     pub(crate) fn open_each<T>(
         &self,
         sources: &[InputPath],
         purpose: Purpose,
         out: &mut Output,
         mut read: impl FnMut(Result<Input>, InputContext<'_>, &mut Output) -> T,
-        version: impl Fn(&T) -> Option<FormatVersion>,
+        version_of_result: impl Fn(&T) -> Option<FormatVersion>,
     ) -> Vec<T> {
+        // First collect the versions and framings that are known without reading any rows. The
+        // *labels* of a checkpoint are the values in its name and its `BOUNDARY` file.
         let mut versions = BTreeSet::new();
         let mut framings = Framings::default();
         let mut queue = Vec::new();
         for (index, source) in sources.iter().enumerate() {
             let labels = read_labels(source.path(), out);
-            versions.extend(match (source, &labels) {
-                (InputPath::File(path), _) => version_of_file(path),
+            match (source, &labels) {
+                (InputPath::File(path), _) => versions.extend(version_of_file(path)),
                 (InputPath::Database(_), Ok(labels)) => {
-                    self.header.format_version.or(labels.version)
+                    versions.extend(self.header.format_version.or(labels.version));
+                    // The counted framing needs the event cursor from the `BOUNDARY` file.
+                    let lacks_cursor = labels.record.is_none();
+                    if lacks_cursor && let Some(epoch) = self.header.epoch.or(labels.epoch()) {
+                        framings.sealed_epochs.insert(epoch);
+                    }
                 }
-                _ => None,
-            });
-            if let (InputPath::Database(_), Ok(labels)) = (source, &labels)
-                && labels.record.is_none()
-            {
-                framings
-                    .sealed_epochs
-                    .extend(self.header.epoch.or(labels.epoch()));
+                _ => {}
             }
-            queue.push((matches!(source, InputPath::Database(_)), index, labels));
+            queue.push(QueuedInput {
+                index,
+                is_database: matches!(source, InputPath::Database(_)),
+                labels,
+            });
         }
-        queue.sort_by_key(|(is_database, ..)| *is_database);
 
+        // Then open and read each input, with the databases last.
+        queue.sort_by_key(|input| input.is_database);
         let mut request = Request::new(self.header, purpose);
         let mut results = BTreeMap::new();
-        for (is_database, index, labels) in queue {
+        for QueuedInput {
+            index,
+            is_database,
+            labels,
+        } in queue
+        {
+            // A database without a given or recorded version uses the newest of the other inputs.
             request.others = versions.last().copied();
             let input = labels.and_then(|labels| {
                 request.prefers_counted = framings.prefer_counted(labels.epoch());
                 Input::open_labeled(&sources[index], labels, &request, &self.open, out)
             });
+
+            // The framing affects file digests, but not content digests.
             if purpose == Purpose::CompareFiles
                 && !is_database
                 && let Ok(input) = &input
@@ -146,17 +160,14 @@ impl ReadArgs {
                 framings.add_file(&header);
             }
 
-            let result = read(
-                input,
-                InputContext {
-                    index,
-                    versions: &versions,
-                    has_counted_file: framings.has_counted_file,
-                },
-                out,
-            );
+            let context = InputContext {
+                index,
+                versions: &versions,
+                has_counted_file: framings.has_counted_file,
+            };
+            let result = read(input, context, out);
             if !is_database {
-                versions.extend(version(&result));
+                versions.extend(version_of_result(&result));
             }
             results.insert(index, result);
         }
@@ -164,7 +175,14 @@ impl ReadArgs {
     }
 }
 
-/// The framings of the inputs that can have only one.
+/// An input that is yet to be opened.
+struct QueuedInput {
+    index: usize,
+    is_database: bool,
+    labels: Result<Labels>,
+}
+
+/// Tracks the inputs whose framing is fixed, to choose a matching framing for checkpoints.
 #[derive(Default)]
 struct Framings {
     has_counted_file: bool,
@@ -181,19 +199,20 @@ impl Framings {
         }
     }
 
-    /// Whether a checkpoint of `epoch` should be counted. That must not end its comparison with a
-    /// sealed input.
+    /// Whether to serialize a checkpoint of `epoch` in the counted framing, to compare it with a
+    /// counted file. It stays sealed if it must be compared with a sealed input of the same epoch.
     fn prefer_counted(&self, epoch: Option<Epoch>) -> bool {
         self.has_counted_file && epoch.is_some_and(|epoch| !self.sealed_epochs.contains(&epoch))
     }
 }
 
-/// An input's place among the inputs of its command.
+/// An input's index among the command's inputs, and what is known about those inputs so far.
 #[derive(Clone, Copy)]
 pub(crate) struct InputContext<'a> {
     pub(crate) index: usize,
     /// The format versions of all inputs, as far as they are known.
     pub(crate) versions: &'a BTreeSet<FormatVersion>,
-    /// Whether file digests are compared, and a file that was opened so far is counted.
+    /// Whether a file in the counted framing has been opened. Only set if file digests are
+    /// compared.
     pub(crate) has_counted_file: bool,
 }

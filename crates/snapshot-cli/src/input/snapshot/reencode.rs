@@ -1,8 +1,8 @@
 //! Writes the rows of an [`Input`] with another header, framing or format version.
 //!
-//! The two framings have their tables in different orders, and rows are never buffered. So a file
-//! is read in several *passes*, each of which encodes the sections that come next in the output.
-//! A database is simply serialized again.
+//! A snapshot has one *section* for each table. The two framings order their sections differently,
+//! and rows are never buffered. So a file is read in several *passes*, each of which encodes the
+//! sections that come next in the output. A database is simply serialized again.
 
 use std::io::{self, Write};
 
@@ -18,11 +18,11 @@ use crate::output::Output;
 use crate::source::Summary;
 
 impl Input {
-    /// Writes the same rows with `header`, of either framing, to `out`. `summary` comes from an
-    /// earlier reading.
+    /// Writes the input's rows to `out` as a snapshot with `header`, which selects the framing.
+    /// `summary` must come from an earlier reading of the input.
     ///
-    /// `version` must be the input's version, or an older one to drop sections of a file. If
-    /// `summary` has a content digest, the result has the digest of the rows that were written.
+    /// `version` must be the input's format version. For a file, it may also be older, which drops
+    /// the newer sections. The result has a content digest only if `summary` has one.
     pub(crate) fn write_as(
         &mut self,
         header: &Header,
@@ -31,18 +31,19 @@ impl Input {
         out: &mut dyn Write,
         progress: &Progress,
     ) -> Result<Summary> {
-        let expected = self.content_in(version, summary, progress)?;
+        let expected_content = self.content_in(version, summary, progress)?;
         let written = self.encode(header, version, summary, out, progress)?;
 
-        let has_other_counts = counts_in(version, &written) != counts_in(version, summary);
-        if has_other_counts || written.content != expected {
+        // Guard against a bug that skips rows.
+        let counts_differ = counts_in(version, &written) != counts_in(version, summary);
+        if counts_differ || written.content != expected_content {
             return Err(self.source.rows_overlooked("written"));
         }
         Ok(written)
     }
 
-    /// The content digest that the rows have in `version`, if `summary` has a content digest. It
-    /// does not depend on the header or the framing. Another version takes one more pass.
+    /// The content digest of the rows in format `version`, or `None` if `summary` has no content
+    /// digest. Reads the input again unless `version` is the input's own.
     fn content_in(
         &mut self,
         version: FormatVersion,
@@ -54,8 +55,8 @@ impl Input {
         }
 
         let mut hasher = ContentHasher::new();
-        let again = self.read(Hashing::File, progress, |item| hasher.item(&item))?;
-        self.require_same(summary, &again)?;
+        let reread = self.read(Hashing::File, progress, |item| hasher.item(&item))?;
+        self.require_same(summary, &reread)?;
         Ok(Some(hasher.digest_in(version)))
     }
 
@@ -86,20 +87,21 @@ impl Input {
             Header::Sealed(header) => Encoder::sealed_versioned(sink, header, version),
             Header::Counted(header) => Encoder::counted_versioned(sink, header, counts),
         };
-        let mut encoder = encoder.map_err(|error| self.not_encoded(error))?;
+        let mut encoder = encoder.map_err(|error| self.encoding_error(error))?;
 
         for pass in plan_passes(self.framing, header.framing(), &counts) {
-            let again = self.encode_pass(&pass, &mut encoder, progress)?;
-            self.require_same(summary, &again)?;
+            let reread = self.encode_pass(&pass, &mut encoder, progress)?;
+            self.require_same(summary, &reread)?;
         }
 
         let encoded = encoder
             .finish_versioned()
-            .map_err(|error| self.not_encoded(error))?;
+            .map_err(|error| self.encoding_error(error))?;
         Ok(encoded.map(|encoded| {
             let mut written = SnapshotSummary::encoded(*header, None, &encoded);
             let WriteSink(writer) = encoded.sink;
-            (_, written.content) = writer.finish();
+            let (_out, content) = writer.finish();
+            written.content = content;
             written
         }))
     }
@@ -112,12 +114,15 @@ impl Input {
         encoder: &mut Encoder<WriteSink<impl Write>>,
         progress: &Progress,
     ) -> Result<Summary> {
+        // The callback of `read` cannot fail, so the encoder's first error is saved until `finish`.
         let mut encoding = FallibleCallback::of_items(|item| match item.row() {
             Some(row) if pass.contains(&row.section) => encoder.row(&row),
             _ => Ok(()),
         });
         let summary = self.read(Hashing::File, progress, |item| encoding.item(item))?;
-        encoding.finish().map_err(|error| self.not_encoded(error))?;
+        encoding
+            .finish()
+            .map_err(|error| self.encoding_error(error))?;
         Ok(summary)
     }
 
@@ -140,7 +145,8 @@ impl Input {
         Ok(Some(written))
     }
 
-    /// As [`Self::summarize_as`], under `header` without its event cursor. Shows the progress.
+    /// Like [`Self::summarize_as`], but clears the event cursor in `header`, and shows the
+    /// progress.
     pub(crate) fn summarize_without_cursor(
         &mut self,
         mut header: SealedHeader,
@@ -154,9 +160,9 @@ impl Input {
         })
     }
 
-    /// The error of encoding an input that was valid before: either the output has failed, or the
-    /// input has changed.
-    fn not_encoded(&self, error: EncodeError<io::Error>) -> CliError {
+    /// Converts an error of the encoder. The input was valid when it was first read, so either
+    /// writing the output has failed, or the input has changed.
+    fn encoding_error(&self, error: EncodeError<io::Error>) -> CliError {
         match error {
             EncodeError::Sink(error) => error.into(),
             error => self.source.changed(error),
@@ -182,6 +188,9 @@ fn plan_passes(
         .sections(to)
         .filter(|section| counts.rows_in(*section) > 0)
         .collect();
+
+    // A section's tag is its position in the file. One pass can encode consecutive sections of the
+    // output as long as the input has them in the same order.
     sections
         .chunk_by(|section, next| section.tag(from) < next.tag(from))
         .map(<[SectionId]>::to_vec)

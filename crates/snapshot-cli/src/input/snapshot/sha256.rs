@@ -1,4 +1,5 @@
-//! Recognizes the output of `sha256sum`, which has 64 hex digits like our own digests.
+//! Detects that a user has passed the output of `sha256sum` in place of one of this program's
+//! digests. Both have 64 hex digits.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -12,7 +13,7 @@ use crate::input::InputPath;
 use crate::interrupt::cancellable_progress;
 use crate::output::joined;
 
-/// The advice for a mismatch where no file can be hashed.
+/// The advice for a digest mismatch if the input is not a file, so its SHA-256 cannot be checked.
 pub(crate) const MAY_BE_SHA256: &str = "if the expected value is a SHA-256 from `sha256sum`, ask \
     for the output of `blob-snapshot digest` instead";
 
@@ -40,7 +41,8 @@ pub(crate) fn of_reader(reader: impl Read) -> io::Result<String> {
     ))
 }
 
-/// The message if `expected` is the SHA-256 of `source`, whose `property` is `got`.
+/// Returns a message that explains the mistake if `expected` is the SHA-256 of `source`. `property`
+/// names the digest that the user should have passed, and `got` is its value.
 pub(crate) fn explain(
     source: &InputPath,
     property: &str,
@@ -51,8 +53,8 @@ pub(crate) fn explain(
         return None;
     };
 
-    // The sender may have hashed the file before compressing it.
     let is_expected = |sum: io::Result<String>| sum.is_ok_and(|sum| sum == expected.to_string());
+    // The sender may have hashed the file before compressing it.
     let matches_decompressed = || match compression::open(path) {
         Ok(reader) if reader.is_compressed() => is_expected(of_reader(reader)),
         _ => false,

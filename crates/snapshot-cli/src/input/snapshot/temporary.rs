@@ -12,9 +12,10 @@ use crate::output::OUTPUT_DISK;
 /// Creates an anonymous temporary file, which the system removes when the process ends. Also
 /// returns the directory in which it was created.
 pub(crate) fn temporary_file() -> Result<(File, PathBuf)> {
-    let made = in_temporary_dir(OUTPUT_DISK.get().cloned(), |dir| tempfile::tempfile_in(dir));
+    let fallback_dir = OUTPUT_DISK.get().cloned();
+    let created = in_temporary_dir(fallback_dir, |dir| tempfile::tempfile_in(dir));
     let context = "cannot create a temporary file: set TMPDIR to a writable directory";
-    made.map_err(|error| CliError::new(FailureKind::Scratch, error).context(context))
+    created.map_err(|error| CliError::new(FailureKind::Scratch, error).context(context))
 }
 
 /// A reader that writes everything it reads to a temporary copy.

@@ -1,7 +1,8 @@
 //! The options that name certificates to publish, and the checks before they are published.
 //!
-//! With a committee, a certificate must have a quorum. Without one, only its signatures can be
-//! checked.
+//! A *certificate* is a statement that identifies a file, with the signatures of nodes. If a
+//! committee is given, the signers must hold enough of its shards. Otherwise, only the validity of
+//! each signature can be checked.
 
 use std::path::{Path, PathBuf};
 use std::slice;
@@ -12,7 +13,7 @@ use snapshot_trust::{
     Attestation, Certificate, InvalidBlobsCertificate, KeyedSignature, plain_text,
 };
 
-use super::documents::{OF_LIST, OF_SNAPSHOT, read_document, unusable};
+use super::documents::{LIST_CERTIFICATE, SNAPSHOT_CERTIFICATE, read_document, unusable};
 use super::requirement::{RequiredBlob, list_mismatch, shards_of};
 use super::signatures::{judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
 use crate::advice::file_kind::FileKind;
@@ -53,7 +54,7 @@ impl CertificateArgs {
             warn_of_low_threshold(tally.needed, tally.total, out);
         }
 
-        let certificate = OF_SNAPSHOT.read(path)?;
+        let certificate = SNAPSHOT_CERTIFICATE.read(path)?;
         let statement = *certificate.statement();
         if self.committee.is_none() {
             reject_attestation(path)?;
@@ -76,7 +77,7 @@ impl CertificateArgs {
         let Some(path) = &self.invalid_blobs_certificate else {
             return Ok(None);
         };
-        let certificate = OF_LIST.read(path)?;
+        let certificate = LIST_CERTIFICATE.read(path)?;
         let Some(list) = list else {
             return Err(CliError::usage(
                 "--invalid-blobs-certificate needs a list of invalid blobs, and there is none next \
@@ -98,7 +99,7 @@ impl CertificateArgs {
     }
 }
 
-/// Rejects a single node's attestation, which also parses as a certificate.
+/// Rejects an *attestation*: the signed statement of one node, which also parses as a certificate.
 fn reject_attestation(path: &Path) -> Result<()> {
     let document = read_document(path, FileKind::Certificate)?;
     if serde_json::from_slice::<Attestation>(&plain_text(&document)).is_err() {

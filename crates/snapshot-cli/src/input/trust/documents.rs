@@ -11,18 +11,19 @@ use snapshot_trust::{
 use crate::advice::file_kind::{FileKind, read_limited};
 use crate::error::{Cause, CliError, FailureKind, Result};
 
-/// One of the two kinds of certificate files, which parses to a `C`.
+/// How to read one kind of certificate: for a snapshot, or for a list of invalid blobs. `C` is the
+/// parsed type.
 pub(super) struct CertificateKind<C> {
     file_kind: FileKind,
     parse: fn(&[u8]) -> Result<C, CertificateError>,
 }
 
-pub(super) const OF_SNAPSHOT: CertificateKind<Certificate> = CertificateKind {
+pub(super) const SNAPSHOT_CERTIFICATE: CertificateKind<Certificate> = CertificateKind {
     file_kind: FileKind::Certificate,
     parse: Certificate::from_json,
 };
 
-pub(super) const OF_LIST: CertificateKind<InvalidBlobsCertificate> = CertificateKind {
+pub(super) const LIST_CERTIFICATE: CertificateKind<InvalidBlobsCertificate> = CertificateKind {
     file_kind: FileKind::ListCertificate,
     parse: InvalidBlobsCertificate::from_json,
 };
@@ -38,14 +39,14 @@ impl<C> CertificateKind<C> {
 
 /// Whether the certificate at `path` is about a list of invalid blobs, not about a snapshot.
 pub(crate) fn is_about_list(path: &Path) -> bool {
-    OF_LIST.read(path).is_ok()
+    LIST_CERTIFICATE.read(path).is_ok()
 }
 
 pub(crate) fn read_committee(path: &Path) -> Result<Committee> {
     let document = read_document(path, FileKind::Committee)?;
     Committee::from_json(&document).map_err(|error| {
-        // The network and epoch do not matter here: the question is whether Walrus's client printed
-        // the document.
+        // Give specific advice if the file is the unedited output of Walrus's client. Only the
+        // success of parsing matters, so the network and epoch are arbitrary.
         match Committee::from_walrus_info(&document, Network::MAINNET, Epoch(0)) {
             Ok(_) => unusable(
                 path,

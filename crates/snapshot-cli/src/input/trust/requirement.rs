@@ -1,4 +1,5 @@
-//! What a trusted source says about a file, and how a file differs from that.
+//! Checks a file against a trusted source: an expected blob ID, the chain, or a *certificate*,
+//! which is a statement about the file that enough nodes have signed.
 
 use std::path::Path;
 
@@ -15,8 +16,7 @@ use crate::input::event_window::EventWindow;
 use crate::input::{LIST_DIGEST, Summary, list_for_snapshot, mismatch, snapshot_for_list};
 use crate::output::joined;
 
-/// The properties that an expected blob ID, a certificate or the chain requires. Only the right
-/// file has them.
+/// The properties that the trusted sources require of a file.
 #[derive(Clone, Debug)]
 pub(crate) struct RequiredBlob {
     /// The blob ID that the command line expects.
@@ -34,8 +34,9 @@ pub(crate) struct RequiredBlob {
 #[derive(Clone, Debug)]
 pub(super) struct ChainRequirement {
     pub(super) snapshots: SnapshotState,
+    /// The current epoch, and for how many epochs the network keeps events.
     pub(super) window: EventWindow,
-    /// The options that name the chain, for a suggested command.
+    /// The command-line options that select this chain, to repeat in a suggested command.
     pub(super) options: String,
 }
 
@@ -70,11 +71,12 @@ impl RequiredBlob {
         }
 
         if let Some(error) = mismatch(name, "blob ID", self.blob_id, metadata.blob_id()) {
-            let usual = "check the blob ID and its epoch, or get the file again";
-            // A certificate contains the number of shards.
+            let advice = "check the blob ID and its epoch, or get the file again";
+            // A wrong number of shards also changes the blob ID. A certificate rules that cause
+            // out, because it states the number.
             differences.push(match self.certified {
-                Some(_) => error.advise(usual),
-                None => error.advise(advice_on_shards(self.shards, usual)),
+                Some(_) => error.advise(advice),
+                None => error.advise(advice_on_shards(self.shards, advice)),
             });
         }
 
@@ -93,7 +95,7 @@ impl RequiredBlob {
         differences
     }
 
-    /// As [`Self::differences`], for a list of invalid blobs.
+    /// The error if the list of invalid blobs called `name` fails to meet the requirement.
     pub(crate) fn list_difference(&self, name: &str, list: &InvalidBlobs) -> Option<CliError> {
         match &self.certified_list {
             Some(certified) => list_mismatch(name, certified, list),
@@ -114,7 +116,7 @@ impl ChainRequirement {
             ),
             None => format!(
                 "the chain has certified no snapshot of epoch {epoch}; it last certified epoch {}",
-                // There is one: `ChainArgs::certified` rejects a chain without snapshots.
+                // The list is not empty: `ChainArgs::certified` rejects a chain without snapshots.
                 self.snapshots.certified.last()?.epoch
             ),
         };

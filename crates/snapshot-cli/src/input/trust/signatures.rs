@@ -1,4 +1,7 @@
-//! Checks that enough of a committee has signed certificate files, and explains why not.
+//! Checks that enough of a committee has signed a certificate, and explains any failure.
+//!
+//! A *certificate* is a statement that identifies a file, with the signatures of nodes. An
+//! *attestation* is the same with one signature. Each signer's weight is its number of shards.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,30 +12,36 @@ use snapshot_trust::{
     judge_invalid_blobs,
 };
 
-use super::documents::{CertificateKind, OF_LIST, OF_SNAPSHOT, read_committee};
+use super::documents::{CertificateKind, LIST_CERTIFICATE, SNAPSHOT_CERTIFICATE, read_committee};
 use super::requirement::list_mismatch;
 use crate::advice::hint::advice_on_committee;
 use crate::advice::verbatim::suggested;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::output::{Output, counted};
 
-/// Counts who of the `committee` signed the certificates of a snapshot at `paths`. Attestations are
-/// certificates with one signature. A `threshold` replaces the quorum.
+/// Counts the signatures in the snapshot certificates or attestations at `paths`. Fails unless the
+/// signers hold `threshold` shards of the `committee`, or by default more than two thirds.
 pub(crate) fn judge_snapshot(
     paths: &[PathBuf],
     committee: &Path,
     threshold: Option<u16>,
 ) -> Result<Tally> {
-    judge_files(paths, committee, threshold, &OF_SNAPSHOT, judge)
+    judge_files(paths, committee, threshold, &SNAPSHOT_CERTIFICATE, judge)
 }
 
-/// As [`judge_snapshot`], for certificates of a list of invalid blobs.
+/// Like [`judge_snapshot`], but for certificates of a list of invalid blobs.
 pub(crate) fn judge_list(
     paths: &[PathBuf],
     committee: &Path,
     threshold: Option<u16>,
 ) -> Result<InvalidBlobsTally> {
-    judge_files(paths, committee, threshold, &OF_LIST, judge_invalid_blobs)
+    judge_files(
+        paths,
+        committee,
+        threshold,
+        &LIST_CERTIFICATE,
+        judge_invalid_blobs,
+    )
 }
 
 fn judge_files<C, T>(
@@ -52,7 +61,8 @@ fn judge_files<C, T>(
     judge(&committee, threshold, &certificates).map_err(|error| rejection(error, paths))
 }
 
-/// The error of the certificates at `paths`. It names the file that is at fault, if there is one.
+/// Builds the error for the rejected certificates at `paths`. If one file is at fault, the error
+/// names it.
 fn rejection(error: JudgeError, paths: &[PathBuf]) -> CliError {
     let faulty_index = match &error {
         JudgeError::Unfit { input, .. } => Some(*input),
@@ -76,6 +86,7 @@ fn rejection(error: JudgeError, paths: &[PathBuf]) -> CliError {
 }
 
 fn advice_on_signatures(error: &JudgeError) -> String {
+    // An `Alarm` means that nodes have signed conflicting statements about the same snapshot.
     let advice = match error {
         JudgeError::Alarm(alarm) if differ_only_in_shards(alarm) => {
             "the files seem identical, but were attested for different numbers of shards: attest \
@@ -98,8 +109,8 @@ fn advice_on_signatures(error: &JudgeError) -> String {
     advice.to_owned()
 }
 
-/// Whether the statements differ in their number of shards, and the files have the same size and
-/// digest.
+/// Whether the conflicting statements agree on the file's size and digest, but each has a different
+/// number of shards.
 fn differ_only_in_shards(alarm: &Alarm) -> bool {
     let mut files = BTreeSet::new();
     let mut shards = BTreeSet::new();
@@ -113,13 +124,14 @@ fn differ_only_in_shards(alarm: &Alarm) -> bool {
 /// The committees whose signatures count, and how many shards must have signed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Signers<'a> {
-    /// The documents of committees, each of another epoch.
+    /// The committee files, each for a different epoch.
     pub(crate) committees: &'a [PathBuf],
     pub(crate) threshold: Option<u16>,
 }
 
 impl Signers<'_> {
-    /// Fails unless the file `certificate` proves `list`.
+    /// Fails unless `certificate` has enough signatures and is for `list`, which messages call
+    /// `name`.
     pub(crate) fn require_certified(
         &self,
         certificate: &Path,
@@ -139,8 +151,8 @@ impl Signers<'_> {
         Ok(())
     }
 
-    /// The committee of `epoch`, or else the first committee. That one leads to an error that names
-    /// both epochs.
+    /// The committee file for `epoch`. If there is none, returns the first file, so that checking
+    /// the certificate fails with an error that names both epochs.
     fn committee_for(&self, epoch: Epoch) -> &Path {
         for path in self.committees {
             if read_committee(path).is_ok_and(|committee| committee.epoch() == epoch) {
@@ -163,7 +175,8 @@ pub(crate) fn unknown_keys(unknown: &[PublicKey]) -> Option<String> {
     ))
 }
 
-/// Warns of a threshold that two groups of the committee can reach, each for a snapshot of its own.
+/// Warns if `threshold` is so low that two disjoint groups could certify different snapshots.
+/// `total` is the committee's number of shards.
 pub(crate) fn warn_of_low_threshold(threshold: u16, total: u16, out: &mut Output) {
     if threshold <= total / 2 {
         out.warn(format_args!(

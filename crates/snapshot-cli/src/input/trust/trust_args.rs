@@ -1,4 +1,5 @@
-//! The options that require a proof of origin: an expected blob ID, a certificate, or the chain.
+//! The options that require a *proof of origin*, which shows that a file is the right one: an
+//! expected blob ID, a certificate with the signatures of nodes, or the blob ID on the chain.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,8 @@ use super::requirement::{ChainRequirement, RequiredBlob, shards_of};
 use super::signatures::{Signers, judge_list, judge_snapshot, unknown_keys, warn_of_low_threshold};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result};
-use crate::input::{Proof, parse_decimal_blob_id, parse_expected_blob_id, shards};
+use crate::input::event_window::EventWindow;
+use crate::input::{ChainArgs, Proof, parse_decimal_blob_id, parse_expected_blob_id, shards};
 use crate::output::{Escaped, Output};
 
 /// Options that prove that a file is the right one. Flatten them last: clap puts the options that
@@ -64,14 +66,14 @@ pub(crate) struct TrustArgs {
     #[arg(long, value_name = "K", requires = "committee")]
     threshold: Option<u16>,
     #[command(flatten)]
-    chain: crate::input::ChainArgs,
+    chain: ChainArgs,
 }
 
 impl TrustArgs {
-    /// Rejects a committee if there is no certificate for it to check. `other` is a certificate
-    /// that the command takes with another option.
-    pub(crate) fn require_certificate(&self, other: Option<&Path>) -> Result<()> {
-        let has_certificate = self.certificate.is_some() || other.is_some();
+    /// Rejects `--committee` if there is no certificate to check against it. `other_certificate`
+    /// comes from an option of the command other than `--certificate`.
+    pub(crate) fn require_certificate(&self, other_certificate: Option<&Path>) -> Result<()> {
+        let has_certificate = self.certificate.is_some() || other_certificate.is_some();
         if self.committee.is_some() && !has_certificate {
             return Err(CliError::usage(
                 "--committee has no effect without a certificate: pass --certificate",
@@ -80,10 +82,10 @@ impl TrustArgs {
         Ok(())
     }
 
-    /// The chain's options, with the configuration that [`Self::requirement`] reads, if it reads
-    /// one.
+    /// The chain options as [`Self::requirement`] uses them: if `--certified` is given without a
+    /// network, they fall back to the node's default configuration file.
     #[cfg(feature = "database")]
-    pub(crate) fn chain_of_node(&self) -> crate::input::ChainArgs {
+    pub(crate) fn chain_of_node(&self) -> ChainArgs {
         if self.certified {
             return self.chain.or_default_network();
         }
@@ -111,18 +113,19 @@ impl TrustArgs {
         }
     }
 
-    /// The requirement that files must meet, if the options give one. A certificate that proves
-    /// nothing is an error.
+    /// The requirement that files must meet, if the options give one. Fails if a certificate is
+    /// invalid, or has too few signatures.
     pub(crate) fn requirement(&self, out: &mut Output) -> Result<Option<RequiredBlob>> {
         let mut requirement = RequiredBlob::empty(self.n_shards);
         requirement.blob_id = self.expect_blob_id.or(self.expect_blob_id_decimal);
 
         if self.certified {
-            let (state, snapshots) = self.chain.or_default_network().certified(None, out)?;
+            let deadline = None;
+            let (state, snapshots) = self.chain.or_default_network().certified(deadline, out)?;
             requirement.shards = state.shards;
             requirement.chain = Some(ChainRequirement {
                 snapshots,
-                window: crate::input::event_window::EventWindow::of(&state),
+                window: EventWindow::of(&state),
                 options: self.chain.as_options(),
             });
             return Ok(Some(requirement));
@@ -152,6 +155,7 @@ impl TrustArgs {
         out: &mut Output,
     ) -> Result<()> {
         let paths = [certificate.to_path_buf()];
+        // A certificate is either for a list of invalid blobs or for a snapshot.
         if is_about_list(certificate) {
             let tally = judge_list(&paths, committee, self.threshold)?;
             out.warn_all(unknown_keys(&tally.unknown));

@@ -1,9 +1,12 @@
-//! Guesses whether a configuration's paths belong to another file system, as a container's do on
-//! its host.
+//! Guesses whether a node's configuration has paths inside a container, while this program runs on
+//! the host. Its `storage_path` would then be the wrong directory here.
 //!
-//! The sign is a file that the node needs to start, and that is near the configuration instead of
-//! at its configured path. A backup on a new host looks the same, so the guess may only cause a
-//! warning. No such file is opened: they hold private keys.
+//! The evidence is a *moved file*: a file that the node needs to start, which is missing at its
+//! configured path but exists near the configuration. For example, `/config/protocol.key` is
+//! missing, but `/srv/node/config/protocol.key` exists.
+//!
+//! A backup on a new host looks the same, so the guess must only cause a warning. The files are
+//! never opened, because they hold private keys.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,31 +32,42 @@ pub(super) struct MovedFile {
     pub(super) found: PathBuf,
 }
 
-/// The sign, if there is any, that `storage_path` is not the node's directory here.
-pub(super) fn suspect(yaml: &Document, config: &Path, storage_path: &Path) -> Option<MovedFile> {
-    // A file without keys was written for the host, and only has a copy of the section `sui`.
+/// Returns a moved file, if there is one and it suggests that `storage_path` is wrong on this host.
+/// `yaml` is the content of the file `config`.
+pub(super) fn find_evidence(
+    yaml: &Document,
+    config: &Path,
+    storage_path: &Path,
+) -> Option<MovedFile> {
+    // A configuration without key pairs was written for this program on the host. Its section `sui`
+    // is copied from the node's configuration, so the wallet's path is no evidence.
     let lacks = |setting| matches!(yaml.text(&[setting]), Ok(None));
     if lacks("protocol_key_pair") && lacks("network_key_pair") {
         return None;
     }
 
-    REQUIRED_FILES
+    let moved = REQUIRED_FILES
         .iter()
         .filter_map(|setting| yaml.text(setting).ok().flatten())
         .map(Path::new)
-        // A file on the database's disk is lost with that disk.
+        // A file below `storage_path` may be missing because the database's disk was lost.
         .filter(|file| file.is_absolute() && !file.starts_with(storage_path))
-        .find_map(|file| MovedFile::find(file, config))
-        .filter(|moved| moved.discredits(storage_path))
+        .find_map(|file| MovedFile::find(file, config))?;
+    if !moved.casts_doubt_on(storage_path) {
+        return None;
+    }
+    Some(moved)
 }
 
 impl MovedFile {
-    /// Looks for a missing file in the directory of `config`, and in the directory above.
+    /// If the file `configured` is missing, looks for it below the directory of `config`, and below
+    /// the parent of that directory.
     fn find(configured: &Path, config: &Path) -> Option<Self> {
         if !is_missing(configured) {
             return None;
         }
 
+        // The container may mount either directory as a volume, at any ancestor of `configured`.
         let config = resolved(config);
         for volume in config.ancestors().skip(1).take(2) {
             for mount_point in configured.ancestors().skip(1) {
@@ -67,35 +81,48 @@ impl MovedFile {
         None
     }
 
-    /// Whether `storage_path` is wrong too. It is right in a copy of the configuration that was
-    /// edited for the host, and if the volume has the same path on both sides.
-    fn discredits(&self, storage_path: &Path) -> bool {
-        let here = resolved(storage_path);
-        let shared_with_host = common_depth(&here, &self.found);
-        let shared_with_container = common_depth(&here, &resolved(&self.configured));
-        if shared_with_host > shared_with_container || is_mount_point(&here).unwrap_or(false) {
+    /// Whether `storage_path` appears to be a path inside the container, like `self.configured`.
+    fn casts_doubt_on(&self, storage_path: &Path) -> bool {
+        // A storage path that is closer to the file's path on the host than to its path in the
+        // container was probably edited for the host. A mount point is also taken to be right.
+        let storage_dir = resolved(storage_path);
+        let shared_with_host = common_depth(&storage_dir, &self.found);
+        let shared_with_container = common_depth(&storage_dir, &resolved(&self.configured));
+        let resembles_host_path = shared_with_host > shared_with_container;
+        let resembles_container_path = shared_with_container > shared_with_host;
+        if resembles_host_path || is_mount_point(&storage_dir).unwrap_or(false) {
             return false;
         }
         if is_missing(storage_path) {
             return true;
         }
 
-        // An operator may have created the directory, and an earlier run a database in it.
+        // The directory exists, but can still be the wrong one: an operator may have created it,
+        // and an earlier run may have restored a database into it.
         let is_empty = fs::read_dir(storage_path).is_ok_and(|mut entries| entries.next().is_none());
-        match self.counterpart_of(storage_path) {
-            Some(other) if is_same_file(&other, storage_path) => false,
-            _ if is_restored_but_unused(storage_path) => true,
-            Some(other) => is_empty || has_database(&other),
-            None => is_empty && shared_with_container > shared_with_host,
+        let counterpart = self.counterpart_of(storage_path);
+        if let Some(counterpart) = &counterpart
+            && is_same_file(counterpart, storage_path)
+        {
+            // The path leads to the same directory in the container and on the host.
+            return false;
+        }
+        if is_restored_but_unused(storage_path) {
+            return true;
+        }
+        match counterpart {
+            Some(counterpart) => is_empty || has_database(&counterpart),
+            None => is_empty && resembles_container_path,
         }
     }
 
-    /// The existing directory that the node would see as `path`, if that has moved with this file.
+    /// Translates the container's `path` to the host, assuming that it is on the same volume as
+    /// this file. Returns `None` unless the result is an existing directory.
     pub(super) fn counterpart_of(&self, path: &Path) -> Option<PathBuf> {
-        let mut pairs = self.configured.ancestors().zip(self.found.ancestors());
-        let counterpart = pairs.find_map(|(inside, outside)| {
-            let below = path.strip_prefix(inside).ok()?;
-            Some(outside.join(below))
+        let mut ancestors = self.configured.ancestors().zip(self.found.ancestors());
+        let counterpart = ancestors.find_map(|(container_dir, host_dir)| {
+            let relative = path.strip_prefix(container_dir).ok()?;
+            Some(host_dir.join(relative))
         });
         counterpart.filter(|directory| directory.is_dir())
     }
@@ -110,7 +137,7 @@ fn is_restored_but_unused(db: &Path) -> bool {
             .all(|name| is_missing(&db.join(name)))
 }
 
-/// A path that this user may not look at is not missing.
+/// Whether `path` is known not to exist. Returns `false` if access is denied.
 fn is_missing(path: &Path) -> bool {
     matches!(path.try_exists(), Ok(false))
 }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle};
 
-/// How many comments get their missing space. Each takes a pass over the text.
-const MAX_REPAIRS: usize = 32;
+/// The most spaces that [`separate_comments`] inserts. It parses the text again for each one.
+const MAX_INSERTED_SPACES: usize = 32;
 
 /// An index into [`Document::nodes`].
 type NodeId = usize;
@@ -63,12 +63,12 @@ impl Document {
         })
     }
 
-    /// The text at the keys `path`; `None` if it is missing or null.
+    /// The string at `path`, which is a sequence of nested keys. `None` if it is missing or null.
     pub(super) fn text(&self, path: &[&'static str]) -> Result<Option<&str>, YamlError> {
         self.text_of(self.find(path)?)
     }
 
-    /// The texts of the list at the keys `path`. An item that aliases repeat is returned once.
+    /// The strings in the list at `path`. If aliases repeat an item, it is returned only once.
     pub(super) fn texts(&self, path: &[&'static str]) -> Result<Vec<&str>, YamlError> {
         let list = &self.nodes[self.find(path)?];
         let items = match &list.value {
@@ -97,7 +97,7 @@ impl Document {
         }
     }
 
-    /// The node at the keys `path`, or else [`MISSING`].
+    /// The node at `path`, or else [`MISSING`].
     fn find(&self, path: &[&'static str]) -> Result<NodeId, YamlError> {
         let mut id = self.root;
         for key in path {
@@ -129,9 +129,9 @@ impl Document {
 }
 
 /// Inserts a space before comments that directly follow a quote or bracket. The standard requires
-/// the space, but the node's parser does not.
+/// the space, but the parser of the Walrus node does not.
 fn separate_comments(text: &mut String) {
-    for _ in 0..MAX_REPAIRS {
+    for _ in 0..MAX_INSERTED_SPACES {
         let Some(offset) = unseparated_comment(text) else {
             return;
         };
