@@ -58,7 +58,7 @@ impl Database {
             path,
             column_families,
             with_node_state: false,
-            fallback_dir: spare,
+            spare,
             progress: &Progress::new(),
         };
         opener.open_running(wal_recovery, observe)
@@ -156,7 +156,7 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
                 error => error.into(),
             })?;
 
-        let (links, ()) = temporary_dir(path, self.fallback_dir, |dir| files.link_into(dir))?;
+        let (links, ()) = temporary_dir(path, self.spare, |dir| files.link_into(dir))?;
         self.require_files(links.path(), files.manifest())?;
         Ok(HeldDatabase { links, files })
     }
