@@ -1,4 +1,7 @@
-//! Reads the catalogs and the lists of invalid blobs of the named stores.
+//! Downloads the peers' catalogs and their lists of invalid blobs.
+//!
+//! A *catalog* is the index of a store. For each epoch, it has the blob ID of the snapshot and the
+//! digest of the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -11,8 +14,8 @@ use percent_encoding::percent_decode_str;
 use snapshot_file::{Cancelled, Progress};
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{
-    Event, FetchError, FetchOptions, Location, Proof, SourceError, fetch_invalid_blobs,
-    read_catalog_and_location,
+    Event, FetchError, FetchOptions, FetchedInvalidBlobs, Location, Proof, SourceError,
+    fetch_invalid_blobs, read_catalog_and_location,
 };
 use snapshot_trust::ShardCount;
 
@@ -31,21 +34,23 @@ pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The number of requests at a time. Each thread reserves tens of MiB of address space.
 const MAX_THREADS: usize = 6;
 
-/// The time for one question in a command with this `timeout`. A source that hangs must leave time
-/// for the download.
+/// The time limit for one request, if the whole command has this `timeout`. The request gets only a
+/// part of it, so that a source that hangs leaves time to download the snapshot.
 pub(crate) fn time_limit(timeout: Option<Duration>) -> Duration {
     timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 3))
 }
 
-/// Asks the peers of `node` for their catalogs, and gives each one the time `limit`. The node's own
-/// stores get no vote. Also returns warnings about stores that do not count separately.
+/// Asks the peers of `node` for their catalogs, and waits at most `limit` for each peer. Epochs
+/// after `chain_epoch` are ignored.
+///
+/// Also returns warnings, for example about a store that is named twice or is the node's own.
 pub(crate) fn catalogs(
     node: &Installation,
     chain_epoch: Option<Epoch>,
     limit: Duration,
 ) -> (Peers, Vec<String>) {
     let mut addresses = Vec::new();
-    let mut distinct = Vec::new();
+    let mut distinct_peers = Vec::new();
     let mut warnings = Vec::new();
     for location in &node.peers {
         let address = address_of(location);
@@ -55,32 +60,36 @@ pub(crate) fn catalogs(
             ));
         } else {
             addresses.push(address);
-            distinct.push(location);
+            distinct_peers.push(location);
         }
     }
 
-    let answers = in_parallel(&distinct, |location| {
-        let mut answer = answer_of(location, limit);
+    let answers = in_parallel(&distinct_peers, |location| {
+        let mut answer = ask_for_catalog(location, limit);
+        // A URL without its scheme is parsed as a directory. Report that mistake instead of the
+        // missing directory.
         if let Some(advice) = node.peers_file.advice_on_scheme(location) {
             answer.catalog = Err(advice);
         }
         answer
     });
-    let own = NodeId::new(&node.names, host_id(&node.db));
-    let (peers, about_nodes) = Peers::new(answers, chain_epoch, Some(&own));
-    warnings.extend(about_nodes);
+
+    let this_node = NodeId::new(&node.names, host_id(&node.db));
+    let (peers, catalog_warnings) = Peers::new(answers, chain_epoch, Some(&this_node));
+    warnings.extend(catalog_warnings);
     (peers, warnings)
 }
 
-fn answer_of(location: &Location, limit: Duration) -> Answer {
+fn ask_for_catalog(location: &Location, limit: Duration) -> Answer {
     let start = Instant::now();
-    let is_late = move || start.elapsed() >= limit;
-    let progress = Progress::cancelled_when(move || is_late() || interrupt::received().is_some());
+    let is_past_limit = move || start.elapsed() >= limit;
+    let progress =
+        Progress::cancelled_when(move || is_past_limit() || interrupt::received().is_some());
 
     let (catalog, address) = match read_catalog_and_location(location, &progress) {
-        Ok((catalog, answered)) => (Ok(catalog), address_of(&answered)),
+        Ok((catalog, after_redirects)) => (Ok(catalog), address_of(&after_redirects)),
         Err(error) => {
-            let has_timed_out = is_late() && Cancelled::is_cause_of(&error);
+            let has_timed_out = is_past_limit() && Cancelled::is_cause_of(&error);
             let cause = match &error {
                 // The caller names the peer, so only the reason is needed.
                 FetchError::Nothing { sources } if !sources.is_empty() => {
@@ -99,11 +108,12 @@ fn answer_of(location: &Location, limit: Duration) -> Answer {
     }
 }
 
+/// Normalizes `location`, so that different spellings of one store compare equal.
 fn address_of(location: &Location) -> Address {
     let (service, url) = match location {
         Location::Directory(path) => {
             return match fs::metadata(path) {
-                Ok(found) => Address::Directory(found.dev(), found.ino()),
+                Ok(metadata) => Address::Directory(metadata.dev(), metadata.ino()),
                 Err(_) => Address::MissingDirectory(resolved(path)),
             };
         }
@@ -129,8 +139,10 @@ fn address_of(location: &Location) -> Address {
     }
 }
 
-/// The default options of a transfer from `mirrors`. Their proof is a placeholder, which no
-/// snapshot meets and a list does not need.
+/// The default options for a download from `mirrors`.
+///
+/// The options require a proof, so they get a placeholder that matches no snapshot. Replace it to
+/// download a snapshot. A list of invalid blobs can be downloaded with the placeholder.
 pub(crate) fn transfer_from(mirrors: Vec<Location>) -> FetchOptions {
     let placeholder = Proof::BlobId {
         blob_id: BlobId::ZERO,
@@ -139,54 +151,63 @@ pub(crate) fn transfer_from(mirrors: Vec<Location>) -> FetchOptions {
     FetchOptions::new(mirrors, placeholder)
 }
 
-/// Downloads each distinct list that the `peers` name for `epoch`, from the peers that name it or
-/// from a source in `options`.
+/// Downloads each distinct list of invalid blobs that the catalogs of `peers` name for `epoch`.
 pub(crate) fn lists(peers: &Peers, epoch: Epoch, options: &FetchOptions) -> Lists {
-    let download = |digest: &InvalidBlobsDigest| {
-        let mut options = options.clone();
-        let holders = peers.mirrors(|catalog| catalog.invalid_blobs(epoch) == Some(*digest));
-        options.sources.extend(holders);
-        options.timeout = Some(options.timeout.unwrap_or(TIME_LIMIT).min(TIME_LIMIT));
-
-        let progress = interrupt::cancellable_progress();
-        let newer = OnceLock::new();
-        let note_newer = |event: Event<'_>| {
-            if let Event::Lost(failure) = event
-                && let SourceError::Newer(cause) = &failure.reason
-            {
-                newer.get_or_init(|| cause.clone());
-            }
-        };
-
-        let fetched = fetch_invalid_blobs(&options, epoch, Some(*digest), &progress, &note_newer);
-        let cause = match fetched {
-            Ok(Some(fetched)) => return Ok(fetched),
-            Ok(None) => "the file is missing or corrupt".to_owned(),
-            Err(error) => one_line(&error),
-        };
-        Err(ListFailure {
-            is_newer: newer.get().is_some(),
-            cause: newer.into_inner().unwrap_or(cause),
-        })
-    };
-
     let distinct: BTreeSet<_> = peers.lists(epoch).values().copied().collect();
     let digests: Vec<_> = distinct.into_iter().collect();
+    let downloads = in_parallel(&digests, |digest| {
+        download_list(peers, epoch, *digest, options)
+    });
+
     let mut lists = Lists::default();
-    for (digest, download) in digests.iter().zip(in_parallel(&digests, download)) {
+    for (digest, download) in digests.into_iter().zip(downloads) {
         match download {
             Ok(fetched) => {
-                lists
-                    .signed
-                    .extend(fetched.signed.map(|weight| (*digest, weight)));
-                lists.read.insert(*digest, fetched.list);
+                if let Some(signing_shards) = fetched.signed {
+                    lists.signed.insert(digest, signing_shards);
+                }
+                lists.read.insert(digest, fetched.list);
             }
             Err(failure) => {
-                lists.failures.insert(*digest, failure);
+                lists.failures.insert(digest, failure);
             }
         }
     }
     lists
+}
+
+/// Downloads the list with `digest` from a source in `options`, or from a store that has that list.
+fn download_list(
+    peers: &Peers,
+    epoch: Epoch,
+    digest: InvalidBlobsDigest,
+    options: &FetchOptions,
+) -> Result<FetchedInvalidBlobs, ListFailure> {
+    let mut options = options.clone();
+    let stores_with_list = peers.mirrors(|catalog| catalog.invalid_blobs(epoch) == Some(digest));
+    options.sources.extend(stores_with_list);
+    options.timeout = Some(options.timeout.unwrap_or(TIME_LIMIT).min(TIME_LIMIT));
+
+    // If any source fails because newer software wrote the list, that is the cause to report.
+    let newer_format_error = OnceLock::new();
+    let on_event = |event: Event<'_>| {
+        if let Event::Lost(failure) = event
+            && let SourceError::Newer(cause) = &failure.reason
+        {
+            newer_format_error.get_or_init(|| cause.clone());
+        }
+    };
+
+    let progress = interrupt::cancellable_progress();
+    let cause = match fetch_invalid_blobs(&options, epoch, Some(digest), &progress, &on_event) {
+        Ok(Some(fetched)) => return Ok(fetched),
+        Ok(None) => "the file is missing or corrupt".to_owned(),
+        Err(error) => one_line(&error),
+    };
+    Err(ListFailure {
+        is_newer: newer_format_error.get().is_some(),
+        cause: newer_format_error.into_inner().unwrap_or(cause),
+    })
 }
 
 /// Runs `job` for each of `items` on a few threads, and returns the results in the same order.

@@ -1,4 +1,7 @@
-//! The ballot in one store's catalog: the node that it claims to be, and its votes.
+//! Extracts a peer's votes from its catalog, which is the index of its store.
+//!
+//! The result is a *ballot*. It also names the store's *publishers*: the nodes that the store
+//! claims to belong to. They are needed so that a node with several stores gets only one vote.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,11 +12,12 @@ use snapshot_transport::Catalog;
 
 use super::identity::NodeId;
 
-/// The number of nodes that one store can speak for. A store is rarely shared at all, and a
-/// hostile catalog must not make comparisons slow.
+/// The maximum number of publishers in a ballot. Nodes rarely share a store, and a hostile catalog
+/// must not make comparisons slow.
 const MAX_PUBLISHERS: usize = 16;
 
-/// The parts of a location that distinguish it from others. Credentials and queries do not.
+/// A normalized location, used to detect that two locations are the same store. It omits a URL's
+/// credentials and query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Address {
     /// A device and an inode.
@@ -35,14 +39,17 @@ pub(crate) struct Snapshot {
     pub(crate) n_shards: u16,
 }
 
+/// The publishers and the votes of one store.
+///
 /// A store that cannot be read has an empty ballot: it names no node, and has no vote.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Ballot {
     /// Where the catalog came from, after redirects.
     address: Option<Address>,
-    /// The nodes that the store claims to speak for.
+    /// The nodes that published the store's newest snapshot, according to its catalog.
     pub(crate) publishers: Vec<NodeId>,
     pub(crate) snapshots: BTreeMap<Epoch, Snapshot>,
+    /// The digest of each epoch's list of invalid blobs.
     pub(crate) lists: BTreeMap<Epoch, InvalidBlobsDigest>,
 }
 
@@ -55,24 +62,28 @@ impl Ballot {
         };
         ballot.publishers.truncate(MAX_PUBLISHERS);
 
-        let keys: Vec<_> = catalog
+        // The *authors* of an epoch are the nodes that published that epoch's snapshot.
+        let nodes: Vec<_> = catalog
             .nodes()
             .map(|(key, _)| (key, NodeId::parse(key)))
             .collect();
-        let mut authors: BTreeMap<Epoch, Vec<&NodeId>> = BTreeMap::new();
-        for (key, node) in &keys {
+        let mut authors_by_epoch: BTreeMap<Epoch, Vec<&NodeId>> = BTreeMap::new();
+        for (key, node) in &nodes {
             for epoch in catalog.epochs_of(key) {
-                authors.entry(epoch).or_default().push(node);
+                authors_by_epoch.entry(epoch).or_default().push(node);
             }
         }
 
         for entry in catalog.entries() {
-            // The old entries in a copy of another node's store must not give it a second vote.
-            if let Some(authors) = authors.get(&entry.epoch)
-                && !ballot.is_covered(|node| authors.iter().any(|id| id.is_same_node(node)))
-            {
-                continue;
+            // A store may have begun as a copy of another node's store. Skip the copied entries,
+            // which would give that other node a second vote.
+            if let Some(authors) = authors_by_epoch.get(&entry.epoch) {
+                let is_author = |node: &NodeId| authors.iter().any(|id| id.is_same_node(node));
+                if !ballot.publishers_match(is_author) {
+                    continue;
+                }
             }
+
             let snapshot = Snapshot {
                 blob_id: entry.blob_id,
                 n_shards: entry.n_shards,
@@ -90,30 +101,31 @@ impl Ballot {
         self.lists.retain(|epoch, _| keep(*epoch));
     }
 
-    /// Whether the store speaks for `node` alone. A copy of a store to which another node has since
-    /// published belongs to that other node.
+    /// Whether `node` is the store's only publisher.
     pub(super) fn belongs_to(&self, node: &NodeId) -> bool {
         !self.publishers.is_empty() && self.publishers.iter().all(|id| id.is_same_node(node))
     }
 
-    pub(super) fn speaks_for(&self, node: &NodeId) -> bool {
+    pub(super) fn has_publisher(&self, node: &NodeId) -> bool {
         self.publishers.iter().any(|id| id.is_same_node(node))
     }
 
-    pub(super) fn has_address_of(&self, other: &Self) -> bool {
+    pub(super) fn has_same_address(&self, other: &Self) -> bool {
         self.address.is_some() && self.address == other.address
     }
 
-    /// Whether the store speaks for any node, and `covers` is true for each one.
-    pub(super) fn is_covered(&self, covers: impl Fn(&NodeId) -> bool) -> bool {
-        // Keys of release 0.3 name only a host, so several of them may be one renamed node.
+    /// Whether the store has publishers, and each publishing node passes `test`.
+    pub(super) fn publishers_match(&self, test: impl Fn(&NodeId) -> bool) -> bool {
+        // Release 0.3 identifies a node only by its host, so a node whose host was renamed appears
+        // as several publishers. It is then enough that one of them passes.
         if self.publishers.iter().any(NodeId::is_host_only) {
-            return self.publishers.iter().any(covers);
+            return self.publishers.iter().any(test);
         }
-        !self.publishers.is_empty() && self.publishers.iter().all(covers)
+        !self.publishers.is_empty() && self.publishers.iter().all(test)
     }
 
-    /// The newest epoch for which both stores list a snapshot or a list, and not the same one.
+    /// The newest epoch for which the stores have different snapshots, or different lists of
+    /// invalid blobs. A missing snapshot or list is not a contradiction.
     pub(super) fn contradiction_with(&self, other: &Self) -> Option<Epoch> {
         fn differ<T: PartialEq>(ours: Option<&T>, theirs: Option<&T>) -> bool {
             ours.is_some() && theirs.is_some() && ours != theirs

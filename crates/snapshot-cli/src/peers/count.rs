@@ -1,4 +1,4 @@
-//! The one count: a value wins if more than half of the voters hold it.
+//! Majority voting among nodes: a value wins if more than half of the voters vote for it.
 
 /// The name under which the node itself votes.
 pub(super) const THIS_NODE: &str = "this node";
@@ -10,7 +10,7 @@ pub(crate) struct Vote<T> {
     pub(crate) value: Option<T>,
 }
 
-/// The votes on one question.
+/// The votes on one question, such as which snapshot is right for an epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct Count<T> {
     votes: Vec<Vote<T>>,
@@ -53,7 +53,7 @@ impl<T> Count<T> {
         self.votes.iter().filter_map(|vote| vote.value.as_ref())
     }
 
-    /// The voters whose value passes `test`.
+    /// The names of the voters whose value passes `test`.
     pub(crate) fn holders(&self, test: impl Fn(&T) -> bool) -> Vec<&str> {
         self.votes
             .iter()

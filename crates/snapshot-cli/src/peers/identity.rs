@@ -1,15 +1,22 @@
-//! Which node a configuration or a catalog stands for.
+//! Identifies nodes, so that a node with several stores gets only one vote.
 //!
-//! A catalog records the snapshots of each publishing node under a key. The key is a few words:
+//! A store's index, the *catalog*, records the snapshots of each publishing node under a *key*. The
+//! key is the text form of a [`NodeId`], and consists of a few optional words:
 //!
 //! ```text
 //! cap:HASH address:HASH HOST_ID tables:HASH database:HASH
 //! ```
 //!
-//! `cap` and `address` come from the node's configuration, and either one identifies the node. A
-//! bare word is a host ID, which is the whole key in release 0.3. `tables` names the restore that
-//! the snapshots descend from, and `database` the RocksDB database that has those tables. Only a
-//! restored node writes these two, and they are not part of the identity. Catalogs are public, so
+//! | word | derived from |
+//! | --- | --- |
+//! | `cap` | the setting `storage_node_cap`, the ID of the node's capability object on chain |
+//! | `address` | the settings `public_host` and `public_port` |
+//! | host ID | the machine and the database's path; release 0.3 writes only this word |
+//! | `tables` | the restore that installed the node's tables |
+//! | `database` | the ID of the RocksDB database that has those tables |
+//!
+//! Either `cap` or `address` identifies the node, and the host ID is the fallback. Only a restored
+//! node writes `tables` and `database`, which are not part of the identity. Catalogs are public, so
 //! every value is a hash.
 
 use std::collections::BTreeSet;
@@ -25,14 +32,19 @@ use crate::input::NodeNames;
 /// The number of hex digits in a hash.
 const HASH_DIGITS: usize = 32;
 
+/// The maximum number of host IDs that are read from a key. A node writes only its oldest and its
+/// current ID, and a hostile catalog must not make comparisons slow.
+const MAX_HOSTS: usize = 2;
+
+/// The parsed words of a key. Use [`Self::is_same_node`] to compare identities.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeId {
     cap: Option<String>,
     address: Option<String>,
-    /// The oldest ID first.
+    /// The host IDs, oldest first.
     hosts: Vec<String>,
     tables: Option<String>,
-    /// Only `publish` needs this, so the state of `status` does not keep it.
+    /// Only `publish` needs this, so `status` does not save it in its state file.
     #[serde(skip)]
     database: Option<String>,
 }
@@ -64,19 +76,20 @@ impl NodeId {
                 None => id.hosts.push(word.to_owned()),
             }
         }
-        // No release writes more, and a hostile catalog must not make comparisons slow.
-        id.hosts.truncate(2);
+        id.hosts.truncate(MAX_HOSTS);
         id
     }
 
-    /// The nodes that published the newest snapshot in `catalog` that names a node. If no snapshot
-    /// does, these are all nodes that the catalog names.
+    /// The nodes that published the newest snapshot in `catalog`.
+    ///
+    /// Snapshots without a recorded publisher are ignored. If that leaves no snapshot, returns all
+    /// nodes in the catalog.
     pub(super) fn publishers_of(catalog: &Catalog) -> Vec<Self> {
-        let published: BTreeSet<_> = catalog
+        let epochs_with_publisher: BTreeSet<_> = catalog
             .nodes()
             .flat_map(|(key, _)| catalog.epochs_of(key))
             .collect();
-        let newest = published
+        let newest = epochs_with_publisher
             .into_iter()
             .rfind(|epoch| catalog.get(*epoch).is_some());
 
@@ -91,17 +104,16 @@ impl NodeId {
 
     /// Whether both IDs stand for one node.
     pub(crate) fn is_same_node(&self, other: &Self) -> bool {
-        let configured = [(&self.cap, &other.cap), (&self.address, &other.address)];
-        let mut comparable = configured
-            .into_iter()
-            .filter(|(ours, theirs)| ours.is_some() && theirs.is_some())
-            .peekable();
+        let both_have_cap = self.cap.is_some() && other.cap.is_some();
+        let both_have_address = self.address.is_some() && other.address.is_some();
 
         // Hosts that were cloned from one image can share a host ID, so it is the last resort.
-        if comparable.peek().is_none() {
+        if !both_have_cap && !both_have_address {
             return self.shares_host_with(other);
         }
-        comparable.any(|(ours, theirs)| ours == theirs)
+        let is_same_cap = both_have_cap && self.cap == other.cap;
+        let is_same_address = both_have_address && self.address == other.address;
+        is_same_cap || is_same_address
     }
 
     pub(crate) fn shares_host_with(&self, other: &Self) -> bool {
@@ -113,7 +125,7 @@ impl NodeId {
         self.cap.is_none() && self.address.is_none()
     }
 
-    /// The same node, with the tables that the restore in `record` installed.
+    /// Sets `tables` from the `record` of the node's restore, or clears it if there is no record.
     pub(crate) fn with_tables(mut self, record: Option<&RestoreRecord>) -> Self {
         // The time only tells two restores of one snapshot apart. It need not be right.
         self.tables = record.map(|record| {
@@ -127,26 +139,26 @@ impl NodeId {
         self
     }
 
-    /// The restore that the node's tables descend from; `None` if they were never restored.
+    /// The hash of the restore that installed the tables; `None` if they were never restored.
     pub(crate) fn tables(&self) -> Option<&str> {
         self.tables.as_deref()
     }
 
-    /// The same node, on the database with this content of RocksDB's file `IDENTITY`.
+    /// Sets `database` from `identity`, the content of RocksDB's file `IDENTITY`.
     pub(crate) fn with_database(mut self, identity: &str) -> Self {
         self.database = Some(hash(&format!("database {identity}")));
         self
     }
 
-    /// The node's database; `None` if it is unknown.
+    /// The hash of the database's ID; `None` if it is unknown.
     pub(crate) fn database(&self) -> Option<&str> {
         self.database.as_deref()
     }
 
-    /// Keeps the oldest host ID of the node's `former` key. A late copy of its store may still have
-    /// only that ID.
-    pub(crate) fn with_oldest_host_of(mut self, former: &Self) -> Self {
-        if let Some(oldest) = former.hosts.first()
+    /// Adds the oldest host ID of the node's `previous` key. A lagging mirror of the node's store
+    /// may still have only that ID, and must be recognized as the same node.
+    pub(crate) fn with_oldest_host_of(mut self, previous: &Self) -> Self {
+        if let Some(oldest) = previous.hosts.first()
             && !self.hosts.contains(oldest)
         {
             self.hosts.insert(0, oldest.clone());
@@ -176,7 +188,7 @@ fn hash(text: &str) -> String {
     hasher.finalize().to_hex()[..HASH_DIGITS].to_owned()
 }
 
-/// One spelling of an object ID; `None` for zero, and for text that is not an ID.
+/// Normalizes the object ID in `storage_node_cap`. Returns `None` for zero or an invalid ID.
 fn canonical_cap(text: &str) -> Option<String> {
     let text = text.trim().to_ascii_lowercase();
     let digits = text.trim_start_matches("0x").trim_start_matches('0');
@@ -184,16 +196,23 @@ fn canonical_cap(text: &str) -> Option<String> {
     is_id.then(|| digits.to_owned())
 }
 
-/// One spelling of a public host; `None` for a placeholder, which many nodes may have.
+/// Normalizes the name or IP address in `public_host`. Returns `None` for a placeholder such as
+/// `0.0.0.0` or `<HOST>`, which many nodes may share.
 fn canonical_host(text: &str) -> Option<String> {
     let host = text.trim().trim_end_matches('.').to_lowercase();
     if let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
         let address = address.to_canonical();
         let is_placeholder = address.is_unspecified() || address.is_loopback();
-        return (!is_placeholder).then(|| address.to_string());
+        if is_placeholder {
+            return None;
+        }
+        return Some(address.to_string());
     }
 
     let is_allowed = |c: char| c.is_alphanumeric() || "-._".contains(c);
     let is_name = !host.is_empty() && host.chars().all(is_allowed);
-    (is_name && host != "localhost").then_some(host)
+    if !is_name || host == "localhost" {
+        return None;
+    }
+    Some(host)
 }

@@ -1,7 +1,9 @@
-//! Counts the marks of invalid blobs one by one, for format version 1.
+//! Decides by majority which marks of invalid blobs a node should have, for format version 1.
 //!
-//! Honest lists can differ: a node that joined late never saw the oldest events. So the digests of
-//! the lists decide nothing, and the absence of a mark never removes that mark.
+//! Each peer publishes a list of its marks, and names the list's digest in its catalog, the index
+//! of its store. Honest lists can differ, because a node that joined late never saw the oldest
+//! events. So each mark is counted separately, and *wins* if more than half of the voters have it.
+//! A mark that does not win is *disputed*: a repair neither adds nor removes it.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +15,18 @@ use super::voters::Peers;
 use crate::advice::verbatim::suggested;
 use crate::output::{Escaped, counted, joined};
 
-/// The number of disputed marks that warnings name.
-const MAX_NAMED: usize = 10;
+/// The maximum number of disputed marks that get a warning of their own.
+const MAX_WARNINGS: usize = 10;
 
 /// The advice if newer software wrote a peer's list.
 pub(crate) const ADVICE_IF_NEWER: &str = "upgrade blob-snapshot (docs/upgrades.md)";
 
-/// The lists of one epoch, by their digests.
+/// The results of downloading the peers' lists of one epoch, by the lists' digests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lists {
+    /// The lists that were downloaded.
     pub(crate) read: BTreeMap<InvalidBlobsDigest, InvalidBlobs>,
-    /// The shards that have signed a list's certificate.
+    /// For each list with a certificate, the number of shards whose nodes signed it.
     pub(crate) signed: BTreeMap<InvalidBlobsDigest, u16>,
     pub(crate) failures: BTreeMap<InvalidBlobsDigest, ListFailure>,
 }
@@ -32,11 +35,12 @@ pub(crate) struct Lists {
 #[derive(Clone, Debug)]
 pub(crate) struct ListFailure {
     pub(super) cause: String,
-    /// Whether newer software wrote the list, so that neither waiting nor its operator helps.
+    /// Whether newer software wrote the list. If so, only an upgrade helps.
     pub(super) is_newer: bool,
 }
 
 impl Lists {
+    /// Whether any list cannot be read because newer software wrote it.
     pub(crate) fn has_newer(&self) -> bool {
         self.failures.values().any(|failure| failure.is_newer)
     }
@@ -62,9 +66,9 @@ pub(crate) struct PeerLists<'a> {
 #[derive(Clone, Copy)]
 enum PeerList<'a> {
     Read(&'a InvalidBlobs),
-    /// Its catalog names a list, which may have any mark.
+    /// The peer has a list, but the download failed. The list might contain any mark.
     Unreadable,
-    /// The peer holds no mark.
+    /// The peer is not known to have a list for this epoch, so it votes for no mark.
     Absent,
 }
 
@@ -77,18 +81,28 @@ pub(crate) enum OwnMarks<'a> {
     Retained(&'a [InvalidBlob]),
 }
 
+impl<'a> OwnMarks<'a> {
+    const fn marks(self) -> &'a [InvalidBlob] {
+        match self {
+            Self::Voting(marks) | Self::Retained(marks) => marks,
+        }
+    }
+}
+
+/// The result of the votes on all marks of an epoch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MarkCount {
     /// The marks that more than half of the voters hold, ordered by blob ID.
     pub(crate) winners: Vec<InvalidBlob>,
     /// The winners that the node does not have, each with the peers that have it.
     pub(crate) missing: Vec<(BlobId, Vec<String>)>,
-    /// The marks of blobs without a winner. A node keeps those that it has, and gains none.
+    /// The disputed marks of the blobs that have no winning mark.
     pub(crate) disputed: Vec<Dispute>,
-    /// Whether the lists that cannot be read could make a mark win that the node does not have.
+    /// Whether `missing` might have more entries if all lists could be read.
     pub(crate) is_uncertain: bool,
 }
 
+/// A mark that some nodes have, but no majority.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Dispute {
     pub(crate) blob_id: BlobId,
@@ -97,69 +111,53 @@ pub(crate) struct Dispute {
     pub(crate) node_has_it: bool,
 }
 
-/// The count of one mark.
+/// The result of the vote on one mark.
 struct MarkTally {
-    holders: Vec<String>,
+    peers_with_mark: Vec<String>,
     wins: bool,
-    /// Whether it wins if each unreadable list has it.
-    wins_at_best: bool,
-    /// Whether a list that was read lacks it.
-    is_omitted: bool,
+    /// Whether the mark would win if every unreadable list had it.
+    could_win: bool,
+    /// Whether the mark is missing from a list that was read.
+    some_list_lacks_it: bool,
 }
 
 impl PeerLists<'_> {
-    /// Counts each mark in the peers' lists and in the node's `own`.
+    /// Counts the votes on every mark that a peer or the node itself has.
     pub(crate) fn count(&self, own: OwnMarks<'_>) -> MarkCount {
-        let (OwnMarks::Voting(own_marks) | OwnMarks::Retained(own_marks)) = own;
-        let wins = |votes: Count<bool>, node_has_it| match own {
-            OwnMarks::Voting(_) => is_carried(&votes.with_own_vote(Some(node_has_it))),
-            OwnMarks::Retained(_) => is_carried(&votes),
-        };
-        let tally_of = |mark: &InvalidBlob, node_has_it| {
-            let votes = self.votes(|list| list.has(mark));
-            let at_best = self.votes(|list| list.has(mark) || list.is_unreadable());
-            let omissions = self.votes(|list| matches!(list, PeerList::Read(_)) && !list.has(mark));
-            MarkTally {
-                holders: votes
-                    .holders(|has| *has)
-                    .into_iter()
-                    .map(str::to_owned)
-                    .collect(),
-                wins: wins(votes, node_has_it),
-                wins_at_best: wins(at_best, node_has_it),
-                is_omitted: !omissions.holders(|omits| *omits).is_empty(),
-            }
-        };
-
+        let own_marks = own.marks();
         let mut count = MarkCount {
-            // The unreadable lists may share a mark that no other list has.
-            is_uncertain: wins(self.votes(|list| list.is_unreadable()), false),
+            is_uncertain: self.unseen_mark_could_win(own),
             ..MarkCount::default()
         };
-        // Marks that are in the same lists have the same votes, and a hostile list has many marks.
-        let mut tallies = BTreeMap::new();
-        for (blob_id, variants) in self.marks_by_blob(own_marks) {
-            let mut disputes = Vec::new();
-            for mark in variants {
-                let node_has_it = contains(own_marks, &mark);
-                let lists = self.lists.read.values();
-                let in_lists: Vec<bool> = lists.map(|list| contains(list.blobs(), &mark)).collect();
-                let tally = tallies
-                    .entry((in_lists, node_has_it))
-                    .or_insert_with(|| tally_of(&mark, node_has_it));
 
-                let peers = tally.holders.clone();
+        // A hostile list can have very many marks. Marks that are in the same lists get the same
+        // votes, so compute their tally only once.
+        let mut tally_cache = BTreeMap::new();
+        for (blob_id, marks_of_blob) in self.marks_by_blob(own_marks) {
+            let mut disputes = Vec::new();
+            for mark in marks_of_blob {
+                let node_has_it = contains(own_marks, &mark);
+                let cache_key = (self.presence_in_lists(&mark), node_has_it);
+                let tally = tally_cache
+                    .entry(cache_key)
+                    .or_insert_with(|| self.tally(&mark, own, node_has_it));
+
+                let peers = tally.peers_with_mark.clone();
                 if tally.wins {
                     count.winners.push(mark);
                     if !node_has_it {
                         count.missing.push((blob_id, peers));
                     }
+                    // The winner replaces all other marks of this blob.
                     disputes.clear();
                     break;
                 }
-                count.is_uncertain |= !node_has_it && tally.wins_at_best;
-                // A peer whose list is unknown says nothing against a mark of the node.
-                if tally.is_omitted || !node_has_it {
+
+                if !node_has_it && tally.could_win {
+                    count.is_uncertain = true;
+                }
+                // Only a list that was read can dispute a mark that the node has.
+                if !node_has_it || tally.some_list_lacks_it {
                     disputes.push(Dispute {
                         blob_id,
                         peers,
@@ -172,19 +170,49 @@ impl PeerLists<'_> {
         count
     }
 
+    /// Whether a mark that is only in the unreadable lists could win.
+    fn unseen_mark_could_win(&self, own: OwnMarks<'_>) -> bool {
+        let node_has_it = false;
+        mark_wins(self.votes(|list| list.is_unreadable()), own, node_has_it)
+    }
+
+    /// For each list that was read, whether it contains `mark`.
+    fn presence_in_lists(&self, mark: &InvalidBlob) -> Vec<bool> {
+        self.lists
+            .read
+            .values()
+            .map(|list| contains(list.blobs(), mark))
+            .collect()
+    }
+
+    fn tally(&self, mark: &InvalidBlob, own: OwnMarks<'_>, node_has_it: bool) -> MarkTally {
+        let votes = self.votes(|list| list.has(mark));
+        let best_case_votes = self.votes(|list| list.has(mark) || list.is_unreadable());
+        let omissions = self.votes(|list| matches!(list, PeerList::Read(_)) && !list.has(mark));
+
+        let holders = votes.holders(|has_mark| *has_mark);
+        MarkTally {
+            peers_with_mark: holders.into_iter().map(str::to_owned).collect(),
+            wins: mark_wins(votes, own, node_has_it),
+            could_win: mark_wins(best_case_votes, own, node_has_it),
+            some_list_lacks_it: omissions.values().any(|lacks_mark| *lacks_mark),
+        }
+    }
+
     /// Whether the lists of more than half of the peers were read, and pass `test`.
     pub(crate) fn most_are(&self, test: impl Fn(&InvalidBlobs) -> bool) -> bool {
-        is_carried(&self.votes(|list| matches!(list, PeerList::Read(list) if test(list))))
+        most_vote_yes(&self.votes(|list| matches!(list, PeerList::Read(list) if test(list))))
     }
 
     pub(crate) fn most_are_unreadable(&self) -> bool {
-        is_carried(&self.votes(|list| list.is_unreadable()))
+        most_vote_yes(&self.votes(|list| list.is_unreadable()))
     }
 
-    /// Whether the node's own `mark` could win with the node's vote, as `status` counts it.
+    /// Whether the node's own `mark` would win if the node voted, as it does in `status`, and if
+    /// every peer that may have the mark voted for it.
     pub(crate) fn own_mark_could_win(&self, mark: &InvalidBlob) -> bool {
         let votes = self.votes(|list| list.may_have(mark));
-        is_carried(&votes.with_own_vote(Some(true)))
+        most_vote_yes(&votes.with_own_vote(Some(true)))
     }
 
     /// A sentence for each list that a catalog names, and that cannot be read.
@@ -201,15 +229,15 @@ impl PeerLists<'_> {
         self.lists.failures.iter().map(describe).collect()
     }
 
-    /// Two stores of one node can have different lists, and still give the same answer.
+    /// Asks a yes-or-no `question` about each peer's list. Two stores of one node are one voter if
+    /// they give the same answer, even if their lists differ.
     fn votes(&self, question: impl Fn(PeerList<'_>) -> bool) -> Count<bool> {
         self.peers.count(|ballot| {
             let list = match ballot.lists.get(&self.epoch) {
-                Some(digest) => self
-                    .lists
-                    .read
-                    .get(digest)
-                    .map_or(PeerList::Unreadable, PeerList::Read),
+                Some(digest) => match self.lists.read.get(digest) {
+                    Some(list) => PeerList::Read(list),
+                    None => PeerList::Unreadable,
+                },
                 None => PeerList::Absent,
             };
             Some(question(list))
@@ -218,17 +246,17 @@ impl PeerLists<'_> {
 
     /// All distinct marks. A blob has several if nodes disagree about the event that made it
     /// invalid.
-    fn marks_by_blob(&self, own: &[InvalidBlob]) -> BTreeMap<BlobId, Vec<InvalidBlob>> {
+    fn marks_by_blob(&self, own_marks: &[InvalidBlob]) -> BTreeMap<BlobId, Vec<InvalidBlob>> {
         let digests = self.peers.lists(self.epoch);
         let lists = digests
             .values()
             .filter_map(|digest| self.lists.read.get(digest));
 
         let mut by_blob: BTreeMap<BlobId, Vec<InvalidBlob>> = BTreeMap::new();
-        for mark in lists.flat_map(InvalidBlobs::blobs).chain(own) {
-            let variants = by_blob.entry(mark.blob_id).or_default();
-            if !variants.contains(mark) {
-                variants.push(*mark);
+        for mark in lists.flat_map(InvalidBlobs::blobs).chain(own_marks) {
+            let marks_of_blob = by_blob.entry(mark.blob_id).or_default();
+            if !marks_of_blob.contains(mark) {
+                marks_of_blob.push(*mark);
             }
         }
         by_blob
@@ -240,9 +268,12 @@ impl PeerList<'_> {
         matches!(self, Self::Read(list) if contains(list.blobs(), mark))
     }
 
-    /// Only a complete list shows that its peer lacks a mark.
+    /// Whether the peer may have `mark`. Only a list that declares itself complete rules that out.
     fn may_have(&self, mark: &InvalidBlob) -> bool {
-        self.has(mark) || !matches!(self, Self::Read(list) if list.is_complete())
+        match self {
+            Self::Read(list) => self.has(mark) || !list.is_complete(),
+            Self::Unreadable | Self::Absent => true,
+        }
     }
 
     const fn is_unreadable(&self) -> bool {
@@ -250,10 +281,20 @@ impl PeerList<'_> {
     }
 }
 
-fn is_carried(votes: &Count<bool>) -> bool {
+/// Whether a mark wins with `peer_votes` and, if the node is a voter, with the node's vote.
+fn mark_wins(peer_votes: Count<bool>, own: OwnMarks<'_>, node_has_it: bool) -> bool {
+    let votes = match own {
+        OwnMarks::Voting(_) => peer_votes.with_own_vote(Some(node_has_it)),
+        OwnMarks::Retained(_) => peer_votes,
+    };
+    most_vote_yes(&votes)
+}
+
+fn most_vote_yes(votes: &Count<bool>) -> bool {
     votes.has_majority(|yes| *yes)
 }
 
+/// Whether `list`, which is ordered by blob ID, has exactly this `mark`.
 fn contains(list: &[InvalidBlob], mark: &InvalidBlob) -> bool {
     let position = list.binary_search_by_key(&mark.blob_id, |other| other.blob_id);
     position.is_ok_and(|index| list[index] == *mark)
@@ -262,11 +303,12 @@ fn contains(list: &[InvalidBlob], mark: &InvalidBlob) -> bool {
 /// The warnings about the `disputed` marks.
 pub(crate) fn describe_disputes(disputed: &[Dispute]) -> Vec<String> {
     let mut warnings = Vec::new();
-    // A peer's long list must not hide a false mark of this node.
+    // The number of warnings is limited. This node's marks come first, so that a peer's long list
+    // cannot hide a false mark on this node.
     let mut own_first: Vec<&Dispute> = disputed.iter().collect();
     own_first.sort_by_key(|dispute| !dispute.node_has_it);
 
-    for dispute in own_first.into_iter().take(MAX_NAMED) {
+    for dispute in own_first.into_iter().take(MAX_WARNINGS) {
         let mut holders: Vec<&str> = dispute.peers.iter().map(String::as_str).collect();
         let mut remedy = "";
         if dispute.node_has_it {
@@ -274,7 +316,7 @@ pub(crate) fn describe_disputes(disputed: &[Dispute]) -> Vec<String> {
             remedy = "; if it calls the blob valid, remove the mark with --replace-marks \
                       (docs/recovery.md, \"A false mark\")";
         }
-        // The command would take an ID that begins with a hyphen for an option.
+        // Without `=`, `walrus` would parse an ID that begins with a hyphen as an option.
         let blob_id = dispute.blob_id.to_string();
         let separator = if blob_id.starts_with('-') { '=' } else { ' ' };
         warnings.push(format!(
@@ -285,10 +327,11 @@ pub(crate) fn describe_disputes(disputed: &[Dispute]) -> Vec<String> {
         ));
     }
 
-    if let Some(unnamed @ 1..) = disputed.len().checked_sub(MAX_NAMED) {
+    if disputed.len() > MAX_WARNINGS {
+        let remaining = disputed.len() - MAX_WARNINGS;
         warnings.push(format!(
             "the peers also dispute the marks of {}, which --json names in `disputed_marks`",
-            counted(unnamed as u64, "other invalid blob")
+            counted(remaining as u64, "other invalid blob")
         ));
     }
     warnings

@@ -1,12 +1,12 @@
-//! The other operators' nodes: who votes, and who wins (`docs/peers.md`).
+//! Counts the votes of other operators' nodes on snapshots and marks (`docs/peers.md`).
 //!
 //! `status`, `bootstrap` and `fetch` get every voter and majority from here, so that they cannot
 //! disagree.
 //!
 //! A *peer* is a store that another node publishes to. The store's *catalog* lists its contents.
-//! The *ballot* is the part of the catalog that matters here: the nodes that the store says it
-//! belongs to, and for each epoch the snapshot's blob ID and the digest of the list of invalid
-//! blobs.
+//! The *ballot* is the part of the catalog that matters here. It names the store's *publishers*,
+//! which are the nodes that the store claims to belong to. For each epoch, it has the snapshot's
+//! blob ID and the digest of the list of invalid blobs.
 //!
 //! Each peer is normally one *voter*. Several stores of one node are a single voter if they give
 //! the same answer. A store that cannot be read is still a voter, but has no vote, unless `status`

@@ -1,4 +1,7 @@
-//! Who votes and who wins. The exhaustive test of `status` builds its peers with these helpers.
+//! Tests how stores are grouped into voters, and which snapshots and marks win.
+//!
+//! A store answers with its index, the *catalog*, in which a *key* identifies the publishing node.
+//! The tests of `status` also build their peers with the helpers in this file.
 
 use snapshot_format::{
     BlobId, ContentHasher, Epoch, EventId, FormatVersion, InvalidBlob, InvalidBlobs,
@@ -11,16 +14,19 @@ use super::voters::Answer;
 use super::*;
 use crate::input::NodeNames;
 
+// One byte, called `rows`, stands for the content of a snapshot.
 pub(crate) const RIGHT: u8 = 1;
 pub(crate) const WRONG: u8 = 2;
+const OTHER_WRONG: u8 = 3;
 
+/// A fake blob ID, which starts with `epoch` and is filled up with `rows`.
 pub(crate) fn blob_id(rows: u8, epoch: u32) -> BlobId {
     let mut bytes = [rows; 32];
     bytes[..4].copy_from_slice(&epoch.to_le_bytes());
     BlobId::new(bytes)
 }
 
-/// Adds snapshots, each an epoch and its rows, that the node with this `key` has published.
+/// Adds `snapshots`, given as `(epoch, rows)`, and records `key` as their publisher.
 pub(crate) fn publish(catalog: &mut Catalog, key: Option<&str>, snapshots: &[(u32, u8)]) {
     for &(epoch, rows) in snapshots {
         catalog.insert(CatalogEntry {
@@ -50,14 +56,23 @@ pub(crate) fn answer(name: &str, catalog: Option<Catalog>) -> Answer {
     }
 }
 
+/// The answer of the store `name`, to which the node with `key` has published `snapshots`.
 pub(crate) fn store(name: &str, key: &str, snapshots: &[(u32, u8)]) -> Answer {
     let mut catalog = Catalog::default();
     publish(&mut catalog, Some(key), snapshots);
     answer(name, Some(catalog))
 }
 
+pub(crate) fn peers(answers: Vec<Answer>) -> Peers {
+    let chain_epoch = None;
+    let this_node = None;
+    let (peers, _warnings) = Peers::new(answers, chain_epoch, this_node);
+    peers
+}
+
+/// The `rows` of the snapshot that wins in `epoch`.
 fn winner(answers: Vec<Answer>, epoch: u32) -> Option<u8> {
-    let count = Peers::new(answers, None, None).0.snapshots(Epoch(epoch));
+    let count = peers(answers).snapshots(Epoch(epoch));
     count
         .winner()
         .map(|snapshot| snapshot.blob_id.as_bytes()[31])
@@ -69,7 +84,7 @@ fn node(cap: Option<&str>, host: Option<&str>, port: u16, host_id: &str) -> Node
         public_host: host.map(str::to_owned),
         public_port: port,
     };
-    // Each ID passes through a catalog.
+    // Convert the ID to a key and back, as publishing and reading a catalog do.
     NodeId::parse(&NodeId::new(&names, host_id.to_owned()).to_string())
 }
 
@@ -89,7 +104,7 @@ fn identity_is_either_the_cap_or_the_public_address() {
             node(Some("0xb2"), Some("b.example.com"), 9185, "old"),
             false,
         ),
-        // Keys of release 0.3.
+        // Keys of release 0.3, which have only a host ID.
         (NodeId::parse("old"), true),
         (NodeId::parse("new"), false),
     ] {
@@ -130,8 +145,8 @@ fn count_needs_more_than_half_of_all_named_peers() {
 }
 
 #[test]
-fn count_takes_a_late_copy_for_the_same_node() {
-    // The copy is from before the node was upgraded and renamed.
+fn count_treats_a_lagging_copy_as_the_same_node() {
+    // The copy still has the key from before the node was upgraded and its host was renamed.
     let key = node(Some("0xb"), None, 9185, "renamed").with_oldest_host_of(&NodeId::parse("b"));
     let answers = vec![
         store("copy", "b", &[(5, WRONG)]),
@@ -139,12 +154,13 @@ fn count_takes_a_late_copy_for_the_same_node() {
         store("c", "c", &[(5, RIGHT), (6, RIGHT)]),
     ];
     assert_eq!(winner(answers.clone(), 5), None);
-    // Not having an epoch is an answer, or an impostor could replace the store that it imitates.
+    // The copy lacks epoch 6, so there it is a separate voter. If the stores were merged, an
+    // impostor could vote in place of a peer that lacks an epoch.
     assert_eq!(winner(answers[..2].to_vec(), 6), None);
 }
 
 #[test]
-fn count_gives_a_copied_store_to_the_node_that_published_last() {
+fn count_attributes_a_copied_store_to_the_node_that_published_last() {
     let mut copied = Catalog::default();
     publish(&mut copied, Some("a"), &[(5, WRONG)]);
     publish(&mut copied, Some("b"), &[(6, RIGHT)]);
@@ -162,33 +178,46 @@ fn count_gives_a_copied_store_to_the_node_that_published_last() {
     assert!(peers.snapshots(Epoch(6)).winner().is_some());
 }
 
+/// A *liar* votes as it likes under its own key, and an *impostor* does so under a peer's key.
+/// Every outcome that an impostor can cause, a liar can cause too.
 #[test]
 fn count_gives_an_impostor_no_more_than_a_liar() {
     let keys = ["cap:b address:b", "cap:c address:c", "cap:d address:d"];
     let forged_keys = [keys[0], keys[1], "cap:b address:c"];
-    let values = [RIGHT, WRONG, 3];
+    let values = [RIGHT, WRONG, OTHER_WRONG];
 
     let mut wins = 0;
+    // `pattern` has one base-4 digit for each of the three honest peers. The digit selects the
+    // peer's vote from `values`, and 3 means that the peer does not have epoch 6.
     for pattern in 0..64_usize {
         let honest = |index: usize| {
-            let rows = values.get(pattern / 4_usize.pow(index as u32) % 4);
-            let snapshot = rows.map_or((7, RIGHT), |rows| (6, *rows));
+            let digit = pattern / 4_usize.pow(index as u32) % 4;
+            let snapshot = match values.get(digit) {
+                Some(rows) => (6, *rows),
+                None => (7, RIGHT),
+            };
             store(&format!("honest {index}"), keys[index], &[snapshot])
         };
-        let with = |key: &str, lie: Option<u8>, position: usize| {
+        let winner_with_lie = |key: &str, lie: Option<u8>, position: usize| {
             let mut answers = vec![honest(0), honest(1), honest(2)];
-            let snapshots: Vec<_> = lie.map(|rows| (6, rows)).into_iter().collect();
+            let snapshots = match lie {
+                Some(rows) => vec![(6, rows)],
+                None => Vec::new(),
+            };
             answers.insert(position, store("liar", key, &snapshots));
             winner(answers, 6)
         };
-        let lies = [Some(RIGHT), Some(WRONG), Some(3), None];
-        let by_lying = lies.map(|lie| with("cap:liar", lie, 0));
+        let lies = [Some(RIGHT), Some(WRONG), Some(OTHER_WRONG), None];
+        let by_lying = lies.map(|lie| winner_with_lie("cap:liar", lie, 0));
 
         for key in forged_keys {
-            for (lie, position) in values.into_iter().flat_map(|lie| [(lie, 0), (lie, 3)]) {
-                let outcome = with(key, Some(lie), position);
-                assert!(by_lying.contains(&outcome), "{pattern} {key} {lie}");
-                wins += usize::from(outcome.is_some());
+            for lie in values {
+                // The impostor is named before or after all honest peers.
+                for position in [0, keys.len()] {
+                    let outcome = winner_with_lie(key, Some(lie), position);
+                    assert!(by_lying.contains(&outcome), "{pattern} {key} {lie}");
+                    wins += usize::from(outcome.is_some());
+                }
             }
         }
     }
@@ -208,7 +237,7 @@ fn count_warns_of_stores_of_one_node_that_contradict_each_other() {
 
 #[test]
 fn winner_is_due_only_if_the_late_peers_can_decide() {
-    let is_due = |answers| Peers::new(answers, None, None).0.is_winner_due(Epoch(6));
+    let is_due = |answers| peers(answers).is_winner_due(Epoch(6));
     let current = || store("b", "b", &[(6, RIGHT)]);
     let late = || store("c", "c", &[(5, RIGHT)]);
     assert!(is_due(vec![current(), late()]));
@@ -233,15 +262,11 @@ pub(crate) fn mark(number: u8) -> InvalidBlob {
     }
 }
 
-pub(crate) fn peers(answers: Vec<Answer>) -> Peers {
-    Peers::new(answers, None, None).0
-}
-
 fn list(marks: &[u8]) -> InvalidBlobs {
     InvalidBlobs::complete(Epoch(6), marks.iter().copied().map(mark).collect()).expect("a list")
 }
 
-/// The lists of epoch 6 that can be downloaded.
+/// Successful downloads of `lists` for epoch 6. Each list is given as numbers for [`mark`].
 pub(crate) fn readable(lists: &[&[u8]]) -> Lists {
     let read = lists
         .iter()
@@ -261,9 +286,10 @@ pub(crate) fn store_with_list(name: &str, key: &str, marks: &[u8]) -> Answer {
     answer
 }
 
-fn count_marks(peers: &Peers, lists: &[&[u8]], own: OwnMarks<'_>) -> MarkCount {
+/// Counts the marks of epoch 6. A peer's list is unreadable unless it is in `readable_lists`.
+fn count_marks(peers: &Peers, readable_lists: &[&[u8]], own: OwnMarks<'_>) -> MarkCount {
     let epoch = Epoch(6);
-    let lists = &readable(lists);
+    let lists = &readable(readable_lists);
     PeerLists {
         peers,
         epoch,
@@ -340,7 +366,7 @@ fn marks_are_uncertain_only_if_an_unreadable_list_could_decide() {
 }
 
 #[test]
-fn voters_are_grouped_as_before_while_a_store_of_a_node_fails() {
+fn cached_ballots_keep_stores_of_one_node_merged_during_a_failure() {
     let names = ["a", "mirror"];
     let with_failures = |failing: &[&str]| {
         let answers = names.map(|name| {
@@ -366,7 +392,7 @@ fn voters_are_grouped_as_before_while_a_store_of_a_node_fails() {
 }
 
 #[test]
-fn voters_take_neither_a_vote_nor_an_identity_from_a_future_epoch() {
+fn voters_ignore_the_vote_and_publisher_of_a_future_epoch() {
     let mut catalog = Catalog::default();
     publish(&mut catalog, Some("cap:b"), &[(6, RIGHT)]);
     publish(&mut catalog, Some("cap:a"), &[(200, WRONG)]);
@@ -379,7 +405,7 @@ fn voters_take_neither_a_vote_nor_an_identity_from_a_future_epoch() {
 }
 
 #[test]
-fn voters_include_a_node_that_continues_a_copy_of_another_store() {
+fn voters_include_a_node_that_publishes_to_a_copy_of_another_store() {
     let mut copy = Catalog::default();
     publish(&mut copy, Some("cap:a"), &[(5, RIGHT), (6, RIGHT)]);
     publish(&mut copy, Some("cap:c"), &[(6, RIGHT)]);
@@ -388,7 +414,8 @@ fn voters_include_a_node_that_continues_a_copy_of_another_store() {
         store("a", "cap:a", &[(5, RIGHT), (6, RIGHT)]),
     ];
 
-    // A claim to be the second node does not leave the copy with only the first one.
+    // Both a and c are publishers of the copy. An impostor of c must not cause the copy to be
+    // merged with the store of a.
     let impostor = store("x", "cap:c", &[(6, WRONG)]);
     assert_eq!(
         winner([answers.clone(), vec![impostor]].concat(), 6),

@@ -1,13 +1,17 @@
-//! Who votes. Nothing here does I/O.
+//! Turns the answers of the peers' stores into voters. Nothing here does I/O.
 //!
-//! The operator names *stores* with `--peer`. A node may publish to several stores, and a mirror
-//! may copy one, but the node that a catalog names is only a claim.
+//! The operator names stores with `--peer` or in the peers file. Each store answers with its index,
+//! the *catalog*, from which a [`Ballot`] is extracted. The ballot has the store's votes, and its
+//! *publishers*: the nodes that the store claims to belong to.
+//!
+//! A node should have one vote, even if it publishes to several stores or a mirror copies its
+//! store. However, any store can claim to belong to any node.
 //!
 //! | rule | where |
 //! | --- | --- |
 //! | An epoch that the chain has not reached is ignored. | [`Peers::new`] |
-//! | This node's own store is not a peer, but only a mirror. | [`Peers::new`] |
-//! | A store that fails is a voter without a vote, or has its last ballot. | [`Peers::or_cached`] |
+//! | This node's own store has no vote, and only serves downloads. | [`Peers::new`] |
+//! | A failed store is a voter without a vote, unless one is cached. | [`Peers::or_cached`] |
 //! | Stores that claim one node are one voter only where they answer alike. | [`Peers::count`] |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,14 +35,14 @@ pub(crate) struct Answer {
     pub(crate) catalog: Result<Catalog, String>,
 }
 
-/// The ballot that each store last gave, by the store's name.
+/// The latest ballot of each store, by the store's name. `status` caches these between runs.
 pub(crate) type LastBallots = BTreeMap<String, Ballot>;
 
 /// Why a peer has no vote in an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Absence {
     Unreachable,
-    /// The peer has the epoch before, so its answer is due.
+    /// The peer's newest snapshot is of the previous epoch, so it should publish this epoch soon.
     Late,
     /// The peer has published nothing since this earlier epoch.
     Stopped(Epoch),
@@ -62,11 +66,14 @@ struct PeerStore {
 }
 
 impl Peers {
-    /// Reads the `answers` for the node `own`. Also returns warnings about what does not count.
+    /// Extracts the ballots from `answers`, and sets aside the stores of `this_node`.
+    ///
+    /// Also returns warnings about epochs after `chain_epoch`, about this node's own stores, and
+    /// about stores that belong to the same node.
     pub(crate) fn new(
         answers: Vec<Answer>,
         chain_epoch: Option<Epoch>,
-        own: Option<&NodeId>,
+        this_node: Option<&NodeId>,
     ) -> (Self, Vec<String>) {
         let mut stores: Vec<PeerStore> = Vec::new();
         let mut own_stores = Vec::new();
@@ -86,7 +93,7 @@ impl Peers {
                 ballot = Ballot::new(answer.address.clone(), catalog);
             }
 
-            if own.is_some_and(|own| ballot.belongs_to(own)) {
+            if this_node.is_some_and(|node| ballot.belongs_to(node)) {
                 warnings.push(format!(
                     "{name} is this node's own store, so it is not a peer: remove it from your \
                      peers, because a store that is lost with the node counts against a recovery"
@@ -94,29 +101,35 @@ impl Peers {
                 own_stores.push(answer);
                 continue;
             }
-            ballot
-                .publishers
-                .retain(|node| own.is_none_or(|own| !node.is_same_node(own)));
+            // A store that this node shares with other nodes votes only for those nodes.
+            if let Some(this_node) = this_node {
+                ballot
+                    .publishers
+                    .retain(|node| !node.is_same_node(this_node));
+            }
 
             let store = PeerStore {
                 name,
                 answer,
                 ballot,
             };
-            warnings.extend(
-                stores
-                    .iter()
-                    .find_map(|other| store.warning_about_twin(other)),
-            );
+            let duplicate_warning = stores
+                .iter()
+                .find_map(|other| store.warning_if_same_node(other));
+            if let Some(warning) = duplicate_warning {
+                warnings.push(warning);
+            }
             stores.push(store);
         }
         (Self { stores, own_stores }, warnings)
     }
 
-    /// The peers of a run that cannot read the peers file: every store of the `last` run fails.
-    pub(crate) fn of_refused_file(last: &LastBallots) -> Self {
-        let mut names: Vec<&str> = last.keys().map(String::as_str).collect();
-        // The file names somebody, so the node must not have a majority on its own.
+    /// The peers to assume if the peers file cannot be used: the stores in `cached`, each of which
+    /// is treated as unreachable.
+    pub(crate) fn of_refused_file(cached: &LastBallots) -> Self {
+        let mut names: Vec<&str> = cached.keys().map(String::as_str).collect();
+        // The file presumably names a peer. Add a placeholder for that peer, so that this node's
+        // vote is not a majority on its own.
         if names.is_empty() {
             names.push("the peers file");
         }
@@ -126,32 +139,35 @@ impl Peers {
             address: Address::MissingDirectory(name.into()),
             catalog: Err("the peers file cannot be used".to_owned()),
         });
-        let (peers, _no_warnings) = Self::new(failed.collect(), None, None);
+        let chain_epoch = None;
+        let this_node = None;
+        let (peers, _no_warnings) = Self::new(failed.collect(), chain_epoch, this_node);
         peers
     }
 
-    /// The same stores, with the `last` ballot of each one that has failed.
-    pub(crate) fn or_cached(&self, last: &LastBallots) -> Self {
+    /// Returns a copy in which each store that has failed votes with its `cached` ballot.
+    pub(crate) fn or_cached(&self, cached: &LastBallots) -> Self {
         let mut peers = self.clone();
         for store in peers.stores.iter_mut().filter(|store| store.has_failed()) {
-            store.ballot = last.get(&store.saved_name()).cloned().unwrap_or_default();
+            store.ballot = cached.get(&store.cache_key()).cloned().unwrap_or_default();
         }
         peers
     }
 
+    /// The ballots to cache for the next run.
     pub(crate) fn ballots(&self) -> LastBallots {
-        let entry = |store: &PeerStore| (store.saved_name(), store.ballot.clone());
+        let entry = |store: &PeerStore| (store.cache_key(), store.ballot.clone());
         self.stores.iter().map(entry).collect()
     }
 
-    /// The peers of a command that names only the stores that pass `test`.
+    /// Returns a copy with only the peers whose locations pass `test`.
     pub(crate) fn only(&self, test: impl Fn(&Location) -> bool) -> Self {
         let mut peers = self.clone();
         peers.stores.retain(|store| test(&store.answer.location));
         peers
     }
 
-    /// The same stores, without the votes that anyone on the network path could have forged.
+    /// Returns a copy without the votes that could have been forged in transit, as over plain HTTP.
     pub(crate) fn without_forgeable_votes(&self) -> Self {
         let mut peers = self.clone();
         for store in &mut peers.stores {
@@ -175,7 +191,7 @@ impl Peers {
         self.stores.iter().map(|store| &store.answer)
     }
 
-    /// All stores, whether or not they have answered.
+    /// The locations of all peers, whether or not they have answered.
     pub(crate) fn named(&self) -> Vec<Location> {
         self.answers()
             .map(|answer| answer.location.clone())
@@ -187,8 +203,8 @@ impl Peers {
         locations_among(self.answers(), test)
     }
 
-    /// As [`Self::locations`], followed by this node's own stores: any store may deliver bytes that
-    /// something else proves.
+    /// The stores to download from: [`Self::locations`], followed by this node's own stores that
+    /// pass `test`. Downloads are verified, so they may come from a store without a vote.
     pub(crate) fn mirrors(&self, test: impl Fn(&Catalog) -> bool) -> Vec<Location> {
         [self.locations(&test), self.own_locations(test)].concat()
     }
@@ -208,8 +224,8 @@ impl Peers {
 
     /// The epochs in which any peer votes for a snapshot.
     pub(crate) fn epochs(&self) -> BTreeSet<Epoch> {
-        let stores = self.stores.iter();
-        stores
+        self.stores
+            .iter()
             .flat_map(|store| store.ballot.snapshots.keys())
             .copied()
             .collect()
@@ -235,19 +251,23 @@ impl Peers {
 
     /// The votes on one `question`, in the order in which the stores were named.
     ///
-    /// Stores that claim one node are one voter only if they give the same answer, and `None` is an
-    /// answer too. So an impostor cannot silence or replace a peer, and gains no more than a liar.
+    /// Stores that claim the same node are merged into one voter only if they give the same answer,
+    /// where `None` counts as an answer. So a store that impersonates a peer cannot cancel or
+    /// replace that peer's vote. It gains no more than it would by lying under its own identity.
     pub(super) fn count<T: PartialEq>(&self, question: impl Fn(&Ballot) -> Option<T>) -> Count<T> {
-        // A store that several nodes share comes last, because it is a voter only for a node that
-        // has no other store. A cached ballot must not stand for one of this run.
+        // Each store either joins an earlier voter or becomes a new voter, so the order matters:
+        // - Stores with several publishers come last. Such a store becomes a voter only if one of
+        //   its nodes is not yet represented.
+        // - Otherwise, failed stores come after those that answered. A voter is named after its
+        //   first store, and a current vote must not look like a cached vote.
         let mut stores: Vec<(usize, &PeerStore)> = self.stores.iter().enumerate().collect();
         stores.sort_by_key(|(_, store)| (store.ballot.publishers.len(), store.has_failed()));
 
         let mut voters: Vec<Voter<'_, T>> = Vec::new();
         for (position, store) in stores {
             let value = question(&store.ballot);
-            let alike = voters.iter_mut().filter(|voter| voter.value == value);
-            match voter_repeated_by(&store.ballot, alike.collect()) {
+            let with_same_value = voters.iter_mut().filter(|voter| voter.value == value);
+            match voter_to_join(&store.ballot, with_same_value.collect()) {
                 Some(voter) => voter.ballots.push(&store.ballot),
                 None => voters.push(Voter {
                     position,
@@ -267,19 +287,19 @@ impl Peers {
 
     /// The stores that have no vote on the snapshot of `epoch`, each with the reason.
     pub(crate) fn absent(&self, epoch: Epoch) -> Vec<(String, Absence)> {
-        let stores = self.stores.iter();
-        stores
+        self.stores
+            .iter()
             .filter_map(|store| Some((store.name.clone(), store.absence(epoch)?)))
             .collect()
     }
 
     /// The names of the peers whose catalogs cannot be read.
     pub(crate) fn unreachable(&self) -> Vec<String> {
-        let silent = self
-            .stores
+        self.stores
             .iter()
-            .filter(|store| store.answer.catalog.is_err());
-        silent.map(|store| store.name.clone()).collect()
+            .filter(|store| store.has_failed())
+            .map(|store| store.name.clone())
+            .collect()
     }
 
     /// Whether a snapshot of `epoch` can win once the peers that are late have published it.
@@ -312,7 +332,7 @@ fn locations_among<'a>(
         .collect()
 }
 
-/// Returns the highest epoch that was removed.
+/// Removes the epochs after `current` from `catalog`, and returns the highest of them.
 fn remove_epochs_after(current: Epoch, catalog: &mut Catalog) -> Option<Epoch> {
     let epochs = catalog.entries().map(|entry| entry.epoch);
     let future: Vec<Epoch> = epochs.filter(|epoch| *epoch > current).collect();
@@ -324,41 +344,47 @@ fn remove_epochs_after(current: Epoch, catalog: &mut Catalog) -> Option<Epoch> {
 
 /// The stores of one node that give the same answer.
 struct Voter<'a, T> {
-    /// The position of the first store on the command line.
+    /// The index in `Peers::stores` of the voter's first store.
     position: usize,
     value: Option<T>,
     ballots: Vec<&'a Ballot>,
 }
 
 impl<T> Voter<'_, T> {
-    /// Every store must match. Otherwise one that claims the identities of two peers would merge
-    /// them.
-    fn is(&self, node: &NodeId) -> bool {
-        self.ballots.iter().all(|ballot| ballot.speaks_for(node))
+    /// Whether all of the voter's stores have `node` as a publisher. If one store were enough, a
+    /// store that claims the identities of two peers could merge those peers into one voter.
+    fn represents(&self, node: &NodeId) -> bool {
+        self.ballots.iter().all(|ballot| ballot.has_publisher(node))
     }
 
     fn is_at_address_of(&self, other: &Ballot) -> bool {
         self.ballots
             .iter()
-            .any(|ballot| ballot.has_address_of(other))
+            .any(|ballot| ballot.has_same_address(other))
     }
 }
 
-/// The one of these `voters` that `ballot` only repeats; `None` if it adds a node.
-fn voter_repeated_by<'v, 'a, T>(
+/// Finds the voter that `ballot` duplicates. Returns `None` if the ballot is a new voter.
+///
+/// A ballot is a duplicate if it came from the same address as a voter, or if `voters` already
+/// represent all of its publishers.
+fn voter_to_join<'v, 'a, T>(
     ballot: &Ballot,
     voters: Vec<&'v mut Voter<'a, T>>,
 ) -> Option<&'v mut Voter<'a, T>> {
-    let adds_no_node = ballot.is_covered(|node| voters.iter().any(|voter| voter.is(node)));
+    let is_represented = |node: &NodeId| voters.iter().any(|voter| voter.represents(node));
+    let adds_no_node = ballot.publishers_match(is_represented);
+
     voters.into_iter().find(|voter| {
-        let is_its_node = ballot.publishers.iter().any(|node| voter.is(node));
-        voter.is_at_address_of(ballot) || (adds_no_node && is_its_node)
+        let shares_publisher = ballot.publishers.iter().any(|node| voter.represents(node));
+        voter.is_at_address_of(ballot) || (adds_no_node && shares_publisher)
     })
 }
 
 impl PeerStore {
-    /// The name among the [`LastBallots`]. A URL that was taken for a path still has its secrets.
-    fn saved_name(&self) -> String {
+    /// The store's key in [`LastBallots`], which is saved to disk. Secrets are masked, because a
+    /// mistyped URL is parsed as a path, and `name` then still contains its credentials.
+    fn cache_key(&self) -> String {
         without_secrets(self.name.clone())
     }
 
@@ -373,20 +399,22 @@ impl PeerStore {
         if self.has_failed() {
             return Some(Absence::Unreachable);
         }
-        Some(match self.ballot.snapshots.keys().next_back() {
+
+        let newest_epoch = self.ballot.snapshots.keys().next_back();
+        Some(match newest_epoch {
             Some(newest) if newest.0.checked_add(1) == Some(epoch.0) => Absence::Late,
             Some(&newest) if newest < epoch => Absence::Stopped(newest),
             _ => Absence::NotListed,
         })
     }
 
-    /// The warning if `other` claims the same node.
-    fn warning_about_twin(&self, other: &Self) -> Option<String> {
+    /// Returns a warning if `other` has the same publishers or the same address as this store.
+    fn warning_if_same_node(&self, other: &Self) -> Option<String> {
         let ours = &self.ballot;
         let theirs = &other.ballot;
-        let claim_same_nodes = ours.is_covered(|node| theirs.speaks_for(node))
-            && theirs.is_covered(|node| ours.speaks_for(node));
-        if !claim_same_nodes && !ours.has_address_of(theirs) {
+        let claim_same_nodes = ours.publishers_match(|node| theirs.has_publisher(node))
+            && theirs.publishers_match(|node| ours.has_publisher(node));
+        if !claim_same_nodes && !ours.has_same_address(theirs) {
             return None;
         }
 
