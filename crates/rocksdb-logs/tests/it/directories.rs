@@ -32,7 +32,7 @@ fn log_of(sequence: u64, count: u32) -> Vec<u8> {
 }
 
 #[test]
-fn a_log_missing_between_two_others_is_a_gap() {
+fn verify_wals_reports_a_missing_middle_log_as_a_sequence_gap() {
     let (first, second, third) = (log_of(1, 4), log_of(5, 6), log_of(11, 1));
     let files: [(&str, &[u8]); 4] = [
         ("000004.log", &first),
@@ -73,7 +73,7 @@ fn a_log_missing_between_two_others_is_a_gap() {
 }
 
 #[test]
-fn a_number_that_an_ingested_file_took_is_no_gap() {
+fn verify_wals_accepts_a_sequence_gap_from_an_ingested_file() {
     let verified = |report: &str| {
         let dir = directory(&[
             ("000004.log", &log_of(1, 4)),
@@ -103,7 +103,7 @@ fn a_number_that_an_ingested_file_took_is_no_gap() {
 }
 
 #[test]
-fn logs_of_two_moments_overlap() {
+fn verify_wals_rejects_overlapping_sequence_numbers() {
     let (first, second) = (log_of(1, 4), log_of(3, 2));
     let dir = directory(&[("000004.log", &first), ("000008.log", &second)]);
     let error = verify_wals(dir.path()).unwrap_err();
@@ -115,7 +115,7 @@ fn logs_of_two_moments_overlap() {
 }
 
 #[test]
-fn only_files_named_like_a_log_are_read() {
+fn verify_wals_skips_other_files_and_rejects_malformed_log_numbers() {
     let log = log_of(1, 1);
     let dir = directory(&[
         ("LOG", b"x"),
@@ -144,7 +144,7 @@ fn only_files_named_like_a_log_are_read() {
 }
 
 #[test]
-fn a_failing_read_is_not_the_end_of_the_log() {
+fn wal_read_error_is_not_treated_as_the_end_of_the_log() {
     struct Failing<'a>(&'a [u8]);
     impl Read for Failing<'_> {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -175,7 +175,7 @@ fn a_failing_read_is_not_the_end_of_the_log() {
 }
 
 #[test]
-fn current_names_a_manifest_on_one_whole_line() {
+fn verify_manifest_rejects_a_malformed_current_file() {
     let mut log = LogWriter::default();
     let log = log.record(b"edit").bytes.clone();
     let current = |content: &str| {
@@ -212,7 +212,7 @@ fn current_names_a_manifest_on_one_whole_line() {
 // Incomplete last records.
 
 #[test]
-fn only_the_last_log_may_end_within_a_record() {
+fn torn_tail_is_recognized_only_at_the_end_of_the_last_log() {
     let log = log_of(1, 4);
     let torn = &log[..log.len() - 1];
     let next = log_of(5, 1);
@@ -240,7 +240,7 @@ fn only_the_last_log_may_end_within_a_record() {
 }
 
 #[test]
-fn an_incomplete_last_record_is_cut_off_with_all_its_fragments() {
+fn cut_torn_tail_removes_all_fragments_of_the_incomplete_record() {
     let mut writer = LogWriter::default();
     writer.batch(1, 4, 30).batch(5, 1, 100_000);
     let [first, whole] = writer.ends[..] else {
@@ -272,7 +272,7 @@ fn an_incomplete_last_record_is_cut_off_with_all_its_fragments() {
 // Logs that have to be there.
 
 #[test]
-fn a_database_that_was_open_for_writing_shows_it() {
+fn opened_for_writing_detects_lock_identity_and_info_log_files() {
     assert_eq!(
         opened_for_writing(directory(&[("CURRENT", b"")]).path()),
         None
@@ -310,7 +310,7 @@ fn missing(files: &[&str], manifest: &Manifest) -> Option<String> {
 }
 
 #[test]
-fn logs_that_the_manifest_needs_are_missed() {
+fn require_logs_reports_missing_logs_that_the_manifest_needs() {
     let both = manifest(&[9, 12]);
     assert_eq!(both.max_log_number(), 12);
     // A checkpoint has all but an empty last one, also after a restore took its lock.
@@ -353,7 +353,7 @@ fn logs_that_the_manifest_needs_are_missed() {
 }
 
 #[test]
-fn logs_that_the_manifest_keeps_track_of_have_at_least_their_synced_size() {
+fn require_logs_rejects_a_tracked_log_shorter_than_its_synced_size() {
     let tracked = |synced| {
         let mut manifest = manifest(&[]);
         manifest.tracked_logs = BTreeMap::from([(7, synced)]);
@@ -374,7 +374,7 @@ fn logs_that_the_manifest_keeps_track_of_have_at_least_their_synced_size() {
 }
 
 #[test]
-fn damage_does_not_matter_where_the_next_log_makes_up_for_it() {
+fn verify_wals_accepts_a_corrupt_tail_if_the_sequence_continues() {
     let mut first = LogWriter::default();
     first.batch(1, 4, 30).batch(5, 2, 30);
     let verify = |bytes: &[u8], next: u64| {
@@ -435,7 +435,7 @@ fn lost(dir: &Path) -> Option<(String, String)> {
 }
 
 #[test]
-fn a_log_before_empty_ones_is_missed() {
+fn lost_wal_is_detected_even_if_only_empty_logs_follow() {
     let manifest = "MANIFEST-000005";
     for log in ["000006.log", "000008.log"] {
         let expected = Some((log.to_owned(), manifest.to_owned()));
@@ -449,7 +449,7 @@ fn a_log_before_empty_ones_is_missed() {
 }
 
 #[test]
-fn an_emptied_first_log_is_missed_where_the_next_does_not_continue_the_tables() {
+fn emptied_first_wal_is_detected_by_a_gap_after_the_sst_files() {
     let mut manifest = LogWriter::default();
     // Log 6 is the first that is needed, and no table file had a sequence number above 4.
     manifest.record(b"\x02\x06\x04\x04");
@@ -468,7 +468,7 @@ fn an_emptied_first_log_is_missed_where_the_next_does_not_continue_the_tables() 
 }
 
 #[test]
-fn a_log_that_lost_records_is_shorter_than_tables_tell() {
+fn truncated_wal_is_detected_by_the_sequence_numbers_of_sst_files() {
     let dir = flushed_twice();
     let path = dir.path().join("000008.log");
     let whole = fs::read(&path).unwrap();
@@ -482,7 +482,7 @@ fn a_log_that_lost_records_is_shorter_than_tables_tell() {
 }
 
 #[test]
-fn a_log_that_only_rocksdb_s_report_names_is_missed() {
+fn lost_wal_is_detected_if_only_the_info_log_names_it() {
     let dir = flushed_twice();
     let report = |text: &str| {
         fs::write(dir.path().join("LOG"), text).unwrap();

@@ -1,4 +1,5 @@
-//! The log verifier against a real node's files, and against any log.
+//! Tests the verification of RocksDB's write-ahead logs (WALs) and manifests. This file has the
+//! shared helpers, and the tests on a real node's files and on generated logs.
 
 mod by_hand;
 mod directories;
@@ -17,9 +18,10 @@ use rocksdb_logs::{
 };
 use test_support::sweep;
 
+/// The size of a block in a WAL or manifest.
 const BLOCK: usize = 32 * 1024;
 
-/// A temporary directory with the database of an archive among the fixtures.
+/// Unpacks the fixture database `name`. Returns its temporary directory and the database's path.
 fn unpack(name: &str) -> (tempfile::TempDir, PathBuf) {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../snapshot-store/tests/fixtures/node-b")
@@ -30,10 +32,12 @@ fn unpack(name: &str) -> (tempfile::TempDir, PathBuf) {
     (dir, path)
 }
 
+/// Verifies `bytes` as a single WAL with log number 7.
 fn verify(bytes: &[u8]) -> Result<WalSummary, WalError> {
     verify_files(&[(7, bytes)])
 }
 
+/// Verifies consecutive WALs, each given as its log number and its contents.
 fn verify_files(files: &[(u64, &[u8])]) -> Result<WalSummary, WalError> {
     let mut verifier = WalVerifier::new();
     for (number, bytes) in files {
@@ -42,7 +46,7 @@ fn verify_files(files: &[(u64, &[u8])]) -> Result<WalSummary, WalError> {
     Ok(verifier.finish())
 }
 
-/// The offset and fault of damage; panics on anything else.
+/// Returns the offset and fault of a `WalError::Damaged`. Panics on any other result.
 fn damage<T: std::fmt::Debug>(result: Result<T, WalError>) -> (u64, Fault) {
     match result {
         Err(WalError::Damaged { offset, fault, .. }) => (offset, fault),
@@ -50,14 +54,15 @@ fn damage<T: std::fmt::Debug>(result: Result<T, WalError>) -> (u64, Fault) {
     }
 }
 
-/// The lengths at which `accepts` takes a prefix of `bytes`.
+/// Truncates `bytes` to each of the [`tried_lengths`], and returns the lengths that pass `accepts`.
 fn accepted_lengths(bytes: &[u8], accepts: impl Fn(&[u8]) -> bool) -> Vec<usize> {
     tried_lengths(bytes)
         .filter(|length| accepts(&bytes[..*length]))
         .collect()
 }
 
-/// The lengths to which a log is truncated. A sample includes those around the end of each record.
+/// The lengths to which the tests truncate `log`. Even if `sweep` selects only a sample, the
+/// lengths around the end of each record are included.
 fn tried_lengths(log: &[u8]) -> impl Iterator<Item = usize> {
     let ends = record_ends(log);
     let is_near_end = move |length: usize| ends.iter().any(|end| end.abs_diff(length) <= 1);
@@ -65,7 +70,8 @@ fn tried_lengths(log: &[u8]) -> impl Iterator<Item = usize> {
         .filter(move |length| sweep::includes(*length, log.len()) || is_near_end(*length))
 }
 
-/// The first bit whose flip `accepts` takes, as byte and bit.
+/// Flips one bit at a time. Returns the byte offset and bit number of the first flip that passes
+/// `accepts`, or `None` if all flips are rejected.
 fn accepted_flip(mut bytes: Vec<u8>, accepts: impl Fn(&[u8]) -> bool) -> Option<(usize, u32)> {
     let length = bytes.len();
     for at in (0..length).filter(|at| sweep::includes(*at, length)) {
@@ -83,7 +89,7 @@ fn accepted_flip(mut bytes: Vec<u8>, accepts: impl Fn(&[u8]) -> bool) -> Option<
 // A real node's files.
 
 #[test]
-fn real_logs_are_whole() {
+fn verifier_accepts_the_wal_and_manifest_of_a_real_node() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wals = verify_wals(&dir).unwrap();
     assert_eq!(
@@ -101,21 +107,21 @@ fn real_logs_are_whole() {
 }
 
 #[test]
-fn a_real_checkpoint_has_a_manifest_and_no_log() {
+fn verifier_accepts_a_real_checkpoint_without_a_wal() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     assert_eq!(verify_wals(&dir).unwrap(), WalSummary::default());
     assert_eq!(verify_manifest(&dir).unwrap().bytes, 5973);
 }
 
 #[test]
-fn every_bit_flip_of_a_real_log_is_rejected() {
+fn real_wal_is_rejected_after_any_bit_flip() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let bytes = fs::read(dir.join("000022.log")).unwrap();
     assert_eq!(accepted_flip(bytes, |bytes| verify(bytes).is_ok()), None);
 }
 
 #[test]
-fn every_bit_flip_of_a_real_manifest_is_rejected() {
+fn real_manifest_is_rejected_after_any_bit_flip() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let bytes = fs::read(dir.join("MANIFEST-000005")).unwrap();
     let accepts = |bytes: &[u8]| verify_manifest_log(Path::new("MANIFEST-000005"), bytes).is_ok();
@@ -123,7 +129,7 @@ fn every_bit_flip_of_a_real_manifest_is_rejected() {
 }
 
 #[test]
-fn a_truncation_is_accepted_only_behind_a_record() {
+fn truncation_inside_a_record_fails_a_wal_but_not_a_manifest() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wal = fs::read(dir.join("000022.log")).unwrap();
     let mut ends = record_ends(&wal);
@@ -154,7 +160,7 @@ fn a_truncation_is_accepted_only_behind_a_record() {
 }
 
 #[test]
-fn a_truncated_log_that_is_not_the_last_is_rejected_at_every_length() {
+fn truncated_older_wal_is_rejected_unless_empty_or_no_write_is_lost() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wal = fs::read(dir.join("000022.log")).unwrap();
     let mut next = LogWriter::default();
@@ -166,7 +172,7 @@ fn a_truncated_log_that_is_not_the_last_is_rejected_at_every_length() {
 }
 
 #[test]
-fn a_zeroed_block_of_a_real_log_is_rejected() {
+fn real_wal_with_a_zeroed_block_is_rejected() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let path = dir.join("000022.log");
     let mut bytes = fs::read(&path).unwrap();
@@ -182,11 +188,11 @@ fn a_zeroed_block_of_a_real_log_is_rejected() {
     );
 }
 
-// Any log.
+// Generated logs.
 
 proptest! {
     #[test]
-    fn any_log_is_accepted_and_any_change_to_it_is_not(
+    fn generated_wal_is_accepted_until_any_byte_changes(
         lengths in prop::collection::vec(prop_oneof![0..300_usize, 32_000..33_000_usize], 1..30),
         recyclable: bool,
         at: prop::sample::Index,

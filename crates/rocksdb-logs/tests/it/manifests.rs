@@ -22,7 +22,7 @@ fn append(path: &Path, record: &[u8]) {
 }
 
 #[test]
-fn column_families_have_the_names_that_the_node_gave_them() {
+fn read_manifest_returns_the_column_family_names() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let manifest = read_manifest(&dir).unwrap();
     assert_eq!(manifest.path, dir.join("MANIFEST-000005"));
@@ -37,7 +37,7 @@ fn column_families_have_the_names_that_the_node_gave_them() {
 }
 
 #[test]
-fn table_files_that_the_manifest_does_not_know_are_found() {
+fn compare_table_files_finds_files_missing_from_the_manifest() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let manifest = dir.join("MANIFEST-000005");
     let compared = |unreferenced| TableFiles::Compared {
@@ -72,7 +72,7 @@ fn table_files_that_the_manifest_does_not_know_are_found() {
 }
 
 #[test]
-fn a_change_that_does_not_decode_is_damage() {
+fn manifest_with_an_undecodable_edit_is_corrupt() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     // The deletion of no file.
     append(&dir.join("MANIFEST-000005"), b"\x06\x00");
@@ -127,7 +127,7 @@ const OTHERS: [&[u8]; 22] = [
 ];
 
 #[test]
-fn all_fields_stand_in_one_record() {
+fn manifest_decodes_all_known_fields_in_one_record() {
     let record = [&OTHERS[..], &NEW_FILES[..]].concat().concat();
     let manifest = read(&[&record]).unwrap();
     assert_eq!((manifest.number, manifest.min_log_number), (5, 5));
@@ -145,7 +145,7 @@ fn all_fields_stand_in_one_record() {
 }
 
 #[test]
-fn a_new_file_says_where_it_is_and_which_blobs_it_needs() {
+fn manifest_decodes_path_blob_file_and_log_number_of_a_new_file() {
     let file = |edit: &[u8]| -> (LiveFile, u64) {
         let manifest = read(&[edit]).unwrap();
         (manifest.families[&0].tables[&300], manifest.min_log_number)
@@ -160,7 +160,7 @@ fn a_new_file_says_where_it_is_and_which_blobs_it_needs() {
 }
 
 #[test]
-fn every_field_that_is_cut_is_refused() {
+fn manifest_rejects_truncated_fields_and_oversized_varints() {
     for edit in OTHERS.iter().chain(&NEW_FILES) {
         assert!(read(&[edit]).is_ok(), "{edit:x?}");
         let (length, tag) = match edit {
@@ -186,7 +186,7 @@ fn every_field_that_is_cut_is_refused() {
 }
 
 #[test]
-fn unknown_tags_are_told_from_damage() {
+fn manifest_distinguishes_unknown_tags_from_corruption() {
     let unknown: [(&[u8], u32); 5] = [
         (b"\x00", 0),
         (b"\x08\x01", 8),
@@ -204,7 +204,7 @@ fn unknown_tags_are_told_from_damage() {
 }
 
 #[test]
-fn edits_add_and_remove_files() {
+fn manifest_edits_add_and_remove_files() {
     let added = |number| [7, 0, number, 5, 0, 0];
     let deleted = |number| [6, 0, number];
     let tables = |edits: &[Vec<u8>]| {
@@ -234,7 +234,7 @@ fn edits_add_and_remove_files() {
 }
 
 #[test]
-fn a_blob_file_counts_until_all_of_it_is_garbage() {
+fn manifest_lists_a_blob_file_until_all_of_it_is_garbage() {
     let blob_files = |garbage: &[u8]| {
         let blobs = [(3, 9), (4, 9), (5, 9), (6, 0)];
         let blobs = blobs.map(|(number, bytes)| [0x90, 3, number, 1, bytes, 0, 0, 0]);

@@ -1,4 +1,4 @@
-//! Databases for tests: those a real node's storage code made, and small ones made here.
+//! Databases for tests: fixtures that a real node's storage code wrote, and small generated ones.
 
 use std::fs;
 use std::io::Write;
@@ -21,22 +21,25 @@ use snapshot_store::{
 use tempfile::TempDir;
 use test_support::rows;
 
-/// The file that [`Fixture::tracked`] adds.
+/// The file that [`Fixture::tracked`] adds. RocksDB gives this suffix to a file that awaits
+/// rate-limited deletion.
 pub(crate) const TRASH: &str = "000003.sst.trash";
 
-/// One node's files, with its two databases unpacked into a directory of their own.
+/// A real node's snapshots and two copies of its database, all from the same epoch boundary.
 pub(crate) struct Fixture {
+    /// Holds the unpacked databases, which a test may modify.
     dir: TempDir,
-    files: PathBuf,
+    source_dir: PathBuf,
     pub(crate) epoch: Epoch,
     pub(crate) event_id: EventId,
     pub(crate) next_event_index: u64,
 }
 
 impl Fixture {
+    /// Unpacks the fixture in `tests/fixtures/node-b`.
     pub(crate) fn node_b() -> Self {
-        let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/node-b");
-        let info = fs::read_to_string(files.join("info.txt")).expect("a fixture");
+        let source_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/node-b");
+        let info = fs::read_to_string(source_dir.join("info.txt")).expect("a fixture");
         let number = |name: &str| -> u64 {
             info.lines()
                 .filter_map(|line| line.split_once(' '))
@@ -46,7 +49,7 @@ impl Fixture {
         };
         let dir = tempfile::tempdir().expect("a directory");
         for name in ["checkpoint_epoch_11", "db_boundary_unflushed"] {
-            test_support::unpack(&files.join(format!("{name}.tar.zst")), dir.path());
+            test_support::unpack(&source_dir.join(format!("{name}.tar.zst")), dir.path());
         }
         let digest_byte = u8::try_from(number("event_digest_byte")).expect("a byte");
         Self {
@@ -57,25 +60,25 @@ impl Fixture {
             },
             next_event_index: number("next_index"),
             dir,
-            files,
+            source_dir,
         }
     }
 
-    /// The checkpoint: no WAL, level 0 with unmerged operands.
+    /// The path of the checkpoint. It has no WAL, and its level 0 has unmerged operands.
     pub(crate) fn checkpoint(&self) -> PathBuf {
         self.dir.path().join("checkpoint_epoch_11")
     }
 
-    /// The same rows before the flush: part of them in the WAL only.
+    /// The path of a database with the checkpoint's rows, some of which are only in the WAL.
     pub(crate) fn unflushed(&self) -> PathBuf {
         self.dir.path().join("db_boundary_unflushed")
     }
 
-    /// As [`Self::unflushed`], with a manifest that keeps track of the log, and with a file that
-    /// the node deletes slowly.
+    /// Changes the [`Self::unflushed`] database so that its manifest tracks the WAL, adds the file
+    /// [`TRASH`], and returns the path.
     pub(crate) fn tracked(&self) -> PathBuf {
         let database = self.unflushed();
-        // A record with its checksum: the log 22 was begun (`kWalAddition2`).
+        // This manifest record, with its checksum, adds WAL number 22 (`kWalAddition2`).
         let record = b"\xa5\x67\x25\x68\x05\x00\x01\x87\x40\x02\x16\x01";
         let mut manifest = fs::read(database.join("MANIFEST-000005")).expect("a manifest");
         manifest.extend(record);
@@ -86,16 +89,18 @@ impl Fixture {
         database
     }
 
+    /// The node's snapshot in the sealed framing.
     pub(crate) fn sealed(&self) -> Vec<u8> {
-        fs::read(self.files.join("sealed.bin")).expect("a fixture")
+        fs::read(self.source_dir.join("sealed.bin")).expect("a fixture")
     }
 
+    /// The node's snapshot in the counted framing.
     pub(crate) fn counted(&self) -> Vec<u8> {
-        fs::read(self.files.join("counted.bin")).expect("a fixture")
+        fs::read(self.source_dir.join("counted.bin")).expect("a fixture")
     }
 }
 
-/// A row as it stands in a database.
+/// A row's table, key and encoded value.
 pub(crate) type Row = (Table, Vec<u8>, Vec<u8>);
 
 fn key(prefix: u64) -> Vec<u8> {
@@ -104,7 +109,8 @@ fn key(prefix: u64) -> Vec<u8> {
     key
 }
 
-/// A blob object that says `n` everywhere, under a key that begins with `prefix`.
+/// The row of a blob object that was registered in epoch `n`. Its other fields also derive from
+/// `n`, and its key begins with `prefix`.
 pub(crate) fn epoch_row(n: u32, prefix: u64) -> Row {
     let value = PerObjectBlobInfo::V1(PerObjectBlobInfoV1 {
         registered_epoch: Epoch(n),
@@ -120,13 +126,14 @@ pub(crate) fn epoch_row(n: u32, prefix: u64) -> Row {
     (Table::PerObjectBlobInfo, key(prefix), value.encode())
 }
 
-/// A storage pool that says `n` everywhere.
+/// The row of a storage pool that starts and ends in epoch `n`. Its key begins with `prefix`.
 pub(crate) fn pool_row(n: u32, prefix: u64) -> Row {
     let value = rows::pool_row(n, n);
     (Table::StoragePoolInfo, key(prefix), value.encode())
 }
 
-/// A database with all tables of a node, and what else there is.
+/// Opens a database for writing, as a starting node does. Creates the database and the node's
+/// tables if they are missing, and also opens all other existing column families.
 pub(crate) fn create_database(path: &Path) -> Db {
     let mut options = db_options();
     options.create_if_missing(true);
@@ -135,10 +142,11 @@ pub(crate) fn create_database(path: &Path) -> Db {
     let tables = ColumnFamily::ALL.map(|family| {
         ColumnFamilyDescriptor::new(family.name(), options::writer_options(family, &failures))
     });
-    let others = Db::list_cf(&Options::default(), path).unwrap_or_default();
-    let others = others.into_iter();
-    let others = others.filter(|name| ColumnFamily::from_name(name).is_none());
-    let others = others.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
+    let existing = Db::list_cf(&Options::default(), path).unwrap_or_default();
+    let others = existing
+        .into_iter()
+        .filter(|name| ColumnFamily::from_name(name).is_none())
+        .map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
     let families = tables.into_iter().chain(others);
     Db::open_cf_descriptors(&options, path, families).expect("a database")
 }
@@ -148,8 +156,7 @@ pub(crate) fn write_database(path: &Path, rows: impl IntoIterator<Item = Row>) {
     let rows: Vec<Row> = rows.into_iter().collect();
     let db = create_database(path);
     let family = |table: Table| db.cf_handle(table.name()).expect("created");
-    let (flushed, unflushed) = rows.split_at(rows.len() / 2);
-    for (part, flush) in [(flushed, true), (unflushed, false)] {
+    let write = |part: &[Row]| {
         for chunk in part.chunks(10_000) {
             let mut batch = WriteBatch::default();
             for (table, key, value) in chunk {
@@ -157,12 +164,14 @@ pub(crate) fn write_database(path: &Path, rows: impl IntoIterator<Item = Row>) {
             }
             db.write(batch).expect("written");
         }
-        if flush {
-            for table in Table::ALL {
-                db.flush_cf(family(table)).expect("flushed");
-            }
-        }
+    };
+
+    let (flushed, unflushed) = rows.split_at(rows.len() / 2);
+    write(flushed);
+    for table in Table::ALL {
+        db.flush_cf(family(table)).expect("flushed");
     }
+    write(unflushed);
 }
 
 /// Writes a snapshot of format version 1 to `out`.

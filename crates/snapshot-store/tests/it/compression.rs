@@ -85,7 +85,7 @@ fn index_start(file: &Path) -> usize {
 }
 
 #[test]
-fn a_compression_that_is_not_built_in_is_named() {
+fn unsupported_compression_is_named_in_scan_and_open_errors() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let file = database(&path);

@@ -45,7 +45,7 @@ fn bytes(database: &Database, header: &Header, options: &CreateOptions) -> Vec<u
 }
 
 #[test]
-fn fixtures_give_the_bytes_a_node_wrote() {
+fn create_writes_the_same_bytes_as_a_real_node() {
     let fixture = Fixture::node_b();
     let sealed = Header::Sealed(SealedHeader::offline(fixture.epoch));
     let counted = Header::Counted(CountedHeader {
@@ -71,7 +71,7 @@ fn fixtures_give_the_bytes_a_node_wrote() {
 // The counts of the counted framing are filled in afterwards where that can be done, and stand
 // first where not.
 #[test]
-fn a_file_has_the_bytes_of_a_stream() {
+fn create_writes_the_same_bytes_to_a_file_and_a_stream() {
     let fixture = Fixture::node_b();
     let database = open(&fixture.checkpoint());
     let dir = tempfile::tempdir().expect("a directory");
@@ -106,7 +106,7 @@ fn a_file_has_the_bytes_of_a_stream() {
 }
 
 #[test]
-fn a_file_appears_whole_and_verifies() {
+fn create_file_writes_a_valid_file_and_overwrites_only_if_allowed() {
     let fixture = Fixture::node_b();
     let database = open(&fixture.checkpoint());
     let dir = tempfile::tempdir().expect("a directory");
@@ -135,7 +135,7 @@ fn a_file_appears_whole_and_verifies() {
 }
 
 #[test]
-fn opening_and_reading_writes_nothing() {
+fn create_leaves_the_database_unchanged() {
     let fixture = Fixture::node_b();
     let listing = |path: &Path| {
         let mut files: Vec<_> = fs::read_dir(path)
@@ -175,7 +175,7 @@ impl io::Write for Full {
 }
 
 #[test]
-fn a_sink_that_fails_ends_the_job_wherever_it_fails() {
+fn create_reports_a_write_error_at_any_offset() {
     let dir = tempfile::tempdir().expect("a directory");
     let rows = (0..60_000).map(|n| epoch_row(n, u64::from(n).wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     write_database(dir.path(), rows);
@@ -315,7 +315,7 @@ fn create_fails_if_any_or_every_scan_thread_panics() {
 }
 
 #[test]
-fn a_value_that_is_not_canonical_is_named() {
+fn create_names_the_row_with_a_non_canonical_value() {
     let dir = tempfile::tempdir().expect("a directory");
     let (table, key, mut value) = epoch_row(7, 7);
     value.push(0);
@@ -329,7 +329,7 @@ fn a_value_that_is_not_canonical_is_named() {
 }
 
 #[test]
-fn a_table_that_was_not_opened_is_an_error() {
+fn create_fails_if_a_table_was_not_opened() {
     let fixture = Fixture::node_b();
     let families = [Table::StoragePoolInfo.into()];
     let options = OpenOptions::default();
@@ -355,7 +355,7 @@ proptest! {
     /// Keys spread evenly, crowded or all alike but for the end: any number of threads gives the
     /// same bytes, those of one encoder that takes row by row.
     #[test]
-    fn bytes_do_not_depend_on_threads(
+    fn create_writes_the_same_bytes_with_any_thread_count(
         rows in 0_u32..40_000,
         pools in 0_u32..2_000,
         spread in prop_oneof![

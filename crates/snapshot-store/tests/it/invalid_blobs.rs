@@ -128,7 +128,7 @@ fn snapshot(database: &Database, path: PathBuf, chunk: ChunkPosition) -> PathBuf
 
 // SF-110
 #[test]
-fn a_list_has_the_earlier_findings_about_blobs_with_a_certified_object() {
+fn invalid_blobs_lists_only_blobs_with_a_certified_object() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     drop(at_boundary(&path));
@@ -142,7 +142,7 @@ fn a_list_has_the_earlier_findings_about_blobs_with_a_certified_object() {
 
 // SF-110: whatever a node does later, with the snapshot it writes the same bytes.
 #[test]
-fn a_node_that_went_on_has_the_same_list_for_the_snapshot() {
+fn invalid_blobs_of_snapshot_ignores_changes_after_the_boundary() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let db = at_boundary(&path);
@@ -175,7 +175,7 @@ fn reopened(path: &Path) -> Db {
 }
 
 #[test]
-fn a_running_node_gives_the_list_from_a_view() {
+fn invalid_blobs_from_a_view_ignores_later_writes() {
     let dir = tempfile::tempdir().expect("a directory");
     let db = Arc::new(at_boundary(&dir.path().join("db")));
     let store = RocksDbStore::new(Arc::clone(&db));
@@ -191,7 +191,7 @@ fn a_running_node_gives_the_list_from_a_view() {
 }
 
 #[test]
-fn more_invalid_blobs_than_are_looked_for_at_once_are_all_listed() {
+fn invalid_blobs_is_complete_when_it_needs_several_passes() {
     const BLOBS: u32 = 300_000;
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
@@ -245,7 +245,7 @@ fn more_invalid_blobs_than_are_looked_for_at_once_are_all_listed() {
 }
 
 #[test]
-fn what_cannot_be_read_is_an_error_that_names_it() {
+fn invalid_blobs_rejects_an_unopened_table_a_chunk_and_corrupt_input() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let db = at_boundary(&path);
@@ -296,7 +296,7 @@ fn what_cannot_be_read_is_an_error_that_names_it() {
 }
 
 #[test]
-fn a_view_that_has_no_aggregate_says_so() {
+fn invalid_blobs_fails_on_a_view_without_the_aggregate_table() {
     struct Bare(Database);
     impl TableView for Bare {
         fn path(&self) -> &Path {

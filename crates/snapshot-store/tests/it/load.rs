@@ -41,7 +41,7 @@ fn sst_files(path: &Path) -> usize {
 }
 
 #[test]
-fn what_is_loaded_gives_the_same_snapshot() {
+fn bulk_load_round_trips_both_framings() {
     for name in ["sealed.bin", "counted.bin"] {
         let dir = tempfile::tempdir().expect("a directory");
         let db = dir.path().join("db");
@@ -70,7 +70,7 @@ fn what_is_loaded_gives_the_same_snapshot() {
 }
 
 #[test]
-fn the_rows_are_as_a_node_reads_them() {
+fn bulk_load_writes_rows_that_plain_rocksdb_can_read() {
     let dir = tempfile::tempdir().expect("a directory");
     let db = dir.path().join("db");
     bulk_load(&fixture("counted.bin"), &db, &Progress::new()).expect("a sound snapshot");
@@ -92,7 +92,7 @@ fn the_rows_are_as_a_node_reads_them() {
 }
 
 #[test]
-fn empty_tables_have_no_files_and_large_ones_have_several() {
+fn bulk_load_splits_large_tables_into_files_and_skips_empty_tables() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("s.bin");
     let header = SealedHeader::offline(Epoch(3));
@@ -131,7 +131,7 @@ fn empty_tables_have_no_files_and_large_ones_have_several() {
 }
 
 #[test]
-fn an_existing_directory_is_refused_and_left_alone() {
+fn bulk_load_rejects_a_non_empty_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("mine"), "mine").expect("write");
     let refused = bulk_load(&fixture("sealed.bin"), dir.path(), &Progress::new());
@@ -143,7 +143,7 @@ fn an_existing_directory_is_refused_and_left_alone() {
 }
 
 #[test]
-fn nothing_is_left_of_a_snapshot_that_is_refused() {
+fn bulk_load_leaves_no_database_if_the_snapshot_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let (path, db) = (dir.path().join("s.bin"), dir.path().join("db"));
     let whole = fs::read(fixture("sealed.bin")).expect("a fixture");

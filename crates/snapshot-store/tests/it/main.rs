@@ -1,6 +1,6 @@
-//! Databases to snapshots and back, through the public API on real databases.
+//! Tests the creation and restore of snapshots through the public API, on real databases.
 //!
-//! One program for all of it, since each would link RocksDB again.
+//! All tests are in one binary, because each additional binary would link RocksDB again.
 
 mod checkpoint;
 mod common;

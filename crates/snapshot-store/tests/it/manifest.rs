@@ -93,7 +93,7 @@ fn append(path: &Path, record: &[u8]) {
 }
 
 #[test]
-fn a_field_of_a_newer_rocksdb_is_refused() {
+fn open_rejects_an_unknown_manifest_field() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     append(&path.join("MANIFEST-000005"), b"\xcc\x01\x01");
@@ -108,7 +108,7 @@ fn a_field_of_a_newer_rocksdb_is_refused() {
 }
 
 #[test]
-fn whole_databases_pass_without_a_warning() {
+fn open_accepts_intact_databases_without_a_warning() {
     let fixture = Fixture::node_b();
     for path in [fixture.checkpoint(), fixture.unflushed()] {
         assert_eq!(outcome(&path, &fixture), Outcome::Same);
@@ -116,7 +116,7 @@ fn whole_databases_pass_without_a_warning() {
 }
 
 #[test]
-fn a_cut_checkpoint_never_gives_another_snapshot() {
+fn truncated_manifest_of_a_checkpoint_is_rejected() {
     let fixture = Fixture::node_b();
     let outcomes = cut_everywhere(&fixture.checkpoint(), &fixture);
     // Without its last record, which adds no file, the manifest needs a log that the checkpoint
@@ -126,7 +126,7 @@ fn a_cut_checkpoint_never_gives_another_snapshot() {
 }
 
 #[test]
-fn a_cut_database_never_gives_another_snapshot_without_a_warning() {
+fn truncated_manifest_of_a_database_with_a_wal_is_rejected() {
     let fixture = Fixture::node_b();
     let outcomes = cut_everywhere(&fixture.unflushed(), &fixture);
     // The logs that an older manifest needs are gone.
@@ -134,7 +134,7 @@ fn a_cut_database_never_gives_another_snapshot_without_a_warning() {
 }
 
 #[test]
-fn the_error_names_the_manifest_and_the_first_files() {
+fn truncated_manifest_error_names_the_first_unreferenced_files() {
     let fixture = Fixture::node_b();
     // The manifest before the checkpoint's own flush.
     let manifest = cut(&fixture.checkpoint(), 5027);
@@ -153,7 +153,7 @@ fn the_error_names_the_manifest_and_the_first_files() {
 }
 
 #[test]
-fn files_a_killed_node_left_are_a_warning_where_there_is_a_log() {
+fn unreferenced_sst_file_is_only_a_warning_for_a_killed_node() {
     let fixture = Fixture::node_b();
     let left = "000099.sst";
     for path in [fixture.checkpoint(), fixture.unflushed()] {
@@ -185,7 +185,7 @@ fn files_a_killed_node_left_are_a_warning_where_there_is_a_log() {
 }
 
 #[test]
-fn a_table_file_that_is_missing_is_named_or_not_needed() {
+fn open_reports_a_missing_sst_file_only_if_a_snapshot_needs_it() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     let mut named = Vec::new();
@@ -225,7 +225,7 @@ fn a_table_file_that_is_missing_is_named_or_not_needed() {
 }
 
 #[test]
-fn a_manifest_that_ends_in_a_record_of_several_fragments_is_read_where_rocksdb_reads_it() {
+fn manifest_with_a_torn_long_record_is_accepted_exactly_as_by_rocksdb() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let mut db = create_database(&path);

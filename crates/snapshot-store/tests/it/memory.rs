@@ -37,22 +37,30 @@ const ALLOWED_KIB: u64 = 32 * 1024;
 const ALLOWED_RESTORE_KIB: u64 = 56 * 1024;
 
 #[test]
-fn a_slow_output_does_not_make_rows_pile_up() {
+fn create_uses_bounded_memory_with_a_slow_output() {
     let dir = tempfile::tempdir().expect("a directory");
     write_flushed(dir.path());
     for threads in ["1", "2", "16"] {
-        let grown = grown_kib("creates_slowly", dir.path(), threads);
+        let grown = grown_kib(
+            "child_process_measures_memory_of_create",
+            dir.path(),
+            threads,
+        );
         assert!(grown < ALLOWED_KIB, "{grown} KiB with {threads} threads");
     }
 }
 
 #[test]
-fn a_restore_and_a_check_take_no_more_for_more_rows() {
+fn restore_and_check_use_bounded_memory() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path());
     // The most threads take the most memory.
     for threads in sweep::size(vec!["4"], vec!["1", "2", "4"]) {
-        let restored = grown_kib("restores_and_checks", dir.path(), threads);
+        let restored = grown_kib(
+            "child_process_measures_memory_of_restore_and_check",
+            dir.path(),
+            threads,
+        );
         assert!(
             restored < ALLOWED_RESTORE_KIB,
             "{restored} KiB with {threads} threads"
@@ -141,7 +149,7 @@ fn grown_kib(name: &str, path: &Path, threads: &str) -> u64 {
 
 /// The child: nothing without a snapshot to restore.
 #[test]
-fn restores_and_checks() {
+fn child_process_measures_memory_of_restore_and_check() {
     let Ok(path) = env::var(DATABASE) else { return };
     let path = Path::new(&path);
     let threads = env::var(THREADS).expect("given with it");
@@ -185,7 +193,7 @@ fn write_flushed(path: &Path) {
 
 /// The child: nothing without a database to read.
 #[test]
-fn creates_slowly() {
+fn child_process_measures_memory_of_create() {
     let Ok(path) = env::var(DATABASE) else { return };
     let threads = env::var(THREADS)
         .expect("given with it")

@@ -81,19 +81,25 @@ macro_rules! on {
     };
 }
 
-on!(a_plain_database, DBWithThreadMode<SingleThreaded>);
-on!(a_multi_threaded_database, DBWithThreadMode<MultiThreaded>);
 on!(
-    a_database_with_optimistic_transactions,
+    store_reads_index_and_takes_checkpoint_of_plain_db,
+    DBWithThreadMode<SingleThreaded>
+);
+on!(
+    store_reads_index_and_takes_checkpoint_of_threaded_db,
+    DBWithThreadMode<MultiThreaded>
+);
+on!(
+    store_reads_index_and_takes_checkpoint_of_transaction_db,
     OptimisticTransactionDB<SingleThreaded>
 );
 on!(
-    a_multi_threaded_database_with_optimistic_transactions,
+    store_reads_index_and_takes_checkpoint_of_threaded_transaction_db,
     OptimisticTransactionDB<MultiThreaded>
 );
 
 #[test]
-fn a_database_without_the_index_is_named() {
+fn store_names_the_missing_column_family_of_the_event_index() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = db_options();
     options.create_if_missing(true);
@@ -110,7 +116,7 @@ fn a_database_without_the_index_is_named() {
 }
 
 #[test]
-fn another_file_system_is_refused_before_all_is_copied() {
+fn create_checkpoint_rejects_another_file_system() {
     let (dir, other) = (database(), tempfile::tempdir_in("/dev/shm"));
     let device = |path: &Path| fs::metadata(path).expect("there").dev();
     let Some(other) = other
@@ -147,7 +153,7 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_checkpoint_with_a_file_missing_or_cut_is_not_whole() {
+fn check_checkpoint_rejects_missing_or_truncated_files() {
     let (_dir, path) = checkpoint();
     check_checkpoint(&path).expect("whole");
     let tables = files(&path, "sst");
@@ -175,7 +181,7 @@ fn a_checkpoint_with_a_file_missing_or_cut_is_not_whole() {
 }
 
 #[test]
-fn a_checkpoint_may_have_merges_in_its_log() {
+fn check_checkpoint_accepts_merge_operands_in_the_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("checkpoint");
     let db = create_database(&path);
@@ -192,7 +198,7 @@ fn a_checkpoint_may_have_merges_in_its_log() {
 }
 
 #[test]
-fn a_log_that_other_threads_wrote_to_may_be_cut_off() {
+fn check_checkpoint_only_warns_of_a_torn_wal() {
     let (_dir, path) = checkpoint();
     // What RocksDB has copied of a record that was being written: a header, and half of what it
     // announces.
@@ -220,7 +226,7 @@ fn a_log_that_other_threads_wrote_to_may_be_cut_off() {
 }
 
 #[test]
-fn a_check_writes_nothing() {
+fn check_checkpoint_writes_nothing() {
     let (_dir, path) = checkpoint();
     let listing = || {
         let mut names: Vec<_> = fs::read_dir(&path)

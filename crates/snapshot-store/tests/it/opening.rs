@@ -73,7 +73,7 @@ fn database_with_three_logs(path: &Path) {
 }
 
 #[test]
-fn a_log_that_is_missing_as_a_whole_is_an_error() {
+fn open_rejects_a_database_whose_only_wal_is_missing() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     fs::remove_file(path.join(NODE_LOG)).expect("removed");
@@ -122,7 +122,7 @@ fn a_log_that_is_missing_as_a_whole_is_an_error() {
 }
 
 #[test]
-fn any_of_several_logs_is_missed() {
+fn open_fails_if_any_of_several_wals_is_missing() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     database_with_three_logs(&path);
@@ -141,7 +141,7 @@ fn any_of_several_logs_is_missed() {
 }
 
 #[test]
-fn logs_of_which_no_row_is_needed_may_be_gone() {
+fn open_does_not_need_wals_whose_rows_are_flushed() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let mut db = create_database(&path);
@@ -161,7 +161,7 @@ fn logs_of_which_no_row_is_needed_may_be_gone() {
 }
 
 #[test]
-fn a_database_that_was_closed_has_all_its_logs() {
+fn open_accepts_a_cleanly_closed_database() {
     let dir = tempfile::tempdir().expect("a directory");
     for rows in [0, 1, 100] {
         let path = dir.path().join(format!("{rows} rows"));
@@ -174,7 +174,7 @@ fn a_database_that_was_closed_has_all_its_logs() {
 }
 
 #[test]
-fn logs_and_tables_in_other_directories_are_refused() {
+fn open_rejects_wals_and_sst_files_in_other_directories() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let options = path.join("OPTIONS-000007");
@@ -214,7 +214,7 @@ fn logs_and_tables_in_other_directories_are_refused() {
 }
 
 #[test]
-fn a_database_over_several_directories_is_refused_and_not_called_damaged() {
+fn open_rejects_several_db_paths_without_reporting_corruption() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     drop(create_database(&path));
@@ -245,7 +245,7 @@ fn a_database_over_several_directories_is_refused_and_not_called_damaged() {
 }
 
 #[test]
-fn tables_in_a_format_that_rocksdb_does_not_know_are_not_called_corrupt() {
+fn open_rejects_a_newer_sst_format_without_reporting_corruption() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     let manifest = read_manifest(&path).expect("intact");
@@ -276,7 +276,7 @@ fn start(path: &Path) -> Db {
 }
 
 #[test]
-fn a_node_that_starts_while_its_database_is_opened_is_noticed() {
+fn open_detects_a_node_that_starts_concurrently() {
     for when in [OpenStep::Examined, OpenStep::Opened] {
         for stops in [false, true] {
             for allow_live in [false, true] {
@@ -313,7 +313,7 @@ fn a_node_that_starts_while_its_database_is_opened_is_noticed() {
 }
 
 #[test]
-fn a_node_that_starts_after_that_changes_nothing() {
+fn open_database_is_unaffected_by_a_node_that_starts_later() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let database = open(&path).expect("whole");
@@ -327,7 +327,7 @@ fn a_node_that_starts_after_that_changes_nothing() {
 }
 
 #[test]
-fn only_an_incomplete_last_record_of_the_last_log_is_tolerated() {
+fn tolerate_torn_tail_accepts_only_an_incomplete_last_record() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);
@@ -362,7 +362,7 @@ fn only_an_incomplete_last_record_of_the_last_log_is_tolerated() {
 }
 
 #[test]
-fn the_last_record_of_a_killed_node_is_dropped_as_the_node_drops_it() {
+fn open_drops_the_torn_last_record_of_a_killed_node() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);
@@ -404,7 +404,7 @@ fn the_last_record_of_a_killed_node_is_dropped_as_the_node_drops_it() {
 }
 
 #[test]
-fn zeroes_behind_the_last_record_cost_no_row() {
+fn open_ignores_trailing_zeroes_in_the_wal_and_manifest() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     for (name, zeroes) in [("MANIFEST-000005", 4096), (NODE_LOG, 3), (NODE_LOG, 70_000)] {
@@ -418,7 +418,7 @@ fn zeroes_behind_the_last_record_cost_no_row() {
 }
 
 #[test]
-fn reading_deletes_no_file_of_a_database() {
+fn open_does_not_delete_trash_files() {
     let fixture = Fixture::node_b();
     fs::write(fixture.checkpoint().join(TRASH), "deleted slowly").expect("written");
     for path in [fixture.tracked(), fixture.checkpoint()] {
@@ -434,13 +434,13 @@ fn reading_deletes_no_file_of_a_database() {
 const WITHOUT_TMPDIR: &str = "OPENING_WITHOUT_TMPDIR";
 
 #[test]
-fn a_missing_temporary_directory_keeps_no_database_from_being_read() {
+fn open_works_without_a_temporary_directory() {
     if let Some(path) = env::var_os(WITHOUT_TMPDIR) {
         assert!(!env::temp_dir().exists());
         return println!("opened: {:?}", open(path.as_ref()));
     }
     let fixture = Fixture::node_b();
-    let test = "opening::a_missing_temporary_directory_keeps_no_database_from_being_read";
+    let test = "opening::open_works_without_a_temporary_directory";
     let output = test_support::child(test)
         .env("TMPDIR", "/nonexistent")
         .env(WITHOUT_TMPDIR, fixture.tracked())
@@ -451,7 +451,7 @@ fn a_missing_temporary_directory_keeps_no_database_from_being_read() {
 }
 
 #[test]
-fn a_record_whose_length_was_raised_is_damage() {
+fn tolerate_torn_tail_rejects_a_corrupt_record_length() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);

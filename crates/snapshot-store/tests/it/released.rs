@@ -100,7 +100,7 @@ fn released_open_checkpoint_functions_open_the_tables_of_their_version() {
 }
 
 #[test]
-fn released_verified_snapshot_is_the_same_summary() {
+fn released_verified_snapshot_matches_the_versioned_summary() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.bin");
     fs::write(&file, rows::snapshot(Epoch(7), 10)).unwrap();

@@ -1,6 +1,6 @@
-//! Restores over real files and databases, and checks of what came out.
+//! Tests restores on real files and databases, and the consistency check of the tables.
 //!
-//! `support` has what they share; the other modules have one subject each.
+//! Most shared helpers are in `support`, `model` and `replace`.
 
 mod aggregate;
 mod check;

@@ -154,8 +154,8 @@ fn data_files(path: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn open_running_needs_one_attempt_if_all_files_are_replaced_during_the_pass() {
-    let test = "open_running_needs_one_attempt_if_all_files_are_replaced_during_the_pass";
+fn open_running_needs_no_retry_if_all_files_are_replaced_concurrently() {
+    let test = "open_running_needs_no_retry_if_all_files_are_replaced_concurrently";
     let dir = tempfile::tempdir().expect("a directory");
     let Some(mut node) = Node::start(test, dir.path()) else {
         return;

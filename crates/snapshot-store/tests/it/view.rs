@@ -125,17 +125,20 @@ macro_rules! on {
     };
 }
 
-on!(of_a_plain_database, DBWithThreadMode<SingleThreaded>);
 on!(
-    of_a_multi_threaded_database,
+    view_ignores_later_writes_to_plain_db,
+    DBWithThreadMode<SingleThreaded>
+);
+on!(
+    view_ignores_later_writes_to_threaded_db,
     DBWithThreadMode<MultiThreaded>
 );
 on!(
-    of_a_database_with_optimistic_transactions,
+    view_ignores_later_writes_to_transaction_db,
     OptimisticTransactionDB<SingleThreaded>
 );
 on!(
-    of_a_multi_threaded_database_with_optimistic_transactions,
+    view_ignores_later_writes_to_threaded_transaction_db,
     OptimisticTransactionDB<MultiThreaded>
 );
 
@@ -161,7 +164,7 @@ fn open_lenient(path: &Path, note: Option<fn(&[u8])>) -> DBWithThreadMode<MultiT
 }
 
 #[test]
-fn an_operand_that_the_node_skips_fails_the_file_and_names_the_row() {
+fn view_scan_fails_if_the_node_reports_a_skipped_operand() {
     let dir = tempfile::tempdir().expect("a directory");
     type Note = fn(&[u8]);
     let notes: [Option<Note>; 3] = [
@@ -204,7 +207,7 @@ fn an_operand_that_the_node_skips_fails_the_file_and_names_the_row() {
 }
 
 #[test]
-fn a_database_that_does_not_honour_views_gives_none() {
+fn view_is_unavailable_with_inplace_update_support() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     write_database(&path, (0..10).map(|n| epoch_row(n, u64::from(n))));

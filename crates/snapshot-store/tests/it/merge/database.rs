@@ -234,32 +234,32 @@ fn assert_merges_alike(family: ColumnFamily, histories: impl Strategy<Value = Ve
 }
 
 #[test]
-fn per_object_rows_merge_alike() {
+fn merge_of_object_rows_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::PerObjectBlobInfo, lives());
 }
 
 #[test]
-fn pooled_rows_merge_alike() {
+fn merge_of_pooled_rows_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::PerObjectPooledBlobInfo, pooled_lives());
 }
 
 #[test]
-fn storage_pool_rows_merge_alike() {
+fn merge_of_storage_pools_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::StoragePoolInfo, pools());
 }
 
 #[test]
-fn aggregate_rows_merge_alike() {
+fn merge_of_aggregate_rows_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::AggregateBlobInfo, blob_histories());
 }
 
 #[test]
-fn cursors_merge_alike() {
+fn merge_of_cursors_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::EventCursor, steps());
 }
 
 #[test]
-fn a_deletion_between_operands_starts_a_new_row() {
+fn merge_starts_a_new_row_after_a_deletion() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);

@@ -111,7 +111,7 @@ fn assert_row_2_fails(db: &Db, failures: &MergeFailures, family: ColumnFamily, c
 }
 
 #[test]
-fn a_bad_operand_fails_the_row_wherever_it_lies() {
+fn merge_fails_on_a_truncated_operand_in_memtable_wal_or_sst_file() {
     for family in WITH_OPERANDS {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let failures = MergeFailures::new();
@@ -185,7 +185,7 @@ fn a_bad_operand_fails_the_row_wherever_it_lies() {
 }
 
 #[test]
-fn an_operand_that_does_not_fit_fails_the_row() {
+fn merge_fails_on_an_operand_that_cannot_be_applied() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -235,7 +235,7 @@ fn an_operand_that_does_not_fit_fails_the_row() {
 }
 
 #[test]
-fn a_stored_value_that_cannot_be_read_fails_the_row() {
+fn merge_fails_on_an_undecodable_stored_value() {
     for family in WITH_OPERANDS {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let failures = MergeFailures::new();
@@ -253,7 +253,7 @@ fn a_stored_value_that_cannot_be_read_fails_the_row() {
 }
 
 #[test]
-fn a_reader_can_go_on_behind_the_row() {
+fn merge_failure_still_lets_an_iterator_seek_past_the_row() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -282,7 +282,7 @@ fn a_reader_can_go_on_behind_the_row() {
 }
 
 #[test]
-fn only_so_many_failures_are_kept_and_each_row_once() {
+fn merge_failures_keep_only_the_latest_rows_without_duplicates() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -305,7 +305,7 @@ fn only_so_many_failures_are_kept_and_each_row_once() {
 }
 
 #[test]
-fn clones_share_what_they_collect() {
+fn merge_failures_are_shared_between_clones() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -316,7 +316,7 @@ fn clones_share_what_they_collect() {
 }
 
 #[test]
-fn a_failure_reads_well() {
+fn merge_failure_message_names_the_key_table_and_cause() {
     let failure = |column_family, key: &[u8], cause| {
         MergeFailure {
             column_family,
@@ -364,7 +364,7 @@ fn a_failure_reads_well() {
 }
 
 #[test]
-fn a_row_without_operands_is_not_merged_and_not_checked() {
+fn merge_does_not_validate_a_row_without_operands() {
     // Values are what the scan checks; the operators see only rows that have operands.
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();

@@ -72,17 +72,17 @@ fn rows_match_the_node(archive: &str) {
 }
 
 #[test]
-fn rows_of_a_checkpoint_are_those_of_the_node() {
+fn merge_matches_a_real_node_on_its_checkpoint() {
     rows_match_the_node("checkpoint_epoch_11");
 }
 
 #[test]
-fn rows_of_a_copy_with_unflushed_writes_are_those_of_the_node() {
+fn merge_matches_a_real_node_on_its_unflushed_database() {
     rows_match_the_node("db_boundary_unflushed");
 }
 
 #[test]
-fn values_of_the_node_decode_and_encode_to_themselves() {
+fn value_encoding_round_trips_the_rows_of_a_real_node() {
     let rows = expected(ColumnFamily::AggregateBlobInfo);
     assert_eq!(rows.len(), 284);
     for (_, value) in rows {
@@ -154,7 +154,7 @@ const WITHOUT_TRACE: [&str; 4] = [
 ];
 
 #[test]
-fn writer_options_are_those_of_the_node() {
+fn writer_options_match_a_real_node() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let node = options_file(&unpack("checkpoint_epoch_11", dir.path()));
     let path = dir.path().join("ours");

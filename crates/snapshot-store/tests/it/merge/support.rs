@@ -1,4 +1,4 @@
-//! Short names for what every test here needs, and databases to put it in.
+//! Helpers that open, read and write a database with the node's merge operators.
 
 use std::path::Path;
 
@@ -13,17 +13,18 @@ use snapshot_store::options::{reader_options, writer_options};
 use crate::common::db_options;
 pub(crate) use test_support::rows::{blob, event, object};
 
+/// A key and its value.
 pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
 
 fn open(
     path: &Path,
     failures: &MergeFailures,
     column_options: impl Fn(ColumnFamily, &MergeFailures) -> Options,
-    open: impl FnOnce(&Path, Vec<ColumnFamilyDescriptor>) -> Result<Db, rocksdb::Error>,
+    open_db: impl FnOnce(&Path, Vec<ColumnFamilyDescriptor>) -> Result<Db, rocksdb::Error>,
 ) -> Db {
     let families = ColumnFamily::ALL
         .map(|family| ColumnFamilyDescriptor::new(family.name(), column_options(family, failures)));
-    open(path, families.into()).expect("the database opens")
+    open_db(path, families.into()).expect("the database opens")
 }
 
 /// Opens a database as a node does; creates it if there is none.

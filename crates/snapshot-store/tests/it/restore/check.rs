@@ -11,7 +11,7 @@ use snapshot_store::{Database, Db, OpenOptions};
 use test_support::rows;
 
 use super::model::{self, Numbers, Row};
-use super::support::{event, restored, rows, snapshot_file, told};
+use super::support::{event, options_with_cursor, restored, rows, snapshot_file};
 use crate::common::{Fixture, check_v1, create_database};
 
 fn checked(path: &Path, epoch: Option<u32>) -> (CheckReport, Vec<Violation>) {
@@ -32,7 +32,7 @@ fn checked(path: &Path, epoch: Option<u32>) -> (CheckReport, Vec<Violation>) {
 }
 
 #[test]
-fn a_node_s_tables_agree() {
+fn check_accepts_the_tables_of_a_real_node_at_their_epoch() {
     let node = Fixture::node_b();
     for path in [node.checkpoint(), node.unflushed()] {
         let (report, found) = checked(&path, Some(11));
@@ -60,7 +60,12 @@ fn database(dir: &Path) -> (std::path::PathBuf, Vec<Row>) {
     let pool = rows::pool_row(1, 12);
     objects.push((POOL, Record::StoragePoolInfo(pool)));
     let target = dir.join("db");
-    restored(&snapshot_file(dir, 5, &objects), &target, &told(100)).unwrap();
+    restored(
+        &snapshot_file(dir, 5, &objects),
+        &target,
+        &options_with_cursor(100),
+    )
+    .unwrap();
     (target, objects)
 }
 
@@ -93,7 +98,7 @@ fn an_object(objects: &[Row]) -> ([u8; 32], snapshot_format::PerObjectBlobInfoV1
 }
 
 #[test]
-fn each_object_is_looked_at_by_itself() {
+fn check_reports_expired_deleted_and_contradictory_objects() {
     let family = ColumnFamily::PerObjectBlobInfo;
     let changed = |change: fn(&mut snapshot_format::PerObjectBlobInfoV1)| {
         let mut key = [0; 32];
@@ -138,7 +143,7 @@ fn each_object_is_looked_at_by_itself() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn check_reports_malformed_keys_and_values() {
     let found = found_after(|db, _| {
         for table in Table::ALL {
             put(db, table.into(), b"short", b"");
@@ -164,7 +169,7 @@ fn what_cannot_be_read_is_named() {
 }
 
 #[test]
-fn pools_that_are_gone_or_ended_are_found_at_their_objects() {
+fn check_reports_each_object_of_a_missing_or_expired_pool() {
     let pooled = |objects: &[Row]| {
         let is = |(_, record): &&Row| matches!(record, Record::PerObjectPooledBlobInfo(_));
         objects.iter().filter(is).count()
@@ -195,7 +200,7 @@ fn pools_that_are_gone_or_ended_are_found_at_their_objects() {
 
 /// The rows of `aggregate_blob_info`, changed one at a time.
 #[test]
-fn every_field_that_must_agree_is_compared() {
+fn check_reports_each_aggregate_field_that_contradicts_the_objects() {
     let family = ColumnFamily::AggregateBlobInfo;
     let dir = tempfile::tempdir().unwrap();
     let (target, _) = database(dir.path());
@@ -271,7 +276,7 @@ fn wrong(row: &BlobInfo) -> Vec<BlobInfo> {
 }
 
 #[test]
-fn rows_without_objects_and_objects_without_rows_are_found() {
+fn check_reports_missing_and_orphaned_aggregate_rows() {
     let family = ColumnFamily::AggregateBlobInfo;
     let mut blob_id = BlobId::ZERO;
     let found = found_after(|db, objects| {
@@ -314,7 +319,7 @@ fn rows_without_objects_and_objects_without_rows_are_found() {
 }
 
 #[test]
-fn a_node_that_still_fetches_a_blob_is_healthy() {
+fn check_accepts_a_cursor_that_lags_the_latest_handled_event() {
     // The cursor waits for the blob, and later events are handled meanwhile.
     let found = found_after(|db, _| {
         let index = 100_u64.to_le_bytes();
@@ -325,7 +330,7 @@ fn a_node_that_still_fetches_a_blob_is_healthy() {
 
 /// Objects that a merge operator's value stands for count as any.
 #[test]
-fn pooled_rows_are_decoded_as_the_format_does() {
+fn check_reports_a_pooled_object_certified_before_registration() {
     let found = found_after(|db, objects| {
         let pooled = objects.iter().find_map(|(key, record)| match record {
             Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => Some((key, *row)),

@@ -32,7 +32,7 @@ fn write_chunks(dir: &Path, rows: &[Row], count: usize) -> Vec<PathBuf> {
 }
 
 #[test]
-fn chunks_in_any_order_are_the_whole() {
+fn restore_of_shuffled_chunks_matches_the_single_file() {
     let dir = tempfile::tempdir().unwrap();
     let rows = model::objects(&mut Numbers(1), 100);
     let whole = snapshot_file(dir.path(), 5, &rows);
@@ -54,7 +54,7 @@ fn chunks_in_any_order_are_the_whole() {
 }
 
 #[test]
-fn sets_that_are_not_whole_are_refused() {
+fn restore_rejects_missing_or_duplicate_chunks() {
     let dir = tempfile::tempdir().unwrap();
     let rows = model::objects(&mut Numbers(2), 90);
     let chunks = write_chunks(dir.path(), &rows, 3);

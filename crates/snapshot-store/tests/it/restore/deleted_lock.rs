@@ -40,7 +40,7 @@ fn deleted_lock_does_not_hide_a_running_node() {
 }
 
 #[test]
-fn deleted_lock_is_no_obstacle_in_a_hard_linked_copy_of_a_running_node() {
+fn deleted_lock_is_accepted_in_a_hard_linked_copy_of_a_running_node() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);
@@ -56,7 +56,7 @@ fn deleted_lock_is_no_obstacle_in_a_hard_linked_copy_of_a_running_node() {
 }
 
 #[test]
-fn deleted_lock_is_no_obstacle_while_a_backup_reads_the_files() {
+fn deleted_lock_is_accepted_while_a_backup_reads_the_files() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);
@@ -71,7 +71,7 @@ fn deleted_lock_is_no_obstacle_while_a_backup_reads_the_files() {
 }
 
 #[test]
-fn deleted_lock_of_a_node_in_another_container_is_noticed_by_its_writes() {
+fn repair_detects_a_node_without_a_lock_by_its_wal_writes() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);

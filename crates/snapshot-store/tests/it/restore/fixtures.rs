@@ -12,7 +12,7 @@ use snapshot_format::{Epoch, EventId, Header, SealedHeader, TransactionDigest};
 use snapshot_store::restore::{Action, RestoreOptions, RestoreWarning};
 use snapshot_store::{CreateOptions, Database, OpenOptions};
 
-use super::support::{all_rows, restored, rows, snapshot_tables, told};
+use super::support::{all_rows, options_with_cursor, restored, rows, snapshot_tables};
 use crate::common::{Fixture, create_v1};
 
 fn fixture(name: &str) -> PathBuf {
@@ -22,7 +22,7 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 #[test]
-fn both_framings_restore_to_the_original_tables() {
+fn restore_reproduces_the_original_tables_from_both_framings() {
     let original = Fixture::node_b();
     let expected = all_rows(&original.checkpoint());
     for name in ["counted.bin", "sealed.bin"] {
@@ -49,7 +49,7 @@ fn both_framings_restore_to_the_original_tables() {
 }
 
 #[test]
-fn the_cursor_is_that_of_the_snapshot_or_as_told_or_absent() {
+fn restore_sets_the_cursor_only_from_the_snapshot_or_the_options() {
     let dir = tempfile::tempdir().unwrap();
     let cursor_rows = |name: &str| {
         let target = dir.path().join(name);
@@ -77,8 +77,13 @@ fn the_cursor_is_that_of_the_snapshot_or_as_told_or_absent() {
         event_seq: 1,
     };
     assert_eq!(cursor_rows("own"), row(own, 35_938));
-    restored(&fixture("sealed.bin"), &dir.path().join("told"), &told(100)).unwrap();
-    let event_id = told(100).cursor.event_id.unwrap();
+    restored(
+        &fixture("sealed.bin"),
+        &dir.path().join("told"),
+        &options_with_cursor(100),
+    )
+    .unwrap();
+    let event_id = options_with_cursor(100).cursor.event_id.unwrap();
     assert_eq!(cursor_rows("told"), row(event_id, 99));
 
     let report = restored(&fixture("sealed.bin"), &dir.path().join("none"), &none).unwrap();
@@ -88,7 +93,7 @@ fn the_cursor_is_that_of_the_snapshot_or_as_told_or_absent() {
 
 /// What the rows of the node itself say, and the rebuilt ones, field by field.
 #[test]
-fn the_aggregate_rows_are_the_node_s_wherever_a_snapshot_can_tell() {
+fn aggregate_rebuild_matches_a_real_node_in_all_derivable_fields() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let file = fixture("counted.bin");
@@ -177,7 +182,7 @@ fn exact(row: &ValidBlobInfoV2) -> Exact {
 }
 
 #[test]
-fn rows_from_after_the_boundary_cause_a_warning() {
+fn restore_warns_of_rows_from_after_the_boundary() {
     let database = Database::open(&Fixture::node_b().checkpoint(), &OpenOptions::default());
     let (database, dir) = (database.expect("sound"), tempfile::tempdir().unwrap());
     // The rows are those of the boundary to epoch 11.
@@ -190,7 +195,7 @@ fn rows_from_after_the_boundary_cause_a_warning() {
             dir.path().join(epoch.to_string()),
         );
         fs::write(&file, bytes).unwrap();
-        let report = restored(&file, &target, &told(100)).unwrap();
+        let report = restored(&file, &target, &options_with_cursor(100)).unwrap();
         let late = |warning: &RestoreWarning| matches!(warning, RestoreWarning::TakenLate { .. });
         assert_eq!(report.warnings.iter().any(late), is_late, "{epoch}");
     }

@@ -17,7 +17,7 @@ use snapshot_store::wal::read_manifest;
 use snapshot_store::{Database, Db, WalRecovery};
 use tempfile::TempDir;
 
-use super::older_wal::{blobs_where, claims_metadata, keys, recovering};
+use super::older_wal::{blobs_where, has_metadata_flag, keys, recovering};
 use super::replace::{options, snapshot};
 use super::support::{names, restored};
 use crate::common::{create_database, db_options};
@@ -162,7 +162,7 @@ impl Node {
     }
 
     fn assert_claims_only_what_it_has(&self) {
-        let claimed = blobs_where(&self.db, claims_metadata);
+        let claimed = blobs_where(&self.db, has_metadata_flag);
         assert_eq!(claimed, keys(&self.db, METADATA));
     }
 }
@@ -193,7 +193,7 @@ fn lost_writes_repair_keeps_the_later_log_and_warns_of_missing_metadata() {
 }
 
 #[test]
-fn lost_writes_warning_needs_damage_and_not_only_the_option() {
+fn lost_writes_warning_is_omitted_if_the_wal_is_intact() {
     assert!(!warns_of_metadata(&Node::new().repair()));
 }
 
@@ -219,13 +219,13 @@ fn lost_writes_warning_is_repeated_until_the_node_has_started() {
 }
 
 #[test]
-fn lost_writes_repair_corrects_the_flags_after_a_start_has_hidden_the_gap() {
+fn lost_writes_repair_corrects_metadata_flags_after_a_node_restart() {
     let node = Node::flushing(&[AGGREGATE]);
     node.older.damage(Damage::Truncated);
     drop(create_database(&node.db));
     condition(&node.db).unwrap();
     assert_ne!(
-        blobs_where(&node.db, claims_metadata),
+        blobs_where(&node.db, has_metadata_flag),
         keys(&node.db, METADATA)
     );
 
@@ -250,7 +250,7 @@ fn lost_writes_repair_reads_no_slivers() {
 }
 
 #[test]
-fn lost_writes_in_two_logs_leave_the_start_of_each() {
+fn lost_writes_repair_keeps_the_start_of_each_corrupt_log() {
     let node = Node::new();
     node.older.damage(Damage::FlippedBit);
     node.newer.damage(Damage::FlippedBit);
@@ -364,7 +364,7 @@ fn lost_writes_after_a_repair_are_still_refused() {
 }
 
 #[test]
-fn lost_writes_repair_announces_the_metadata_and_shows_its_progress() {
+fn lost_writes_repair_reports_size_and_progress_of_the_metadata_scan() {
     let node = Node::new();
     let plan = |options| {
         let source = Source::open(&[snapshot(node.dir.path())]).unwrap();

@@ -1,5 +1,8 @@
-//! A second, naive rebuilding of `aggregate_blob_info`, written from the rules alone, with a switch
-//! for breaking each of them; and made-up tables on which each break shows.
+//! A naive, independent model of how a restore rebuilds `aggregate_blob_info`, and a generator of
+//! object rows.
+//!
+//! The model can break each of its rules on purpose. If the result then changes, the generated rows
+//! exercise that rule.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -14,10 +17,10 @@ use snapshot_format::{
 
 use super::support::event;
 
-/// A row of one of the object tables.
+/// A row's key and decoded value.
 pub(crate) type Row = ([u8; 32], Record);
 
-/// A rule that is broken.
+/// A deliberate mistake in the model. Each variant is named after the wrong behavior.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Broken {
     AlwaysV1,
@@ -42,7 +45,7 @@ pub(crate) enum Broken {
     PooledCertifiedIsTotal,
 }
 
-/// All of them.
+/// All variants of [`Broken`].
 pub(crate) const BROKEN: [Broken; 20] = [
     Broken::AlwaysV1,
     Broken::AlwaysV2,
@@ -66,43 +69,46 @@ pub(crate) const BROKEN: [Broken; 20] = [
     Broken::PooledCertifiedIsTotal,
 ];
 
-/// The objects of a blob ID: those that own their storage, and when the pooled ones were certified.
-type Group = (Vec<(ObjectId, PerObjectBlobInfoV1)>, Vec<Option<Epoch>>);
+/// The objects of one blob.
+#[derive(Default)]
+struct Group {
+    /// The objects that own their storage, and so are not in a pool.
+    owned: Vec<(ObjectId, PerObjectBlobInfoV1)>,
+    /// The `certified_epoch` of each object in a pool.
+    pooled: Vec<Option<Epoch>>,
+}
 
-/// The rows that follow from `rows`, with one rule broken if told so.
+/// Computes `aggregate_blob_info` from `rows`, with the mistake `broken` if one is given.
 pub(crate) fn rebuild(rows: &[Row], broken: Option<Broken>) -> BTreeMap<BlobId, BlobInfo> {
-    let is = |rule| broken == Some(rule);
+    let has_mistake = |mistake| broken == Some(mistake);
     let mut groups: BTreeMap<BlobId, Group> = BTreeMap::new();
     for (key, record) in rows {
         match record {
             Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(row)) => {
-                if !row.deleted || is(Broken::DeletedRowsCount) {
+                if !row.deleted || has_mistake(Broken::DeletedRowsCount) {
                     let group = groups.entry(row.blob_id).or_default();
-                    group.0.push((ObjectId::new(*key), *row));
+                    group.owned.push((ObjectId::new(*key), *row));
                 }
             }
             Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => {
                 let group = groups.entry(row.blob_id).or_default();
-                group.1.push(row.certified_epoch);
+                group.pooled.push(row.certified_epoch);
             }
             Record::StoragePoolInfo(_) => {}
         }
     }
     groups
         .into_iter()
-        .map(|(blob_id, (owned, pooled))| (blob_id, row(&owned, &pooled, broken)))
+        .map(|(blob_id, group)| (blob_id, aggregate_row(&group, broken)))
         .collect()
 }
 
-fn row(
-    owned: &[(ObjectId, PerObjectBlobInfoV1)],
-    pooled: &[Option<Epoch>],
-    broken: Option<Broken>,
-) -> BlobInfo {
-    let is = |rule| broken == Some(rule);
+fn aggregate_row(group: &Group, broken: Option<Broken>) -> BlobInfo {
+    let Group { owned, pooled } = group;
+    let has_mistake = |mistake| broken == Some(mistake);
     let deletable: Vec<_> = owned
         .iter()
-        .filter(|(_, row)| row.deletable || is(Broken::PermanentCountsAsDeletable))
+        .filter(|(_, row)| row.deletable || has_mistake(Broken::PermanentCountsAsDeletable))
         .collect();
     let permanent: Vec<_> = owned.iter().filter(|(_, row)| !row.deletable).collect();
     let certified = |rows: &[&(ObjectId, PerObjectBlobInfoV1)]| -> Vec<_> {
@@ -114,26 +120,27 @@ fn row(
     let permanent_certified = certified(&permanent);
     let all_permanent: Vec<_> = permanent.iter().map(|row| **row).collect();
 
-    let since = owned
+    let owned_epochs = owned
         .iter()
-        .filter(|(_, row)| !(row.deletable && is(Broken::CertifiedSinceWithoutDeletable)))
+        .filter(|(_, row)| !(row.deletable && has_mistake(Broken::CertifiedSinceWithoutDeletable)))
         .filter_map(|(_, row)| row.certified_epoch);
-    let since_pooled = pooled
+    let pooled_epochs = pooled
         .iter()
-        .filter(|_| !is(Broken::CertifiedSinceWithoutPooled))
+        .filter(|_| !has_mistake(Broken::CertifiedSinceWithoutPooled))
         .flatten()
         .copied();
-    let since: Vec<Epoch> = since.chain(since_pooled).collect();
-    let initial_certified_epoch = if is(Broken::CertifiedSinceLatest) {
-        since.iter().max()
+    let certified_epochs: Vec<Epoch> = owned_epochs.chain(pooled_epochs).collect();
+    let initial_certified_epoch = if has_mistake(Broken::CertifiedSinceLatest) {
+        certified_epochs.iter().max()
     } else {
-        since.iter().min()
+        certified_epochs.iter().min()
     };
-    let seen = |rows: Vec<Epoch>| {
-        if is(Broken::LatestSeenIsEarliest) {
-            rows.into_iter().min()
+
+    let latest_seen = |epochs: Vec<Epoch>| {
+        if has_mistake(Broken::LatestSeenIsEarliest) {
+            epochs.into_iter().min()
         } else {
-            rows.into_iter().max()
+            epochs.into_iter().max()
         }
     };
     let ends: Vec<Epoch> = deletable.iter().map(|(_, row)| row.end_epoch).collect();
@@ -141,29 +148,30 @@ fn row(
         .iter()
         .map(|(_, row)| row.end_epoch)
         .collect();
-    let total_of = if is(Broken::PermanentCountsOnlyCertified) {
+
+    let counted_in_total = if has_mistake(Broken::PermanentCountsOnlyCertified) {
         &permanent_certified
     } else {
         &all_permanent
     };
-    let certified_of = if is(Broken::CertifiedCountsAll) {
+    let counted_as_certified = if has_mistake(Broken::CertifiedCountsAll) {
         &all_permanent
     } else {
         &permanent_certified
     };
-    let permanent_total = latest(total_of, broken);
-    let mut permanent_certified = latest(certified_of, broken);
-    if let (true, Some(certified), Some(total)) = (
-        is(Broken::CertifiedTakesTotalsEnd),
-        &mut permanent_certified,
-        permanent_total,
-    ) {
+    let permanent_total = summarize_permanent(counted_in_total, broken);
+    let mut permanent_certified = summarize_permanent(counted_as_certified, broken);
+    if has_mistake(Broken::CertifiedTakesTotalsEnd)
+        && let Some(certified) = &mut permanent_certified
+        && let Some(total) = permanent_total
+    {
         certified.end_epoch = total.end_epoch;
     }
+
     let v1 = ValidBlobInfoV1 {
-        is_metadata_stored: is(Broken::MetadataStored),
+        is_metadata_stored: has_mistake(Broken::MetadataStored),
         count_deletable_total: count(deletable.len()),
-        count_deletable_certified: if is(Broken::DeletableCertifiedIsTotal) {
+        count_deletable_certified: if has_mistake(Broken::DeletableCertifiedIsTotal) {
             count(deletable.len())
         } else {
             count(deletable_certified.len())
@@ -171,26 +179,29 @@ fn row(
         permanent_total,
         permanent_certified,
         initial_certified_epoch: initial_certified_epoch.copied(),
-        latest_seen_deletable_registered_end_epoch: seen(
-            if is(Broken::LatestSeenOfCertifiedOnly) {
+        latest_seen_deletable_registered_end_epoch: latest_seen(
+            if has_mistake(Broken::LatestSeenOfCertifiedOnly) {
                 certified_ends.clone()
             } else {
                 ends.clone()
             },
         ),
-        latest_seen_deletable_certified_end_epoch: seen(if is(Broken::LatestSeenCertifiedOfAll) {
-            ends
-        } else {
-            certified_ends
-        }),
+        latest_seen_deletable_certified_end_epoch: latest_seen(
+            if has_mistake(Broken::LatestSeenCertifiedOfAll) {
+                ends
+            } else {
+                certified_ends
+            },
+        ),
     };
-    let v2 = (!pooled.is_empty() || is(Broken::AlwaysV2)) && !is(Broken::AlwaysV1);
-    if !v2 {
+    let is_v2 =
+        (!pooled.is_empty() || has_mistake(Broken::AlwaysV2)) && !has_mistake(Broken::AlwaysV1);
+    if !is_v2 {
         return BlobInfo::V1(BlobInfoV1::Valid(v1));
     }
     BlobInfo::V2(BlobInfoV2::Valid(ValidBlobInfoV2 {
         count_pooled_refs_total: count(pooled.len()),
-        count_pooled_refs_certified: if is(Broken::PooledCertifiedIsTotal) {
+        count_pooled_refs_certified: if has_mistake(Broken::PooledCertifiedIsTotal) {
             count(pooled.len())
         } else {
             count(pooled.iter().flatten().count())
@@ -199,30 +210,34 @@ fn row(
     }))
 }
 
-fn latest(
+/// Counts permanent objects, and takes the end epoch and event of the object that ends last. A tie
+/// goes to the earliest registration, and then to the smallest object ID.
+fn summarize_permanent(
     rows: &[(ObjectId, PerObjectBlobInfoV1)],
     broken: Option<Broken>,
 ) -> Option<PermanentBlobInfo> {
-    let is = |rule| broken == Some(rule);
+    let has_mistake = |mistake| broken == Some(mistake);
     let ends = rows.iter().map(|(_, row)| row.end_epoch);
-    let end_epoch = if is(Broken::EarliestEnd) {
+    let end_epoch = if has_mistake(Broken::EarliestEnd) {
         ends.min()?
     } else {
         ends.max()?
     };
-    let last: Vec<_> = rows
+    let ending_last: Vec<_> = rows
         .iter()
         .filter(|(_, row)| row.end_epoch == end_epoch)
         .collect();
-    let (_, winner) = if is(Broken::TieByLargest) {
-        last.iter()
+    let (_, winner) = if has_mistake(Broken::TieByLargest) {
+        ending_last
+            .iter()
             .max_by_key(|(id, row)| (row.registered_epoch, *id))
-    } else if is(Broken::TieByObjectOnly) {
-        last.iter().min_by_key(|(id, _)| *id)
-    } else if is(Broken::TieByOrder) {
-        last.last()
+    } else if has_mistake(Broken::TieByObjectOnly) {
+        ending_last.iter().min_by_key(|(id, _)| *id)
+    } else if has_mistake(Broken::TieByOrder) {
+        ending_last.last()
     } else {
-        last.iter()
+        ending_last
+            .iter()
             .min_by_key(|(id, row)| (row.registered_epoch, *id))
     }?;
     Some(PermanentBlobInfo {
@@ -232,7 +247,7 @@ fn latest(
     })
 }
 
-/// Numbers that look random and are the same in every run (SplitMix64).
+/// A deterministic random number generator (SplitMix64). The field starts as the seed.
 pub(crate) struct Numbers(pub(crate) u64);
 
 impl Numbers {
@@ -257,13 +272,14 @@ impl Numbers {
     }
 }
 
-/// `rows` object rows over a third as many blob IDs, in which ties are frequent.
-pub(crate) fn objects(numbers: &mut Numbers, rows: u32) -> Vec<Row> {
-    let blobs: Vec<BlobId> = (0..rows / 3 + 1)
+/// Generates `count` object rows, about three for each blob. They use few distinct epochs, so the
+/// objects of a blob often end in the same epoch.
+pub(crate) fn objects(numbers: &mut Numbers, count: u32) -> Vec<Row> {
+    let blobs: Vec<BlobId> = (0..count / 3 + 1)
         .map(|_| BlobId::new(numbers.id()))
         .collect();
-    let mut made = Vec::new();
-    for _ in 0..rows {
+    let mut generated = Vec::new();
+    for _ in 0..count {
         let blob_id = blobs[numbers.below(u32::try_from(blobs.len()).expect("few")) as usize];
         let registered_epoch = numbers.epoch(4);
         let certified_epoch = (numbers.below(2) == 0).then(|| Epoch(4 + numbers.below(4)));
@@ -288,7 +304,7 @@ pub(crate) fn objects(numbers: &mut Numbers, rows: u32) -> Vec<Row> {
                 deleted: numbers.below(10) == 0,
             }))
         };
-        made.push((numbers.id(), record));
+        generated.push((numbers.id(), record));
     }
-    made
+    generated
 }

@@ -130,7 +130,7 @@ fn dry_run(db: &Path, snapshot: &str) -> Vec<RestoreWarning> {
 }
 
 #[test]
-fn restore_names_only_unknown_column_families() {
+fn restore_warns_only_of_unknown_column_families() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("backend-00", dir.path());
     put(&db, "pending_recover_blobs", &[7; 32], &[1; 13]);

@@ -88,6 +88,7 @@ fn rocksdb_refuses(db: &Path, family: &str) -> bool {
     Db::open_cf_for_read_only(&db_options(), db, [family], false).is_err()
 }
 
+/// Options for a repair that accepts a corrupt WAL.
 pub(super) fn recovering() -> RestoreOptions {
     RestoreOptions {
         wal_recovery: WalRecovery::PointInTime,
@@ -100,20 +101,22 @@ pub(super) fn keys(db: &Path, family: &str) -> Vec<Vec<u8>> {
     rows.into_iter().map(|(key, _)| key).collect()
 }
 
-pub(super) fn blobs_where(db: &Path, holds: fn(&BlobInfo) -> bool) -> Vec<Vec<u8>> {
+/// The IDs of the blobs whose row in `aggregate_blob_info` satisfies `predicate`.
+pub(super) fn blobs_where(db: &Path, predicate: fn(&BlobInfo) -> bool) -> Vec<Vec<u8>> {
     let mut rows = all_rows(db).remove(AGGREGATE).unwrap();
-    rows.retain(|(_, row)| holds(&BlobInfo::decode(row).unwrap()));
+    rows.retain(|(_, row)| predicate(&BlobInfo::decode(row).unwrap()));
     rows.into_iter().map(|(key, _)| key).collect()
 }
 
-pub(super) fn claims_metadata(row: &BlobInfo) -> bool {
+/// Whether the row's flag `is_metadata_stored` is set.
+pub(super) fn has_metadata_flag(row: &BlobInfo) -> bool {
     let mut cleared = *row;
     cleared.set_metadata_stored(false);
     cleared != *row
 }
 
 #[test]
-fn older_wal_is_cut_and_the_node_claims_only_what_it_has() {
+fn older_wal_repair_truncates_the_log_and_corrects_metadata_flags() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     for (number, flushed) in [AGGREGATE, METADATA, SLIVERS].into_iter().enumerate() {
@@ -130,7 +133,7 @@ fn older_wal_is_cut_and_the_node_claims_only_what_it_has() {
             assert_eq!(keys(&db, family), [KEPT, second, NEXT], "{flushed}");
         }
         assert_eq!(
-            blobs_where(&db, claims_metadata),
+            blobs_where(&db, has_metadata_flag),
             keys(&db, METADATA),
             "{flushed}"
         );
@@ -163,7 +166,7 @@ fn repair_leaves_a_hard_linked_backup_unchanged() {
 }
 
 #[test]
-fn older_wal_that_is_missing_leaves_no_claim_to_its_metadata() {
+fn older_wal_repair_corrects_metadata_flags_if_the_log_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     fs::remove_file(corrupt_before_flush(
@@ -174,7 +177,7 @@ fn older_wal_that_is_missing_leaves_no_claim_to_its_metadata() {
     .unwrap();
 
     restored(&snapshot(dir.path()), &db, &recovering()).unwrap();
-    assert_eq!(blobs_where(&db, claims_metadata), keys(&db, METADATA));
+    assert_eq!(blobs_where(&db, has_metadata_flag), keys(&db, METADATA));
 }
 
 fn build(file: &Path, db: &Path) -> Built {
@@ -186,7 +189,7 @@ fn build(file: &Path, db: &Path) -> Built {
 }
 
 #[test]
-fn older_wal_keeps_the_node_from_starting_until_its_tables_are_replaced() {
+fn older_wal_corruption_blocks_the_node_until_the_repair_completes() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     let db = dir.path().join("db");
@@ -210,7 +213,7 @@ fn older_wal_keeps_the_node_from_starting_until_its_tables_are_replaced() {
 }
 
 #[test]
-fn older_wal_repair_is_repeated_only_if_the_kept_database_has_its_logs() {
+fn older_wal_repair_resumes_only_if_the_backup_has_the_same_logs() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     let db = dir.path().join("db");
@@ -273,7 +276,7 @@ fn assert_repair_discards_only_later_logs(file: &Path, db: &Path, flushed: &str)
         assert_eq!(keys(db, family), [KEPT, second], "{context}");
     }
     assert_eq!(
-        blobs_where(db, claims_metadata),
+        blobs_where(db, has_metadata_flag),
         keys(db, METADATA),
         "{context}"
     );

@@ -123,7 +123,7 @@ fn with_own_options() -> RestoreOptions {
 }
 
 #[test]
-fn their_rows_and_files_stay_as_they_are() {
+fn repair_keeps_the_rows_and_files_of_other_column_families() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     fill(&target);
@@ -153,7 +153,7 @@ fn their_rows_and_files_stay_as_they_are() {
 }
 
 #[test]
-fn a_comparator_of_their_own_is_found_before_any_work() {
+fn repair_rejects_a_column_family_with_an_unknown_comparator() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     fill(&target);
@@ -169,7 +169,7 @@ fn a_comparator_of_their_own_is_found_before_any_work() {
 }
 
 #[test]
-fn a_database_that_lacks_one_of_their_files_is_not_called_sound() {
+fn check_reports_a_missing_file_of_another_column_family() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     fill(&target);

@@ -19,7 +19,7 @@ use snapshot_store::wal::{Manifest, read_manifest};
 use test_support::sweep;
 
 use super::model::Numbers;
-use super::older_wal::{blobs_where, claims_metadata, keys, recovering};
+use super::older_wal::{blobs_where, has_metadata_flag, keys, recovering};
 use super::replace::snapshot;
 use super::support::{all_rows, event, names, restored};
 use crate::common::create_database;
@@ -311,7 +311,7 @@ fn assert_repair(seed: u64) {
     let marks: Vec<_> = rows_after(&writes, AGGREGATE).into_keys().collect();
     assert_eq!(blobs_where(&db, BlobInfo::is_invalid), marks);
     assert!(
-        blobs_where(&db, claims_metadata) == keys(&db, METADATA),
+        blobs_where(&db, has_metadata_flag) == keys(&db, METADATA),
         "a flag is wrong"
     );
 }

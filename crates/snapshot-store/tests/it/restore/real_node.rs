@@ -21,7 +21,7 @@ use snapshot_store::{Database, Db, OpenOptions, WalRecovery, options};
 use tempfile::TempDir;
 
 use super::replace::snapshot;
-use super::support::{all_rows, names, told};
+use super::support::{all_rows, names, options_with_cursor};
 use crate::common::db_options;
 
 /// The epoch of the snapshot, and the event that began it.
@@ -127,7 +127,7 @@ fn directory() -> (TempDir, PathBuf) {
 }
 
 #[test]
-fn a_new_database_has_the_state_and_the_invalid_blobs_of_a_healthy_node() {
+fn restore_sets_node_state_and_marks_in_a_new_database() {
     let (dir, healthy) = directory();
     let (db, list) = (dir.path().join("db"), list(&healthy));
     assert!(!list.blobs().is_empty());
@@ -154,7 +154,7 @@ fn a_new_database_has_the_state_and_the_invalid_blobs_of_a_healthy_node() {
 }
 
 #[test]
-fn tables_are_replaced_so_that_no_data_is_forgotten_and_no_old_collection_goes_on() {
+fn repair_keeps_all_known_blobs_and_ends_pending_garbage_collection() {
     let (dir, healthy) = directory();
     for name in ["behind", "unfinished"] {
         let db = unpack(name, dir.path());
@@ -205,7 +205,7 @@ fn tables_are_replaced_so_that_no_data_is_forgotten_and_no_old_collection_goes_o
 }
 
 #[test]
-fn a_database_with_a_damaged_log_keeps_what_a_node_would_recover() {
+fn repair_of_a_corrupt_wal_keeps_the_rows_that_a_node_would_recover() {
     let (dir, healthy) = directory();
     for name in ["behind", "unfinished"] {
         let db = unpack(name, dir.path());
@@ -280,7 +280,7 @@ fn restore_records_that_the_marks_in_a_corrupt_table_are_lost() {
 }
 
 #[test]
-fn a_damaged_table_does_not_stop_its_own_replacement() {
+fn repair_replaces_a_table_with_a_corrupt_sst_file() {
     let (dir, healthy) = directory();
     let db = unpack("behind", dir.path());
     let table = flushed(&db, "aggregate_blob_info");
@@ -308,7 +308,7 @@ fn a_damaged_table_does_not_stop_its_own_replacement() {
 }
 
 #[test]
-fn a_missing_file_of_a_table_does_not_stop_its_own_replacement() {
+fn repair_replaces_a_table_with_a_missing_sst_file() {
     let (dir, healthy) = directory();
     for family in ["event_cursor", "aggregate_blob_info"] {
         let db = unpack("behind", dir.path());
@@ -331,7 +331,7 @@ fn a_missing_file_of_a_table_does_not_stop_its_own_replacement() {
 }
 
 #[test]
-fn a_snapshot_without_the_blobs_of_the_node_is_told_before_it_is_installed() {
+fn repair_warns_of_an_unrelated_snapshot_before_installing_it() {
     let dir = tempfile::tempdir().unwrap();
     let (db, progress) = (unpack("unfinished", dir.path()), Progress::new());
     let plan = |file: PathBuf, options: RestoreOptions| {
@@ -345,9 +345,9 @@ fn a_snapshot_without_the_blobs_of_the_node_is_told_before_it_is_installed() {
     let is_told = |report: RestoreReport| report.warnings.iter().any(is_other);
     let other = snapshot(dir.path());
     // Each plan holds the lock of the database until it is dropped.
-    let looked_at = plan(other.clone(), told(1000)).verify(&progress);
+    let looked_at = plan(other.clone(), options_with_cursor(1000)).verify(&progress);
     assert!(is_told(looked_at.unwrap().report()));
-    let built = plan(other, told(1000))
+    let built = plan(other, options_with_cursor(1000))
         .allowing_other_blobs()
         .build(&progress);
     assert!(is_told(built.unwrap().report()));
@@ -356,7 +356,7 @@ fn a_snapshot_without_the_blobs_of_the_node_is_told_before_it_is_installed() {
 }
 
 #[test]
-fn a_list_of_another_epoch_is_refused() {
+fn restore_rejects_an_invalid_blob_list_of_another_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let list = InvalidBlobs::new(Epoch(7), Vec::new()).unwrap();
     let refused = restored(&dir.path().join("db"), false, Some(list));

@@ -28,7 +28,7 @@ fn findings(file: &Path, target: &Path, options: &RestoreOptions) -> Vec<Finding
 }
 
 #[test]
-fn every_rejected_vector_is_refused_and_the_target_is_not_touched() {
+fn restore_rejects_invalid_test_vectors_without_changing_the_target() {
     let rejected = test_support::golden::path("v1/reject");
     let node = Fixture::node_b();
     let before = all_rows(&node.checkpoint());
@@ -60,7 +60,7 @@ fn every_rejected_vector_is_refused_and_the_target_is_not_touched() {
 }
 
 #[test]
-fn all_that_is_wrong_is_said_at_once() {
+fn preflight_reports_all_problems_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("none/db");
     let options = RestoreOptions {
@@ -108,7 +108,7 @@ fn all_that_is_wrong_is_said_at_once() {
 }
 
 #[test]
-fn a_cursor_that_does_not_fit_is_refused() {
+fn restore_rejects_a_conflicting_or_incomplete_cursor() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let with = |event_id, next_event_index| RestoreOptions {
@@ -135,7 +135,7 @@ fn a_cursor_that_does_not_fit_is_refused() {
 }
 
 #[test]
-fn targets_that_hold_something_are_left_alone() {
+fn restore_rejects_an_occupied_target_and_leaves_it_unchanged() {
     let node = Fixture::node_b();
     let dir = tempfile::tempdir().unwrap();
     let file = fixture("sealed.bin");
@@ -209,7 +209,7 @@ fn targets_that_hold_something_are_left_alone() {
 }
 
 #[test]
-fn a_database_in_use_is_refused() {
+fn repair_rejects_a_database_in_use() {
     let node = Fixture::node_b();
     let before = all_rows(&node.unflushed());
     let lock = fs::File::options()
@@ -233,7 +233,7 @@ fn a_database_in_use_is_refused() {
 }
 
 #[test]
-fn chunks_that_can_be_read_only_once_are_refused_with_a_hint() {
+fn restore_rejects_streamed_chunks_with_a_hint() {
     let null = PathBuf::from("/dev/null");
     let error = Source::open(&[null.clone(), null]).unwrap_err();
     assert!(error.to_string().contains("save it to a file"), "{error}");

@@ -1,5 +1,5 @@
-//! What interrupted restores of released versions left beside the database: a clone that takes the
-//! name of its original by one rename or two, killed at the worst moment.
+//! Tests the cleanup after an interrupted restore of an earlier release. Such a legacy restore
+//! built a clone next to the database, and swapped the two directories with one or two renames.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
@@ -14,7 +14,8 @@ use super::replace::{assert_replaced, contents, node_database, options, snapshot
 use super::support::{names, restored};
 use crate::common::create_database;
 
-/// A database, and a snapshot beside it.
+/// Creates a database and a snapshot. Returns their directory, the database's path and the
+/// snapshot's path.
 pub(crate) fn node() -> (TempDir, PathBuf, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
@@ -23,6 +24,7 @@ pub(crate) fn node() -> (TempDir, PathBuf, PathBuf) {
     (dir, target, file)
 }
 
+/// Options for a repair that keeps the old database as a backup.
 pub(crate) fn keep_old() -> RestoreOptions {
     RestoreOptions {
         keep_old: true,
@@ -52,7 +54,7 @@ fn killed_between_renames(target: &Path, file: &Path) {
 }
 
 #[test]
-fn a_missing_name_is_given_by_the_next_run_whatever_it_was_told() {
+fn legacy_cleanup_finishes_an_interrupted_rename_with_any_options() {
     for replace in [true, false] {
         let (dir, target, file) = node();
         killed_between_renames(&target, &file);
@@ -101,7 +103,7 @@ fn a_missing_name_is_given_by_the_next_run_whatever_it_was_told() {
 }
 
 #[test]
-fn a_database_that_cannot_be_looked_at_is_not_removed() {
+fn legacy_cleanup_keeps_an_inaccessible_old_database() {
     let (dir, target, file) = node();
     killed_between_renames(&target, &file);
     let staging = dir.path().join("db.restore.tmp");
@@ -118,7 +120,7 @@ fn a_database_that_cannot_be_looked_at_is_not_removed() {
 }
 
 #[test]
-fn the_old_database_is_kept_by_the_run_after_the_one_that_was_killed() {
+fn legacy_cleanup_keeps_the_old_database_of_a_killed_run_on_request() {
     for two_renames in [false, true] {
         let (dir, target, file) = node();
         let before = contents(&target);
@@ -132,7 +134,7 @@ fn the_old_database_is_kept_by_the_run_after_the_one_that_was_killed() {
 }
 
 #[test]
-fn what_gets_the_missing_name_does_not_cost_the_database() {
+fn legacy_cleanup_keeps_the_old_database_if_its_path_is_occupied() {
     for content in [None, Some("CURRENT"), Some("file")] {
         let (dir, target, file) = node();
         let before = contents(&target);
@@ -162,7 +164,7 @@ fn what_gets_the_missing_name_does_not_cost_the_database() {
 }
 
 #[test]
-fn what_was_begun_to_be_removed_is_not_kept() {
+fn legacy_cleanup_discards_a_partly_removed_old_database() {
     for two_renames in [false, true] {
         let (dir, target, file) = node();
         killed_at_the_end(&target, &file, false, two_renames);
@@ -179,7 +181,7 @@ fn what_was_begun_to_be_removed_is_not_kept() {
 }
 
 #[test]
-fn what_a_killed_run_was_to_keep_is_kept_before_anything_else_is_looked_at() {
+fn legacy_cleanup_saves_the_backup_of_a_killed_run_before_any_check() {
     for two_renames in [false, true] {
         for (kind, next) in [options(true), options(false), keep_old()]
             .iter()
@@ -191,7 +193,7 @@ fn what_a_killed_run_was_to_keep_is_kept_before_anything_else_is_looked_at() {
             // A node starts, and its tables are no longer those of the snapshot.
             drop(create_database(&target));
             let next = RestoreOptions {
-                cursor: super::support::told(7).cursor,
+                cursor: super::support::options_with_cursor(7).cursor,
                 ..next.clone()
             };
             // A look says what will be in the way, and changes nothing.
@@ -235,7 +237,7 @@ fn what_a_killed_run_was_to_keep_is_kept_before_anything_else_is_looked_at() {
 }
 
 #[test]
-fn leftovers_of_every_kind_are_removed() {
+fn legacy_cleanup_removes_every_kind_of_leftover() {
     let clone_of = |target: &Path, staging: &Path| {
         fs::create_dir(staging.join("db")).unwrap();
         for (name, bytes) in contents(target) {
@@ -264,7 +266,7 @@ fn leftovers_of_every_kind_are_removed() {
 }
 
 #[test]
-fn the_working_directory_of_a_restore_in_place_goes_even_without_the_mark_beside_it() {
+fn legacy_cleanup_removes_restore_tmp_only_if_it_contains_a_marker() {
     let (_dir, target, file) = node();
     let working = target.join("restore.tmp");
     for (mark, expected) in [

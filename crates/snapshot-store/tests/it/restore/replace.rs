@@ -1,5 +1,5 @@
-//! Tables replaced in a stopped node's database: nothing else changes, and until they are complete
-//! nothing at all.
+//! Tests that a repair replaces only the tables of a stopped node's database. Other modules share
+//! the database, snapshot and assertions that are defined here.
 
 use std::path::{Path, PathBuf};
 use std::{fs, slice};
@@ -13,15 +13,17 @@ use snapshot_store::restore::{
 use snapshot_store::{Database, Db, OpenOptions};
 
 use super::model::{self, Numbers};
-use super::support::{AllRows, all_rows, names, restored, snapshot_file, snapshot_tables, told};
+use super::support::{
+    AllRows, all_rows, names, options_with_cursor, restored, snapshot_file, snapshot_tables,
+};
 use crate::common::db_options;
 use crate::common::{Fixture, Row, TRASH, create_database, epoch_row, pool_row, write_database};
 
-/// A column family that is none of ours.
+/// A column family that a repair must leave unchanged.
 pub(crate) const OTHER: &str = "shard-1/primary-slivers";
 
-/// A node's database with other rows in all tables, part of them in the write-ahead log only, and
-/// with a column family that is none of ours.
+/// Creates a node's database whose tables all differ from [`snapshot`], and which also has the
+/// column family [`OTHER`]. Some rows are only in the WAL.
 pub(crate) fn node_database(path: &Path) {
     let rows: Vec<Row> = (1..50)
         .flat_map(|n| [epoch_row(n, u64::from(n)), pool_row(n, u64::from(n))])
@@ -46,19 +48,20 @@ pub(crate) fn node_database(path: &Path) {
     }
 }
 
-/// A snapshot of made-up rows.
+/// Writes a snapshot of epoch 5 into `dir`. Each call generates the same rows.
 pub(crate) fn snapshot(dir: &Path) -> PathBuf {
     snapshot_file(dir, 5, &model::objects(&mut Numbers(4), 60))
 }
 
+/// Options for a repair if `replace_tables` is set, and otherwise for a new database.
 pub(crate) fn options(replace_tables: bool) -> RestoreOptions {
     RestoreOptions {
         replace_tables,
-        ..told(1000)
+        ..options_with_cursor(1000)
     }
 }
 
-/// What a new database of the snapshot holds.
+/// The rows of a new database that is restored from [`snapshot`].
 pub(crate) fn expected_rows() -> AllRows {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
@@ -66,7 +69,8 @@ pub(crate) fn expected_rows() -> AllRows {
     all_rows(&target)
 }
 
-/// Asserts that the tables are those of the snapshot, and everything else as it was.
+/// Asserts that a [`node_database`] now has the tables of [`snapshot`], that [`OTHER`] is
+/// unchanged, and that the restore left no temporary files.
 pub(crate) fn assert_replaced(target: &Path) {
     let mut found = all_rows(target);
     let other = found.remove(OTHER).expect("it is still there");
@@ -74,16 +78,16 @@ pub(crate) fn assert_replaced(target: &Path) {
     let other: Vec<_> = other.iter().map(|(k, v)| (text(k), text(v))).collect();
     let row = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     assert_eq!(other, [row("flushed", "1"), row("in the log", "2")]);
-    // Of blobs that only the replaced tables knew, rows without objects stay.
+    // A repair keeps an empty row for each blob that only the old tables had.
     let empty = BlobInfo::V1(BlobInfoV1::Valid(Default::default())).encode();
     let aggregate = found.get_mut(ColumnFamily::AggregateBlobInfo.name());
     aggregate.unwrap().retain(|(_, value)| *value != empty);
     assert_eq!(found, expected_rows());
-    let ours: Vec<String> = names(target)
+    let leftovers: Vec<String> = names(target)
         .into_iter()
         .filter(|name| name.to_lowercase().contains("restore"))
         .collect();
-    assert_eq!(ours, [""; 0]);
+    assert_eq!(leftovers, [""; 0]);
     Database::open(target, &OpenOptions::default()).expect("it is whole");
 }
 
@@ -105,7 +109,7 @@ fn opens_for_writing(target: &Path) -> Result<(), String> {
 }
 
 #[test]
-fn only_the_six_tables_change() {
+fn repair_replaces_the_tables_and_keeps_the_slivers() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -123,7 +127,7 @@ fn only_the_six_tables_change() {
 }
 
 #[test]
-fn a_database_that_keeps_track_of_its_logs_gets_new_tables() {
+fn repair_works_if_the_manifest_tracks_wals() {
     let node = Fixture::node_b();
     let target = node.tracked();
     let file = snapshot(target.parent().unwrap());
@@ -145,7 +149,7 @@ fn a_database_that_keeps_track_of_its_logs_gets_new_tables() {
     }
 }
 
-/// The bytes of every file in and below a directory, except the lock, which has none.
+/// The relative path and contents of each file below `dir`, except the empty file `LOCK`.
 pub(crate) fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let mut files = Vec::new();
     for name in names(dir).into_iter().filter(|name| name != "LOCK") {
@@ -161,7 +165,7 @@ pub(crate) fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn another_run_and_strangers_are_not_disturbed() {
+fn restore_leaves_a_concurrent_run_and_unrelated_directories_alone() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let file = snapshot(dir.path());

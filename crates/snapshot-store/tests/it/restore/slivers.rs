@@ -46,7 +46,7 @@ fn snapshot_of_blobs(dir: &Path, blobs: Range<u8>) -> PathBuf {
 }
 
 #[test]
-fn repair_needs_5_percent_of_the_blobs_of_a_node_with_at_least_20() {
+fn repair_requires_5_percent_shared_blobs_if_the_node_has_20_or_more() {
     for (known, shared, is_installed) in [
         (100, 1, false),
         (101, 5, false),

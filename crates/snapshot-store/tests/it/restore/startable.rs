@@ -90,7 +90,7 @@ fn recovering() -> RestoreOptions {
 }
 
 #[test]
-fn repair_that_fails_after_cutting_the_wal_reports_it_and_keeps_the_complete_log() {
+fn repair_keeps_a_copy_of_the_wal_if_it_fails_after_truncating_it() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let log = database_with_corrupt_log(&db);
@@ -121,7 +121,7 @@ fn repair_that_fails_after_cutting_the_wal_reports_it_and_keeps_the_complete_log
 }
 
 #[test]
-fn repair_that_succeeds_has_the_complete_log_only_in_the_old_database() {
+fn repair_keeps_the_original_wal_only_in_the_backup_on_success() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let log = database_with_corrupt_log(&db);
@@ -149,7 +149,7 @@ fn repair_keeps_an_old_database_that_has_none_of_the_replaced_tables() {
 }
 
 #[test]
-fn repair_is_not_cancelled_once_it_has_cut_the_wal() {
+fn repair_ignores_cancellation_after_truncating_the_wal() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let log = database_with_corrupt_log(&db);
@@ -184,7 +184,7 @@ fn cleanup_keeps_a_log_that_a_node_has_read() {
 }
 
 #[test]
-fn lost_directory_of_a_former_database_is_no_unfinished_repair() {
+fn condition_ignores_a_stale_manifest_in_the_lost_directory() {
     let (_dir, db, _) = node();
     fs::create_dir(db.join("lost")).unwrap();
     fs::write(db.join("lost/MANIFEST-900000"), "corrupt").unwrap();
@@ -194,7 +194,7 @@ fn lost_directory_of_a_former_database_is_no_unfinished_repair() {
 }
 
 #[test]
-fn old_database_has_no_name_while_it_is_copied() {
+fn keep_old_copies_the_database_under_a_temporary_name() {
     let (_dir, db, file) = node();
     let staging = db.join(STAGING);
     // The copy asks for a cancellation before each file.
@@ -208,7 +208,7 @@ fn old_database_has_no_name_while_it_is_copied() {
 }
 
 #[test]
-fn backup_is_complete_after_its_node_was_killed_during_its_first_start() {
+fn condition_accepts_a_backup_whose_first_start_was_killed() {
     let (_dir, db, _) = node();
     // A backup has no empty log.
     drop(crate::common::create_database(&db));

@@ -130,7 +130,7 @@ fn start_node(db: &Path) -> Result<Db, rocksdb::Error> {
 }
 
 #[test]
-fn startup_check_says_that_no_node_opens_the_database_only_if_none_does() {
+fn startup_check_predicts_whether_a_node_can_open_the_database() {
     // With 16 more files in the old tables, a node does not open the slivers' file at startup.
     for (more_files, node_starts) in [(0, false), (16, true)] {
         let dir = tempfile::tempdir().unwrap();

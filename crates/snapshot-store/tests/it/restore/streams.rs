@@ -37,7 +37,7 @@ fn piped(
 }
 
 #[test]
-fn a_pipe_is_as_good_as_a_file_compressed_or_not() {
+fn restore_reads_plain_and_compressed_snapshots_from_a_pipe() {
     let dir = tempfile::tempdir().unwrap();
     // Several batches of rows.
     let file = snapshot_file(dir.path(), 5, &model::objects(&mut Numbers(9), 9000));
@@ -69,7 +69,7 @@ fn a_pipe_is_as_good_as_a_file_compressed_or_not() {
 }
 
 #[test]
-fn what_shows_at_the_last_byte_leaves_the_target_as_it_was() {
+fn restore_leaves_the_target_unchanged_after_an_error_at_the_last_byte() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -102,7 +102,7 @@ fn what_shows_at_the_last_byte_leaves_the_target_as_it_was() {
 }
 
 #[test]
-fn a_run_can_be_cancelled_in_every_stage() {
+fn restore_can_be_cancelled_in_every_stage() {
     static CANCELLED: AtomicBool = AtomicBool::new(false);
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
@@ -139,7 +139,7 @@ fn a_run_can_be_cancelled_in_every_stage() {
 }
 
 #[test]
-fn a_node_that_starts_learns_whether_its_database_is_whole() {
+fn condition_reports_the_state_before_during_and_after_a_restore() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     assert!(matches!(condition(&target), Ok(Condition::Absent)));

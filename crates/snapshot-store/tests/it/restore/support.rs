@@ -1,5 +1,4 @@
-//! What the tests of restores share: all rows of a database, snapshots of made-up rows, and
-//! restores.
+//! Helpers that write snapshots of generated rows, restore them, and read the resulting database.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,10 +18,10 @@ use snapshot_store::{Db, options};
 
 use crate::common::db_options;
 
-/// The rows of each column family.
+/// The keys and values of each column family, by the column family's name.
 pub(crate) type AllRows = BTreeMap<String, Vec<(Vec<u8>, Vec<u8>)>>;
 
-/// All rows of all column families of a database, read past whatever guards it.
+/// Reads all column families directly with RocksDB, without the checks of `Database::open`.
 pub(crate) fn all_rows(path: &Path) -> AllRows {
     let failures = MergeFailures::new();
     let names = Db::list_cf(&Options::default(), path).expect("a database");
@@ -50,7 +49,8 @@ pub(crate) fn rows(path: &Path, family: ColumnFamily) -> Vec<(Vec<u8>, Vec<u8>)>
     all_rows(path).remove(family.name()).unwrap_or_default()
 }
 
-/// Restores with these options. The made-up snapshots may lack the blobs of the made-up databases.
+/// Cleans up after any interrupted restore, and then restores `file` into `target`. Accepts a
+/// snapshot without the target's blobs, because generated snapshots and databases are unrelated.
 pub(crate) fn restored(
     file: &Path,
     target: &Path,
@@ -66,7 +66,7 @@ pub(crate) fn restored(
         .install(progress)
 }
 
-/// Any event.
+/// An event ID that is unique to `number`.
 pub(crate) fn event(number: u64) -> EventId {
     let mut digest = [0xee; 32];
     digest[..8].copy_from_slice(&number.to_be_bytes());
@@ -76,8 +76,8 @@ pub(crate) fn event(number: u64) -> EventId {
     }
 }
 
-/// Options that tell a cursor.
-pub(crate) fn told(next_event_index: u64) -> RestoreOptions {
+/// Options that specify the event cursor, for a snapshot whose header has none.
+pub(crate) fn options_with_cursor(next_event_index: u64) -> RestoreOptions {
     RestoreOptions {
         cursor: ToldCursor {
             event_id: Some(event(7)),

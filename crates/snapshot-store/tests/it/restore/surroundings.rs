@@ -36,7 +36,7 @@ fn findings(file: &Path, target: &Path, options: &RestoreOptions) -> Vec<Finding
 }
 
 #[test]
-fn nothing_is_restored_inside_a_database() {
+fn restore_rejects_a_target_inside_a_database() {
     let dir = tempfile::tempdir().unwrap();
     let node = dir.path().join("node");
     node_database(&node);
@@ -64,7 +64,7 @@ fn chattr(change: &str, path: &Path) -> bool {
 }
 
 #[test]
-fn an_immutable_file_is_named_before_anything_is_done() {
+fn preflight_names_an_immutable_file_that_blocks_the_repair() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -110,7 +110,7 @@ fn an_immutable_file_is_named_before_anything_is_done() {
 }
 
 #[test]
-fn a_torn_log_is_refused_unless_it_may_recover_as_a_node_does() {
+fn repair_rejects_a_torn_wal_by_default_but_can_recover_it() {
     let node = Fixture::node_b();
     let target = node.unflushed();
     let parent = target.parent().unwrap().to_path_buf();
@@ -183,7 +183,7 @@ fn damage_before_flush(db: &Path, flushed: &str) {
 }
 
 #[test]
-fn logs_elsewhere_are_found() {
+fn repair_rejects_wals_in_another_directory() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -202,7 +202,7 @@ fn logs_elsewhere_are_found() {
 }
 
 #[test]
-fn files_elsewhere_are_found_before_rocksdb_ends_the_process() {
+fn repair_rejects_sst_files_in_another_directory() {
     let dir = tempfile::tempdir().unwrap();
     let (target, elsewhere) = (dir.path().join("db"), dir.path().join("elsewhere"));
     fs::create_dir(&elsewhere).unwrap();
@@ -228,7 +228,7 @@ fn files_elsewhere_are_found_before_rocksdb_ends_the_process() {
 }
 
 #[test]
-fn a_log_whose_loss_was_accepted_is_not_missed_again() {
+fn condition_accepts_a_lost_wal_after_a_repair() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let recovering = RestoreOptions {
@@ -258,7 +258,7 @@ fn a_log_whose_loss_was_accepted_is_not_missed_again() {
 }
 
 #[test]
-fn the_tables_of_a_node_that_was_killed_in_a_write_are_replaced() {
+fn repair_works_on_a_node_that_was_killed_during_a_write() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let mut creating = db_options();
@@ -282,7 +282,7 @@ fn the_tables_of_a_node_that_was_killed_in_a_write_are_replaced() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_file_system_may_refuse_reads_past_the_page_cache() {
+fn repair_works_without_direct_io() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     node_database(&db);

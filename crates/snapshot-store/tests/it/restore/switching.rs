@@ -24,7 +24,7 @@ use twox_hash::XxHash3_64;
 
 use super::released::{keep_old, node};
 use super::replace::{assert_replaced, contents, options};
-use super::support::{all_rows, names, restored, told};
+use super::support::{all_rows, names, options_with_cursor, restored};
 use crate::common::create_database;
 
 /// The directory in which a restore works.
@@ -65,7 +65,7 @@ const NO_POOLS: RestoreWarning = RestoreWarning::Emptied {
 const MADE_UP: RestoreWarning = RestoreWarning::TakenLate { objects: 20 };
 
 #[test]
-fn other_directories_in_the_database_stay() {
+fn restore_keeps_subdirectories_of_the_database() {
     let (dir, target, file) = node();
     furnish(&target);
     restored(&file, &target, &options(true)).unwrap();
@@ -87,7 +87,7 @@ fn other_directories_in_the_database_stay() {
 }
 
 #[test]
-fn a_mount_point_is_as_good_as_any_directory() {
+fn restore_works_on_a_mount_point() {
     let (dir, target, file) = node();
     let disk = dir.path().join("disk");
     fs::create_dir(&disk).unwrap();
@@ -124,7 +124,7 @@ fn a_mount_point_is_as_good_as_any_directory() {
 }
 
 #[test]
-fn the_old_tables_are_removed_by_the_node_that_starts() {
+fn repair_leaves_the_old_sst_files_for_the_node_to_remove() {
     let (_dir, target, file) = node();
     let before = contents(&target);
     restored(&file, &target, &options(true)).unwrap();
@@ -152,7 +152,7 @@ fn the_old_tables_are_removed_by_the_node_that_starts() {
 }
 
 #[test]
-fn only_tables_that_no_manifest_knew_are_a_sign_of_one_that_was_cut() {
+fn unreferenced_files_warning_ignores_the_files_of_replaced_tables() {
     let (_dir, target, file) = node();
     let warnings = || {
         let database = Database::open(&target, &OpenOptions::default()).unwrap();
@@ -161,7 +161,7 @@ fn only_tables_that_no_manifest_knew_are_a_sign_of_one_that_was_cut() {
     // Each has another cursor, so that the tables are replaced again. No node has removed those
     // before.
     let replace = |next| RestoreOptions {
-        cursor: told(next).cursor,
+        cursor: options_with_cursor(next).cursor,
         ..options(true)
     };
     for next in 1000..1003 {
@@ -189,7 +189,7 @@ fn only_tables_that_no_manifest_knew_are_a_sign_of_one_that_was_cut() {
 }
 
 #[test]
-fn what_a_killed_run_left_is_removed_and_nothing_else() {
+fn cleanup_removes_only_the_leftovers_of_a_killed_run() {
     for has_database in [true, false] {
         let (dir, mut target, file) = node();
         if !has_database {
@@ -228,7 +228,7 @@ fn what_a_killed_run_left_is_removed_and_nothing_else() {
 }
 
 #[test]
-fn files_of_a_node_that_ran_since_a_kill_stay() {
+fn cleanup_keeps_the_files_of_a_node_that_ran_after_the_interruption() {
     let (_dir, target, file) = node();
     let staging = target.join(STAGING);
     fs::create_dir(&staging).unwrap();
@@ -247,7 +247,7 @@ fn contents_of_files(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn the_old_database_gets_its_name_from_the_run_after_the_one_that_was_killed() {
+fn cleanup_saves_the_backup_only_if_the_killed_run_had_switched() {
     let (dir, target, file) = node();
     let before = read_manifest(&target).unwrap();
     let (id, replaced) = before
@@ -289,7 +289,7 @@ fn the_old_database_gets_its_name_from_the_run_after_the_one_that_was_killed() {
 }
 
 #[test]
-fn files_of_a_database_without_current_are_not_touched() {
+fn restore_rejects_a_database_without_a_current_file() {
     let (_dir, target, file) = node();
     fs::remove_file(target.join("CURRENT")).unwrap();
     let before = contents(&target);
@@ -303,7 +303,7 @@ fn files_of_a_database_without_current_are_not_touched() {
 }
 
 #[test]
-fn what_cannot_be_looked_at_is_not_taken_for_missing() {
+fn restore_does_not_treat_an_unreadable_current_file_as_missing() {
     let (_dir, target, file) = node();
     let current = target.join("CURRENT");
     fs::rename(&current, target.join("current")).unwrap();
@@ -339,7 +339,7 @@ fn meanwhile(act: impl Fn() + Send + Sync + 'static) -> RestoreOptions {
 const ASKED: &str = "SNAPSHOT_STORE_TEST_ASKED";
 
 #[test]
-fn the_old_database_is_kept_if_that_is_asked_for() {
+fn keep_old_saves_the_old_database_and_never_overwrites_it() {
     let (dir, target, file) = node();
     let before = contents(&target);
     let report = restored(&file, &target, &keep_old()).unwrap();
@@ -350,7 +350,7 @@ fn the_old_database_is_kept_if_that_is_asked_for() {
     // It is never overwritten.
     fs::write(target.join("IDENTITY"), "another").unwrap();
     let again = RestoreOptions {
-        cursor: told(7).cursor,
+        cursor: options_with_cursor(7).cursor,
         ..keep_old()
     };
     let refused = restored(&file, &target, &again);
@@ -363,7 +363,7 @@ fn the_old_database_is_kept_if_that_is_asked_for() {
 }
 
 #[test]
-fn the_lock_is_held_from_the_first_look_to_the_end() {
+fn lock_is_held_from_planning_through_installation() {
     assert_locked_throughout(|_| {});
 }
 
@@ -378,10 +378,12 @@ fn assert_locked_throughout(prepare: impl Fn(&Path)) {
     let db = target.clone();
     let locked = move || {
         // As another process sees it: one that asks for the lock of this file is refused.
-        let status = test_support::child("restore::switching::asks_for_the_lock")
-            .env(ASKED, &db)
-            .output()
-            .unwrap();
+        let status = test_support::child(
+            "restore::switching::child_process_prints_whether_the_lock_is_held",
+        )
+        .env(ASKED, &db)
+        .output()
+        .unwrap();
         let said = String::from_utf8_lossy(&status.stdout).into_owned();
         assert!(said.contains("asked: held"), "{said}");
     };
@@ -410,7 +412,7 @@ fn assert_locked_throughout(prepare: impl Fn(&Path)) {
 
 /// The child: nothing without a database.
 #[test]
-fn asks_for_the_lock() {
+fn child_process_prints_whether_the_lock_is_held() {
     let Ok(target) = std::env::var(ASKED) else {
         return;
     };
@@ -504,7 +506,7 @@ fn cleanup_removes_only_the_files_in_its_journal() {
 }
 
 #[test]
-fn cleanup_keeps_the_files_of_a_node_that_has_lost_current_since() {
+fn cleanup_keeps_the_files_of_a_node_whose_current_file_is_missing() {
     for has_journal in [true, false] {
         let (_dir, target, file) = node();
         leave_journal(&target, "");
@@ -543,7 +545,7 @@ fn restore_refuses_a_snapshot_without_the_blobs_of_the_node() {
 }
 
 #[test]
-fn what_appears_has_the_modes_of_what_was_there() {
+fn restore_gives_new_files_the_existing_owner_and_mode() {
     let (_dir, target, file) = node();
     let root = test_support::is_root_or_skip();
     let owner = if root {
@@ -601,7 +603,7 @@ const UNRELATED: RestoreWarning = RestoreWarning::OtherBlobs {
 };
 
 #[test]
-fn restore_record_is_valid_exactly_from_the_switch_on() {
+fn restore_record_takes_effect_at_the_switch() {
     let (_dir, target, file) = node();
     assert_eq!(RestoreRecord::read(&target).unwrap(), None);
     let report = restored(&file, &target, &options(true)).unwrap();
