@@ -1,9 +1,11 @@
-//! SIGINT and SIGTERM. Both end every command within two seconds, with exit code 130 or 143.
+//! Handles SIGINT and SIGTERM. Both end every command within two seconds, with exit code 130 or
+//! 143.
 //!
-//! A signal ends the process at once, until [`clean_up_on_signals`] is called. From then on the
-//! first signal cancels the job, which removes its temporary files. A second signal, or the end of
-//! the grace period, ends the process wherever it is blocked. That is as safe as SIGKILL, which
-//! every command must survive.
+//! A signal ends the process at once, until [`clean_up_on_signals`] is called. From then on, the
+//! first signal only cancels the running job, which notices that through its [`Progress`] and
+//! removes its temporary files. A second signal, or the end of a grace period, ends the process
+//! even if the job is blocked. That is safe, because every command must also be safe to end with
+//! SIGKILL.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,15 +17,17 @@ use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::{flag, low_level};
 use snapshot_file::{Cancelled, Progress, os};
 
-/// How long a cancelled job may take to stop. With two ticks, this leaves 0.4 s of the two seconds
-/// to the kernel.
-const GRACE: Duration = Duration::from_millis(1400);
+/// How long a cancelled job may take to stop. The watchdog adds up to one [`TICK`] before this
+/// period and one after it, which leaves the kernel 0.4 s of the two seconds to end the process.
+const GRACE_PERIOD: Duration = Duration::from_millis(1400);
+/// How often the watchdog checks for a signal, and how long it waits for its message to be printed.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Whether the next signal ends the process.
 static ENDS_AT_ONCE: AtomicBool = AtomicBool::new(true);
 /// The signal that has cancelled all jobs, or 0.
 static SIGNAL: AtomicUsize = AtomicUsize::new(0);
+/// The callback that was passed to [`init`].
 static REPORT_TIMEOUT: OnceLock<fn(i32)> = OnceLock::new();
 
 /// Sets up signals. `report_timeout` is called with the signal if a cancelled job does not stop in
@@ -38,7 +42,8 @@ pub(crate) fn init(report_timeout: fn(i32)) {
     }
 }
 
-/// Process 1 of a container receives only the signals that it handles, and cannot kill itself.
+/// Whether this is process 1, as in a container. The default actions of signals do not apply to
+/// that process, so it always needs handlers, and cannot end by sending itself a signal.
 fn is_init_process() -> bool {
     process::id() == 1
 }
@@ -58,8 +63,8 @@ pub(crate) fn clean_up_on_signals() {
 }
 
 fn install_handlers() {
-    // A shell starts background commands with SIGINT ignored, and it must stay ignored.
     for signal in [SIGINT, SIGTERM] {
+        // A shell starts background commands with SIGINT ignored, and it must stay ignored.
         if os::is_signal_ignored(signal) {
             continue;
         }
@@ -87,7 +92,7 @@ fn watchdog() {
     loop {
         thread::sleep(TICK);
         let Some(signal) = received() else { continue };
-        thread::sleep(GRACE);
+        thread::sleep(GRACE_PERIOD);
 
         // Another thread prints, because standard error may be blocked too.
         let _ = thread::Builder::new().spawn(move || {
@@ -106,6 +111,7 @@ pub(crate) fn received() -> Option<i32> {
     (signal != 0).then_some(signal)
 }
 
+/// Creates the [`Progress`] of a job that a signal can cancel.
 pub(crate) fn cancellable_progress() -> Progress {
     Progress::cancelled_when(|| received().is_some())
 }

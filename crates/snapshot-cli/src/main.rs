@@ -6,7 +6,7 @@
 #![allow(
     rustdoc::broken_intra_doc_links,
     rustdoc::invalid_html_tags,
-    reason = "doc comments of arguments are the text of --help, which no HTML is made of"
+    reason = "doc comments of arguments are the text of --help, and are not rendered as HTML"
 )]
 #![cfg_attr(
     not(feature = "database"),
@@ -14,7 +14,7 @@
         dead_code,
         unused_imports,
         unused_variables,
-        reason = "some of what commands share is for those on databases alone"
+        reason = "some shared code is used only by the commands that open databases"
     )
 )]
 
@@ -49,17 +49,19 @@ fn main() -> ExitCode {
         Err(mut error) => {
             // clap also returns `--help` and `--version` as errors, but for standard output.
             if error.use_stderr() {
+                // Monitoring must not keep showing an earlier success of `status`.
                 cmd::status::withdraw_verdict(&mut Output::unparsed());
             }
             cmd::hide_secrets(&mut error);
             cmd::add_hyphen_tip(&mut error, &Cli::command(), env::args_os());
-            explain(&error)
+            print_parse_error(&error)
         }
     };
     ExitCode::from(exit as u8)
 }
 
-/// Records everything that the user may have given as a path.
+/// Records everything that the user may have given as a path, so that messages are not wrapped at a
+/// space inside a path.
 fn remember_given_paths() {
     for argument in env::args_os().skip(1) {
         for part in argument.to_string_lossy().split('=') {
@@ -72,7 +74,8 @@ fn remember_given_paths() {
     verbatim::remember_path(&env::current_dir().unwrap_or_default());
 }
 
-/// Parses the command line. Hints need the options that its command has.
+/// Parses the command line. Also returns the options that the chosen command accepts, so that the
+/// hint of an error suggests only those.
 fn parse() -> Result<(Cli, CommandOptions), clap::Error> {
     cmd::require_expanded(env::args_os())?;
     let mut definition = cmd::command(env::args_os());
@@ -91,8 +94,10 @@ fn run(cli: Cli, options: CommandOptions) -> Exit {
             out.if_interrupted("interrupted after the database was changed");
         }
     }
+
     if let Some(signal) = interrupt::received() {
-        out.interrupted(signal, result.is_ok() && out.exit == Exit::Ok);
+        let succeeded = result.is_ok() && out.exit == Exit::Ok;
+        out.interrupted(signal, succeeded);
         interrupt::end_by(signal);
     }
     match result {
@@ -102,10 +107,10 @@ fn run(cli: Cli, options: CommandOptions) -> Exit {
 }
 
 /// Prints clap's help or version, or the mistake in the command line.
-fn explain(error: &clap::Error) -> Exit {
+fn print_parse_error(error: &clap::Error) -> Exit {
     let mut out = Output::unparsed();
-    if let Some(not_built) = cmd::not_built(error) {
-        return fail(&not_built, &out);
+    if let Some(missing_feature) = cmd::not_built(error) {
+        return fail(&missing_feature, &out);
     }
 
     let is_help_or_version = !error.use_stderr();

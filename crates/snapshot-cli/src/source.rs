@@ -1,5 +1,8 @@
-//! Where a command reads a snapshot from, as the command line names it: a file, standard input, or
-//! a database. `Input` reads all of them in the same way.
+//! Classifies the inputs on the command line. The source of a snapshot can be a file, standard
+//! input, or a database.
+//!
+//! This module also has the errors that name a source, and [`Proof`], which says how a snapshot was
+//! verified. The `input` module does the reading.
 
 use std::fmt::Display;
 use std::fs;
@@ -21,6 +24,7 @@ use crate::error::{CliError, FailureKind, Result};
 /// The properties of a snapshot that was read or written to its end.
 pub(crate) type Summary = Versioned<SnapshotSummary>;
 
+/// The source from which a command reads a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InputPath {
     Stdin,
@@ -31,8 +35,8 @@ pub(crate) enum InputPath {
 }
 
 impl InputPath {
-    /// The source at `path`. `-` is standard input, and so is another name of its pipe; a directory
-    /// is a database.
+    /// Classifies `path`. A directory is a database. `-` is standard input, and so is any other
+    /// path to the same pipe, such as `/dev/stdin`.
     pub(crate) fn of(path: PathBuf) -> Self {
         if path.as_os_str() == "-" {
             return Self::Stdin;
@@ -109,18 +113,20 @@ impl InputPath {
         }
     }
 
-    /// The error of bytes that cannot be read, or are not a valid snapshot.
-    pub(crate) fn unreadable(&self, source: ReadError) -> CliError {
+    /// Creates the error for a source that cannot be read, or is not a valid snapshot.
+    pub(crate) fn unreadable(&self, cause: ReadError) -> CliError {
         if *self != Self::Stdin {
-            return VerifyError::reading(self.path())(source).into();
+            return VerifyError::reading(self.path())(cause).into();
         }
 
         let name = Path::new("standard input");
-        let wrong_kind = WrongKind::of_read(name, &source);
-        let advice = advice_on_reading(name, &source);
+        // If the input looks like another kind of file, the error names that kind.
+        let wrong_kind = WrongKind::of_read(name, &cause);
+        let advice = advice_on_reading(name, &cause);
+        let is_known_to_be_invalid = cause.is_verdict();
         let error = CliError {
-            is_unsound: source.is_verdict(),
-            ..CliError::new(FailureKind::Snapshot, source)
+            is_unsound: is_known_to_be_invalid,
+            ..CliError::new(FailureKind::Snapshot, cause)
         };
         error
             .context(name.display())
@@ -128,20 +134,21 @@ impl InputPath {
             .or_wrong_kind(wrong_kind)
     }
 
-    /// The error of an input that is read twice, and was not the same each time.
-    pub(crate) fn changed(&self, what: impl Display) -> CliError {
+    /// Creates the error for a source that changed between two reads. `evidence` says how the
+    /// change was noticed, such as "its digest changed".
+    pub(crate) fn changed(&self, evidence: impl Display) -> CliError {
         let name = self.name();
         let remedy = "run again when no process is writing to it";
-        let message = format!("{name} changed while it was read ({what}): {remedy}");
+        let message = format!("{name} changed while it was read ({evidence}): {remedy}");
         CliError::new(FailureKind::Snapshot, message)
     }
 
-    /// The error of a command that has `handled` other rows than the decoder has read. Only code
-    /// that overlooks a section causes it.
-    pub(crate) fn rows_overlooked(&self, handled: &str) -> CliError {
+    /// Creates the error for a command that did not process every decoded row, which means that its
+    /// code overlooks a table. `verb` says what it does with rows, such as "written" or "compared".
+    pub(crate) fn rows_overlooked(&self, verb: &str) -> CliError {
         let name = self.name();
         let message =
-            format!("not all rows of {name} were {handled}; this is a bug, please report it");
+            format!("not all rows of {name} were {verb}; this is a bug, please report it");
         CliError::new(FailureKind::Snapshot, message)
     }
 }
@@ -158,11 +165,13 @@ fn is_pipe(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo())
 }
 
-/// What proves a snapshot, besides that it follows the rules of the format.
+/// The evidence that a snapshot is correct, beyond following the rules of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Proof {
+    /// The checksum at the end of a sealed file matches.
     Checksum,
+    /// The file has the expected file digest.
     ExpectedDigest,
     /// The rows have the expected content digest. A counted file has no checksum, so its header is
     /// not verified.
@@ -175,12 +184,14 @@ pub(crate) enum Proof {
     Peers,
     /// The file was just written, and has the digest of what was written.
     WrittenDigest,
-    /// Nothing: the file has no checksum, and no digest was expected.
+    /// Only the rules of the format were checked: the file has no checksum, and no digest was
+    /// expected.
     Rules,
 }
 
 impl Proof {
-    /// What a snapshot in `framing` proves by itself. The rows of a database are not proven.
+    /// The proof that results from only reading `source`, without an expected value to compare it
+    /// with. `None` for a database.
     pub(crate) const fn of(source: &InputPath, framing: Framing) -> Option<Self> {
         match (source, framing) {
             (InputPath::Database(_), _) => None,

@@ -1,15 +1,16 @@
-//! Blob IDs as decimal numbers, as the chain has them: the bytes of the number, the lowest first,
-//! are those of the ID.
+//! Converts blob IDs to and from decimal numbers. The chain represents a blob ID as a 256-bit
+//! integer, whose little-endian bytes are the ID.
 
 use snapshot_format::BlobId;
 
-/// The blob ID that is this number.
+/// Parses a decimal number as a blob ID.
 pub(crate) fn parse(text: &str) -> Result<BlobId, &'static str> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("expected only decimal digits");
     }
     let mut bytes = [0_u8; BlobId::LEN];
     for digit in text.bytes() {
+        // Multiply the number by 10, and add the digit.
         let mut carry = u16::from(digit - b'0');
         for byte in &mut bytes {
             let value = u16::from(*byte) * 10 + carry;
@@ -23,18 +24,19 @@ pub(crate) fn parse(text: &str) -> Result<BlobId, &'static str> {
     Ok(BlobId::new(bytes))
 }
 
-/// The number that is this blob ID.
+/// Formats a blob ID as a decimal number.
 pub(crate) fn print(blob_id: &BlobId) -> String {
     let mut bytes = *blob_id.as_bytes();
     let mut digits = Vec::new();
+    // Each long division by 10 yields one digit, the lowest first. Zero has one digit, too.
     while digits.is_empty() || bytes.iter().any(|byte| *byte != 0) {
-        let mut rest = 0;
+        let mut remainder = 0;
         for byte in bytes.iter_mut().rev() {
-            let value = rest << 8 | u16::from(*byte);
+            let value = (remainder << 8) | u16::from(*byte);
             *byte = (value / 10) as u8;
-            rest = value % 10;
+            remainder = value % 10;
         }
-        digits.push(char::from(b'0' + rest as u8));
+        digits.push(char::from(b'0' + remainder as u8));
     }
     digits.iter().rev().collect()
 }
@@ -48,7 +50,7 @@ mod tests {
         "115792089237316195423570985008687907853269984665640564039457584007913129639935";
 
     #[test]
-    fn numbers_are_those_of_the_chain() {
+    fn decimal_blob_ids_match_the_chain() {
         for (text, number) in [
             (
                 "M4hsZGQ1oCktdzegB6HnI6Mi28S2nqOPHxK-W7_4BUk",
@@ -65,9 +67,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_of_256_bits_is_refused() {
-        let more = MAX.replace("935", "936");
-        for text in ["", "-1", "1 ", "0x10", &more, &"9".repeat(1000)] {
+    fn decimal_parsing_rejects_non_digits_and_overflow() {
+        let too_large = MAX.replace("935", "936");
+        for text in ["", "-1", "1 ", "0x10", &too_large, &"9".repeat(1000)] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

@@ -34,13 +34,16 @@ pub(crate) fn threads() -> impl TypedValueParser<Value = NonZeroUsize> {
     number.try_map(|threads| NonZeroUsize::try_from(usize::from(threads)))
 }
 
-/// Parses a nonzero number. The standard library's message for 0 would name a Rust type.
+/// Parses a `T` that rejects 0, such as `NonZeroUsize`. This replaces the standard library's error
+/// message, which would speak of a Rust type.
 pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
     text.parse()
         .or(Err("expected a whole number of at least 1"))
 }
 
 /// The database of a command, named like every input.
+// Inputs are positional arguments. The hidden `--db` is also accepted, because `restore` takes its
+// database with that option.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DatabaseArg {
     /// Checkpoint, or database of a stopped node
@@ -86,10 +89,15 @@ impl FromStr for ByteSize {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let units = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("", 0)];
-        let parsed = units.into_iter().find_map(|(unit, shift)| {
+        let units = [
+            ("KiB", 1 << 10),
+            ("MiB", 1 << 20),
+            ("GiB", 1 << 30),
+            ("", 1),
+        ];
+        let parsed = units.into_iter().find_map(|(unit, unit_size)| {
             let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-            number.checked_mul(1 << shift)
+            number.checked_mul(unit_size)
         });
         parsed.map(Self).ok_or_else(|| ParseIdError {
             input: text.chars().take(100).collect(),
@@ -98,6 +106,7 @@ impl FromStr for ByteSize {
     }
 }
 
+/// Parses the name of a framing, and describes each choice in the help.
 pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
     let value = |framing: Framing| {
         PossibleValue::new(framing.name()).help(match framing {
@@ -109,9 +118,10 @@ pub(crate) fn framing() -> impl TypedValueParser<Value = Framing> {
         .try_map(|name| name.parse::<Framing>())
 }
 
+/// Parses the number of a format version, and describes each choice in the help.
 pub(crate) fn format_version() -> impl TypedValueParser<Value = FormatVersion> {
     let value = |version: &FormatVersion| {
-        // Without its feature `string`, clap takes only static text.
+        // The text is leaked because clap needs a `&'static str` without its `string` feature.
         let number: &str = version.to_string().leak();
         PossibleValue::new(number).help(version.description())
     };

@@ -3,12 +3,16 @@
 
 use clap::Arg;
 
-/// Settings for `#[arg(...)]`. The options that `-h` shows are those with a long help.
+/// Settings for `#[arg(...)]` that include an option in `-h`.
+///
+/// clap stores two texts for an option: `help` and `long_help`. Both settings copy the doc comment
+/// to `long_help`. That also serves as a marker: `cmd::help` hides an option from `-h` unless it
+/// has a `long_help`.
 pub(crate) trait ShortHelp {
-    /// Shows the option with `line`.
+    /// Shows the option in `-h`, with `line` as its description.
     fn short_help(self, line: &'static str) -> Self;
 
-    /// Shows the option with its doc comment, which is short enough.
+    /// Shows the option in `-h`, with its doc comment as its description.
     fn in_short_help(self) -> Self;
 }
 

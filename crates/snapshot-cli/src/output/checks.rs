@@ -1,13 +1,14 @@
 //! Rejects a wrong output path before anything is read: an input of the command, a path inside a
 //! database, or a name with the extension of another format.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use snapshot_file::compression::{Foreign, is_named_compressed};
 use snapshot_file::filesystem::{is_same_file, real_directory};
-use snapshot_file::publish::{Destination as Kind, PublishError};
+use snapshot_file::publish::{Destination, PublishError};
 
 use crate::advice::storage_dir::has_database;
 use crate::error::{CliError, Result};
@@ -18,10 +19,13 @@ use crate::source::InputPath;
 pub(crate) enum Content {
     /// A snapshot or chunks of one.
     Snapshot,
-    /// Rows as text; `dump` checks that the extension is that of their format.
+    /// Rows in a text format, such as CSV. `dump` itself checks that the extension matches the
+    /// format.
     Text,
     Parquet,
+    /// An HTML page.
     Page,
+    /// A JSON document.
     Document,
     /// The metadata of a blob, as storage nodes serve it.
     Metadata,
@@ -30,13 +34,13 @@ pub(crate) enum Content {
 
 const ROW_EXTENSIONS: [&str; 6] = ["csv", "json", "jsonl", "ndjson", "parquet", "tsv"];
 const PAGE_EXTENSIONS: [&str; 2] = ["htm", "html"];
-/// Extensions of archives, and of compressions that are not written.
+/// Extensions of archives and compression formats that this program cannot write.
 const ARCHIVE_EXTENSIONS: [&str; 12] = [
     "tar", "tbz2", "txz", "7z", "rar", "br", "zstd", "lzma", "lzo", "lz", "sz", "z",
 ];
 
 impl Content {
-    const fn what(self) -> &'static str {
+    const fn description(self) -> &'static str {
         match self {
             Self::Snapshot => "a snapshot",
             Self::Text | Self::Parquet => "an export of rows",
@@ -47,8 +51,8 @@ impl Content {
         }
     }
 
-    /// Refuses a path with the extension of other content.
-    fn require_extension(self, path: &Path) -> Result<()> {
+    /// Rejects a path whose extension suggests different content. Unknown extensions are allowed.
+    fn check_extension(self, path: &Path) -> Result<()> {
         let extension = extension(path);
         let is_in = |extensions: &[&str]| extensions.contains(&extension.as_str());
         let is_rows = is_in(&ROW_EXTENSIONS);
@@ -66,44 +70,48 @@ impl Content {
         Err(CliError::usage(format!(
             "{} has the extension {extension}, but the output is {}: choose another name",
             path.display(),
-            self.what()
+            self.description()
         )))
     }
 }
 
-/// The extension of `path` in lower case, or nothing. `.zst` does not count, as it only says that
-/// the output is compressed.
+/// The extension of `path` in lower case, or an empty string. A final `.zst` is skipped, so
+/// `rows.csv.zst` has the extension `csv`.
 pub(crate) fn extension(path: &Path) -> String {
-    let inner = if is_named_compressed(path) {
+    let without_zst = if is_named_compressed(path) {
         Path::new(path.file_stem().unwrap_or_default())
     } else {
         path
     };
-    let end = inner.extension().and_then(|end| end.to_str());
-    end.unwrap_or_default().to_ascii_lowercase()
+    let extension = without_zst.extension().and_then(OsStr::to_str);
+    extension.unwrap_or_default().to_ascii_lowercase()
 }
 
 /// Rejects an output that would overwrite one of `inputs` or a database, or whose extension is
 /// wrong.
-pub(crate) fn check_output(output: &Path, content: Content, inputs: &[InputPath]) -> Result<Kind> {
+pub(crate) fn check_output(
+    output: &Path,
+    content: Content,
+    inputs: &[InputPath],
+) -> Result<Destination> {
     let shown = output.display();
-    if let Some(foreign) = Foreign::of_name(output) {
+    if let Some(compression) = Foreign::of_name(output) {
         return Err(CliError::usage(format!(
             "{shown} has the extension of {}, which is not supported: use .zst for Zstandard, or \
              compress the file afterwards",
-            foreign.name()
+            compression.name()
         )));
     }
-    content.require_extension(output)?;
+    content.check_extension(output)?;
 
-    let kind = Kind::of(output).map_err(|error| match error {
-        // Both messages end with "redirect standard output", which this continues.
+    let destination = Destination::of(output).map_err(|error| match error {
+        // Both errors end with "redirect standard output", so the added words complete that advice.
         PublishError::Descriptor { .. } | PublishError::NotOpen { .. } => {
             CliError::usage(format!("{error} and use --output -"))
         }
         error => error.into(),
     })?;
-    let to_stdout = kind == Kind::Stdout;
+    let to_stdout = destination == Destination::Stdout;
     if to_stdout && is_named_compressed(output) {
         return Err(CliError::usage(format!(
             "{shown} is standard output, which is never compressed: use --output - and pipe it to \
@@ -123,7 +131,7 @@ pub(crate) fn check_output(output: &Path, content: Content, inputs: &[InputPath]
     if !to_stdout && let Ok(dir) = real_directory(output) {
         require_outside(output, &dir, "--output")?;
     }
-    Ok(kind)
+    Ok(destination)
 }
 
 pub(crate) fn would_overwrite(name: &str) -> CliError {
@@ -132,11 +140,13 @@ pub(crate) fn would_overwrite(name: &str) -> CliError {
     ))
 }
 
-/// Rejects `path`, which was given with `option`, if `dir` is, or is inside, the directory of a
-/// database. It is detected by its files, so that neither links nor mounts hide it.
+/// Fails if `dir`, the directory that would be written to, is a database directory or is inside
+/// one. The error quotes the `path` that the user gave with `option`.
+///
+/// A database is recognized by its files, so that neither symlinks nor mounts hide it.
 pub(crate) fn require_outside(path: &Path, dir: &Path, option: &'static str) -> Result<()> {
     let Ok(dir) = dir.canonicalize() else {
-        // Creating a file in a directory that does not exist fails, and says so.
+        // If the directory does not exist, creating the file will fail and report the cause.
         return Ok(());
     };
     match enclosing_database(&dir) {
@@ -150,9 +160,10 @@ pub(crate) fn require_outside(path: &Path, dir: &Path, option: &'static str) -> 
     }
 }
 
-/// As [`require_outside`], for a `path` whose directory need not exist.
+/// Like [`require_outside`], but checks the nearest existing directory at or above `path`.
 pub(crate) fn require_outside_database(path: &Path, option: &'static str) -> Result<()> {
-    // The last ancestor of a relative path is empty. With `.`, it names the working directory.
+    // The last ancestor of a relative path is empty. Appending `.` turns it into the working
+    // directory.
     let nearest_existing = path
         .ancestors()
         .map(|ancestor| ancestor.join("."))
@@ -163,22 +174,24 @@ pub(crate) fn require_outside_database(path: &Path, option: &'static str) -> Res
     }
 }
 
-/// The outermost database whose directory is, or contains, the canonical path `dir`. A checkpoint
-/// of the hook is a database inside the node's database.
+/// The outermost database whose directory is, or contains, the canonical path `dir`. Databases can
+/// be nested, because the hook keeps its checkpoints inside the node's database directory.
 pub(crate) fn enclosing_database(dir: &Path) -> Option<&Path> {
     dir.ancestors().filter(|dir| is_database(dir)).last()
 }
 
+/// Whether `dir` has both RocksDB's `CURRENT` file and a manifest.
 fn is_database(dir: &Path) -> bool {
     let is_manifest = |entry: fs::DirEntry| {
         let name = entry.file_name();
         name.as_encoded_bytes().starts_with(b"MANIFEST-")
     };
-    has_database(dir) && fs::read_dir(dir).is_ok_and(|entries| entries.flatten().any(is_manifest))
+    let has_current = has_database(dir);
+    has_current && fs::read_dir(dir).is_ok_and(|entries| entries.flatten().any(is_manifest))
 }
 
-/// Whether writing to `output` overwrites `input`. Terminals and sockets can be both, as they keep
-/// no content.
+/// Whether writing to `output` overwrites `input`. A terminal or socket stores no content, so it
+/// can safely be both the input and the output.
 pub(crate) fn is_overwritten(input: &InputPath, output: &Path) -> bool {
     let has_content = fs::metadata(input.path())
         .is_ok_and(|metadata| metadata.is_file() || metadata.file_type().is_fifo());

@@ -1,8 +1,8 @@
-//! Rows of all tables in one set of columns, for `dump` and `get`.
+//! Maps the rows of all tables to one set of columns, for `dump` and `get`.
 //!
-//! Every output has the stable columns. A field of a later variant gets a column after them, but
-//! only in an output that has a row with that field. So the output for a file never changes when
-//! the program learns a new variant.
+//! Every output starts with the same *stable* columns. A later release may add a *variant*, a new
+//! layout of a row's value, with new fields. Such a field gets an extra column, but only if a row
+//! of the output has that field. So a new variant never changes the output for an existing file.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
@@ -13,7 +13,7 @@ use snapshot_tools::columns::ColumnKind;
 use snapshot_tools::row::AnyRow;
 
 /// The fields in the stable columns, after `table` and `key`.
-const STABLE: &[&str] = &[
+const STABLE_FIELDS: &[&str] = &[
     "blob_id",
     "registered_epoch",
     "certified_epoch",
@@ -36,15 +36,16 @@ pub(crate) struct Column {
     content: Content,
 }
 
-/// The part of a row that a column shows. An event takes two columns.
+/// The part of a row that a column shows. The strings are field names. A field that holds an event
+/// ID takes two columns: the transaction digest and the sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Content {
     Table,
     Key,
     Variant,
     Field(&'static str),
-    DigestOf(&'static str),
-    SequenceOf(&'static str),
+    EventDigest(&'static str),
+    EventSequence(&'static str),
 }
 
 /// The value of a row in a column.
@@ -59,7 +60,7 @@ pub(crate) enum Cell {
 
 impl Columns {
     pub(crate) fn stable() -> Self {
-        Self::of_fields(STABLE)
+        Self::of_fields(STABLE_FIELDS)
     }
 
     fn of_fields(names: &[&'static str]) -> Self {
@@ -73,18 +74,22 @@ impl Columns {
 
     /// Whether a row of `version` can have a field without a stable column.
     pub(crate) fn can_grow(version: FormatVersion) -> bool {
-        let has_later_variant = |section: &SectionId| section.variants().count() > 1;
-        let stable_tables = FormatVersion::V2;
+        // The stable columns cover the first variant of each table (section) of format version 2.
+        let is_covered =
+            |section: SectionId| section.variants().count() <= 1 && FormatVersion::V2.has(section);
         SectionId::ALL
             .iter()
-            .filter(|section| version.has(**section))
-            .any(|section| has_later_variant(section) || !stable_tables.has(*section))
+            .any(|&section| version.has(section) && !is_covered(section))
     }
 
-    /// Adds the names of the fields of `row` that have no column yet to `names`.
+    /// Finds the fields of `row` that have no column yet, and adds their names to `names`.
     pub(crate) fn note_missing(&self, row: &AnyRow, names: &mut BTreeSet<&'static str>) {
         row.for_each_field(|name, _| {
-            if !self.0.iter().any(|column| column.field() == Some(name)) {
+            if !self
+                .0
+                .iter()
+                .any(|column| column.field_name() == Some(name))
+            {
                 names.insert(name);
             }
         });
@@ -106,14 +111,15 @@ impl Columns {
     }
 
     /// The JSON object of `row`. It has all columns, even those without a value, because some
-    /// programs take the names of the columns from the first rows. It also has all other fields of
-    /// the row.
+    /// programs take the names of the columns from the first rows. Fields without a column follow
+    /// at the end.
     pub(crate) const fn json<'a>(&'a self, row: &'a AnyRow) -> impl Serialize + 'a {
         JsonRow { columns: self, row }
     }
 }
 
-/// The columns of the field `name`. A name has the same type in all sections and variants.
+/// The columns of the field `name`. Fields with the same name have the same type in all tables and
+/// variants, so the first match decides.
 fn columns_of_field(name: &'static str) -> Vec<Column> {
     if name == AnyRow::VARIANT {
         return vec![Column::new(name, ColumnKind::Number, Content::Variant)];
@@ -123,10 +129,11 @@ fn columns_of_field(name: &'static str) -> Vec<Column> {
     let field = variants.flatten().find(|field| field.name == name);
     let kind = match field.map(|field| field.kind) {
         Some(FieldKind::Event) => {
-            let (digest, sequence) = (format!("{name}_tx_digest"), format!("{name}_seq"));
+            let digest = format!("{name}_tx_digest");
+            let sequence = format!("{name}_seq");
             return vec![
-                Column::new(digest, ColumnKind::Text, Content::DigestOf(name)),
-                Column::new(sequence, ColumnKind::Number, Content::SequenceOf(name)),
+                Column::new(digest, ColumnKind::Text, Content::EventDigest(name)),
+                Column::new(sequence, ColumnKind::Number, Content::EventSequence(name)),
             ];
         }
         Some(FieldKind::Epoch) => ColumnKind::Epoch,
@@ -153,33 +160,35 @@ impl Column {
         matches!(self.content, Content::Table | Content::Key)
     }
 
-    const fn field(&self) -> Option<&'static str> {
+    const fn field_name(&self) -> Option<&'static str> {
         match self.content {
             Content::Table | Content::Key => None,
             Content::Variant => Some(AnyRow::VARIANT),
-            Content::Field(name) | Content::DigestOf(name) | Content::SequenceOf(name) => {
+            Content::Field(name) | Content::EventDigest(name) | Content::EventSequence(name) => {
                 Some(name)
             }
         }
     }
 
     fn cell(&self, row: &AnyRow, fields: &[(&str, FieldData)]) -> Cell {
-        let field = fields.iter().find(|(name, _)| Some(*name) == self.field());
+        let field = fields
+            .iter()
+            .find(|(name, _)| Some(*name) == self.field_name());
         let data = field.map_or(FieldData::None, |(_, data)| *data);
+        let key = row.id();
+        let is_key_blob_id = matches!(key, FieldData::Blob(_));
 
-        match (self.content, data, row.id()) {
-            (Content::Table, ..) => Cell::Table(row.table().name()),
-            // A row whose key is a blob ID shows it in both columns.
-            (Content::Key, _, id)
-            | (Content::Field("blob_id"), FieldData::None, id @ FieldData::Blob(_)) => {
-                Cell::Data(id)
-            }
-            (Content::Variant, ..) => Cell::Data(FieldData::Number(row.variant().into())),
-            (Content::DigestOf(_), FieldData::Event(event), _) => Cell::Digest(event.tx_digest),
-            (Content::SequenceOf(_), FieldData::Event(event), _) => {
+        match (self.content, data) {
+            (Content::Table, _) => Cell::Table(row.table().name()),
+            (Content::Key, _) => Cell::Data(key),
+            // A key that is a blob ID is repeated in the `blob_id` column.
+            (Content::Field("blob_id"), FieldData::None) if is_key_blob_id => Cell::Data(key),
+            (Content::Variant, _) => Cell::Data(FieldData::Number(row.variant().into())),
+            (Content::EventDigest(_), FieldData::Event(event)) => Cell::Digest(event.tx_digest),
+            (Content::EventSequence(_), FieldData::Event(event)) => {
                 Cell::Data(FieldData::Number(event.event_seq))
             }
-            (Content::Field(_) | Content::DigestOf(_) | Content::SequenceOf(_), ..) => {
+            (Content::Field(_) | Content::EventDigest(_) | Content::EventSequence(_), _) => {
                 Cell::Data(data)
             }
         }
@@ -243,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_start_as_the_stable_ones() {
+    fn stable_columns_match_the_library() {
         let columns = Columns::stable();
         let got: Vec<_> = columns
             .iter()

@@ -1,8 +1,9 @@
-//! Outputs: the options that name them, and writing them.
+//! Defines the `--output` and `--force` options, and writes to the file or stream that they select.
 //!
-//! A command calls [`OutputPath::prepare`] before it reads anything, and one of the `write`
-//! methods afterwards. A file is written without its name, and is renamed into place when it is
-//! complete. A snapshot is read back and verified before that.
+//! A command calls [`OutputPath::prepare`] before it reads anything, and one of the `write` methods
+//! afterwards. Files are written atomically: they get their final name only when they are complete.
+//! A snapshot is read back and verified before that. The `out` parameters are only for printing
+//! messages and results.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Write};
@@ -18,7 +19,7 @@ use rustix::fs::{OFlags, fcntl_getfl};
 use serde::Serialize;
 use snapshot_file::compression::OutputFile;
 use snapshot_file::filesystem::is_same_file;
-use snapshot_file::publish::{Destination as Kind, PublishWarning, Replace};
+use snapshot_file::publish::{Destination, PublishWarning, Replace};
 use snapshot_file::{Progress, Unit, read_back};
 
 use super::checks::{Content, check_output};
@@ -28,11 +29,12 @@ use crate::interrupt;
 use crate::output::{Escaped, Output, WrittenReport, one_line};
 use crate::source::{InputPath, Summary};
 
+/// The value of `--output`.
 #[derive(Clone, Debug)]
 pub(crate) struct OutputPath {
     pub(crate) path: PathBuf,
     /// `None` if the path cannot be an output: `prepare` returns the error.
-    pub(crate) kind: Option<Kind>,
+    pub(crate) kind: Option<Destination>,
 }
 
 #[derive(Clone, Copy, Debug, Args)]
@@ -69,17 +71,17 @@ pub(crate) struct OutputArgs {
 }
 
 impl OutputArgs {
-    /// Writes the snapshot that `write` makes, reads it back, and prints what it is.
+    /// Writes the snapshot that `encode` produces, reads it back, and prints its summary.
     pub(crate) fn write_and_print(
         &self,
         out: &mut Output,
-        write: impl FnOnce(&mut dyn Write, &Progress) -> Result<Summary>,
+        encode: impl FnOnce(&mut dyn Write, &Progress) -> Result<Summary>,
     ) -> Result<()> {
-        let written = self
-            .output
-            .write(self.write, Unit::Bytes, out, |sink, _, progress| {
-                write(sink, progress)
-            })?;
+        let written =
+            self.output
+                .write(self.write, Unit::Bytes, out, |sink, _file, progress| {
+                    encode(sink, progress)
+                })?;
 
         let snapshot = &written.snapshot;
         let output = written.output();
@@ -89,6 +91,7 @@ impl OutputArgs {
     }
 }
 
+// The output of a command that writes one small JSON document, such as a certificate.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DocumentArgs {
     /// Output file; use - for standard output
@@ -104,7 +107,8 @@ impl DocumentArgs {
         self.output.prepare(Content::Document, inputs, out)
     }
 
-    /// Writes a document, and prints `content` as JSON or `text`, with the path of the file.
+    /// Writes `document` to the output. Then prints the command's result, which is `text`, or
+    /// `content` with `--json`, followed by the path of the file.
     pub(crate) fn write_and_print(
         &self,
         document: &[u8],
@@ -122,6 +126,7 @@ impl DocumentArgs {
     }
 }
 
+/// The JSON result of a command that writes a document.
 #[derive(Serialize)]
 pub(crate) struct DocumentReport<'a, T> {
     #[serde(flatten)]
@@ -148,17 +153,20 @@ pub(crate) const fn replace_if(force: bool) -> Replace {
 
 impl OutputPath {
     pub(crate) fn of(path: PathBuf) -> Self {
-        let kind = Kind::of(&path).ok();
+        let kind = Destination::of(&path).ok();
         Self { path, kind }
     }
 
-    /// The path; `None` for standard output, by whatever name.
+    /// The path, or `None` if it names standard output, as `-` and `/dev/stdout` do.
     pub(crate) fn file(&self) -> Option<&Path> {
-        (self.kind != Some(Kind::Stdout)).then_some(&self.path)
+        match self.kind {
+            Some(Destination::Stdout) => None,
+            _ => Some(&self.path),
+        }
     }
 
-    /// Rejects a terminal, and outputs that would overwrite one of `inputs`, before anything is
-    /// read. If the output is standard output, results are printed to standard error from now on.
+    /// Checks that the output is suitable for `content`, and would not overwrite one of `inputs`.
+    /// If the output is standard output, results are printed to standard error from now on.
     pub(crate) fn prepare(
         &self,
         content: Content,
@@ -173,19 +181,19 @@ impl OutputPath {
         Ok(())
     }
 
-    /// Starts to write a file. From now on, signals remove what is unfinished before they end the
-    /// command.
+    /// Starts to write a file. From now on, the command removes the unfinished file before a signal
+    /// ends it.
     pub(crate) fn begin(&self, force: ForceArg) -> Result<OutputFile> {
         let file = OutputFile::create(&self.path, force.replace)?;
-        // A device or pipe leaves no file to remove, and may block the command: signals end that at
-        // once.
-        if self.kind != Some(Kind::Special) {
+        // A device or pipe leaves no file to remove, and a write to it may block. So a signal
+        // should still end the command at once.
+        if self.kind != Some(Destination::Special) {
             interrupt::clean_up_on_signals();
         }
         Ok(file)
     }
 
-    /// Writes a small output that is no snapshot.
+    /// Writes a small output that is not a snapshot.
     pub(crate) fn write_whole(
         &self,
         bytes: &[u8],
@@ -197,38 +205,46 @@ impl OutputPath {
         }
         let mut file = self.begin(force)?;
         file.write_all(bytes)?;
-        // After a signal, the document may describe a cancelled job.
+        // Do not commit the file after a signal: `bytes` may be the result of a cancelled job.
         interrupt::cancellable_progress().check()?;
         warn_of(&file.commit()?, out);
         Ok(())
     }
 
-    /// Writes the snapshot that `write` creates. A file is read back before it appears under its
+    /// Writes the snapshot that `encode` produces. A file is read back before it gets its final
     /// name.
     ///
-    /// `write` gets the sink for the bytes. If the output is an uncompressed file, it also gets
-    /// that file.
+    /// `encode` writes to its first argument, and counts its progress in `unit`. If the output is
+    /// an uncompressed regular file, `encode` also gets that file, so that it can read what it
+    /// wrote.
     pub(crate) fn write(
         &self,
         args: WriteArgs,
         unit: Unit,
         out: &mut Output,
-        write: impl FnOnce(&mut dyn Write, Option<&File>, &Progress) -> Result<Summary>,
+        encode: impl FnOnce(&mut dyn Write, Option<&File>, &Progress) -> Result<Summary>,
     ) -> Result<WrittenReport> {
         let meter = out.meter();
         let Some(path) = self.file() else {
             let mut stdout = open_stdout()?;
             let summary = meter.during("writing", unit, |progress| {
-                write(&mut stdout, None, progress)
+                encode(&mut stdout, None, progress)
             })?;
             // Standard output is neither compressed nor read back.
-            return Ok(WrittenReport::new(&summary, None, summary.size, None));
+            let written_bytes = summary.size;
+            let read_back_time = None;
+            return Ok(WrittenReport::new(
+                &summary,
+                None,
+                written_bytes,
+                read_back_time,
+            ));
         };
 
         let mut file = self.begin(args.force)?;
         let uncompressed = file.uncompressed()?;
         let summary = meter.during("writing", unit, |progress| {
-            write(&mut file, uncompressed.as_ref(), progress)
+            encode(&mut file, uncompressed.as_ref(), progress)
         })?;
         let mut file = file.finish()?;
         let written_bytes = file.written();
@@ -246,6 +262,7 @@ impl OutputPath {
         }
 
         let warnings = file.commit()?;
+        // This text is shown only if printing the result fails later.
         out.completed(format_args!(
             "{} is complete; only its summary could not be printed",
             path.display()
@@ -276,7 +293,8 @@ fn require_no_terminal(content: Content) -> Result<()> {
     Ok(())
 }
 
-/// Standard output, not through `io::stdout()`, which looks for line ends in every write.
+/// Opens standard output as a `File`. That bypasses the line buffering of `io::stdout()`, which
+/// searches every write for newlines.
 pub(crate) fn open_stdout() -> Result<File> {
     let descriptor = io::stdout().as_fd().try_clone_to_owned();
     let stdout = File::from(descriptor.map_err(CliError::stdout)?);
@@ -294,8 +312,7 @@ pub(crate) fn open_stdout() -> Result<File> {
     Ok(stdout)
 }
 
-/// Prints the warnings about outputs that are in place, such as that a directory could not be
-/// synced.
+/// Prints the warnings from committing a file, for example that its directory could not be synced.
 pub(crate) fn warn_of(warnings: &[PublishWarning], out: &mut Output) {
     out.warn_all(warnings.iter().map(|warning| one_line(warning)));
 }

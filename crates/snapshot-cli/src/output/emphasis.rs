@@ -6,18 +6,23 @@ use anstyle::{AnsiColor, Style};
 
 use super::layout::{Prose, is_command, stdout_is_terminal};
 
+/// The kind of an emphasized text, which determines its style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
     Good,
-    /// The result is open, or a step has a risk.
+    /// The result is inconclusive or has a caveat, or a suggested step is risky.
     Caution,
     Bad,
+    /// Advice on what the operator should do next.
     NextStep,
 }
 
 impl Tone {
-    /// Styles each line of a laid-out `text` as a whole, so that a search in a recorded session
-    /// still finds its phrases. A command stays plain: it must not outshine its condition.
+    /// Styles `text`, which is already wrapped.
+    ///
+    /// Escape sequences go only around whole lines, so that a search in a recorded terminal session
+    /// still finds phrases. A suggested command stays plain, so that it does not distract from the
+    /// text that says when to run it.
     pub(super) fn paint(self, text: &str) -> String {
         let style = match self {
             Self::Good => AnsiColor::Green.on_default().bold(),
@@ -35,7 +40,7 @@ impl Tone {
     }
 }
 
-/// [`Prose`] that the eye should find first.
+/// Sentences that a terminal shows wrapped, like [`Prose`], and in the style of a [`Tone`].
 pub(crate) struct Emphasized<T>(pub(crate) Tone, pub(crate) T);
 
 impl<T: Display> Display for Emphasized<T> {
@@ -63,8 +68,8 @@ impl<T: Display> Display for DiffLine<T> {
     }
 }
 
-/// A blank line between the parts of a result. It is dropped at the top of the terminal, and after
-/// another blank line.
+/// A blank line between the parts of a result on a terminal. `Output` omits it if it would be the
+/// first line, or would follow another blank line.
 pub(crate) struct BlankLine;
 
 impl Display for BlankLine {

@@ -4,7 +4,8 @@ use std::fmt::{self, Display};
 
 use maud::Render;
 
-/// Untrusted text on one line: with control characters, a file name could control the terminal.
+/// Displays untrusted text with its control characters escaped, including newlines. Otherwise, a
+/// file name could send escape sequences to the terminal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Escaped<T>(pub(crate) T);
 
@@ -14,8 +15,8 @@ impl<T: Display> Display for Escaped<T> {
     }
 }
 
-/// Untrusted text: control characters and those that change the text direction are escaped. `maud`
-/// escapes markup.
+/// Renders untrusted text in a web page. This type escapes control characters and characters that
+/// change the text direction. The template library `maud` then escapes HTML markup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plain<'a>(pub(crate) &'a str);
 
@@ -31,10 +32,10 @@ impl Render for Plain<'_> {
     }
 }
 
-pub(super) fn escaped(text: &str, is_escaped: impl Fn(char) -> bool) -> String {
+pub(super) fn escaped(text: &str, needs_escape: impl Fn(char) -> bool) -> String {
     let mut result = String::new();
     for character in text.chars() {
-        if is_escaped(character) {
+        if needs_escape(character) {
             result.extend(character.escape_default());
         } else {
             result.push(character);

@@ -1,10 +1,14 @@
 //! Lays out sentences for a terminal: wrapped between words, with each suggested command on its own
 //! line. A pipe gets each message unchanged, on one line.
+//!
+//! A *suggested command* is a shell command that a message asks the operator to run. Only commands
+//! that this program has recorded in [`verbatim`] count, so that untrusted text cannot imitate one.
+//! A *label* is the prefix of a message, such as `warning: `.
 
 use std::env;
 use std::fmt::{self, Display, Formatter};
 use std::io::{self, IsTerminal};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::os::fd::AsFd;
 
 use terminal_size::{Width, terminal_size_of};
@@ -14,17 +18,22 @@ use textwrap::wrap_algorithms::wrap_first_fit;
 use super::secrets::without_secrets;
 use crate::advice::verbatim;
 
-/// Only a suggested command has this indent and a blank line before it.
+/// The indent of a suggested command. No other line has both this indent and a blank line before
+/// it.
 const COMMAND_INDENT: &str = "    ";
 
 /// The indent of the continuation lines of a list item, which itself is indented by two spaces.
 const ITEM_INDENT: usize = 6;
 
-/// The longest label, such as `warning: `, after which continuation lines are aligned.
-const MAX_LABEL_WIDTH: usize = 9;
+/// The indent of all other continuation lines, unless they are aligned after a label.
+const DEFAULT_INDENT: usize = 2;
 
-/// The number of columns of `stream`; `None` if it gets the layout of a pipe. So does a terminal
-/// without a size, through which an unattended job such as `ssh -tt` reads the output.
+/// Continuation lines are aligned after a label only if its width is in this range.
+const LABEL_WIDTHS: RangeInclusive<usize> = "note: ".len()..="warning: ".len();
+
+/// The width of `stream` in columns, or `None` if it is not a terminal. A terminal without a size
+/// also gives `None`: unattended jobs such as `ssh -tt` have such terminals, and need the same
+/// output as a pipe.
 pub(super) fn terminal_width(stream: impl IsTerminal + AsFd) -> Option<usize> {
     if !stream.is_terminal() {
         return None;
@@ -75,7 +84,7 @@ impl Display for Commands<'_> {
     }
 }
 
-/// As `writeln!`, for a line of [`Prose`].
+/// Like `writeln!`, but wraps the line as [`Prose`].
 macro_rules! write_prose {
     ($formatter:expr, $($format:tt)+) => {
         writeln!($formatter, "{}", $crate::output::Prose(format_args!($($format)+)))
@@ -85,12 +94,13 @@ pub(crate) use write_prose;
 
 /// Lays out a `message` that starts with its label. Its further lines are the items of a list.
 pub(super) fn lay_out_message(message: &str, width: usize) -> String {
-    // A secret that is split between lines would not be recognized later.
+    // Mask secrets before wrapping, because a secret that is split between lines is not recognized.
     let message = without_secrets(message.to_owned());
     let (first, items) = message.split_once('\n').unwrap_or((&message, ""));
 
     let mut text = lay_out_line(first, hanging_indent(first), width);
-    // A file name can contain line breaks, and must not choose its own indent or add a blank line.
+    // Drop indents and blank lines. Otherwise, a file name with line breaks could imitate a
+    // suggested command.
     for item in items.lines().map(str::trim).filter(|item| !item.is_empty()) {
         text.push('\n');
         text += &lay_out_line(&format!("  {item}"), ITEM_INDENT, width);
@@ -109,20 +119,21 @@ pub(super) fn hanging_indent(line: &str) -> usize {
     let line = anstream::adapter::strip_str(line).to_string();
     if let Some((label, _)) = line.split_once(": ") {
         let label_width = display_width(label) + ": ".len();
-        if (ITEM_INDENT..=MAX_LABEL_WIDTH).contains(&label_width) {
+        if LABEL_WIDTHS.contains(&label_width) {
             return label_width;
         }
     }
     if line.starts_with(' ') {
         ITEM_INDENT
     } else {
-        2
+        DEFAULT_INDENT
     }
 }
 
-/// Wraps `line`, and sets its suggested commands apart.
+/// Wraps `line`, and puts each suggested command on its own line, between blank lines.
 fn lay_out_line(line: &str, indent: usize, width: usize) -> String {
     let mut blocks = Vec::new();
+    // The first block starts without an indent. Text after a command is indented.
     let mut margin = String::new();
     let mut rest = line;
 
@@ -136,7 +147,8 @@ fn lay_out_line(line: &str, indent: usize, width: usize) -> String {
         rest = after.trim_start_matches([',', ';', ':', ' ']);
     }
 
-    if rest.is_empty() && !blocks.is_empty() {
+    let ends_with_command = rest.is_empty() && !blocks.is_empty();
+    if ends_with_command {
         return blocks.join("\n\n") + "\n";
     }
     blocks.push(wrap(&format!("{margin}{rest}"), indent, width));
@@ -145,7 +157,10 @@ fn lay_out_line(line: &str, indent: usize, width: usize) -> String {
 
 /// The text before the first suggested command, that command, and the text after it.
 fn split_at_command(text: &str) -> Option<(&str, String, &str)> {
+    // Secrets in `text` are already masked, so the commands must be masked to match.
     let commands = verbatim::commands().into_iter().map(without_secrets);
+
+    // If several commands start at the same position, the longest wins.
     commands
         .filter_map(|command| {
             let (before, after) = text.split_once(&format!("`{command}`"))?;
@@ -157,11 +172,12 @@ fn split_at_command(text: &str) -> Option<(&str, String, &str)> {
 /// Breaks `line` between words. A word that is too long, such as a URL, overflows its line.
 pub(super) fn wrap(line: &str, indent: usize, width: usize) -> String {
     let words = words(line);
-    let widths = [width as f64, width.saturating_sub(indent) as f64];
+    let continuation_width = width.saturating_sub(indent);
+    let widths = [width as f64, continuation_width as f64];
 
     let mut lines = Vec::new();
-    for words in wrap_first_fit(&words, &widths) {
-        let text: String = words
+    for line_words in wrap_first_fit(&words, &widths) {
+        let text: String = line_words
             .iter()
             .flat_map(|word| [word.word, word.whitespace])
             .collect();
@@ -170,17 +186,19 @@ pub(super) fn wrap(line: &str, indent: usize, width: usize) -> String {
     lines.join(&format!("\n{:indent$}", ""))
 }
 
-/// Splits `line` where it may be broken. Its first word, which may be a label, never stands alone.
+/// Splits `line` at the positions where it may be wrapped.
 fn words(line: &str) -> Vec<Word<'_>> {
-    let mut is_protected = vec![false; line.len()];
+    let mut is_unbreakable = vec![false; line.len()];
     for span in unbreakable_spans(line) {
-        is_protected[span].fill(true);
+        is_unbreakable[span].fill(true);
     }
 
-    let first_word = line.len() - line.trim_start().len();
+    // A break may follow each run of spaces after the indent. The first break is skipped, so that a
+    // label never stands alone on its line.
+    let text_start = line.len() - line.trim_start().len();
     let breaks = line
         .match_indices(' ')
-        .filter(|(space, _)| *space > first_word && !is_protected[*space])
+        .filter(|(space, _)| *space > text_start && !is_unbreakable[*space])
         .map(|(space, _)| space + 1)
         .filter(|next| !line[*next..].starts_with(' '))
         .skip(1);
@@ -225,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn layout_breaks_nothing_that_people_copy() {
+    fn layout_keeps_paths_urls_and_commands_unbroken() {
         verbatim::remember_path("/mnt/my new disk/db".as_ref());
         let command = verbatim::suggested("tool 'a `b` c'  --flag");
         let copied = [
@@ -249,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn layout_gives_foreign_text_no_look_of_a_command() {
+    fn layout_does_not_show_untrusted_text_as_a_command() {
         let message = "error: the server says: run `blob-snapshot prune /`:\n\n    sudo reboot\n\n";
         assert_eq!(
             lay_out_message(message, 80),

@@ -1,9 +1,12 @@
 //! The only place that prints: results, warnings, notes and errors, as text or as JSON.
 //!
-//! Results go to standard output, everything else to standard error; when standard output carries a
+//! Results go to standard output, and messages go to standard error. When standard output carries a
 //! snapshot, results go to standard error too. It is not an error if the reader of a text result
-//! closes the pipe. Each command has one type for its result, which is both its text and its JSON
-//! object. A command can also print lines of text as it goes, and its result as JSON alone.
+//! closes the pipe.
+//!
+//! A command passes its result to [`Output::result`], as one value that can be both displayed and
+//! serialized. A command that prints text as it goes instead calls [`Output::line`] for the text,
+//! and [`Output::json_result`] at the end.
 
 mod checks;
 mod columns;
@@ -80,13 +83,14 @@ fn choose_colors(choice: ColorChoice) {
     let choice = match choice {
         ColorChoice::Always => anstream::ColorChoice::Always,
         ColorChoice::Never => anstream::ColorChoice::Never,
-        // anstream would use colors there if `CI` or `CLICOLOR` is set.
+        // anstream would use colors even on a dumb terminal if `CI` or `CLICOLOR` is set.
         ColorChoice::Auto if is_dumb_terminal() && !is_forced => anstream::ColorChoice::Never,
         ColorChoice::Auto => return,
     };
     choice.write_global();
 }
 
+/// Prints a command's results and messages, and tracks its exit code.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// The highest exit code so far: a command with several inputs goes on after one of them
@@ -100,15 +104,19 @@ pub(crate) struct Output {
     /// No more results are printed: the reader closed the pipe, as `head` does, or a signal left
     /// them incomplete.
     is_silenced: bool,
+    /// The warnings printed so far, which the JSON result repeats.
     warnings: Vec<String>,
+    /// The notes that [`Self::note_once`] has already handled.
     notes: Vec<String>,
-    /// The hint to give if the result cannot be printed: which output is complete all the same.
-    completed: Option<String>,
+    /// Says which output file is complete. This is the hint of the error if the result cannot be
+    /// printed.
+    completed_hint: Option<String>,
     /// The message to print if a signal ends the command, in place of the usual one.
-    interrupted: Option<String>,
-    /// The options of the current command, as hints only mention these.
+    interrupt_message: Option<String>,
+    /// The options that the current command accepts. Hints suggest only these options.
     options: CommandOptions,
-    /// This is looked up once, because a result can have millions of lines.
+    /// Whether results are text and standard output is a terminal. This is cached, because a result
+    /// can have millions of lines.
     has_results_on_terminal: bool,
     /// Whether the last line on the terminal has text, so that a blank line may follow.
     is_after_text: Cell<bool>,
@@ -138,15 +146,16 @@ impl Output {
     }
 
     pub(crate) fn help(&mut self, text: &StyledStr) -> Result<()> {
-        self.print(&text_of_clap(text, terminal_width(io::stdout())))
+        self.print(&format_clap_text(text, terminal_width(io::stdout())))
     }
 
     /// Prints a mistake that clap has found in the command line.
     pub(crate) fn usage_error(&self, text: &StyledStr) {
-        self.stderr(&text_of_clap(text, terminal_width(io::stderr())));
+        self.print_to_stderr(&format_clap_text(text, terminal_width(io::stderr())));
     }
 
-    /// Shows progress as a bar if standard error can draw one, unless `--quiet` is given.
+    /// Chooses how to show progress: as a bar if standard error can draw one, unless `--quiet` is
+    /// given.
     pub(crate) fn meter(&self) -> Meter {
         if !self.quiet && io::stderr().is_terminal() && !is_dumb_terminal() {
             Meter::Bar
@@ -155,7 +164,8 @@ impl Output {
         }
     }
 
-    /// Whether the result and the messages appear together, so that they need not repeat a fact.
+    /// Whether both results and messages go to a terminal. The user then sees them together, so one
+    /// need not repeat the other.
     pub(crate) fn shares_terminal(&self) -> bool {
         self.has_results_on_terminal && terminal_width(io::stderr()).is_some()
     }
@@ -166,14 +176,15 @@ impl Output {
         self.lines_on_terminal.get()
     }
 
-    /// A [`BlankLine`] before the next message.
+    /// Prints a blank line before the next message, if standard error is a terminal.
     pub(crate) fn blank_line(&self) {
         if !self.is_json && terminal_width(io::stderr()).is_some() {
-            self.stderr(&"");
+            self.print_to_stderr(&"");
         }
     }
 
-    /// Runs a `job` that does not print, and prints its notices.
+    /// Runs `job`, and prints the notes, warnings and result lines that it sends to its
+    /// [`Reporter`].
     pub(crate) fn reporting<T>(
         &mut self,
         job: impl FnOnce(Reporter<'_>) -> Result<T>,
@@ -194,13 +205,13 @@ impl Output {
     /// Sets the message for when a signal ends the command, which by default says that unfinished
     /// output was removed.
     pub(crate) fn if_interrupted(&mut self, message: impl Display) {
-        self.interrupted = Some(message.to_string());
+        self.interrupt_message = Some(message.to_string());
     }
 
-    /// Records that an output is complete. If the result cannot be printed afterwards, the error
-    /// says so.
-    pub(crate) fn completed(&mut self, what: impl Display) {
-        self.completed = Some(what.to_string());
+    /// Records that an output file is complete. If the result cannot be printed afterwards, the
+    /// error has `hint`, which should say so.
+    pub(crate) fn completed(&mut self, hint: impl Display) {
+        self.completed_hint = Some(hint.to_string());
         self.if_interrupted("interrupted after the output was complete");
     }
 
@@ -211,8 +222,8 @@ impl Output {
         self.json_result(result)
     }
 
-    /// Prints the result of a command whose text was already printed by [`line`](Self::line): only
-    /// with `--json`.
+    /// Prints the result as one JSON object that includes all warnings. Does nothing without
+    /// `--json`.
     pub(crate) fn json_result(&mut self, result: &impl Serialize) -> Result<()> {
         if !self.is_json {
             return Ok(());
@@ -232,8 +243,8 @@ impl Output {
         }
     }
 
-    /// Prints a line of text before the rest of the result is known. With `--json`, the final
-    /// object includes it.
+    /// Prints a line of the result as text. Does nothing with `--json`, so the caller must also put
+    /// the information into its JSON result.
     pub(crate) fn line(&mut self, line: impl Display) -> Result<()> {
         if self.is_json {
             return Ok(());
@@ -241,7 +252,7 @@ impl Output {
         self.print(&line)
     }
 
-    /// As [`Self::line`], for a sentence, which a terminal shows wrapped.
+    /// Like [`Self::line`], but wraps the text if it goes to a terminal on standard output.
     pub(crate) fn sentence(&mut self, sentence: impl Display) -> Result<()> {
         if self.results_to_stderr {
             return self.line(sentence);
@@ -249,8 +260,9 @@ impl Output {
         self.line(Prose(sentence))
     }
 
-    /// Prints complete `lines` on standard output without searching them for secrets or colors.
-    /// This is for millions of lines that have no text from outside, such as IDs.
+    /// Prints complete `lines` on standard output without masking secrets or stripping colors. This
+    /// is a fast path for millions of lines, such as lists of IDs. They must not contain untrusted
+    /// text.
     #[cfg(feature = "database")]
     pub(crate) fn unfiltered_lines(&mut self, lines: &str) -> Result<()> {
         if self.is_silenced {
@@ -258,11 +270,11 @@ impl Output {
         }
         let mut stdout = io::stdout().lock();
         let printed = stdout.write_all(lines.as_bytes());
-        self.check_printed("output", printed.and_then(|()| stdout.flush()))
+        self.check_printed("standard output", printed.and_then(|()| stdout.flush()))
     }
 
-    /// Prints a document that is always JSON, on one line. A reader that closes the pipe has only a
-    /// part: an error.
+    /// Prints `document` as one line of JSON, even without `--json`. Here a closed pipe is an
+    /// error, because the reader has received a truncated document.
     pub(crate) fn document(&mut self, document: &impl Serialize) -> Result<()> {
         self.print(&to_json(document)?)?;
         if self.is_silenced {
@@ -274,9 +286,9 @@ impl Output {
     pub(crate) fn warn(&mut self, message: impl Display) {
         let message = message.to_string();
         if self.is_json {
-            self.stderr(&json!({ "warning": message }));
+            self.print_to_stderr(&json!({ "warning": message }));
         } else {
-            self.labeled(WARNING, "warning", &message);
+            self.print_labeled(WARNING, "warning", &message);
         }
         self.warnings.push(message);
     }
@@ -293,7 +305,8 @@ impl Output {
         }
     }
 
-    /// Prints an error that does not decide the result as a warning, with its hint.
+    /// Reports a nonfatal `error` as a warning: prints `message`, followed by the hint of the
+    /// error.
     pub(crate) fn warn_with_hint(&mut self, message: &str, error: &CliError) {
         match self.options.hint(&error.advice) {
             Some(hint) => self.warn(format_args!("{message}; {hint}")),
@@ -308,7 +321,7 @@ impl Output {
     /// Prints a note that helps to interpret the result, unless `--quiet` or `--json` is given.
     pub(crate) fn note(&self, message: impl Display) {
         if !self.quiet && !self.is_json {
-            self.labeled(NOTE, "note", &message.to_string());
+            self.print_labeled(NOTE, "note", &message.to_string());
         }
     }
 
@@ -322,11 +335,12 @@ impl Output {
     pub(crate) fn error(&self, error: &CliError) {
         // A cancelled job is reported once, by `interrupted`.
         if causing_signal(error).is_none() {
-            self.failure(error, error.exit as i32);
+            self.print_error(error, error.exit as i32);
         }
     }
 
-    /// Prints why one of several inputs or outputs failed, and returns that on one line.
+    /// Reports that one of several inputs or outputs failed, and raises the exit code. Returns the
+    /// error as one line, for use in the result.
     pub(crate) fn failed(&mut self, error: &CliError) -> String {
         self.exit = self.exit.max(error.exit);
         if causing_signal(error).is_some() {
@@ -343,15 +357,15 @@ impl Output {
         }
     }
 
-    /// Has the command exit with the code of a failed check, unless it `succeeded`.
+    /// Records the outcome of a check. A failure raises the exit code to [`Exit::CheckFailed`].
     pub(crate) fn check(&mut self, succeeded: bool) {
         if !succeeded {
             self.exit = self.exit.max(Exit::CheckFailed);
         }
     }
 
-    /// Refuses an input with `differences` from what is expected. All but the last, which is the
-    /// error, are printed here.
+    /// Fails if an input has any `differences` from the expected values. Returns the last
+    /// difference as the error, and prints the others.
     pub(crate) fn require_expected(
         &self,
         differences: impl IntoIterator<Item = CliError>,
@@ -371,12 +385,12 @@ impl Output {
     pub(crate) fn interrupted(&self, signal: i32, succeeded: bool) {
         let message = if succeeded {
             "interrupted after the output was complete"
-        } else if let Some(message) = &self.interrupted {
+        } else if let Some(message) = &self.interrupt_message {
             message
         } else {
             "interrupted: unfinished output was removed, and existing files are unchanged"
         };
-        self.failure(
+        self.print_error(
             &CliError::new(FailureKind::Interrupted, message),
             128 + signal,
         );
@@ -388,12 +402,12 @@ impl Output {
             "interrupted in a step that cannot be cancelled, so temporary files may remain";
         let error = CliError::new(FailureKind::Interrupted, message)
             .advise("it is safe to run the same command again");
-        self.failure(&error, 128 + signal);
+        self.print_error(&error, 128 + signal);
     }
 
     /// Prints `error` with its causes and its hint.
-    fn failure(&self, error: &CliError, exit_code: i32) {
-        let messages = chain(error);
+    fn print_error(&self, error: &CliError, exit_code: i32) {
+        let messages = error_messages(error);
         let message = messages.join(": ");
         let hint = match &error.completed {
             Some(completed) => Some(completed.clone()),
@@ -403,7 +417,7 @@ impl Output {
         if self.is_json {
             let lines = message.lines().map(str::trim);
             let text = joined(lines.filter(|line| !line.is_empty()), " ");
-            self.stderr(&json!({ "error": {
+            self.print_to_stderr(&json!({ "error": {
                 "exit_code": exit_code,
                 "kind": error.kind,
                 "message": text,
@@ -413,37 +427,39 @@ impl Output {
             return;
         }
 
+        // Some errors have a separate wording for terminals, with several hints.
         if let Some(on_terminal) = &error.advice.on_terminal
             && let Some(width) = terminal_width(io::stderr())
         {
             self.blank_line();
-            self.labeled(ERROR, "error", &on_terminal.message);
-            self.ranked_steps(&on_terminal.steps, width);
+            self.print_labeled(ERROR, "error", &on_terminal.message);
+            self.print_ranked_steps(&on_terminal.steps, width);
             return;
         }
 
-        self.labeled(ERROR, "error", &message);
+        self.print_labeled(ERROR, "error", &message);
         if let Some(hint) = hint {
-            self.labeled(NOTE, "  hint", &hint);
+            self.print_labeled(NOTE, "  hint", &hint);
         }
     }
 
-    /// Prints each step as a paragraph.
-    fn ranked_steps(&self, steps: &RankedSteps, width: usize) {
-        let laid_out = |text: String| lay_out_message(&Escaped(text).to_string(), width);
+    /// Prints alternative remedies for an error, one paragraph each. The preferred step comes first
+    /// and is emphasized. A risky last resort comes at the end, below the condition for using it.
+    fn print_ranked_steps(&self, steps: &RankedSteps, width: usize) {
+        let lay_out = |text: String| lay_out_message(&Escaped(text).to_string(), width);
         for (index, step) in steps.safe.iter().enumerate() {
             self.blank_line();
             if index == 0 {
-                self.stderr(&Tone::NextStep.paint(&laid_out(format!("hint: {step}"))));
+                self.print_to_stderr(&Tone::NextStep.paint(&lay_out(format!("hint: {step}"))));
             } else {
-                self.labeled(NOTE, "hint", step);
+                self.print_labeled(NOTE, "hint", step);
             }
         }
 
         if let Some(RiskyStep { condition, action }) = &steps.last_resort {
             self.blank_line();
-            self.stderr(&Tone::Caution.paint(&laid_out(format!("{condition}:"))));
-            self.stderr(&laid_out(format!("      {action}")));
+            self.print_to_stderr(&Tone::Caution.paint(&lay_out(format!("{condition}:"))));
+            self.print_to_stderr(&lay_out(format!("      {action}")));
         }
     }
 
@@ -461,16 +477,19 @@ impl Output {
         }
 
         let (stream, printed) = if self.results_to_stderr {
-            ("error", anstream::stderr().write_all(text.as_bytes()))
+            (
+                "standard error",
+                anstream::stderr().write_all(text.as_bytes()),
+            )
         } else {
             let mut stdout = anstream::stdout().lock();
             let printed = stdout.write_all(text.as_bytes());
-            ("output", printed.and_then(|()| stdout.flush()))
+            ("standard output", printed.and_then(|()| stdout.flush()))
         };
         self.check_printed(stream, printed)
     }
 
-    /// Handles the result of a write to standard output or standard error, as `stream` says.
+    /// Handles the result of a write to the stream named `stream`. A closed pipe is not an error.
     fn check_printed(&mut self, stream: &str, printed: io::Result<()>) -> Result<()> {
         let Err(error) = printed else {
             return Ok(());
@@ -481,25 +500,26 @@ impl Output {
             return Ok(());
         }
         let mut error = CliError::new(FailureKind::Output, error);
-        error.completed = self.completed.clone();
-        Err(error.context(format_args!("cannot write to standard {stream}")))
+        error.completed = self.completed_hint.clone();
+        Err(error.context(format_args!("cannot write to {stream}")))
     }
 
-    fn labeled(&self, style: Style, label: &str, message: &str) {
+    /// Prints `label: message` on standard error. Leading spaces in `label` indent the line.
+    fn print_labeled(&self, style: Style, label: &str, message: &str) {
         // Messages may have several lines.
         let message = escaped(message, |c| c.is_control() && c != '\n');
         let name = label.trim_start();
         let margin = &label[..label.len() - name.len()];
         let text = format!("{margin}{style}{name}:{style:#} {message}");
         match terminal_width(io::stderr()) {
-            Some(width) => self.stderr(&lay_out_message(&text, width)),
-            None => self.stderr(&text),
+            Some(width) => self.print_to_stderr(&lay_out_message(&text, width)),
+            None => self.print_to_stderr(&text),
         }
     }
 
     /// Prints a line on standard error. A failure to do so is ignored: it could only be reported
     /// there.
-    fn stderr(&self, text: &dyn Display) {
+    fn print_to_stderr(&self, text: &dyn Display) {
         let mut text = without_secrets(format!("{text}\n"));
         if terminal_width(io::stderr()).is_some() {
             text = self.without_extra_blank_lines(&text);
@@ -507,7 +527,9 @@ impl Output {
         let _ = anstream::stderr().write_all(text.as_bytes());
     }
 
-    /// The next `text` on the terminal, with blank lines only after lines that have text.
+    /// Removes each blank line of `text` that would be the first line on the terminal, or would
+    /// follow another blank line. Counts the remaining lines as printed, so the caller must print
+    /// them.
     fn without_extra_blank_lines(&self, text: &str) -> String {
         let mut shown = String::new();
         for line in text.split_inclusive('\n') {
@@ -551,7 +573,7 @@ struct WithWarnings<'a, T> {
 }
 
 /// The help or error `text`, laid out for a terminal if there is a `width`.
-fn text_of_clap(text: &StyledStr, width: Option<usize>) -> String {
+fn format_clap_text(text: &StyledStr, width: Option<usize>) -> String {
     /// Longer lines are hard to read. clap has the same limit in a pipe.
     const MAX_WIDTH: usize = 100;
 
@@ -568,7 +590,7 @@ fn to_json(value: &impl Serialize) -> Result<String> {
 
 /// The messages of an error and of its causes. Only the first message may have several lines:
 /// causes can quote untrusted documents, so their control characters are escaped.
-fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
+fn error_messages(error: &(dyn Error + 'static)) -> Vec<String> {
     let causes = iter::successors(error.source(), |&error| error.source());
     let messages = causes.map(|cause| Escaped(cause).to_string());
     iter::once(error.to_string()).chain(messages).collect()
@@ -577,8 +599,8 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 /// The directory of the command's output. It is the last resort for temporary files.
 pub(crate) static OUTPUT_DISK: OnceLock<PathBuf> = OnceLock::new();
 
-/// An error with its causes. The indented lines of a list, such as one for each full node, are
-/// joined.
+/// Formats an error and its causes as one line. If a message has a list of indented lines, they are
+/// joined with spaces.
 pub(crate) fn one_line(error: &(dyn Error + 'static)) -> String {
     Escaped(with_causes(error).replace("\n  ", " ")).to_string()
 }
@@ -589,7 +611,8 @@ pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &
     texts.join(separator)
 }
 
-/// Each distinct answer among `answers`, with the names of all who gave it, in their order.
+/// Groups `(name, answer)` pairs by answer. Returns the names and the answer of each group, in
+/// order of first appearance.
 pub(crate) fn group_by_answer<N, A: PartialEq>(
     answers: impl IntoIterator<Item = (N, A)>,
 ) -> Vec<(Vec<N>, A)> {
@@ -615,7 +638,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_in_a_suggested_command_is_no_option() {
+    fn quoting_keeps_a_path_from_looking_like_an_option() {
         for (path, expected) in [
             ("a.bin", "a.bin"),
             ("-", "-"),
@@ -639,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_from_outside_is_markup() {
+    fn plain_escapes_markup_and_control_characters() {
         let text = Plain("<a href=\"x\">&\n\u{202e}\u{e9}").render();
         let expected = "&lt;a href=&quot;x&quot;&gt;&amp;\\n\\u{202e}\u{e9}";
         assert_eq!(text.into_string(), expected);

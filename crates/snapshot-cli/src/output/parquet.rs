@@ -1,4 +1,7 @@
-//! Rows as Apache Parquet, in row groups of bounded size.
+//! Writes rows as an Apache Parquet file.
+//!
+//! Parquet stores a batch of rows, called a *row group*, column by column. The writer buffers one
+//! group at a time, which bounds its memory use.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -18,16 +21,16 @@ use snapshot_tools::row::AnyRow;
 
 use super::columns::{Cell, Column, Columns};
 
-/// The number of rows in a row group. A row's text takes about 250 bytes, so a group and its pages
-/// stay below 24 MiB.
+/// The number of rows in a row group. A row's text takes about 250 bytes, so a group and its
+/// encoded form stay below 24 MiB.
 const GROUP_ROWS: usize = 32 * 1024;
 
 pub(crate) struct ParquetWriter<W: Write + Send> {
     file: SerializedFileWriter<W>,
     columns: Columns,
     /// The cells of the current row group, for each column.
-    group: Vec<Vec<Cell>>,
-    rows: usize,
+    buffered_cells: Vec<Vec<Cell>>,
+    buffered_rows: usize,
 }
 
 impl<W: Write + Send> ParquetWriter<W> {
@@ -36,47 +39,47 @@ impl<W: Write + Send> ParquetWriter<W> {
             .set_compression(Compression::SNAPPY)
             .set_created_by(concat!("blob-snapshot ", env!("CARGO_PKG_VERSION")).to_owned())
             .build();
-        let schema = Arc::new(schema(&columns).map_err(failed)?);
+        let schema = Arc::new(schema(&columns).map_err(to_io_error)?);
         let file = SerializedFileWriter::new(sink, schema, Arc::new(properties));
         Ok(Self {
-            file: file.map_err(failed)?,
-            group: columns
+            file: file.map_err(to_io_error)?,
+            buffered_cells: columns
                 .iter()
                 .map(|_| Vec::with_capacity(GROUP_ROWS))
                 .collect(),
             columns,
-            rows: 0,
+            buffered_rows: 0,
         })
     }
 
     pub(crate) fn row(&mut self, row: &AnyRow) -> io::Result<()> {
-        for (cells, cell) in self.group.iter_mut().zip(self.columns.cells(row)) {
+        for (cells, cell) in self.buffered_cells.iter_mut().zip(self.columns.cells(row)) {
             cells.push(cell);
         }
-        self.rows += 1;
-        if self.rows >= GROUP_ROWS {
-            self.flush()?;
+        self.buffered_rows += 1;
+        if self.buffered_rows >= GROUP_ROWS {
+            self.write_row_group()?;
         }
         Ok(())
     }
 
     pub(crate) fn finish(mut self) -> io::Result<W> {
-        self.flush()?;
-        self.file.into_inner().map_err(failed)
+        self.write_row_group()?;
+        self.file.into_inner().map_err(to_io_error)
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        if self.rows == 0 {
+    fn write_row_group(&mut self) -> io::Result<()> {
+        if self.buffered_rows == 0 {
             return Ok(());
         }
 
-        let mut group = self.file.next_row_group().map_err(failed)?;
-        for (column, cells) in self.columns.iter().zip(&mut self.group) {
-            write_column(&mut group, column, cells).map_err(failed)?;
+        let mut group = self.file.next_row_group().map_err(to_io_error)?;
+        for (column, cells) in self.columns.iter().zip(&mut self.buffered_cells) {
+            write_column(&mut group, column, cells).map_err(to_io_error)?;
             cells.clear();
         }
-        group.close().map_err(failed)?;
-        self.rows = 0;
+        group.close().map_err(to_io_error)?;
+        self.buffered_rows = 0;
         Ok(())
     }
 }
@@ -86,13 +89,17 @@ fn write_column<W: Write + Send>(
     column: &Column,
     cells: &[Cell],
 ) -> Result<(), ParquetError> {
-    // Only an optional column has definition levels: 1 for a value, and 0 for an empty cell.
+    // Parquet stores no value for an empty cell. Instead, an optional column has a "definition
+    // level" for each row: 1 for a value, and 0 for an empty cell.
     let has_value: Vec<i16> = cells
         .iter()
         .map(|cell| i16::from(!cell.is_empty()))
         .collect();
-    let is_optional = !column.is_required();
-    let levels = is_optional.then_some(&has_value[..]);
+    let levels = if column.is_required() {
+        None
+    } else {
+        Some(has_value.as_slice())
+    };
 
     let Some(mut writer) = group.next_column()? else {
         return Ok(());
@@ -118,17 +125,19 @@ fn write_column<W: Write + Send>(
     writer.close()
 }
 
-/// Writes the values of a column. `levels` tells which cells have one.
+/// Writes the nonempty `cells` of a column. `to_value` converts a cell, and returns `None` if it is
+/// empty.
 fn write<T: DataType>(
     column: &mut SerializedColumnWriter<'_>,
     levels: Option<&[i16]>,
     cells: &[Cell],
-    value: impl Fn(&Cell) -> Option<T::T>,
+    to_value: impl Fn(&Cell) -> Option<T::T>,
 ) -> Result<usize, ParquetError> {
-    let values: Vec<T::T> = cells.iter().filter_map(value).collect();
+    let values: Vec<T::T> = cells.iter().filter_map(to_value).collect();
     column.typed::<T>().write_batch(&values, levels, None)
 }
 
+/// Builds the schema by parsing Parquet's text notation, which calls a record type a `message`.
 fn schema(columns: &Columns) -> Result<Type, ParquetError> {
     let mut message = "message rows {".to_owned();
     for column in columns.iter() {
@@ -149,8 +158,8 @@ fn schema(columns: &Columns) -> Result<Type, ParquetError> {
     parse_message_type(&(message + "}"))
 }
 
-/// Converts `error` to an I/O error. An error of the output itself is unwrapped.
-fn failed(error: ParquetError) -> io::Error {
+/// Converts `error` to an I/O error. If it wraps an I/O error from the sink, returns that error.
+fn to_io_error(error: ParquetError) -> io::Error {
     match error {
         ParquetError::External(error) => match error.downcast::<io::Error>() {
             Ok(error) => *error,

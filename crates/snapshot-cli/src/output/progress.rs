@@ -1,7 +1,8 @@
-//! Progress on standard error, only of work that takes more than a second: a bar on a terminal, or
-//! lines of JSON for programs that ask for them.
+//! Shows the progress of jobs that take more than a second. It goes to standard error, as a bar on
+//! a terminal, or as lines of JSON for programs that ask for them.
 //!
-//! The job updates a [`Progress`], and another thread displays it.
+//! The job updates a [`Progress`], and another thread displays it. A job has one or more *stages*,
+//! such as writing and verifying, each with its own count of rows or bytes.
 
 use std::io::Write;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -21,8 +22,14 @@ const BAR_DELAY: Duration = Duration::from_secs(1);
 
 const BAR_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between two lines of JSON. It is one second because the speed is the difference between two
-/// lines.
+/// The width in columns that is assumed if the terminal has no size.
+const DEFAULT_WIDTH: u16 = 80;
+
+/// The columns reserved for the bar and its numbers, after the name of the stage.
+const RESERVED_WIDTH: usize = 60;
+
+/// The time between two lines of JSON. It must be one second, because `per_second` is simply the
+/// progress since the previous line.
 const JSON_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How progress is shown. The names are the values of `--progress`.
@@ -45,6 +52,7 @@ impl Meter {
         }
     }
 
+    /// Like [`Self::stage`], but takes the name and the unit of the stage.
     pub(crate) fn during<T>(
         self,
         name: &'static str,
@@ -54,9 +62,11 @@ impl Meter {
         self.stage(Stage { name, unit }, job)
     }
 
+    /// Runs a job that has a single stage, and shows its progress.
     pub(crate) fn stage<T>(self, stage: Stage, job: impl FnOnce(&Progress) -> T) -> T {
         self.stages(|progress| {
-            progress.enter(stage, 0);
+            let unknown_total = 0;
+            progress.enter(stage, unknown_total);
             job(progress)
         })
     }
@@ -87,7 +97,8 @@ impl Meter {
     }
 }
 
-/// Counts in `progress` the bytes that `sink` takes, and fails once the job is cancelled.
+/// A writer that adds the number of written bytes to `progress`, and fails once the job is
+/// cancelled.
 pub(crate) struct CountingWriter<'a, W> {
     pub(crate) sink: W,
     pub(crate) progress: &'a Progress,
@@ -106,10 +117,15 @@ impl<W: Write> Write for CountingWriter<'_, W> {
     }
 }
 
+/// Waits up to `timeout` for the job to end, and returns whether it is still running.
+fn is_running_after_wait(ended: &Receiver<()>, timeout: Duration) -> bool {
+    ended.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout)
+}
+
 fn print_json_lines(progress: &Progress, ended: &Receiver<()>) {
     let mut last_stage = progress.stage();
     let mut last_done = 0;
-    while ended.recv_timeout(JSON_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+    while is_running_after_wait(ended, JSON_INTERVAL) {
         let stage = progress.stage();
         let done = progress.done();
         if stage != last_stage {
@@ -123,8 +139,11 @@ fn print_json_lines(progress: &Progress, ended: &Receiver<()>) {
         let Some(Stage { name, unit }) = stage else {
             continue;
         };
-        let total = Some(progress.total()).filter(|total| *total > 0);
-        let left = total.map(|total| total.saturating_sub(done));
+        let total = match progress.total() {
+            0 => None,
+            total => Some(total),
+        };
+        let remaining = total.map(|total| total.saturating_sub(done));
         let line = json!({ "progress": {
             "stage": name,
             "detail": progress.detail(),
@@ -135,7 +154,7 @@ fn print_json_lines(progress: &Progress, ended: &Receiver<()>) {
             "done": done,
             "total": total,
             "per_second": per_second,
-            "seconds_left": left.and_then(|left| left.checked_div(per_second)),
+            "seconds_left": remaining.and_then(|remaining| remaining.checked_div(per_second)),
         } });
         // The job goes on if standard error is closed: it does not depend on its progress being
         // read.
@@ -144,15 +163,15 @@ fn print_json_lines(progress: &Progress, ended: &Receiver<()>) {
 }
 
 fn draw_bar(progress: &Progress, ended: &Receiver<()>) {
-    let is_running_after = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
     // The bar is created before the delay, because it measures the speed from its creation.
     let bar = ProgressBar::hidden();
-    if !is_running_after(BAR_DELAY) {
+    if !is_running_after_wait(ended, BAR_DELAY) {
         return;
     }
+
     let mut last_stage = progress.stage();
     loop {
-        let width = terminal_size_of(io::stderr()).map_or(80, |(Width(width), _)| width);
+        let width = terminal_size_of(io::stderr()).map_or(DEFAULT_WIDTH, |(Width(width), _)| width);
         let stage = progress.stage();
         if stage != last_stage {
             // The speed of one stage says nothing about the next.
@@ -164,7 +183,7 @@ fn draw_bar(progress: &Progress, ended: &Receiver<()>) {
             bar.set_draw_target(ProgressDrawTarget::stderr());
         }
         bar.tick();
-        if !is_running_after(BAR_INTERVAL) {
+        if !is_running_after_wait(ended, BAR_INTERVAL) {
             break;
         }
     }
@@ -184,25 +203,24 @@ fn update(bar: &ProgressBar, progress: &Progress, width: u16) {
     bar.set_position(done);
     bar.set_length(total.max(done));
 
-    // 60 columns are reserved for the bar and the numbers after the prefix.
-    let has_room = !detail.is_empty() && name.len() + detail.len() + 60 < usize::from(width);
-    bar.set_prefix(if has_room {
+    let has_room = name.len() + detail.len() + RESERVED_WIDTH < usize::from(width);
+    bar.set_prefix(if has_room && !detail.is_empty() {
         format!("{name} {detail}")
     } else {
         name.to_owned()
     });
 
-    // The total of a database is an estimate, which `done` can exceed. At the start, the remaining
-    // time is unknown.
-    let is_total_known = (1..=total).contains(&done);
-    let style = ProgressStyle::with_template(template(unit, is_total_known, width));
+    // The percentage and the remaining time need some progress, and a plausible total. The total is
+    // 0 if it is unknown. For a database it is an estimate, which `done` can exceed.
+    let shows_percentage = 0 < done && done <= total;
+    let style = ProgressStyle::with_template(template(unit, shows_percentage, width));
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
     bar.set_style(style.progress_chars("=> "));
 }
 
 /// A template that fits into `width` columns. If the line wrapped, the bar could not erase it.
-const fn template(unit: Unit, is_total_known: bool, width: u16) -> &'static str {
-    match (is_total_known, width, unit) {
+const fn template(unit: Unit, shows_percentage: bool, width: u16) -> &'static str {
+    match (shows_percentage, width, unit) {
         (true, ..20, _) => "{percent}%",
         (true, ..40, _) => "{percent}%, {eta} left",
         (true, ..80, _) => "{prefix} [{wide_bar}] {percent}%, {eta} left",
@@ -231,11 +249,14 @@ mod tests {
 
     /// A terminal that keeps what is written to it.
     #[derive(Clone, Debug)]
-    struct Screen(u16, Arc<Mutex<String>>);
+    struct FakeTerminal {
+        width: u16,
+        text: Arc<Mutex<String>>,
+    }
 
-    impl TermLike for Screen {
+    impl TermLike for FakeTerminal {
         fn width(&self) -> u16 {
-            self.0
+            self.width
         }
         fn move_cursor_up(&self, _: usize) -> io::Result<()> {
             Ok(())
@@ -253,7 +274,7 @@ mod tests {
             self.write_str(text)
         }
         fn write_str(&self, text: &str) -> io::Result<()> {
-            self.1.lock().expect("no writer panics").push_str(text);
+            self.text.lock().expect("no writer panics").push_str(text);
             Ok(())
         }
         fn clear_line(&self) -> io::Result<()> {
@@ -265,21 +286,25 @@ mod tests {
     }
 
     fn drawn(unit: Unit, done: u64, total: u64, width: u16) -> String {
-        let screen = Screen(width, Arc::default());
-        let target = ProgressDrawTarget::term_like(Box::new(screen.clone()));
+        let terminal = FakeTerminal {
+            width,
+            text: Arc::default(),
+        };
+        let target = ProgressDrawTarget::term_like(Box::new(terminal.clone()));
         let bar = ProgressBar::with_draw_target(None, target);
-        let (name, progress) = ("decompressing", Progress::new());
+        let name = "decompressing";
+        let progress = Progress::new();
         progress.enter(Stage { name, unit }, total);
         progress.advance(done);
         update(&bar, &progress, width);
-        screen.1.lock().expect("no writer panics").clear();
+        terminal.text.lock().expect("no writer panics").clear();
         bar.force_draw();
-        let text = screen.1.lock().expect("no writer panics");
+        let text = terminal.text.lock().expect("no writer panics");
         text.trim_end().to_owned()
     }
 
     #[test]
-    fn it_says_the_percentage_and_the_time_left_from_40_columns_up() {
+    fn progress_bar_shows_percentage_and_time_left_if_they_fit() {
         for unit in [Unit::Rows, Unit::Bytes] {
             for width in 40..200 {
                 let line = drawn(unit, 420_000_000_000, 1_000_000_000_000, width);
@@ -294,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn no_line_is_wider_than_the_terminal() {
+    fn progress_bar_is_never_wider_than_the_terminal() {
         for (done, total) in [
             (0, 0),
             (0, 10),

@@ -1,12 +1,10 @@
-//! Parts of results that several commands share. A type whose name ends in `Report` is what a
-//! command prints of a thing, both as text and as JSON.
+//! Parts of results that several commands share, and helpers that format numbers. A type whose name
+//! ends in `Report` is printed either as text or, with `--json`, as JSON.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::output::{Escaped, counted};
-use crate::source::{Proof, Summary};
 use indicatif::HumanCount;
 use serde::{Serialize, Serializer};
 use snapshot_format::{
@@ -14,11 +12,19 @@ use snapshot_format::{
     SectionId, Versioned,
 };
 
+use crate::output::{Escaped, counted};
+use crate::source::{Proof, Summary};
+
+/// A snapshot has one section for each table, in an order that depends on its framing. Reports
+/// always list the tables in the order of this framing.
+const TABLE_ORDER: Framing = Framing::Sealed;
+
 /// The properties of a snapshot, as every command prints them.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct SnapshotReport {
     /// The digest of the rows; `null` if it was not computed.
     pub(crate) content: Option<ContentDigest>,
+    /// The file digest.
     pub(crate) digest: Digest,
     pub(crate) framing: Framing,
     pub(crate) version: FormatVersion,
@@ -38,7 +44,7 @@ impl Counts {
     /// The name and the number of rows of each table.
     pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
         let Self(counts) = *self;
-        let sections = counts.version.sections(Framing::Sealed);
+        let sections = counts.version.sections(TABLE_ORDER);
         sections.map(move |section| (section.name(), counts.rows_in(section)))
     }
 
@@ -61,7 +67,7 @@ pub(crate) fn added_sections(
     newer: FormatVersion,
 ) -> impl Iterator<Item = SectionId> {
     newer
-        .sections(Framing::Sealed)
+        .sections(TABLE_ORDER)
         .filter(move |section| !older.has(*section))
 }
 
@@ -84,47 +90,52 @@ impl From<&Summary> for SnapshotReport {
 }
 
 impl SnapshotReport {
-    /// The digests, joined by `separator`. The first is the one to compare with other nodes.
+    /// Describes the content digest, if known, and the file digest, with `separator` between them.
+    /// The content digest comes first, because operators should compare it with other nodes.
     fn digests(&self, separator: &str) -> String {
         let digest = self.digest;
         let framing = self.framing;
-        let mut covered = format!("epoch {}, {}", self.epoch, counted(self.rows, "row"));
+        let mut details = format!("epoch {}, {}", self.epoch, counted(self.rows, "row"));
         if self.version != FormatVersion::V1 {
-            covered.push_str(&format!(", format version {}", self.version));
+            details.push_str(&format!(", format version {}", self.version));
         }
         if !self.header.chunk().is_whole() {
-            covered.push_str(&format!(", chunk {}", self.header.chunk()));
+            details.push_str(&format!(", chunk {}", self.header.chunk()));
         }
+
         let Some(content) = self.content else {
-            return format!("file digest {digest} ({framing}, {covered})");
+            return format!("file digest {digest} ({framing}, {details})");
         };
-        format!("content digest {content} ({covered}){separator}file digest {digest} ({framing})")
+        format!("content digest {content} ({details}){separator}file digest {digest} ({framing})")
     }
 
     pub(crate) fn one_line(&self) -> String {
         self.digests(", ")
     }
 
-    /// The header, with everything that the version adds to it.
+    /// The header, together with the format version and the data that later versions add, such as
+    /// the number of marks.
     pub(crate) fn versioned_header(&self) -> Versioned<Header> {
-        self.counts.0.map(|_| self.header)
+        let Counts(versioned) = self.counts;
+        versioned.map(|_counts| self.header)
     }
 
-    /// The header fields that a node resumes from, each with its name.
+    /// The header fields from which a restored node resumes, as `(label, value)` pairs: the event
+    /// cursor, and the previous snapshot's blob ID.
     pub(crate) fn resume_fields(&self) -> [(&'static str, String); 3] {
         let cursor = self.header.event_cursor();
-        let previous = match self.header {
+        let previous_blob = match self.header {
             Header::Sealed(header) if header.prev_snapshot_blob_id == BlobId::ZERO => None,
             Header::Sealed(header) => Some(header.prev_snapshot_blob_id.to_string()),
             Header::Counted(_) => Some("not part of this framing".to_owned()),
         };
         // An index of 0 without an event means that the cursor is unknown.
         let is_known = cursor != EventCursor::default();
-        let next = is_known.then(|| cursor.element_index.to_string());
+        let next_index = is_known.then(|| cursor.element_index.to_string());
         let fields = [
             ("event", cursor.event_id.map(|event| event.to_string())),
-            ("next event", next),
-            ("previous blob", previous),
+            ("next event", next_index),
+            ("previous blob", previous_blob),
         ];
         fields.map(|(name, value)| (name, value.unwrap_or_else(|| "unknown".to_owned())))
     }
@@ -151,6 +162,7 @@ pub(crate) struct UnreadableInput {
     pub(crate) error: String,
 }
 
+/// The result of a command that has written a snapshot.
 #[derive(Debug, Serialize)]
 pub(crate) struct WrittenReport {
     #[serde(flatten)]
@@ -160,14 +172,15 @@ pub(crate) struct WrittenReport {
     /// Size of the output: for a compressed file, less than the size of the snapshot.
     written_bytes: u64,
     verified: bool,
-    /// What proves the output; `null` if it was not read back.
+    /// How the output was verified; `null` if it was not read back.
     proof: Option<Proof>,
+    /// How long it took to read the output back; `None` if that was skipped.
     #[serde(skip)]
     pub(crate) read_back: Option<Duration>,
 }
 
 impl WrittenReport {
-    /// The snapshot at `path`, or on standard output if there is none.
+    /// Describes a snapshot that was written to `path`, or to standard output if `path` is `None`.
     pub(crate) fn new(
         summary: &Summary,
         path: Option<&Path>,
@@ -187,12 +200,14 @@ impl WrittenReport {
         }
     }
 
+    /// A phrase that says where the snapshot was written, and its size.
     pub(crate) fn output(&self) -> String {
         let output = self.output.as_deref().unwrap_or("standard output");
         let size = written_size(self.written_bytes, self.snapshot.size);
         format!("wrote {}: {size}", Escaped(output))
     }
 
+    /// A phrase that says how the output was verified.
     pub(crate) const fn proof(&self) -> &'static str {
         match self.proof {
             None => "not read back",
@@ -216,6 +231,7 @@ pub(crate) fn grouped_rows(rows: u64) -> String {
     format!("{} row{}", grouped(rows), if rows == 1 { "" } else { "s" })
 }
 
+/// Formats a size in a suitable unit, such as `1.5 MiB`.
 pub(crate) fn bytes(count: u64) -> String {
     const KIB: f64 = 1024.0;
     match count as f64 {
@@ -227,12 +243,12 @@ pub(crate) fn bytes(count: u64) -> String {
 }
 
 /// The size of an output file, and the uncompressed size if it differs.
-pub(crate) fn written_size(written: u64, plain: u64) -> String {
+pub(crate) fn written_size(written: u64, uncompressed: u64) -> String {
     let size = format!("{written} bytes ({})", bytes(written));
-    if written == plain {
+    if written == uncompressed {
         size
     } else {
-        format!("{size}, {plain} uncompressed")
+        format!("{size}, {uncompressed} uncompressed")
     }
 }
 

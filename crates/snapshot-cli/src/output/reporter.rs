@@ -1,4 +1,5 @@
-//! How a job that does not print passes on its progress, notes and warnings.
+//! Lets long-running code, such as a download or a restore, report progress, notes and warnings
+//! without access to `Output`. `Output::reporting` creates the [`Reporter`] and does the printing.
 
 use std::fmt::Display;
 

@@ -1,5 +1,8 @@
-//! Keeps the secrets of URLs on the command line and in the peers file out of all output, also
-//! where a URL was taken for a path or did not parse.
+//! Masks the credentials and query strings of URLs in all output.
+//!
+//! The secrets are collected from the command line and the peers file, and are then replaced
+//! wherever they occur in printed text. That also covers a URL that did not parse, or was mistaken
+//! for a path.
 
 use std::cmp::Reverse;
 use std::env;
@@ -20,7 +23,8 @@ struct Secret {
     mask: &'static str,
 }
 
-/// Treats `value`, which is from a file in `directory`, like a value on the command line.
+/// Registers the secrets in `value`, which was read from a file in `directory`, so that later
+/// output masks them.
 pub(crate) fn hide_secrets_of(value: &str, directory: &Path) {
     let added = secrets_of_value(value, directory);
     let mut secrets = SECRETS.write().unwrap_or_else(PoisonError::into_inner);
@@ -34,7 +38,8 @@ pub(crate) fn without_secrets(mut text: String) -> String {
         .iter()
         .filter(|secret| text.contains(&secret.text))
         .collect();
-    // One secret may be a part of another, whose rest would stay visible.
+    // Mask longer secrets first. If one secret contains another, masking the shorter one first
+    // would leave the rest of the longer one visible.
     found.sort_by_key(|secret| Reverse(secret.text.len()));
     for secret in found {
         text = text.replace(&secret.text, secret.mask);
@@ -51,7 +56,8 @@ fn secrets_of_command_line() -> Vec<Secret> {
     secrets
 }
 
-/// The secrets of `value` in every form in which they may be printed.
+/// The secrets of `value` in every form in which they may be printed. If `value` is a relative
+/// path, it is relative to `directory`.
 fn secrets_of_value(value: &str, directory: &Path) -> Vec<Secret> {
     // The name of an existing file is not a secret, even if it looks like a URL.
     if directory.join(value).exists() {

@@ -1,5 +1,8 @@
-//! Tables in results. A pipe gets fixed columns, on which scripts rely. A terminal gets narrow
-//! columns, and those that do not fit follow in a further block.
+//! Formats text tables in results.
+//!
+//! In a pipe, columns have fixed widths, on which scripts rely. On a terminal, each column is only
+//! as wide as its content. A table that is still too wide is split into *blocks* of columns, which
+//! are printed below each other.
 
 use std::fmt::{self, Display, Formatter};
 use std::io;
@@ -8,9 +11,10 @@ use textwrap::core::display_width;
 
 use super::layout::terminal_width;
 
-const GAP: &str = "  ";
+/// The text between two columns on a terminal.
+const TERMINAL_SEPARATOR: &str = "  ";
 
-/// A column's heading, and its least width in a pipe.
+/// A left-aligned or right-aligned column, with its heading and its minimum width in a pipe.
 #[derive(Clone, Copy)]
 pub(crate) enum Column {
     Left(&'static str, usize),
@@ -20,7 +24,7 @@ pub(crate) enum Column {
 pub(crate) struct TextTable {
     columns: Vec<Column>,
     /// The text between two columns in a pipe.
-    piped_gap: &'static str,
+    piped_separator: &'static str,
     /// The headings, then the rows. The first cell names a row.
     rows: Vec<Vec<String>>,
 }
@@ -48,11 +52,11 @@ impl Column {
 }
 
 impl TextTable {
-    pub(crate) fn new(piped_gap: &'static str, columns: &[Column]) -> Self {
+    pub(crate) fn new(piped_separator: &'static str, columns: &[Column]) -> Self {
         let headings = columns.iter().map(|column| column.heading().to_owned());
         Self {
             columns: columns.to_vec(),
-            piped_gap,
+            piped_separator,
             rows: vec![headings.collect()],
         }
     }
@@ -70,18 +74,19 @@ impl TextTable {
             .iter()
             .map(|column| column.piped_width())
             .collect();
-        let all: Vec<usize> = (0..widths.len()).collect();
-        self.block(&all, &widths, self.piped_gap)
+        let all_columns: Vec<usize> = (0..widths.len()).collect();
+        self.format_block(&all_columns, &widths, self.piped_separator)
     }
 
     /// Whether the table is shown as one block.
     pub(crate) fn fits(&self) -> bool {
-        let widths = self.narrow_widths();
-        let needed = widths.iter().sum::<usize>() + GAP.len() * widths.len().saturating_sub(1);
+        let widths = self.content_widths();
+        let separators = widths.len().saturating_sub(1);
+        let needed = widths.iter().sum::<usize>() + separators * TERMINAL_SEPARATOR.len();
         terminal_width(io::stdout()).is_none_or(|width| needed <= width)
     }
 
-    fn narrow_widths(&self) -> Vec<usize> {
+    fn content_widths(&self) -> Vec<usize> {
         let widest_cell = |column: usize| {
             let cells = self.rows.iter().map(|row| display_width(&row[column]));
             cells.max().unwrap_or_default()
@@ -90,33 +95,41 @@ impl TextTable {
     }
 
     fn for_terminal(&self, width: usize) -> String {
-        let widths = self.narrow_widths();
+        let widths = self.content_widths();
 
-        // Each block repeats the first column.
+        // Each block repeats column 0, which names the rows, and has at least one column of values.
         let mut blocks = Vec::new();
-        let mut shown = vec![0];
+        let mut block_columns = vec![0];
         for (column, needed) in widths.iter().enumerate().skip(1) {
-            let used: usize = shown.iter().map(|column| widths[*column] + GAP.len()).sum();
-            if shown.len() > 1 && used + needed > width {
-                blocks.push(self.block(&shown, &widths, GAP));
-                shown.truncate(1);
+            let used: usize = block_columns
+                .iter()
+                .map(|column| widths[*column] + TERMINAL_SEPARATOR.len())
+                .sum();
+            let has_value_column = block_columns.len() > 1;
+            if has_value_column && used + needed > width {
+                blocks.push(self.format_block(&block_columns, &widths, TERMINAL_SEPARATOR));
+                block_columns.truncate(1);
             }
-            shown.push(column);
+            block_columns.push(column);
         }
-        blocks.push(self.block(&shown, &widths, GAP));
+        blocks.push(self.format_block(&block_columns, &widths, TERMINAL_SEPARATOR));
         blocks.join("\n")
     }
 
-    /// The rows that have a value in one of the `shown` columns.
-    fn block(&self, shown: &[usize], widths: &[usize], gap: &str) -> String {
+    /// Formats the columns whose indices are in `block_columns`. Skips rows that have only a name
+    /// in these columns.
+    fn format_block(&self, block_columns: &[usize], widths: &[usize], separator: &str) -> String {
         let mut text = String::new();
         for row in &self.rows {
-            if shown[1..].iter().all(|column| row[*column].is_empty()) {
+            if block_columns[1..]
+                .iter()
+                .all(|column| row[*column].is_empty())
+            {
                 continue;
             }
             let pad = |&column: &usize| self.columns[column].pad(&row[column], widths[column]);
-            let cells: Vec<String> = shown.iter().map(pad).collect();
-            text += cells.join(gap).trim_end();
+            let cells: Vec<String> = block_columns.iter().map(pad).collect();
+            text += cells.join(separator).trim_end();
             text.push('\n');
         }
         text
