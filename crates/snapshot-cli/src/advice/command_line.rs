@@ -1,4 +1,8 @@
-//! Repeats the running command line in advice.
+//! Builds commands to suggest to the operator, such as this process's own command line with some
+//! options removed.
+//!
+//! A value that is unknown or secret appears as a placeholder, such as `URL`, which the operator
+//! must fill in.
 
 use std::env;
 use std::path::Path;
@@ -9,11 +13,11 @@ use snapshot_format::BlobId;
 use crate::advice::hint::{account, quoted};
 use crate::advice::verbatim::suggested;
 
-/// The variable with a provider's headers, one per line. An option would show the token in the
-/// process list.
+/// The environment variable with the HTTP headers for a Sui RPC provider, one per line. The headers
+/// can contain an access token, which a command-line option would show in the process list.
 pub(crate) const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
 
-/// The node's user in the official installation.
+/// The node's user in the default installation.
 const NODE_USER: &str = "walrus";
 
 /// The flags that say what happens to an existing database.
@@ -32,20 +36,22 @@ pub(crate) const LIST_OPTIONS: [&str; 3] = [
     "--expect-invalid-blobs",
 ];
 
-/// Whether this command line has one of the `options`.
+/// Whether this process's command line has one of the `options`.
 pub(crate) fn has_any(options: &[&str]) -> bool {
-    without(&[], options) != without(&[], &[])
+    let shortened_line = without(&[], options);
+    let full_line = without(&[], &[]);
+    shortened_line != full_line
 }
 
-/// A `command` as advice quotes it, with the source of each value that is left to fill in.
+/// Puts `command` in backticks, followed by an explanation of its placeholders, if it has any.
 pub(crate) fn quoted_command(command: &str) -> String {
     match explain_placeholders(command) {
-        Some(placeholders) => format!("{} ({placeholders})", suggested(command)),
+        Some(explanation) => format!("{} ({explanation})", suggested(command)),
         None => suggested(command),
     }
 }
 
-/// Says where each value comes from that is left to fill in; `None` if `command` is complete.
+/// Says what to replace each placeholder in `command` with. `None` if it has no placeholders.
 pub(crate) fn explain_placeholders(command: &str) -> Option<String> {
     const PLACEHOLDERS: [(&str, &str); 7] = [
         (
@@ -63,16 +69,21 @@ pub(crate) fn explain_placeholders(command: &str) -> Option<String> {
         ("DIGEST", "its digest, as another operator confirms it"),
     ];
 
-    let mut steps = Vec::new();
+    let mut replacements = Vec::new();
+    // A URL that is printed has `***` in place of its secret.
     if command.contains("***") {
-        steps.push("*** with the secret in the URL that you gave to that option".to_owned());
+        replacements.push("*** with the secret in the URL that you gave to that option".to_owned());
     }
     for (placeholder, source) in PLACEHOLDERS {
         if command.split([' ', '=']).any(|word| word == placeholder) {
-            steps.push(format!("{placeholder} with {source}"));
+            replacements.push(format!("{placeholder} with {source}"));
         }
     }
-    (!steps.is_empty()).then(|| format!("replace {}", steps.join(", and ")))
+
+    if replacements.is_empty() {
+        return None;
+    }
+    Some(format!("replace {}", replacements.join(", and ")))
 }
 
 /// The start of a command that runs this program as the node's user.
@@ -80,20 +91,23 @@ pub(crate) fn as_node_user() -> String {
     with_sudo(NODE_USER)
 }
 
-/// The start of a command with which the reader runs this program as its present user. Another user
-/// could not write to the database, or would leave files there that the node cannot open.
+/// The start of a command that runs this program again as the same user, with `sudo` if the
+/// operator needs it. Another user could not write to the database, or would leave files there that
+/// the node cannot open.
 pub(crate) fn as_this_user() -> String {
     let uid = geteuid().as_raw();
     let user = account(uid).map_or_else(|| format!("#{uid}"), |account| account.name);
-    // systemd sets this variable. The operator reads the journal in another user's shell.
-    let is_service_of_node = user == NODE_USER && env::var_os("INVOCATION_ID").is_some();
-    if is_service_of_node || is_started_by_sudo() {
+    // systemd sets `INVOCATION_ID` for a service. The operator reads a service's advice in the
+    // journal while logged in as another user, and so needs `sudo`.
+    let is_node_service = user == NODE_USER && env::var_os("INVOCATION_ID").is_some();
+    if is_node_service || is_started_by_sudo() {
         return with_sudo(&user);
     }
     "blob-snapshot".to_owned()
 }
 
-/// False in a shell that sudo has started: its user needs no sudo, and may not have it.
+/// Whether the command that `sudo` ran names this program. That is false if `sudo` only started a
+/// shell: the shell's user needs no `sudo`, and may not be allowed to use it.
 fn is_started_by_sudo() -> bool {
     let Some(command) = env::var_os("SUDO_COMMAND") else {
         return false;
@@ -115,8 +129,8 @@ fn with_sudo(user: &str) -> String {
     command + " blob-snapshot"
 }
 
-/// This command line without the `flags`, and without the `options` and their values. A URL that
-/// may contain a secret is left to fill in.
+/// Returns this process's command line without the `flags`, and without the `options` and their
+/// values. A URL that may contain a secret becomes the placeholder `URL`.
 pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
     let mut words = env::args_os()
         .skip(1)
@@ -130,11 +144,12 @@ pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
             continue;
         }
 
-        let (name, attached) = match word.split_once('=') {
+        let (name, inline_value) = match word.split_once('=') {
             Some((name, value)) if name.starts_with("--") => (name, Some(value)),
             _ => (word.as_str(), None),
         };
-        if options.contains(&name) && attached.is_none() {
+        if options.contains(&name) && inline_value.is_none() {
+            // Skip the option's value, which is the next word.
             words.next();
         }
         if options.contains(&name) || flags.contains(&name) {
@@ -142,7 +157,7 @@ pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
         }
 
         name.clone_into(&mut last_option);
-        line.push(match attached {
+        line.push(match inline_value {
             Some(value) => format!("{name}={}", printable_value(value, name)),
             None => name.to_owned(),
         });
@@ -150,17 +165,18 @@ pub(crate) fn without(flags: &[&str], options: &[&str]) -> String {
     line.join(" ")
 }
 
-/// The `value` of `option`, as it can be printed in a command.
+/// Quotes the `value` of `option` for a shell, or returns the placeholder `URL` if the value is a
+/// URL that may contain a secret. `option` may be empty.
 pub(crate) fn printable_value(value: &str, option: &str) -> String {
     if let Some((_, address)) = value.split_once("://") {
         let address = address.trim_end_matches('/');
-        // Providers of full nodes put tokens into the path.
+        // Sui RPC providers put access tokens into the URL's path.
         let has_token_in_path = option == "--sui-rpc" && address.contains('/');
         if has_token_in_path || address.contains(['@', '?', '#']) {
             return "URL".to_owned();
         }
     }
-    // A blob ID may begin with a hyphen, which `quoted` takes for a path.
+    // A blob ID may begin with a hyphen. `quoted` would treat it as a path, and prepend `./`.
     if value.parse::<BlobId>().is_ok() {
         return value.to_owned();
     }

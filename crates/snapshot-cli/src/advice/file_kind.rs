@@ -26,7 +26,8 @@ use crate::advice::hint::{Advice, decompress, quoted_path};
 use crate::advice::storage_dir::has_database;
 use crate::advice::verbatim::suggested;
 
-/// The number of bytes that are examined. A node's configuration has about 10 KiB.
+/// The number of bytes that are examined. This covers a node's whole configuration, which has about
+/// 10 KiB.
 const PREFIX_LEN: usize = 64 << 10;
 
 /// Where the header of a tar archive has its magic, `ustar`.
@@ -38,24 +39,32 @@ const TAR_SUFFIXES: [&str; 5] = [".tgz", ".tbz", ".tbz2", ".txz", ".tlz4"];
 /// The length of a node's key file: 33 bytes in base64.
 const KEY_LEN: usize = 44;
 
-/// How our messages, a color, a progress bar and the prompt of `sudo` start.
+/// The prefixes of text that was meant for a terminal: this program's notes and warnings, a color
+/// code, a progress bar, and the prompt of `sudo`.
 const MESSAGE_STARTS: [&str; 5] = ["note: ", "warning: ", "\x1b[", "\r\x1b[", "[sudo] "];
 
+/// The start of a fingerprint, which is one line of JSON.
 const FINGERPRINT_START: &str = "{\"fingerprint\":";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     Snapshot,
     InvalidBlobs,
+    /// A summary of a snapshot's rows, which `blob-snapshot fingerprint` prints.
     Fingerprint,
+    /// A statement about a snapshot, signed by one node.
     Attestation,
+    /// A statement about a snapshot, with the signatures of several nodes.
     Certificate,
+    /// A signed statement about a list of invalid blobs.
     ListCertificate,
     Committee,
+    /// The file that lists the snapshots in a store.
     Catalog,
     NodeConfig,
     Key,
-    /// The reference file of `status`. It has no fixed syntax, so it is recognized as `Text`.
+    /// The file for `status --reference`. It has no fixed syntax, so this kind is never detected:
+    /// such a file is recognized as `Text`.
     Reference,
     Metadata,
     Database,
@@ -66,8 +75,9 @@ pub(crate) enum FileKind {
     /// A directory that `publish` has written to.
     Store,
     Url,
-    /// A tar archive, with its compression if this program cannot read that.
+    /// A tar archive. The value is its compression, if this program cannot decompress it.
     Archive(Option<Foreign>),
+    /// A file in a *foreign* compression format: one that this program cannot decompress.
     Compressed(Foreign),
     Parquet,
     Spreadsheet,
@@ -86,7 +96,7 @@ impl FileKind {
     /// The kind of a directory or regular file. Pipes and devices are not read, because that could
     /// block.
     pub(crate) fn of(path: &Path) -> Option<Self> {
-        let kind = Self::by_itself(path);
+        let kind = Self::ignoring_backups(path);
         let dir = if path.is_file() { parent(path) } else { path };
         let may_be_part_of_backup = matches!(
             kind,
@@ -98,8 +108,8 @@ impl FileKind {
         kind
     }
 
-    /// As [`Self::of`], without regard to the directories around `path`.
-    fn by_itself(path: &Path) -> Option<Self> {
+    /// Like [`Self::of`], but does not check whether `path` is part of a backup repository.
+    fn ignoring_backups(path: &Path) -> Option<Self> {
         if has_database(path) {
             return Some(Self::Database);
         }
@@ -116,7 +126,7 @@ impl FileKind {
             return None;
         }
 
-        // The file may be a secret key.
+        // The file may be a secret key, so erase the buffer after use.
         let mut prefix = Zeroizing::new(Vec::with_capacity(PREFIX_LEN));
         let mut reader = compression::open(path).ok()?.take(PREFIX_LEN as u64);
         reader.read_to_end(&mut prefix).ok()?;
@@ -183,7 +193,7 @@ impl FileKind {
             return Some(Self::Parquet);
         }
 
-        // Excel and OpenDocument files are ZIP archives, in which these names are not compressed.
+        // Excel and OpenDocument files are ZIP archives that contain these strings uncompressed.
         let is_zip = magic == *b"PK\x03\x04";
         let contains = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         if is_zip && (contains(b"xl/work") || contains(b".spreadsheet")) {
@@ -252,9 +262,11 @@ impl FileKind {
             (Self::Database | Self::Store, Self::Directory) | (Self::Empty, Self::Reference) => {
                 true
             }
-            // People paste a reference from their terminals, and `note: ` is valid YAML.
+            // People paste terminal output into a reference file. A configuration may start with
+            // `note: `, which is valid YAML.
             (Self::TerminalOutput, _) => matches!(needed, Self::Reference | Self::NodeConfig),
-            // A mistake in a document may hide its kind.
+            // A text document with a mistake may not be recognized, so these can be any kind that
+            // is written as text.
             (Self::Json | Self::Text | Self::Reencoded, _) => !matches!(
                 needed,
                 Self::Snapshot | Self::InvalidBlobs | Self::Database | Self::Directory
@@ -264,7 +276,7 @@ impl FileKind {
     }
 
     /// How to get an input of this kind.
-    const fn origin(self) -> &'static str {
+    const fn how_to_get(self) -> &'static str {
         match self {
             Self::Snapshot => "a node's snapshots are named snapshot_epoch_<N>.bin",
             Self::InvalidBlobs => "`blob-snapshot invalid-blobs` writes the list",
@@ -319,7 +331,8 @@ impl Display for FileKind {
     }
 }
 
-/// Whether `bytes` start with a message, or have anything but fingerprints around a fingerprint.
+/// Whether `bytes` look like captured terminal output: they start with a message, or they mix a
+/// fingerprint with other text.
 fn has_terminal_messages(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
     if MESSAGE_STARTS.iter().any(|start| text.starts_with(start)) {
@@ -329,13 +342,13 @@ fn has_terminal_messages(bytes: &[u8]) -> bool {
     let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty());
     let has_fingerprint =
         lines().any(|line| line.contains(FINGERPRINT_START) && line.ends_with("}}"));
-    has_fingerprint && !lines().all(|line| line.starts_with(FINGERPRINT_START))
+    has_fingerprint && lines().any(|line| !line.starts_with(FINGERPRINT_START))
 }
 
 /// `bytes` as text, if they are UTF-8 and have no control characters other than whitespace.
 fn printable(bytes: &[u8]) -> Option<&str> {
     let text = bytes.utf8_chunks().next()?.valid();
-    // The prefix may end inside a character, which leaves up to 3 invalid bytes.
+    // `bytes` may be cut off inside a character, which leaves up to 3 invalid bytes.
     let is_utf8 = bytes.len() - text.len() <= 3;
     let is_binary = |c: char| c.is_control() && !c.is_whitespace();
     if text.is_empty() || !is_utf8 || text.contains(is_binary) {
@@ -353,8 +366,8 @@ pub(crate) struct WrongKind {
 }
 
 impl WrongKind {
-    /// `None` if the input may be a `needed` file with a mistake in it, which its parser describes
-    /// better.
+    /// Returns `None` if the input's kind is unknown, or if the input may be a malformed `needed`
+    /// file. The parser's own error is more useful then.
     pub(crate) fn new(path: &Path, found: Option<FileKind>, needed: FileKind) -> Option<Self> {
         let found = found?;
         if found.may_be(needed) {
@@ -387,7 +400,7 @@ impl WrongKind {
         }
     }
 
-    /// As [`Self::of_snapshot`], for the file or stream at `path`.
+    /// Explains why the file or stream at `path` could not be decoded as a snapshot.
     pub(crate) fn of_read(path: &Path, error: &ReadError) -> Option<Self> {
         // These errors occur before the content is seen.
         if matches!(error, ReadError::Io { .. } | ReadError::Zstd(_)) {
@@ -405,14 +418,14 @@ impl WrongKind {
     pub(crate) fn advice(&self) -> Advice {
         match self.conversion() {
             Some(conversion) => conversion.into(),
-            None => self.advice_on_found().and(self.needed.origin()),
+            None => self.advice_on_found().and(self.needed.how_to_get()),
         }
     }
 
     /// How to get the needed file out of the input, if the input may contain it.
     fn conversion(&self) -> Option<String> {
         let path = quoted_path(&self.path);
-        let needs_rows = matches!(self.needed, FileKind::Snapshot | FileKind::Database);
+        let needs_snapshot_or_db = matches!(self.needed, FileKind::Snapshot | FileKind::Database);
         match self.found {
             // A zip file may have several members, which a pipe would join.
             FileKind::Compressed(Foreign::Zip) if self.path.is_file() => Some(format!(
@@ -429,11 +442,15 @@ impl WrongKind {
                  `ssh -t` and `2>&1`, which mix standard error into the output"
                     .to_owned(),
             ),
-            FileKind::Store if needs_rows => Some(remote::advice_on_store(&self.path, None)),
-            FileKind::Catalog if needs_rows && self.path.ends_with(remote::CATALOG) => {
+            FileKind::Store if needs_snapshot_or_db => {
+                Some(remote::advice_on_store(&self.path, None))
+            }
+            FileKind::Catalog if needs_snapshot_or_db && self.path.ends_with(remote::CATALOG) => {
                 Some(remote::advice_on_store(parent(&self.path), None))
             }
-            FileKind::Url if needs_rows => Some(Link::parse(&self.path)?.advice_on_snapshot()),
+            FileKind::Url if needs_snapshot_or_db => {
+                Some(Link::parse(&self.path)?.advice_on_snapshot())
+            }
             FileKind::Url if self.needed != FileKind::Directory => {
                 Some(Link::parse(&self.path)?.advice_on_file())
             }
@@ -443,7 +460,8 @@ impl WrongKind {
                     .to_owned(),
             ),
             FileKind::Database if self.needed == FileKind::Snapshot => {
-                // Only a counted file has the digest and the blob ID that the node logs.
+                // Prefer the counted framing, because only it gives the digest and blob ID that the
+                // node logs. It needs the event cursor from a checkpoint's boundary record.
                 let has_cursor = matches!(BoundaryRecord::read_versioned(&self.path), Ok(Some(_)));
                 let framing = if has_cursor { " --framing counted" } else { "" };
                 Some(format!(
@@ -487,7 +505,7 @@ impl WrongKind {
 
 /// The command that unpacks a tar `archive`.
 fn untar(archive: &Path, compression: Option<Foreign>) -> String {
-    // GNU tar takes the text before a colon for a host, unless it has a slash.
+    // GNU tar reads `a:b` as the file `b` on the host `a`. The prefix `./` prevents that.
     let path = if archive.to_string_lossy().contains(':') {
         quoted_path(&Path::new(".").join(archive))
     } else {
@@ -510,15 +528,17 @@ fn kind_of_stream(error: &ReadError) -> Option<FileKind> {
         }
         ReadError::Decode(DecodeError::WrongMagic { got, .. }) => {
             let bytes = got.to_be_bytes();
-            if MESSAGE_STARTS
+            let is_message = MESSAGE_STARTS
                 .iter()
-                .any(|start| start.as_bytes().starts_with(&bytes))
-            {
+                .any(|start| start.as_bytes().starts_with(&bytes));
+            if is_message {
                 return Some(FileKind::TerminalOutput);
             }
-            let kind = FileKind::of_bytes(&bytes);
-            // An archive starts with text too: the name of its first file.
-            kind.filter(|kind| *kind != FileKind::Text)
+            match FileKind::of_bytes(&bytes) {
+                // Four bytes of text prove nothing: a tar archive starts with a file's name.
+                Some(FileKind::Text) => None,
+                kind => kind,
+            }
         }
         _ => None,
     }
@@ -527,7 +547,7 @@ fn kind_of_stream(error: &ReadError) -> Option<FileKind> {
 impl Display for WrongKind {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let path = self.path.display();
-        // The input may well contain the needed kind.
+        // The needed content may be there between the messages, so do not say that it is missing.
         if self.found == FileKind::TerminalOutput {
             return write!(f, "{path} is {}", self.found);
         }
@@ -537,8 +557,8 @@ impl Display for WrongKind {
 
 impl Error for WrongKind {}
 
-/// Reads all of an input of `kind`. Fails as soon as it exceeds `limit` bytes, which is a multiple
-/// of 1 KiB.
+/// Reads `reader` to its end, but fails as soon as it exceeds `limit` bytes, which must be a
+/// multiple of 1 KiB. `kind` describes the input in that error.
 pub(crate) fn read_limited(
     reader: impl Read,
     limit: usize,

@@ -1,7 +1,9 @@
 //! Hints: what the operator can do about an error.
 //!
-//! Errors of the libraries do not mention options of commands, so the advice here does. Advice
-//! about options that the running command lacks is left out of its hint.
+//! The libraries' errors never mention command-line options, so this program attaches [`Advice`], a
+//! list of steps. The *hint* is the line that is printed: it has only the steps that apply to the
+//! running command. The `advice_on_*` functions return empty advice, or `None`, if they have
+//! nothing to suggest.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path, PathBuf};
@@ -23,7 +25,7 @@ use crate::advice::verbatim::suggested;
 pub(crate) const OTHER_BLOBS: &str = "check that the snapshot and the database belong to the same \
     network; if they do, pass --allow-other-blobs";
 
-/// The steps that the operator can take, in order. A text converts to one step that applies to
+/// The steps that the operator can take, in order. A string converts to one step that applies to
 /// every command.
 #[derive(Debug, Default)]
 pub(crate) struct Advice {
@@ -41,10 +43,10 @@ struct AdviceStep {
 impl Advice {
     /// A step that is printed only by commands that have `--option`.
     pub(crate) fn with(option: &'static str, text: impl Into<String>) -> Self {
-        Self::of_step(text.into(), Some(option))
+        Self::single_step(text.into(), Some(option))
     }
 
-    fn of_step(text: String, option: Option<&'static str>) -> Self {
+    fn single_step(text: String, option: Option<&'static str>) -> Self {
         Self {
             steps: vec![AdviceStep { text, option }],
             on_terminal: None,
@@ -56,7 +58,8 @@ impl Advice {
         self
     }
 
-    /// Removes the steps about `--option`, where the command has it but it would change nothing.
+    /// Removes the steps that suggest `--option`. Use this if the command accepts the option, but
+    /// the option would not help.
     #[cfg(feature = "database")]
     pub(crate) fn omit(&mut self, option: &str) {
         self.steps.retain(|step| step.option != Some(option));
@@ -65,7 +68,7 @@ impl Advice {
 
 impl<T: Into<String>> From<T> for Advice {
     fn from(text: T) -> Self {
-        Self::of_step(text.into(), None)
+        Self::single_step(text.into(), None)
     }
 }
 
@@ -76,14 +79,15 @@ pub(crate) struct TerminalText {
     pub(crate) steps: RankedSteps,
 }
 
-/// Alternative ways out, of which the operator should take the first one that works.
+/// Alternative solutions, best first. The operator should take the first one that works.
 #[derive(Debug, Default)]
 pub(crate) struct RankedSteps {
     pub(crate) safe: Vec<String>,
     pub(crate) last_resort: Option<RiskyStep>,
 }
 
-/// A step that can make the node wrong.
+/// A step that can leave the node with wrong tables. The operator should take the `action` only if
+/// the `condition` holds.
 #[derive(Debug)]
 pub(crate) struct RiskyStep {
     pub(crate) condition: String,
@@ -114,12 +118,12 @@ impl CommandOptions {
         Self(options.map(str::to_owned).collect())
     }
 
-    /// The steps of `advice` that the command can follow, as one line.
+    /// Joins the steps of `advice` that apply to this command into one line.
     pub(crate) fn hint(&self, advice: &Advice) -> Option<String> {
         let mut texts: Vec<&str> = advice
             .steps
             .iter()
-            .filter(|step| !step.text.is_empty() && self.can_follow(step))
+            .filter(|step| !step.text.is_empty() && self.supports(step))
             .map(|step| step.text.as_str())
             .collect();
         texts.dedup();
@@ -130,7 +134,7 @@ impl CommandOptions {
         Some(texts.join("; "))
     }
 
-    fn can_follow(&self, step: &AdviceStep) -> bool {
+    fn supports(&self, step: &AdviceStep) -> bool {
         match step.option {
             Some(required) => self.0.iter().any(|option| option == required),
             None => true,
@@ -138,6 +142,7 @@ impl CommandOptions {
     }
 }
 
+/// The advice for an output file that cannot be written or moved to its final path.
 pub(crate) fn advice_on_publishing(error: &PublishError) -> Advice {
     match error {
         PublishError::Exists { .. } => Advice::with("force", "--force overwrites it"),
@@ -179,7 +184,8 @@ pub(crate) fn decompress(decompressor: &str, path: &Path) -> String {
     format!("decompress it first: {command}")
 }
 
-/// `name`, with a suffix if a suggested command would otherwise overwrite a file.
+/// Appends `.out` to `name` until no such file exists, so that a suggested command overwrites
+/// nothing.
 pub(crate) fn unused_path(name: impl Into<PathBuf>) -> PathBuf {
     let mut path = name.into();
     while path.symlink_metadata().is_ok() {
@@ -196,7 +202,7 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
     match error {
         io::ErrorKind::ReadOnlyFilesystem => advice_on_read_only(&existing),
         io::ErrorKind::PermissionDenied => match mount::missing(path) {
-            Some(point) => advice_on_mounting(&point),
+            Some(mount_point) => advice_on_mounting(&mount_point),
             None => advice_on_mode(&existing)
                 .or_else(|| advice_on_owner(&existing))
                 .unwrap_or_default(),
@@ -213,13 +219,13 @@ pub(crate) fn advice_on_mounting(point: &Path) -> String {
     )
 }
 
-/// The advice about a blob ID that differs for a number of `shards` which no chain has confirmed.
-/// `usual` is the advice if that number is right.
-pub(crate) fn advice_on_shards(shards: ShardCount, usual: &str) -> String {
+/// The advice for a blob ID that is not the expected one. A blob ID depends on the number of
+/// `shards`, which was not read from the chain and so may be the cause.
+pub(crate) fn advice_on_shards(shards: ShardCount, advice_if_shards_match: &str) -> String {
     if shards == ShardCount::MAINNET {
         return format!(
-            "{usual}; {shards} shards were assumed, so for a private network, pass its number \
-             with --n-shards"
+            "{advice_if_shards_match}; {shards} shards were assumed, so for a private network, \
+             pass its number with --n-shards"
         );
     }
     format!("--n-shards {shards} may be wrong: omit it for Mainnet and Testnet")
@@ -234,6 +240,8 @@ pub(crate) fn blob_id_command(path: &Path, shards: ShardCount) -> String {
     format!("{command} --n-shards {shards}")
 }
 
+/// The advice if a signed statement about a snapshot does not match the given committee. `expected`
+/// is the committee's value, and `got` is the statement's.
 pub(crate) fn advice_on_committee(difference: &Difference) -> Option<String> {
     let Difference { expected, got, .. } = difference;
     match difference.field {
@@ -274,40 +282,42 @@ pub(crate) fn advice_on_mode(path: &Path) -> Option<String> {
     ))
 }
 
-/// The advice for a `path` that this user may not access. `None` if no other user's file is the
-/// cause.
+/// The advice if this user may not access `path` because it, or its directory, belongs to another
+/// user. `None` if that is not the cause.
 fn advice_on_owner(path: &Path) -> Option<String> {
     let user = geteuid().as_raw();
     let owner_of = |path: &Path| fs::metadata(path).map_or(user, |metadata| metadata.uid());
 
-    // If the file is this user's, its directory is the cause: replacing a file requires access to
-    // the directory.
-    let denied = path
+    // The obstacle is `path` itself, unless that is this user's own file. Then it is the parent,
+    // because replacing a file requires access to its directory.
+    let obstacle = path
         .ancestors()
         .take(2)
         .find(|candidate| candidate.is_dir() || owner_of(candidate) != user)?;
-    // The search stops below this user's first directory, or else at the root.
-    let topmost_foreign = denied
+    // Walk up for as long as other users own the ancestors. The walk ends just below a directory of
+    // this user, or else at `/`, which has no parent.
+    let topmost_foreign = obstacle
         .ancestors()
         .take_while(|ancestor| owner_of(ancestor) != user)
         .last()?;
+    let is_in_own_directory = topmost_foreign.parent().is_some();
 
     // Suggest `chown` only for a new disk, and for another user's files in this user's directory,
-    // as a run with sudo leaves them.
-    let is_in_own_directory = topmost_foreign.parent().is_some();
-    let fix = if is_in_own_directory && user != 0 {
+    // which a run with `sudo` can leave behind.
+    let runs_as_root = user == 0;
+    let fix = if is_in_own_directory && !runs_as_root {
         format!("run {}", chown(topmost_foreign))
-    } else if is_new_disk(denied) && user != 0 {
-        format!("if this disk is for the node, run {}", chown(denied))
+    } else if is_new_disk(obstacle) && !runs_as_root {
+        format!("if this disk is for the node, run {}", chown(obstacle))
     } else {
         "run it as a user who has access, or choose another path".to_owned()
     };
 
-    let owner = user_name(owner_of(denied));
-    let name = user_name(user);
+    let owner = user_name(owner_of(obstacle));
+    let current_user = user_name(user);
     Some(format!(
-        "{} belongs to {owner}, but this command runs as {name}: {fix}",
-        denied.display()
+        "{} belongs to {owner}, but this command runs as {current_user}: {fix}",
+        obstacle.display()
     ))
 }
 
@@ -356,7 +366,8 @@ fn user_name(uid: u32) -> String {
     account(uid).map_or_else(|| uid.to_string(), |user| user.name)
 }
 
-/// A path, quoted for a shell if necessary, and never taken for an option.
+/// Quotes `path` for a shell if necessary. A leading hyphen gets the prefix `./`, so that the path
+/// is not mistaken for an option.
 pub(crate) fn quoted(path: &str) -> String {
     if path.starts_with('-') && path != "-" {
         return quoted(&format!("./{path}"));
@@ -369,8 +380,8 @@ pub(crate) fn quoted(path: &str) -> String {
     word.into_owned()
 }
 
-/// A word in the shell's `$'...'` quotes. Within other quotes, a control character would have to
-/// stand as it is, and would act on the terminal.
+/// Puts `word` in the shell's `$'...'` quotes, which allow escapes. Other quotes would need the raw
+/// control character, which the terminal would interpret.
 fn quoted_with_escapes(word: &str) -> String {
     format!("$'{}'", word.as_bytes().escape_ascii())
 }

@@ -1,5 +1,5 @@
-//! Finds disks that `/etc/fstab` lists and that are not mounted. Files that are written there
-//! vanish when the disk is mounted.
+//! Finds disks that `/etc/fstab` lists but that are not mounted. Files that are written below such
+//! a mount point land on another disk, and are hidden once the right disk is mounted.
 
 use std::ffi::OsString;
 use std::fs;
@@ -42,7 +42,7 @@ fn mount_point_of(line: &[u8]) -> Option<PathBuf> {
     Some(resolved(&unescaped(point)))
 }
 
-/// `path` without symlinks, as far as it exists.
+/// Makes `path` absolute, and resolves the symlinks in the part of it that exists.
 pub(crate) fn resolved(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_default();
     for ancestor in path.ancestors() {

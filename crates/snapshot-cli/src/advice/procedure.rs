@@ -1,8 +1,10 @@
-//! Chooses how a node's database is recovered (`docs/recovery.md`), for the advice of all commands.
+//! Chooses which procedure of `docs/recovery.md` to suggest for a damaged or missing database.
 //!
-//! A repair takes minutes, but a new database has to fetch terabytes of slivers. So a database is
-//! discarded only after the repair's own checks have failed on it. A command that has not run them
-//! names the dry run. Nothing here reads more than the names of files.
+//! A repair takes minutes, but a new database has to fetch terabytes of slivers. So the advice to
+//! discard a database is given only if the checks that precede a repair have failed. A command that
+//! has not run those checks suggests a dry run of the repair, which runs them.
+//!
+//! This module looks only at the names of files, never at their contents.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
@@ -15,27 +17,27 @@ use crate::advice::hint::quoted_path;
 use crate::advice::storage_dir::{Contents, may_have_manifest};
 use crate::advice::verbatim::suggested;
 
-/// The node that the running command is about. Advice is mostly chosen where an error is converted,
-/// far from the command's options.
+/// The node that the running command works on. This is a global because most advice is chosen in
+/// conversions of errors, which cannot see the command's options.
 static NODE: OnceLock<KnownNode> = OnceLock::new();
 
 struct KnownNode {
     db: PathBuf,
-    bootstrap: String,
+    bootstrap_command: String,
 }
 
 /// Records that `db` is a node's own database, and the `bootstrap` command that recovers it.
 pub(crate) fn remember_node(db: &Path, bootstrap: &str) {
     NODE.get_or_init(|| KnownNode {
         db: db.to_owned(),
-        bootstrap: bootstrap.trim_end().to_owned(),
+        bootstrap_command: bootstrap.trim_end().to_owned(),
     });
 }
 
-/// The command that recovers the node with these `options`, as advice quotes it.
+/// The node's `bootstrap` command with `options` appended, in backticks.
 pub(crate) fn bootstrap_with(options: &str) -> String {
     let bootstrap = match NODE.get() {
-        Some(node) => node.bootstrap.clone(),
+        Some(node) => node.bootstrap_command.clone(),
         None => format!("{} bootstrap --config CONFIG", as_node_user()),
     };
     quoted_command(&format!("{bootstrap} {options}"))
@@ -50,25 +52,30 @@ pub(crate) enum Evidence {
     Repairable,
     /// The checks pass if the damaged part of the WAL is given up.
     RepairableWithWalCut,
-    /// `CURRENT` does not lead to a manifest.
+    /// RocksDB's file `CURRENT` is missing, or does not name an existing manifest.
     NoManifestNamed,
-    /// A repair does not replace these damaged column families. Empty if their names are unknown.
+    /// These column families are damaged, and a repair does not replace them. The list is empty if
+    /// their names are unknown.
     OutsideTables(Vec<String>),
     /// The checks have found that the manifest is unusable.
     BeyondRepair,
 }
 
+/// What the operator should do to recover the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Procedure<'a> {
+    /// Find out whether a repair would work.
     DryRun,
     Repair,
     CutWalAndRepair,
+    /// Write the manifest's name to the file `CURRENT` in this directory.
     RewriteCurrent(&'a Path),
     FinishRestore,
-    /// With the damaged column families.
+    /// Keep the database and ask for help, because a repair cannot fix these column families.
     KeepOtherFiles(Vec<String>),
-    /// There is no database to lose.
+    /// Create a database, because none exists.
     Create,
+    /// Give up the existing database, and create a new one.
     Discard,
 }
 
@@ -89,12 +96,13 @@ impl<'a> Procedure<'a> {
         }
     }
 
-    /// The choice of a command that has not run the checks of a repair.
+    /// Chooses the procedure for a command that has not run the checks of a repair.
     pub(crate) fn of(db: &'a Path) -> Self {
         Self::choose(db, Evidence::Inconclusive)
     }
 
-    /// The advice for a damaged database that may be only a copy. Some errors do not name its path.
+    /// The advice for a damaged database that may be only a copy, which the operator can simply
+    /// take again. `db` is `None` if the error does not name the database.
     pub(crate) fn unless_copy(&self, db: Option<&Path>) -> String {
         match (NODE.get(), db) {
             (Some(node), Some(db)) if is_same_file(&node.db, db) => self.to_string(),
@@ -106,20 +114,24 @@ impl<'a> Procedure<'a> {
         }
     }
 
-    /// The advice. `command` shows the operator how to run a recovery with some options.
-    pub(crate) fn advice(&self, command: impl Fn(&str) -> String) -> String {
-        const LOST: &str = "(docs/recovery.md, \"A lost database\")";
+    /// Describes the procedure. `command_with` turns the options that a recovery needs into the
+    /// text to suggest, such as a complete command.
+    pub(crate) fn advice(&self, command_with: impl Fn(&str) -> String) -> String {
+        const SEE_LOST_DATABASE: &str = "(docs/recovery.md, \"A lost database\")";
         match self {
             Self::DryRun => format!(
                 "stop the node, and try the repair that keeps its slivers (docs/recovery.md, \
                  \"Wrong tables\") with {}",
-                command("--replace-tables --dry-run")
+                command_with("--replace-tables --dry-run")
             ),
-            Self::Repair => format!("replace its tables with {}", command("--replace-tables")),
+            Self::Repair => format!(
+                "replace its tables with {}",
+                command_with("--replace-tables")
+            ),
             Self::CutWalAndRepair => format!(
                 "give up the damaged part of its WAL, which can lose the metadata of blobs \
                  (docs/recovery.md, \"Lost metadata\"), and replace its tables, with {}",
-                command("--replace-tables --wal-recovery point-in-time --keep-old")
+                command_with("--replace-tables --wal-recovery point-in-time --keep-old")
             ),
             Self::RewriteCurrent(db) => format!(
                 "if the directory has one MANIFEST-* file, write its name and a newline to \
@@ -142,23 +154,23 @@ impl<'a> Procedure<'a> {
                  node's data",
                 name_families(families)
             ),
-            Self::Create => format!("check storage_path, or recover the node {LOST}"),
+            Self::Create => format!("check storage_path, or recover the node {SEE_LOST_DATABASE}"),
             Self::Discard => format!(
                 "no repair can keep this database: if there is no other copy, move its files aside \
-                 {LOST}, or restore to a new directory"
+                 {SEE_LOST_DATABASE}, or restore to a new directory"
             ),
         }
     }
 }
 
 fn name_families(families: &[String]) -> String {
-    /// A failing disk can hit every shard.
-    const NAMED: usize = 5;
+    /// Limits the list, because a failing disk can damage the column families of every shard.
+    const MAX_NAMED: usize = 5;
 
     if families.is_empty() {
         return "the damaged column family".to_owned();
     }
-    let (named, others) = families.split_at(families.len().min(NAMED));
+    let (named, others) = families.split_at(families.len().min(MAX_NAMED));
     if others.is_empty() {
         return named.join(", ");
     }

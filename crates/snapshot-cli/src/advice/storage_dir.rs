@@ -1,4 +1,7 @@
-//! What a node's storage path holds, as far as the names of its files show.
+//! Classifies a node's storage path (its database directory) by the names of the files in it.
+//!
+//! A RocksDB database has a *manifest*, which lists its files, and a file `CURRENT`, which names
+//! the manifest.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -11,9 +14,9 @@ pub(crate) enum Contents {
     Database,
     /// A restore of a new database is running, or was interrupted.
     UnfinishedRestore,
-    /// A database that has its manifest, but has lost the file that names it.
+    /// A database that has its manifest, but has lost `CURRENT`.
     WithoutCurrent,
-    /// Files that only a node, its own tool or a recovery leaves.
+    /// There is no database, but a node, Walrus's tools or a recovery have left files here.
     Remains,
     Empty,
     /// Nothing shows that a node has used this path, which may not even exist.
@@ -33,7 +36,8 @@ impl Contents {
             Err(_) => return Self::Unreadable,
         };
 
-        if dir.join("CURRENT").try_exists().is_err() {
+        let can_enter = dir.join("CURRENT").try_exists().is_ok();
+        if !can_enter {
             Self::Unreadable
         } else if names.iter().any(|name| name == RestoreRecord::WORKING) {
             Self::UnfinishedRestore
@@ -64,7 +68,8 @@ pub(crate) fn has_database(dir: &Path) -> bool {
     dir.join("CURRENT").is_file()
 }
 
-/// False only if `dir` is known to have no manifest. A dangling symlink is not one.
+/// Whether `dir` has a manifest, or cannot be examined. A dangling symlink does not count as a
+/// manifest.
 pub(crate) fn may_have_manifest(dir: &Path) -> bool {
     let Ok(names) = names_in(dir) else {
         return true;
@@ -80,9 +85,10 @@ pub(crate) fn is_rocksdb_file(name: &str) -> bool {
 }
 
 fn is_left_by_node(name: &str) -> bool {
-    let is_of_node = ["events", "event_blob_writer", RestoreRecord::FILE].contains(&name);
+    let is_node_file = ["events", "event_blob_writer", RestoreRecord::FILE].contains(&name);
+    // The files of a discarded database are moved into a directory with such a name.
     let is_moved_aside = name.starts_with("broken-") || name.starts_with("wiped-");
-    is_of_node || is_moved_aside || is_rocksdb_file(name)
+    is_node_file || is_moved_aside || is_rocksdb_file(name)
 }
 
 pub(crate) fn names_in(dir: &Path) -> io::Result<Vec<String>> {

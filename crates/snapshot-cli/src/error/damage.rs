@@ -1,4 +1,11 @@
 //! Turns the [`Diagnosis`] of a damaged database into advice.
+//!
+//! The advice depends on the command. A restore has run the checks that precede a repair, so its
+//! error can show that no repair is possible. A *reader*, a command that only reads the database,
+//! has not run those checks, so it usually suggests a dry run of the repair.
+//!
+//! To *cut* the write-ahead log (WAL) is to give up its damaged part. A *log* is one file of the
+//! WAL.
 
 use std::error::Error;
 
@@ -9,45 +16,49 @@ use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, Resto
 use snapshot_store::wal::{Fault, WalError};
 use snapshot_store::{OpenError, ScanError};
 
-use crate::advice::command_line::{has_any, quoted_command, without};
+use crate::advice::command_line::{self, quoted_command};
 use crate::advice::hint::Advice;
 use crate::advice::procedure::{Evidence, Procedure};
 use crate::advice::storage_dir::may_have_manifest;
 
+/// Follows the suggestion of `--wal-recovery tolerate-torn-tail`.
 const LOSS_OF_LAST_WRITE: &str = "a repair with that option keeps all other writes \
     (docs/recovery.md, \"Wrong tables\")";
+/// Explains the cost of any larger cut of the WAL.
 const LOSS_OF_WRITES: &str = "the node fetches lost slivers again, but the metadata of blobs can \
     be lost too, and you must then copy it from a peer (docs/recovery.md, \"Lost metadata\")";
 
 /// The advice of a command that only reads the database.
 pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
     let Some(diagnosis) = Diagnosis::of(error) else {
-        // A row of the node's state may be corrupt.
+        // No file is known to be damaged, but a row of the node's state may be corrupt.
         return error.source().map(advice_on_rows).unwrap_or_default();
     };
     advice_on_wal(error, &diagnosis).and(procedure_for_reader(&diagnosis))
 }
 
-/// The advice of a command that judges a node's database. It says whether the node can start, which
-/// may take a pass over the WAL. `None` if `error` shows no damage.
+/// The advice of a command that checks the health of a node's database, such as `check`. It says
+/// whether the node can start, which may require reading the WAL. `None` if `error` shows no
+/// damage.
 pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
     let diagnosis = Diagnosis::of(error)?;
     let procedure = procedure_for_reader(&diagnosis);
     let steps = [
-        describe_start(&diagnosis),
-        search_for_log(error),
+        describe_node_startup(&diagnosis),
+        advice_on_missing_log(error),
         Some(&procedure),
     ];
     let steps: Vec<&str> = steps.into_iter().flatten().collect();
     Some(steps.join("; "))
 }
 
-/// Only the checks of a repair may discard a database, so a reader names the dry run instead.
+/// Describes the recovery procedure that a reader suggests. Only the checks of a repair can justify
+/// discarding a database, so a reader suggests the dry run instead.
 fn procedure_for_reader(diagnosis: &Diagnosis) -> String {
     let db = &diagnosis.db;
     let evidence = match diagnosis.remedy {
-        Remedy::KeepOtherFiles => outside_tables(diagnosis),
-        // This works for a copy too.
+        Remedy::KeepOtherFiles => evidence_outside_tables(diagnosis),
+        // Rewriting `CURRENT` also fixes a copy of a database, so `unless_copy` is not needed.
         Remedy::RewriteCurrent if may_have_manifest(db) => {
             return Procedure::choose(db, Evidence::NoManifestNamed).to_string();
         }
@@ -71,12 +82,13 @@ fn evidence_after_checks(diagnosis: &Diagnosis) -> Evidence {
         Remedy::CutWal => Evidence::Inconclusive,
         Remedy::RewriteCurrent => Evidence::NoManifestNamed,
         Remedy::NewDatabase => Evidence::BeyondRepair,
-        // The checks ignore damage in a replaced table, so RocksDB has failed on another one.
-        Remedy::KeepOtherFiles | Remedy::ReplaceTables => outside_tables(diagnosis),
+        // The checks ignore damage in the tables that a repair replaces. They failed anyway, so
+        // another column family must be damaged, even if the remedy is `ReplaceTables`.
+        Remedy::KeepOtherFiles | Remedy::ReplaceTables => evidence_outside_tables(diagnosis),
     }
 }
 
-/// The advice of a restore that has failed because its database is damaged; `None` if it is not.
+/// The advice for a restore that failed on a damaged database. `None` if `error` shows no damage.
 pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
     let Some((cause, diagnosis)) = diagnose_restore(error) else {
         return advice_without_current(error);
@@ -86,19 +98,19 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
         return Some(advice_before_cut(cause, &diagnosis));
     }
 
-    let mut start = describe_start(&diagnosis);
-    if start.is_none() && matches!(cause, OpenError::UnopenableTable { .. }) {
-        start = Some("after a repair, the node would open this file at startup, and fail");
+    let mut startup_note = describe_node_startup(&diagnosis);
+    if startup_note.is_none() && matches!(cause, OpenError::UnopenableTable { .. }) {
+        startup_note = Some("after a repair, the node would open this file at startup, and fail");
     }
-    let start = Advice::from(start.unwrap_or_default());
+    let startup_note = Advice::from(startup_note.unwrap_or_default());
     let procedure = Procedure::choose(&diagnosis.db, evidence_after_checks(&diagnosis));
-    Some(start.and(procedure.to_string()))
+    Some(startup_note.and(procedure.to_string()))
 }
 
 /// The ways to repair a database with a damaged WAL, from the smallest loss to the largest.
 fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
-    let mut advice = Advice::from(search_for_log(error).unwrap_or_default());
-    if start_saves_writes(error, diagnosis) {
+    let mut advice = Advice::from(advice_on_missing_log(error).unwrap_or_default());
+    if starting_node_saves_writes(error, diagnosis) {
         advice = advice.and(
             "to lose the fewest writes, first try to start the node, because RocksDB reads past \
              this damage, then stop it and run this again",
@@ -119,10 +131,11 @@ fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
         Some(RecoveryMode::PointInTime) | None => LOSS_OF_WRITES,
     });
 
+    // If the running command is a repair, suggest it again with the options that it needs.
     if let Some(mode) = mode.map(RecoveryMode::value)
-        && has_any(&["--replace-tables"])
+        && command_line::has_any(&["--replace-tables"])
     {
-        let repair = without(&["--keep-old"], &["--wal-recovery"]);
+        let repair = command_line::without(&["--keep-old"], &["--wal-recovery"]);
         let command = quoted_command(&format!("{repair} --wal-recovery {mode} --keep-old"));
         advice = advice.and(format!(
             "to accept that loss, and keep a copy of the whole WAL, run {command}"
@@ -131,7 +144,8 @@ fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     advice
 }
 
-/// The first cause of `error` that shows damage. Its diagnosis covers all files.
+/// Returns the first cause of `error` that shows damage, with its diagnosis. One cause is enough,
+/// because a diagnosis covers all files of the database.
 fn diagnose_restore(error: &RestoreError) -> Option<(&OpenError, Diagnosis)> {
     if let RestoreError::Open(cause) = error {
         return Some((cause, Diagnosis::of(cause)?));
@@ -144,7 +158,8 @@ fn diagnose_restore(error: &RestoreError) -> Option<(&OpenError, Diagnosis)> {
     })
 }
 
-/// A restore does not try to open a directory without `CURRENT`, so it has no error to diagnose.
+/// The advice if the database lacks RocksDB's file `CURRENT`. A restore does not try to open such a
+/// directory, so there is no `OpenError` to diagnose.
 fn advice_without_current(error: &RestoreError) -> Option<Advice> {
     for finding in findings_in(error) {
         if let Finding::Path { path, what } = finding
@@ -157,6 +172,7 @@ fn advice_without_current(error: &RestoreError) -> Option<Advice> {
     None
 }
 
+/// The problems that made a restore's checks fail. The list is empty for other errors.
 fn findings_in(error: &RestoreError) -> &[Finding] {
     if let RestoreError::Refused { findings } = error {
         return findings;
@@ -164,12 +180,12 @@ fn findings_in(error: &RestoreError) -> &[Finding] {
     &[]
 }
 
-fn outside_tables(diagnosis: &Diagnosis) -> Evidence {
+fn evidence_outside_tables(diagnosis: &Diagnosis) -> Evidence {
     let families = diagnosis.unrepairable_families();
     Evidence::OutsideTables(families.map(str::to_owned).collect())
 }
 
-fn describe_start(diagnosis: &Diagnosis) -> Option<&'static str> {
+fn describe_node_startup(diagnosis: &Diagnosis) -> Option<&'static str> {
     match diagnosis.opens() {
         Opens::Yes => Some("a node can still start on this database, but may lack data or crash"),
         Opens::No => Some("no node can open the database as it is"),
@@ -183,7 +199,7 @@ fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
         return Advice::default();
     }
 
-    let advice = Advice::from(search_for_log(error).unwrap_or_default());
+    let advice = Advice::from(advice_on_missing_log(error).unwrap_or_default());
     let Some(mode) = recovery_mode(error) else {
         return advice;
     };
@@ -198,7 +214,9 @@ fn advice_on_wal(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
 /// A value of `--wal-recovery` that accepts damage.
 #[derive(Clone, Copy)]
 enum RecoveryMode {
+    /// Accepts only an incomplete last record.
     TornTail,
+    /// Also accepts damage earlier in the WAL.
     PointInTime,
 }
 
@@ -234,26 +252,27 @@ const fn recovery_mode(error: &OpenError) -> Option<RecoveryMode> {
         OpenError::Log(WalError::TornTail { .. }) | OpenError::AheadOfLogs { torn: true, .. } => {
             Some(RecoveryMode::TornTail)
         }
-        // RocksDB has refused the logs in spite of that option.
+        // No mode can drop the writes after the damage, because some are already in SST files.
         OpenError::AheadOfLogs { .. } => None,
         _ => Some(RecoveryMode::PointInTime),
     }
 }
 
-/// Whether a node starts on the database, and keeps writes that a repair would cut off.
+/// Whether starting the node would save writes that a repair would cut off.
 ///
-/// RocksDB does not read the padding of a block, so that damage costs a node nothing. After any
-/// other damage, a start loses writes too, and erases the evidence that a repair needs to correct
-/// `is_metadata_stored`.
-fn start_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool {
+/// That is so only for damage in the padding of a WAL block, which RocksDB does not read. After any
+/// other damage, the node loses writes too. It also erases the evidence of that loss, which a
+/// repair needs in order to correct each blob's flag `is_metadata_stored`.
+fn starting_node_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool {
     let OpenError::Log(WalError::Damaged { fault, .. }) = error else {
         return false;
     };
     *fault == Fault::Padding && diagnosis.opens() == Opens::Yes
 }
 
-/// RocksDB opens a database without a missing log, and its writes are then lost for good.
-const fn search_for_log(error: &OpenError) -> Option<&'static str> {
+/// The advice to look for a missing log before anything else. RocksDB would open the database
+/// without that log, and the log's writes would then be lost permanently.
+const fn advice_on_missing_log(error: &OpenError) -> Option<&'static str> {
     if let OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) = error {
         return Some(
             "first look for the log in a `wal_dir` or a backup, because it has the last writes",
@@ -262,29 +281,35 @@ const fn search_for_log(error: &OpenError) -> Option<&'static str> {
     None
 }
 
-/// The advice if the cause of `error` is a corrupt block or row. Commands read only tables that a
-/// repair replaces.
+/// Suggests a repair if `error`, or one of its sources, is a corrupt block or row. A repair can fix
+/// that, because commands read only the tables that it replaces.
 pub(super) fn advice_on_rows(error: &(dyn Error + 'static)) -> Advice {
-    if let Some(error) = error.downcast_ref() {
-        return advice_for_reader(error);
+    if let Some(open_error) = error.downcast_ref::<OpenError>() {
+        return advice_for_reader(open_error);
     }
     if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
         return advice_on_rows(&failure.cause);
     }
 
-    let is_corruption = if let Some(error) = error.downcast_ref::<ValueError>() {
-        // An unknown variant calls for a newer program, and not for a repair.
-        !matches!(error, ValueError::UnknownVariant { .. })
-    } else if let Some(ScanError::LaterTable { source, .. }) = error.downcast_ref() {
-        source.is::<snapshot_store::rocksdb::Error>()
-    } else {
-        matches!(error.downcast_ref(), Some(ScanError::RocksDb { .. }))
-            || matches!(error.downcast_ref(), Some(EntryError::KeyLength { .. }))
-            || matches!(error.downcast_ref(), Some(RowError::KeyLength))
-            || matches!(error.downcast_ref(), Some(MergeError::Apply { .. }))
-    };
-    if is_corruption {
-        return Procedure::DryRun.unless_copy(None).into();
+    if is_corruption(error) {
+        let unknown_db = None;
+        return Procedure::DryRun.unless_copy(unknown_db).into();
     }
     error.source().map(advice_on_rows).unwrap_or_default()
+}
+
+/// Whether `error` itself is taken as a sign of a corrupt block or row.
+fn is_corruption(error: &(dyn Error + 'static)) -> bool {
+    if let Some(value_error) = error.downcast_ref::<ValueError>() {
+        // An unknown variant calls for a newer program, and not for a repair.
+        return !matches!(value_error, ValueError::UnknownVariant { .. });
+    }
+    // `LaterTable` wraps any failure in a table that was added after format version 2.
+    if let Some(ScanError::LaterTable { source, .. }) = error.downcast_ref() {
+        return source.is::<snapshot_store::rocksdb::Error>();
+    }
+    matches!(error.downcast_ref(), Some(ScanError::RocksDb { .. }))
+        || matches!(error.downcast_ref(), Some(EntryError::KeyLength { .. }))
+        || matches!(error.downcast_ref(), Some(RowError::KeyLength))
+        || matches!(error.downcast_ref(), Some(MergeError::Apply { .. }))
 }

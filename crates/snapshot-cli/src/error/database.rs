@@ -2,6 +2,8 @@
 //!
 //! The `From` implementations convert the errors of `snapshot-store`. The `advice_on_*` functions
 //! choose the hint, which is empty if there is nothing to add to the message.
+//!
+//! A restore checks its inputs before it writes. Each problem that it finds is a [`Finding`].
 
 use std::error::Error;
 use std::fmt::Display;
@@ -31,6 +33,9 @@ use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::has_database;
 use crate::advice::verbatim::suggested;
 
+const MISSING_FILE_ADVICE: &str =
+    "the file is missing or is a dangling symlink: look for it in a backup";
+
 impl CliError {
     /// Whether a block of the database does not match its checksum. Any other failure to read a
     /// running node's database may be caused by the node's own changes.
@@ -57,7 +62,7 @@ impl From<ScanError> for CliError {
 impl From<OpenError> for CliError {
     fn from(error: OpenError) -> Self {
         let advice = advice_on_opening(&error).and(advice_for_reader(&error));
-        let wrong = match &error {
+        let wrong_kind = match &error {
             OpenError::Unreadable { path, source }
                 if source.kind() == io::ErrorKind::NotADirectory =>
             {
@@ -70,7 +75,7 @@ impl From<OpenError> for CliError {
         };
         Self::new(FailureKind::Database, error)
             .advise(advice)
-            .or_wrong_kind(wrong)
+            .or_wrong_kind(wrong_kind)
     }
 }
 
@@ -112,13 +117,13 @@ impl From<CreateError> for CliError {
 impl From<RestoreError> for CliError {
     fn from(error: RestoreError) -> Self {
         let advice = advice_on_restoring(&error);
-        let is_verdict = error.is_verdict();
-        let kind = if is_verdict {
+        let is_snapshot_wrong = error.is_verdict();
+        let kind = if is_snapshot_wrong {
             FailureKind::Snapshot
         } else {
             FailureKind::Restore
         };
-        let wrong = wrong_kind_in(&error);
+        let wrong_kind = wrong_kind_in(&error);
         let has_changed_database = matches!(
             error,
             RestoreError::NotDurable { .. }
@@ -130,9 +135,9 @@ impl From<RestoreError> for CliError {
             ..Self::new(kind, error)
         };
         error
-            .with_exit(Exit::of_error(is_verdict))
+            .with_exit(Exit::of_error(is_snapshot_wrong))
             .advise(advice)
-            .or_wrong_kind(wrong)
+            .or_wrong_kind(wrong_kind)
     }
 }
 
@@ -159,8 +164,8 @@ fn wrong_kind_in(error: &RestoreError) -> Option<WrongKind> {
 }
 
 impl CliError {
-    /// The error of a restore, which needs `needed` of the disk.
-    pub(crate) fn restoring(error: RestoreError, needed: impl Display) -> Self {
+    /// Converts the error of a restore. If the disk became full, the message names `needed_space`.
+    pub(crate) fn restoring(error: RestoreError, needed_space: impl Display) -> Self {
         let is_disk_full = match &error {
             RestoreError::Io { source, .. } => {
                 matches!(errno(&**source), Some(Errno::NOSPC | Errno::DQUOT))
@@ -172,8 +177,8 @@ impl CliError {
         }
         Self::new(FailureKind::Restore, error)
             .context(format_args!(
-                "the disk became full: a restore needs about {needed} free; its partial output \
-                 was removed, and no table was changed"
+                "the disk became full: a restore needs about {needed_space} free; its partial \
+                 output was removed, and no table was changed"
             ))
             .advise("free enough disk space, and run the same command again")
     }
@@ -201,8 +206,8 @@ fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
         return Some(*errno);
     }
 
-    // The number is lost. An `io::Error` with added context keeps its kind, and an error of RocksDB
-    // keeps the message.
+    // The error has no errno, so infer it. An `io::Error` with added context still has its
+    // `ErrorKind`, and an error of RocksDB still has the system's message.
     let kind = io_error.map(io::Error::kind);
     let text = root_cause.to_string();
     let (_, rocksdb_message) = text.split_once("IO error: ").unwrap_or_default();
@@ -219,14 +224,17 @@ fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
 fn advice_on_restoring(error: &RestoreError) -> Advice {
     match error {
         RestoreError::Refused { findings } => {
-            let on_damage = advice_for_restore(error);
-            findings
-                .iter()
-                // The advice to try a repair would contradict the procedure for the damage.
-                .filter(|finding| !is_about_existence(finding) || on_damage.is_none())
-                .map(advice_on_finding)
-                .fold(Advice::default(), Advice::and)
-                .and(on_damage.unwrap_or_default())
+            let damage_advice = advice_for_restore(error);
+            let mut advice = Advice::default();
+            for finding in findings {
+                // The advice for an existing database is to try a repair, which would contradict
+                // the advice for its damage.
+                if is_existing_target(finding) && damage_advice.is_some() {
+                    continue;
+                }
+                advice = advice.and(advice_on_finding(finding));
+            }
+            advice.and(damage_advice.unwrap_or_default())
         }
         RestoreError::Open(cause) => {
             advice_on_opening(cause).and(advice_for_restore(error).unwrap_or_default())
@@ -241,7 +249,7 @@ fn advice_on_restoring(error: &RestoreError) -> Advice {
     }
 }
 
-const fn is_about_existence(finding: &Finding) -> bool {
+const fn is_existing_target(finding: &Finding) -> bool {
     matches!(
         finding,
         Finding::Path {
@@ -251,12 +259,12 @@ const fn is_about_existence(finding: &Finding) -> bool {
     )
 }
 
-/// The advice for a `path` in or of a database that this user may not access.
+/// The advice if this user may not access `path`, which is a database's directory or a file in it.
 fn advice_on_permission(path: &Path) -> String {
-    const RUN: &str =
+    const RUN_AS_NODE: &str =
         "run this command as the node's user (`sudo -u walrus` in the official installation)";
-    if let Some(point) = mount::missing(path) {
-        return advice_on_mounting(&point);
+    if let Some(mount_point) = mount::missing(path) {
+        return advice_on_mounting(&mount_point);
     }
 
     if let Some(advice) = nearest_existing(path).and_then(|existing| advice_on_mode(&existing)) {
@@ -266,23 +274,24 @@ fn advice_on_permission(path: &Path) -> String {
     let Some(db) = enclosing_database(path) else {
         let advice = advice_on_access(path, io::ErrorKind::PermissionDenied);
         if advice.is_empty() {
-            return RUN.to_owned();
+            return RUN_AS_NODE.to_owned();
         }
-        return format!("{RUN}; {advice}");
+        return format!("{RUN_AS_NODE}; {advice}");
     };
 
     let chown = suggested(&format!("sudo chown -R walrus:walrus {}", quoted_path(&db)));
-    // The root directory of a new file system belongs to root.
-    if db.metadata().is_ok_and(|metadata| metadata.uid() == 0) {
-        return format!("give the database to the node's user with {chown}, then {RUN}");
+    // If root owns the directory, as on a new file system, changing the user is not enough.
+    let is_owned_by_root = db.metadata().is_ok_and(|metadata| metadata.uid() == 0);
+    if is_owned_by_root {
+        return format!("give the database to the node's user with {chown}, then {RUN_AS_NODE}");
     }
-    format!("{RUN}; if that user does not own the database, run {chown}")
+    format!("{RUN_AS_NODE}; if that user does not own the database, run {chown}")
 }
 
 /// The database directory at or above `path`.
 ///
-/// The result is for `chown -R`. So it is canonical, because `chown` does not follow a symlink, and
-/// it must never be a directory above the database.
+/// The advice passes the result to `chown -R`, so it must never be a directory above the database.
+/// The path is canonical, because `chown -R` does not follow a symlink.
 fn enclosing_database(path: &Path) -> Option<PathBuf> {
     // A directory named `db` counts even if it is empty, or if this user cannot see its `CURRENT`.
     let dir = if path.ends_with("CURRENT") {
@@ -312,11 +321,14 @@ fn advice_on_errno(path: &Path, error: &(dyn Error + 'static)) -> String {
 }
 
 fn advice_on_finding(finding: &Finding) -> Advice {
-    let on_cursor = |text| Advice::with("event-tx-digest", text);
+    // Only commands that accept an event cursor as options print this advice.
+    let cursor_advice = |text| Advice::with("event-tx-digest", text);
     match finding {
         Finding::Path { path, what } => match what {
             Obstacle::Exists => {
-                let repair = Procedure::of(path).advice(str::to_owned);
+                // Suggest only the options to add, not a complete command.
+                let options_only = str::to_owned;
+                let repair = Procedure::of(path).advice(options_only);
                 format!("if you meant this database, {repair}").into()
             }
             Obstacle::NoPermission => advice_on_permission(path).into(),
@@ -325,14 +337,16 @@ fn advice_on_finding(finding: &Finding) -> Advice {
             _ => Advice::default(),
         },
         Finding::Cursor(CursorError::Contradicts) => {
-            on_cursor("omit --event-tx-digest, --event-seq and --next-event-index")
+            cursor_advice("omit --event-tx-digest, --event-seq and --next-event-index")
         }
-        Finding::Cursor(CursorError::Unknown) => on_cursor(
+        Finding::Cursor(CursorError::Unknown) => cursor_advice(
             "add --event-tx-digest, --event-seq and --next-event-index, or use a snapshot that a \
              node wrote; --without-cursor replaces the tables anyway",
         ),
-        Finding::Cursor(CursorError::NoIndex) => on_cursor("add --next-event-index"),
-        Finding::Cursor(CursorError::NoEvent) => on_cursor("add --event-tx-digest and --event-seq"),
+        Finding::Cursor(CursorError::NoIndex) => cursor_advice("add --next-event-index"),
+        Finding::Cursor(CursorError::NoEvent) => {
+            cursor_advice("add --event-tx-digest and --event-seq")
+        }
         Finding::Database(error) => advice_on_opening(error),
         Finding::Space(_) if has_any(&["--keep-old"]) => Advice::from(
             "the needed space includes the copies that --keep-old makes: of the WAL, and of any \
@@ -343,7 +357,8 @@ fn advice_on_finding(finding: &Finding) -> Advice {
     }
 }
 
-/// The advice that does not follow from a diagnosis of damage.
+/// The advice for a database that cannot be opened. The `damage` module adds the advice for corrupt
+/// files.
 fn advice_on_opening(error: &OpenError) -> Advice {
     match error {
         // The database is busy, or a restore has not finished.
@@ -377,21 +392,20 @@ fn advice_on_opening(error: &OpenError) -> Advice {
         OpenError::Unreadable { path, source }
             if source.kind() == io::ErrorKind::NotFound && path.ends_with("CURRENT") =>
         {
-            MISSING.into()
+            MISSING_FILE_ADVICE.into()
         }
-        OpenError::Log(error) if is_missing(error) => MISSING.into(),
+        OpenError::Log(error) if is_missing(error) => MISSING_FILE_ADVICE.into(),
 
         OpenError::RocksDb { path, source } => advice_on_errno(path, source).into(),
         _ => Advice::default(),
     }
 }
 
-/// Whether a file is missing that `CURRENT` or the directory names.
+/// Whether `error` is about a file that was not found, although `CURRENT` or the directory's
+/// listing names it.
 fn is_missing(error: &WalError) -> bool {
     matches!(error, WalError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
-
-const MISSING: &str = "the file is missing or is a dangling symlink: look for it in a backup";
 
 #[cfg(test)]
 mod tests {
@@ -399,9 +413,9 @@ mod tests {
     use crate::error::Cause;
 
     #[test]
-    fn a_full_disk_is_told_with_what_is_needed() {
-        let of_system = |errno| Cause::from(io::Error::from(errno));
-        for (source, says_so) in [
+    fn restore_error_names_the_needed_space_if_the_disk_is_full() {
+        let system_error = |errno| Cause::from(io::Error::from(errno));
+        for (source, is_disk_full) in [
             (
                 "IO error: No space left on device: While appending".into(),
                 true,
@@ -410,8 +424,8 @@ mod tests {
                 "IO error: Input/output error: While appending".into(),
                 false,
             ),
-            (of_system(Errno::DQUOT), true),
-            (of_system(Errno::IO), false),
+            (system_error(Errno::DQUOT), true),
+            (system_error(Errno::IO), false),
             (
                 io::Error::new(io::ErrorKind::StorageFull, "a.sst").into(),
                 true,
@@ -426,8 +440,12 @@ mod tests {
                 path: "db/000012.sst".into(),
                 source,
             };
-            let said = CliError::restoring(error, "16.0 MiB".to_owned()).to_string();
-            assert_eq!(said.contains("about 16.0 MiB free"), says_so, "{said}");
+            let message = CliError::restoring(error, "16.0 MiB".to_owned()).to_string();
+            assert_eq!(
+                message.contains("about 16.0 MiB free"),
+                is_disk_full,
+                "{message}"
+            );
         }
     }
 }

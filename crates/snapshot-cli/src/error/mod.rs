@@ -1,7 +1,10 @@
-//! Why a command failed, or a check: exit code, message, advice and cause.
+//! The error type of all commands, [`CliError`], and the program's exit codes.
 //!
-//! Errors of the libraries are passed on as they are, with advice about options, which libraries do
-//! not know. Nothing here prints.
+//! A `CliError` wraps a message or a library's error, and adds a category, an exit code and advice
+//! for the operator. This module prints nothing.
+//!
+//! Many library errors have a method `is_verdict`. It returns true if the data was read and found
+//! to be wrong, and false for other failures, such as an I/O error.
 
 #[cfg(feature = "database")]
 mod damage;
@@ -27,8 +30,8 @@ use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
 use crate::advice::verbatim::suggested;
 
-/// How a command ended, which scripts rely on. When a command has several inputs, the highest code
-/// wins.
+/// The exit code of a command. Scripts rely on these numbers. If a command has several inputs, it
+/// exits with the highest of their codes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     #[default]
@@ -41,10 +44,10 @@ pub(crate) enum Exit {
 }
 
 impl Exit {
-    /// The code of an error. It `is_verdict` if an input was read and is wrong, so that trying
-    /// again cannot help.
-    pub(crate) const fn of_error(is_verdict: bool) -> Self {
-        if is_verdict {
+    /// The exit code of an error. `is_input_wrong` means that an input was read and found to be
+    /// wrong, so that a retry cannot help.
+    pub(crate) const fn of_error(is_input_wrong: bool) -> Self {
+        if is_input_wrong {
             Self::CheckFailed
         } else {
             Self::Unusable
@@ -66,12 +69,15 @@ pub(crate) enum FailureKind {
     Chain,
     Config,
     Transport,
+    /// A working file or directory, such as a temporary file, cannot be used.
     Scratch,
     Limit,
     Interrupted,
+    /// An input is valid, but is not the expected one.
     Unexpected,
 }
 
+/// Appends the table of exit codes to a command's help text.
 macro_rules! with_exit_codes {
     ($($text:expr),+ $(,)?) => {
         concat!(
@@ -98,16 +104,17 @@ pub(crate) struct CliError {
     pub(crate) cause: Cause,
     pub(crate) kind: FailureKind,
     pub(crate) exit: Exit,
-    /// Whether an input was read and is not a sound snapshot. For `verify`, that is an answer and
-    /// no failure.
+    /// Whether an input was read and is not a valid snapshot. `verify` reports that as a failed
+    /// check, while other commands report an unusable input.
     pub(crate) is_unsound: bool,
-    /// Whether a sound snapshot or list was rejected, as it would be again.
+    /// Whether a valid snapshot or list of invalid blobs was rejected. A retry would reject it
+    /// again, so a recovery deletes its download.
     pub(crate) is_rejection: bool,
     /// Whether the command failed after it had changed the database.
     pub(crate) has_changed_database: bool,
     pub(crate) advice: Advice,
-    /// The output that is complete although the command failed. It is printed in place of the
-    /// advice.
+    /// A message that says which work the command completed before it failed. It is printed in
+    /// place of the advice.
     pub(crate) completed: Option<String>,
 }
 
@@ -121,7 +128,7 @@ impl CliError {
             is_unsound: false,
             is_rejection: false,
             has_changed_database: false,
-            advice: advice_on_unknown_number(&*cause),
+            advice: advice_on_unknown_format(&*cause),
             cause,
             completed: None,
         }
@@ -132,7 +139,7 @@ impl CliError {
         Self::new(FailureKind::Usage, message).with_exit(Exit::Usage)
     }
 
-    /// An input was read, and is not the sound snapshot or list that it should be.
+    /// An input was read, and is not a valid snapshot or list of invalid blobs.
     pub(crate) fn unsound(cause: impl Into<Cause>) -> Self {
         Self {
             is_unsound: true,
@@ -140,7 +147,7 @@ impl CliError {
         }
     }
 
-    /// A sound snapshot, or a list of invalid blobs, is not what was expected.
+    /// A valid snapshot, or a list of invalid blobs, is not what was expected.
     pub(crate) fn unexpected(message: impl Into<Cause>) -> Self {
         Self::rejection(FailureKind::Unexpected, message).with_exit(Exit::CheckFailed)
     }
@@ -152,11 +159,12 @@ impl CliError {
         }
     }
 
-    /// The command line, or an input, takes a feature that this build was made without: it does not
-    /// `do_this`.
-    pub(crate) fn not_built(kind: FailureKind, do_this: impl Display) -> Self {
+    /// The command line or an input needs a Cargo feature that this build lacks. `capability` is a
+    /// verb phrase, such as "support databases".
+    pub(crate) fn not_built(kind: FailureKind, capability: impl Display) -> Self {
         let message = format!(
-            "this build of blob-snapshot does not {do_this}; install the complete build with {}",
+            "this build of blob-snapshot does not {capability}; install the complete build \
+             with {}",
             suggested("cargo install --path crates/snapshot-cli")
         );
         Self::new(kind, message)
@@ -172,6 +180,7 @@ impl CliError {
         Self::new(FailureKind::Output, cause).context("cannot write to standard output")
     }
 
+    /// An `action`, such as "delete", failed on a working file or directory.
     pub(crate) fn scratch(action: &str, path: &Path, cause: io::Error) -> Self {
         let advice = advice_on_access(path, cause.kind());
         Self::new(FailureKind::Scratch, cause)
@@ -179,19 +188,21 @@ impl CliError {
             .advise(advice)
     }
 
+    /// The input `name` is a stream, such as a pipe, but the command needs a regular file.
     pub(crate) fn not_a_file(name: impl Display) -> Self {
         let why = "can be read only once, and this command reads its inputs twice: save it to a \
             file first";
         Self::new(FailureKind::Snapshot, format!("{name} {why}"))
     }
 
-    /// The output for `path` failed verification when it was read back, before it got its name.
+    /// A temporary output file failed verification when it was read back, so it was not renamed to
+    /// `path`.
     pub(crate) fn read_back(path: &Path, cause: ReadBackError) -> Self {
         if let ReadBackError::Publish(error) = cause {
             return error.into();
         }
 
-        let (what, advice) = if cause.is_verdict() {
+        let (problem, advice) = if cause.is_verdict() {
             let advice = Advice::from("check this machine's disk and memory for errors");
             ("does not read back as it was written", advice)
         } else {
@@ -202,22 +213,22 @@ impl CliError {
 
         let path = path.display();
         Self::new(FailureKind::Output, cause)
-            .context(format_args!("{path} {what}, so it was discarded"))
+            .context(format_args!("{path} {problem}, so it was discarded"))
             .advise(advice)
     }
 
-    /// For the error of an input that should be a `needed` file: if it is another kind of file,
-    /// reports that instead.
+    /// If `path` is not the `needed` kind of file, replaces this error's message and advice to say
+    /// so.
     pub(crate) fn expecting(self, path: &Path, needed: FileKind) -> Self {
         self.or_wrong_kind(WrongKind::new(path, FileKind::of(path), needed))
     }
 
-    /// Replaces the message and the advice with `wrong`, if there is one. The exit code stays.
-    pub(crate) fn or_wrong_kind(mut self, wrong: Option<WrongKind>) -> Self {
-        if let Some(wrong) = wrong {
+    /// Takes the message and the advice from `wrong_kind`, if it is `Some`. The exit code stays.
+    pub(crate) fn or_wrong_kind(mut self, wrong_kind: Option<WrongKind>) -> Self {
+        if let Some(wrong_kind) = wrong_kind {
             self.context = None;
-            self.advice = wrong.advice();
-            self.cause = wrong.into();
+            self.advice = wrong_kind.advice();
+            self.cause = wrong_kind.into();
         }
         self
     }
@@ -228,7 +239,7 @@ impl CliError {
     }
 
     pub(crate) fn advise(mut self, advice: impl Into<Advice>) -> Self {
-        self.advice = advice.into().and(advice_on_unknown_number(&*self.cause));
+        self.advice = advice.into().and(advice_on_unknown_format(&*self.cause));
         self
     }
 
@@ -242,11 +253,14 @@ impl CliError {
     }
 }
 
-/// The decoders blame newer software for any unknown version or variant, and the golden vectors fix
-/// their messages. But a changed or inserted byte gives such a number too.
-fn advice_on_unknown_number(error: &(dyn Error + 'static)) -> Advice {
+/// The advice for a file with an unknown format version or enum variant. It is empty for other
+/// errors.
+///
+/// The decoder's message blames newer software, but a corrupt byte can be the cause too. That
+/// message cannot change, because the golden vectors contain it, so the advice mentions corruption.
+fn advice_on_unknown_format(error: &(dyn Error + 'static)) -> Advice {
     let mut causes = iter::successors(Some(error), |&cause| cause.source());
-    if !causes.any(is_unknown_number) {
+    if !causes.any(is_unknown_version_or_variant) {
         return Advice::default();
     }
     "the file may also be corrupt, for example by a transfer in text mode: copy it again, and \
@@ -254,18 +268,19 @@ fn advice_on_unknown_number(error: &(dyn Error + 'static)) -> Advice {
         .into()
 }
 
-fn is_unknown_number(error: &(dyn Error + 'static)) -> bool {
+fn is_unknown_version_or_variant(error: &(dyn Error + 'static)) -> bool {
     if let Some(InvalidBlobsDecodeError::UnknownVersion { .. }) = error.downcast_ref() {
         return true;
     }
 
-    // `ReadError` is transparent, so its `DecodeError` is not among the sources.
-    let boxed = error.downcast_ref::<Box<ReadError>>().map(Box::as_ref);
-    let decoding = match error.downcast_ref().or(boxed) {
-        Some(ReadError::Decode(error)) => Some(error),
-        _ => error.downcast_ref(),
+    // `ReadError::Decode` is `#[error(transparent)]`, so `source()` skips the `DecodeError` in it.
+    let boxed_read_error = error.downcast_ref::<Box<ReadError>>().map(Box::as_ref);
+    let read_error = error.downcast_ref::<ReadError>().or(boxed_read_error);
+    let decode_error = match read_error {
+        Some(ReadError::Decode(decode_error)) => Some(decode_error),
+        _ => error.downcast_ref::<DecodeError>(),
     };
-    match decoding {
+    match decode_error {
         Some(DecodeError::UnknownVersion { got, .. }) => FormatVersion::from_number(*got).is_none(),
         Some(error) => error.is_newer(),
         None => false,
@@ -311,12 +326,12 @@ impl From<VerifyError> for CliError {
     fn from(error: VerifyError) -> Self {
         let is_unsound = error.is_verdict();
         let advice = advice_on_verifying(&error);
-        let wrong = WrongKind::of_snapshot(&error);
+        let wrong_kind = WrongKind::of_snapshot(&error);
         Self {
             is_unsound,
             ..Self::new(FailureKind::Snapshot, error)
                 .advise(advice)
-                .or_wrong_kind(wrong)
+                .or_wrong_kind(wrong_kind)
         }
     }
 }
@@ -337,7 +352,7 @@ impl From<PublishError> for CliError {
     }
 }
 
-/// The error of an output that a snapshot is written to.
+/// Treats a bare I/O error as a failure to write a snapshot to its output.
 impl From<io::Error> for CliError {
     fn from(error: io::Error) -> Self {
         OutputError::from(error).into()

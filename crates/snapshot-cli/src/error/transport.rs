@@ -1,8 +1,11 @@
-//! Why a snapshot cannot be published or fetched, and what the operator can do.
+//! Converts the errors of publishing and fetching a snapshot, and adds advice for the operator.
 //!
-//! A fetch tries several mirrors, and its error has one failure for each. The hint is about only
-//! one cause: [`advice_on_fetching`] looks for a specific mistake first, and then falls back on
-//! general advice.
+//! A fetch downloads from *mirrors*, which the library calls sources. A mirror is a store, or an
+//! *aggregator*: a Walrus server that serves blobs by their IDs.
+//!
+//! The error of a fetch has one failure for each mirror, but the hint addresses only one cause.
+//! [`advice_on_fetching`] looks for a specific mistake first, and then falls back on general
+//! advice. An empty string means that there is no advice.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -23,18 +26,28 @@ use crate::advice::verbatim::suggested;
 
 const WRONG_BYTES: &str = "use other mirrors with --from, and omit those that sent wrong bytes";
 
-/// The proof that a fetch requires. It prints as the options with which `verify` checks the same
-/// proof, for the advice to copy a snapshot manually.
+const HTTP_UNAUTHORIZED: u16 = 401;
+const HTTP_UNAVAILABLE_FOR_LEGAL_REASONS: u16 = 451;
+const HTTP_FIRST_SERVER_ERROR: u16 = 500;
+
+/// The proof that a fetch checks its download against.
+///
+/// It prints as the equivalent options of `verify`, so that a hint can say how to verify a snapshot
+/// that was copied manually.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum VerifyOptions {
+    /// A blob ID that the operator gave.
     BlobId {
         id: BlobId,
         shards: ShardCount,
-        /// `None` if the chain was not read.
+        /// The number of shards according to the chain. `None` if the chain was not read.
         chain_shards: Option<ShardCount>,
     },
+    /// The blob ID that the majority of the peers have.
     BlobIdOfPeers,
+    /// A certificate: a file with signatures of the committee's members.
     Certificate,
+    /// The blob ID that is certified on the chain.
     Certified,
 }
 
@@ -52,7 +65,8 @@ impl Display for VerifyOptions {
 }
 
 impl CliError {
-    /// The error of the store at `location`, which the library does not name.
+    /// Converts an error of the store at `location`. Adds the location to the message, because most
+    /// of the library's errors omit it.
     pub(crate) fn store(location: &Location, error: StoreError) -> Self {
         let advice = advice_on_store(location, &error);
         let exit = Exit::of_error(error.is_verdict());
@@ -66,8 +80,8 @@ impl CliError {
         error.context(location)
     }
 
-    /// The error of a fetch from the mirrors `from`, which required `proof`.
-    pub(crate) fn fetch(error: FetchError, from: &[Location], proof: VerifyOptions) -> Self {
+    /// Converts the error of a fetch from `mirrors` that required `proof`.
+    pub(crate) fn fetch(error: FetchError, mirrors: &[Location], proof: VerifyOptions) -> Self {
         let exit = Exit::of_error(error.is_verdict());
         let advice = match &error {
             FetchError::Publish(error) => advice_on_publishing(error),
@@ -75,17 +89,19 @@ impl CliError {
                 "epoch",
                 "until you can upgrade, --epoch selects an older snapshot",
             ),
-            error => advice_on_fetching(error, from, proof).into(),
+            error => advice_on_fetching(error, mirrors, proof).into(),
         };
         Self::new(FailureKind::Transport, error)
             .with_exit(exit)
             .advise(advice)
     }
 
-    /// The error of a Walrus publisher about a blob whose ID was computed for `shards`.
+    /// Converts an error of a *publisher*, a Walrus server that stores blobs. `shards` is the
+    /// number of shards that the expected blob ID was computed for.
     pub(crate) fn publisher(error: PublisherError, shards: ShardCount) -> Self {
-        let exit = Exit::of_error(error.is_verdict());
-        let advice = if error.is_verdict() {
+        let is_wrong_blob = error.is_verdict();
+        let exit = Exit::of_error(is_wrong_blob);
+        let advice = if is_wrong_blob {
             advice_on_shards(
                 shards,
                 "check that the publisher belongs to the snapshot's network",
@@ -115,7 +131,8 @@ fn advice_on_store(location: &Location, error: &StoreError) -> Advice {
     if let StoreError::Io { name, source, .. } = error
         && let Location::Directory(dir) = location
     {
-        // An error without a number is the library's own: it explains a path that looks like a URL.
+        // An error without an errno comes from the library, and already explains that the path
+        // looks like a URL.
         let is_system_error = source.raw_os_error().is_some();
         if is_system_error && matches!(dir.try_exists(), Ok(false)) {
             return "check the path and that its disk is mounted, or create the directory".into();
@@ -123,15 +140,16 @@ fn advice_on_store(location: &Location, error: &StoreError) -> Advice {
         return advice_on_access(name.as_ref(), source.kind()).into();
     }
 
-    if error.is_verdict() {
+    let conflicts_with_stored_file = error.is_verdict();
+    if conflicts_with_stored_file {
         return Advice::with("force", "--force replaces it");
     }
     Advice::default()
 }
 
-/// What to do when nothing was fetched. Of several mirrors, the one with the clearest mistake
-/// decides.
-fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOptions) -> String {
+/// The advice for a failed fetch. If the mirrors failed for different reasons, the first reason
+/// that is checked below decides.
+fn advice_on_fetching(error: &FetchError, mirrors: &[Location], proof: VerifyOptions) -> String {
     match first_refusal(error) {
         Some(Refusal::EventsGone { .. }) => {
             return "a newer snapshot is needed: check --first-available-event, and use a later \
@@ -167,17 +185,18 @@ fn advice_on_fetching(error: &FetchError, from: &[Location], proof: VerifyOption
     for failure in &failures {
         let advice = match failure.reason {
             SourceError::OtherBlob { .. } => advice_on_other_blob(proof),
-            _ => advice_on_address(failure, from, proof),
+            _ => advice_on_address(failure, mirrors, proof),
         };
         if let Some(advice) = advice {
             return advice;
         }
     }
 
-    general_advice(error, &failures, from, proof).to_owned()
+    general_advice(error, &failures, mirrors, proof).to_owned()
 }
 
-/// Why the newest snapshot that was tried is unusable.
+/// Why the newest snapshot that was tried is unusable. Skips epochs for which no committee was
+/// given.
 fn first_refusal(error: &FetchError) -> Option<&Refusal> {
     match error {
         FetchError::Unfit(refusal) => Some(refusal),
@@ -189,8 +208,9 @@ fn first_refusal(error: &FetchError) -> Option<&Refusal> {
     }
 }
 
-/// The advice if a blob may only seem wrong because of the number of shards. Every proof but an
-/// expected blob ID contains that number.
+/// The advice if a download has another blob ID than expected, and a wrong number of shards may be
+/// the cause. That can happen only if the operator gave the ID, because all other proofs include
+/// the number.
 fn advice_on_other_blob(proof: VerifyOptions) -> Option<String> {
     let VerifyOptions::BlobId {
         shards,
@@ -212,7 +232,7 @@ fn advice_on_other_blob(proof: VerifyOptions) -> Option<String> {
 /// The advice for a mirror that refused the request or lacks a file, if its address shows why.
 fn advice_on_address(
     failure: &SourceFailure,
-    from: &[Location],
+    mirrors: &[Location],
     proof: VerifyOptions,
 ) -> Option<String> {
     if !may_be_wrong_address(failure) {
@@ -220,15 +240,16 @@ fn advice_on_address(
     }
 
     let name = &failure.source_name;
-    if let Some(mistake) = mistake_in_address(location_of(failure, from)?, name) {
+    if let Some(mistake) = mistake_in_address(location_of(failure, mirrors)?, name) {
         return Some(format!(
             "`{name}` {mistake}, or copy the snapshot manually and verify it: {}",
             suggested(&format!("blob-snapshot verify FILE {proof}"))
         ));
     }
 
-    if failure.reason.status() == Some(401) {
+    if failure.reason.status() == Some(HTTP_UNAUTHORIZED) {
         let (scheme, address) = name.split_once("://")?;
+        // A mirror's name has `***` in place of the credentials in its URL.
         let host = address.split_once("***@").map_or(address, |(_, host)| host);
         return Some(format!(
             "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F \
@@ -242,7 +263,10 @@ fn may_be_wrong_address(failure: &SourceFailure) -> bool {
     match failure.reason {
         SourceError::Absent(_) | SourceError::NoStore(_) => true,
         SourceError::Open(_) => Path::new(&failure.source_name).is_file(),
-        _ => failure.reason.status().is_some_and(|status| status < 500),
+        _ => failure
+            .reason
+            .status()
+            .is_some_and(|status| status < HTTP_FIRST_SERVER_ERROR),
     }
 }
 
@@ -275,7 +299,8 @@ fn mistake_in_address(location: &Location, name: &str) -> Option<&'static str> {
     None
 }
 
-/// Whether the `query` of a URL has a signature as S3, Google, CloudFront or Azure write it.
+/// Whether the `query` of a URL has a signature of S3, Google, CloudFront or Azure that grants
+/// access to only one file.
 fn is_signed_for_one_file(query: &str) -> bool {
     // With `&` at both ends, the first and last parameters match like the others.
     let query = format!("&{}&", query.to_ascii_lowercase());
@@ -289,7 +314,7 @@ fn is_signed_for_one_file(query: &str) -> bool {
 fn general_advice(
     error: &FetchError,
     failures: &[&SourceFailure],
-    from: &[Location],
+    mirrors: &[Location],
     proof: VerifyOptions,
 ) -> &'static str {
     let reasons = || failures.iter().map(|failure| &failure.reason);
@@ -300,26 +325,26 @@ fn general_advice(
         return "";
     }
 
-    let failed: Vec<&Location> = failures
+    let failed_mirrors: Vec<&Location> = failures
         .iter()
-        .filter_map(|failure| location_of(failure, from))
+        .filter_map(|failure| location_of(failure, mirrors))
         .collect();
     let has_network_error = reasons().any(|reason| matches!(reason, SourceError::Network { .. }));
-    if has_network_error && failed.iter().copied().any(is_unencrypted) {
+    if has_network_error && failed_mirrors.iter().copied().any(is_unencrypted) {
         return "retry later, or use other mirrors with --from; a TLS server needs https://";
     }
     if reasons().any(is_busy) {
         return "the failure may be temporary: retry later, or use other mirrors with --from";
     }
-    if reasons().any(is_policy) {
+    if reasons().any(is_refused_by_policy) {
         return "that mirror will not serve this snapshot: use other mirrors with --from, or ask \
                 its operator";
     }
     if reasons().all(is_missing_file) {
-        return advice_on_missing_files(error, failures, &failed, proof);
+        return advice_on_missing_files(error, failures, &failed_mirrors, proof);
     }
 
-    if from.iter().any(has_query) {
+    if mirrors.iter().any(has_query) {
         "check the mirror URLs (quote a URL that contains &), or use other mirrors with --from"
     } else {
         "check the mirror URLs, or use other mirrors with --from"
@@ -347,8 +372,8 @@ fn advice_on_incomplete_copy(error: &FetchError, proof: VerifyOptions) -> String
     let alternative = match error {
         // An older snapshot may be complete, but can be used only with its own committee.
         FetchError::Refused(refusals) if proof == VerifyOptions::Certificate => {
-            let oldest = refusals.iter().map(|(epoch, _)| epoch.0).min();
-            let older = oldest.unwrap_or_default().saturating_sub(1);
+            let oldest_tried = refusals.iter().map(|(epoch, _)| epoch.0).min();
+            let older = oldest_tried.unwrap_or_default().saturating_sub(1);
             format!("add the --committee of epoch {older}")
         }
         _ => "use other mirrors with --from".to_owned(),
@@ -356,11 +381,11 @@ fn advice_on_incomplete_copy(error: &FetchError, proof: VerifyOptions) -> String
     format!("the mirror's copy is incomplete: wait until it is complete, or {alternative}")
 }
 
-/// What to do when every mirror in `failed` answers, but does not have the files.
+/// The advice if all `failed_mirrors` answer, but do not have the files.
 fn advice_on_missing_files(
     error: &FetchError,
     failures: &[&SourceFailure],
-    failed: &[&Location],
+    failed_mirrors: &[&Location],
     proof: VerifyOptions,
 ) -> &'static str {
     if failures
@@ -370,16 +395,16 @@ fn advice_on_missing_files(
         return "a mirror's URL does not include the epoch: remove the last number";
     }
 
-    let has_aggregator = failed
+    let has_aggregator = failed_mirrors
         .iter()
         .any(|location| matches!(location, Location::Walrus(_)));
-    let is_blob_id_known = proof != VerifyOptions::Certificate;
+    let needs_certificate = proof == VerifyOptions::Certificate;
     if has_aggregator && matches!(proof, VerifyOptions::BlobId { .. }) {
         return "Walrus does not have this blob, or it has expired: check its ID, or use another \
                 mirror with --from";
     }
-    let seems_aggregator = |failure: &&SourceFailure| failure.source_name.contains("aggregator");
-    if !is_blob_id_known && (has_aggregator || failures.iter().any(seems_aggregator)) {
+    let is_named_aggregator = |failure: &&SourceFailure| failure.source_name.contains("aggregator");
+    if needs_certificate && (has_aggregator || failures.iter().any(is_named_aggregator)) {
         return "an aggregator serves no certificates: pass the blob ID with --expect-blob-id; if \
                 the URL is a store that `publish` wrote, remove walrus+";
     }
@@ -395,7 +420,7 @@ fn advice_on_missing_files(
         return "check the blob ID and the mirror URLs, or add mirrors with --from; prefix an \
                 aggregator's URL with walrus+; for a mirror without catalog.json, pass --epoch";
     };
-    if proof != VerifyOptions::Certificate {
+    if !needs_certificate {
         return "no mirror has this snapshot: retry later, or add a mirror with --from";
     }
     if refusals
@@ -408,8 +433,9 @@ fn advice_on_missing_files(
      --expect-blob-id with a blob ID from operators you trust"
 }
 
-fn location_of<'a>(failure: &SourceFailure, from: &'a [Location]) -> Option<&'a Location> {
-    from.iter()
+fn location_of<'a>(failure: &SourceFailure, mirrors: &'a [Location]) -> Option<&'a Location> {
+    mirrors
+        .iter()
         .find(|location| location.to_string() == failure.source_name)
 }
 
@@ -420,7 +446,8 @@ const fn has_advice_in_message(reason: &SourceError) -> bool {
     )
 }
 
-/// Whether the mirror is overloaded or down. A failed connection may also be a wrong address.
+/// Whether the mirror is overloaded or down. A failed connection does not count, because a wrong
+/// address can cause it too.
 const fn is_busy(reason: &SourceError) -> bool {
     match reason {
         SourceError::Network { .. } => false,
@@ -430,10 +457,10 @@ const fn is_busy(reason: &SourceError) -> bool {
 }
 
 /// Whether the mirror's operator has blocked the blob, or limited the size of blobs.
-fn is_policy(reason: &SourceError) -> bool {
+fn is_refused_by_policy(reason: &SourceError) -> bool {
     match reason {
         SourceError::Answer { got, .. } => got.starts_with("BLOB_TOO_LARGE"),
-        reason => reason.status() == Some(451),
+        reason => reason.status() == Some(HTTP_UNAVAILABLE_FOR_LEGAL_REASONS),
     }
 }
 
