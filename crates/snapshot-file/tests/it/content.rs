@@ -61,7 +61,7 @@ fn read(rest: &[u8], piece: usize) -> Result<Versioned<SnapshotSummary>, ReadErr
 }
 
 #[test]
-fn the_length_of_reads_does_not_show_in_the_content_digest() {
+fn content_digest_does_not_depend_on_read_size() {
     let (files, expected) = snapshots();
     for file in &files {
         for piece in [37, 4096, 65_537, usize::MAX] {
@@ -72,7 +72,7 @@ fn the_length_of_reads_does_not_show_in_the_content_digest() {
 }
 
 #[test]
-fn a_file_that_ends_early_has_no_content_digest() {
+fn decode_rejects_a_truncated_file() {
     let (files, _) = snapshots();
     for file in &files {
         for length in [1 << 20, (1 << 20) + 1, file.len() - 1] {

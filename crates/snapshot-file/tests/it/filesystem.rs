@@ -8,7 +8,7 @@ use std::{env, fs, io};
 use snapshot_file::filesystem::{in_temporary_dir, remove_tree};
 
 #[test]
-fn the_first_directory_that_takes_a_temporary_file_is_used() {
+fn in_temporary_dir_uses_the_first_directory_that_works() {
     let others = || ["a", "b", "c"].map(PathBuf::from);
     let full = || io::Error::from(io::ErrorKind::StorageFull);
     let only = |name: &'static str| {
@@ -25,7 +25,7 @@ fn the_first_directory_that_takes_a_temporary_file_is_used() {
 }
 
 #[test]
-fn links_are_removed_and_not_followed() {
+fn remove_tree_does_not_follow_symlinks() {
     let dir = tempfile::tempdir().expect("a directory for the test");
     let (tree, other) = (dir.path().join("tree"), dir.path().join("other"));
     fs::create_dir_all(tree.join("below")).expect("mkdir");
@@ -39,7 +39,7 @@ fn links_are_removed_and_not_followed() {
 /// The fallback compares devices, which shows every mount except the bind mounts of Linux.
 #[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
-fn nothing_is_removed_through_a_mount_point() {
+fn remove_tree_removes_nothing_if_it_finds_a_mount_point() {
     let dir = tempfile::tempdir().expect("a directory for the test");
     let (tree, other) = (dir.path().join("tree"), dir.path().join("other"));
     fs::create_dir_all(tree.join("below/mount")).expect("mkdir");

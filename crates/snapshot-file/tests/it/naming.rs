@@ -13,7 +13,7 @@ fn name(kind: ArtifactKind, epoch: u32, unfinished: bool) -> ArtifactName {
 }
 
 #[test]
-fn names_are_as_documented() {
+fn artifact_names_parse_and_print_as_documented() {
     let cases = [
         (
             "checkpoint_epoch_0",
@@ -47,7 +47,7 @@ fn names_are_as_documented() {
 }
 
 #[test]
-fn what_comes_near_is_not_ours() {
+fn artifact_name_rejects_near_matches() {
     let near = [
         "",
         ".tmp",
@@ -88,13 +88,13 @@ fn what_comes_near_is_not_ours() {
 
 proptest! {
     #[test]
-    fn a_name_reads_back(kind in 0..ArtifactKind::ALL.len(), epoch: u32, unfinished: bool) {
+    fn artifact_name_round_trips(kind in 0..ArtifactKind::ALL.len(), epoch: u32, unfinished: bool) {
         let name = name(ArtifactKind::ALL[kind], epoch, unfinished);
         prop_assert_eq!(ArtifactName::parse(&name.to_string()), Some(name));
     }
 
     #[test]
-    fn what_is_taken_for_ours_is_written_the_same(
+    fn artifact_name_accepts_only_its_canonical_spelling(
         text in "(checkpoint|snapshot)_epoch_[0-9+ ]{0,11}(\\.bin|\\.attestation\\.json)?(\\.tmp)?",
     ) {
         if let Some(name) = ArtifactName::parse(&text) {

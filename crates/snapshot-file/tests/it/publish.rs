@@ -1,4 +1,4 @@
-//! How files appear, on real file systems: full ones, killed writers and all.
+//! Tests atomic writes on real file systems, including full disks and killed writers.
 
 mod child;
 mod destination;
@@ -22,14 +22,14 @@ use snapshot_file::space::SpaceError;
 use snapshot_file::{space, with_causes};
 use tempfile::TempDir;
 
-/// A directory of its own, and a path in it.
+/// Creates a temporary directory. Returns it with the path of an output that does not exist yet.
 fn output() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("out.bin");
     (dir, path)
 }
 
-/// The names in a directory.
+/// The sorted names of the entries in `dir`.
 fn names(dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(dir)
         .unwrap()
@@ -44,8 +44,8 @@ fn make_fifo(path: &Path) {
     assert!(made.unwrap().success());
 }
 
-/// The number of names that an unfinished file has, and that a kill could leave behind. Only Linux
-/// has files without a name.
+/// The number of directory entries that an uncommitted file has, and that a kill could leave
+/// behind. Only Linux has anonymous temporary files (`O_TMPFILE`).
 const UNFINISHED_NAMES: usize = if cfg!(all(target_os = "linux", not(portable_os))) {
     0
 } else {
@@ -53,7 +53,7 @@ const UNFINISHED_NAMES: usize = if cfg!(all(target_os = "linux", not(portable_os
 };
 
 #[test]
-fn a_file_appears_complete_and_alone() {
+fn atomic_file_commit_leaves_only_the_complete_file() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"snap").unwrap();
@@ -66,7 +66,7 @@ fn a_file_appears_complete_and_alone() {
 }
 
 #[test]
-fn a_long_file_is_whole_and_takes_no_more_room_than_it_needs() {
+fn atomic_file_commit_frees_unused_reserved_space() {
     let (_dir, path) = output();
     let chunk: Vec<u8> = (0..1_000_003_u32)
         .map(|i| u8::try_from(i % 251).unwrap())
@@ -93,7 +93,7 @@ fn a_long_file_is_whole_and_takes_no_more_room_than_it_needs() {
 }
 
 #[test]
-fn an_output_that_exists_is_refused_at_once() {
+fn atomic_file_create_rejects_an_existing_output() {
     let (dir, path) = output();
     fs::write(&path, "old").unwrap();
     let error = AtomicFile::create(&path, Replace::Refuse).unwrap_err();
@@ -105,7 +105,7 @@ fn an_output_that_exists_is_refused_at_once() {
 }
 
 #[test]
-fn an_output_that_appears_while_it_is_written_is_refused_too() {
+fn atomic_file_commit_rejects_a_concurrently_created_output() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"new").unwrap();
@@ -116,7 +116,7 @@ fn an_output_that_appears_while_it_is_written_is_refused_too() {
 }
 
 #[test]
-fn an_output_is_replaced_at_once_if_that_is_allowed() {
+fn atomic_file_replaces_the_output_at_commit_if_allowed() {
     let (dir, path) = output();
     fs::write(&path, "old").unwrap();
     let mut file = AtomicFile::create(&path, Replace::Allow).unwrap();
@@ -128,7 +128,7 @@ fn an_output_is_replaced_at_once_if_that_is_allowed() {
 }
 
 #[test]
-fn a_link_to_a_file_means_the_file() {
+fn atomic_file_writes_to_the_target_of_a_symlink() {
     let (dir, path) = output();
     let elsewhere = tempfile::tempdir().unwrap();
     let real = elsewhere.path().join("real.bin");
@@ -162,7 +162,7 @@ fn a_link_to_a_file_means_the_file() {
 }
 
 #[test]
-fn what_is_dropped_leaves_nothing() {
+fn atomic_file_leaves_nothing_when_dropped() {
     let (dir, path) = output();
     fs::write(&path, "old").unwrap();
     let mut file = AtomicFile::create(&path, Replace::Allow).unwrap();
@@ -173,7 +173,7 @@ fn what_is_dropped_leaves_nothing() {
 }
 
 #[test]
-fn a_directory_that_is_missing_or_in_the_way_is_named() {
+fn atomic_file_reports_a_missing_parent_or_a_directory_as_output() {
     let (dir, path) = output();
     let below = path.join("file");
     let error = AtomicFile::create(&below, Replace::Refuse).unwrap_err();
@@ -193,7 +193,7 @@ fn a_directory_that_is_missing_or_in_the_way_is_named() {
 }
 
 #[test]
-fn a_device_or_pipe_is_written_directly() {
+fn atomic_file_writes_directly_to_a_device_or_pipe() {
     let (dir, path) = output();
     assert!(!is_special(&path).unwrap() && !is_special(dir.path()).unwrap());
     assert!(is_special(Path::new("/dev/null")).unwrap());
@@ -215,7 +215,7 @@ fn a_device_or_pipe_is_written_directly() {
 }
 
 #[test]
-fn a_directory_appears_under_a_name_that_nothing_has() {
+fn publish_dir_renames_only_to_an_unused_name() {
     let dir = tempfile::tempdir().unwrap();
     let (tmp, path) = (
         dir.path().join("checkpoint.tmp"),
@@ -255,7 +255,7 @@ fn a_directory_appears_under_a_name_that_nothing_has() {
 }
 
 #[test]
-fn the_free_space_is_that_of_the_directory_for_a_file_to_come() {
+fn space_check_uses_the_parent_directory_of_a_new_file() {
     let (dir, path) = output();
     assert!(space::available(&path).unwrap() > 0);
     space::require(&path, 1).unwrap();
@@ -282,7 +282,7 @@ const STEPS: [PublishStep; 3] = [
 ];
 
 #[test]
-fn each_step_is_told_before_it_is_taken() {
+fn commit_reports_each_step_before_it_runs() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"whole").unwrap();
@@ -314,7 +314,7 @@ fn each_step_is_told_before_it_is_taken() {
     );
 }
 
-/// Fails at one step.
+/// A callback for `commit_watched` that injects an error at the step `at`.
 fn failing(at: PublishStep) -> impl FnMut(PublishStep) -> io::Result<()> {
     move |step| match step == at {
         true => Err(io::Error::other("injected")),
@@ -323,7 +323,7 @@ fn failing(at: PublishStep) -> impl FnMut(PublishStep) -> io::Result<()> {
 }
 
 #[test]
-fn a_step_that_fails_leaves_the_output_whole_or_not_at_all() {
+fn commit_failure_leaves_a_complete_output_or_none() {
     for (step, left) in STEPS.into_iter().zip([None, None, Some("whole")]) {
         let (dir, path) = output();
         let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
@@ -350,7 +350,7 @@ fn a_step_that_fails_leaves_the_output_whole_or_not_at_all() {
 }
 
 #[test]
-fn an_unfinished_file_stays_if_it_was_said_so() {
+fn leave_unfinished_keeps_the_temporary_file_on_drop() {
     let (dir, path) = output();
     let tmp = dir.path().join("out.bin.tmp");
     let mut file = AtomicFile::create_as(&path, &tmp, Replace::Refuse).unwrap();
@@ -368,7 +368,7 @@ fn an_unfinished_file_stays_if_it_was_said_so() {
 }
 
 #[test]
-fn files_that_look_unfinished_and_are_not_ours_stay() {
+fn atomic_file_keeps_unrelated_tmp_files() {
     let (dir, path) = output();
     let others = [
         "out.bin.tmp",
@@ -391,7 +391,7 @@ fn files_that_look_unfinished_and_are_not_ours_stay() {
 }
 
 #[test]
-fn a_leftover_with_its_own_number_in_its_name_goes() {
+fn atomic_file_removes_an_unlocked_leftover_named_after_its_inode() {
     let (dir, path) = output();
     let made = dir.path().join("made");
     fs::write(&made, "half").unwrap();
@@ -412,7 +412,7 @@ fn a_leftover_with_its_own_number_in_its_name_goes() {
 }
 
 #[test]
-fn a_file_that_takes_the_place_of_another_gets_its_mode_and_owner() {
+fn atomic_file_inherits_mode_and_owner_of_the_replaced_file() {
     let (_dir, path) = output();
     fs::write(&path, "old").unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o4751)).unwrap();
@@ -434,7 +434,7 @@ fn a_file_that_takes_the_place_of_another_gets_its_mode_and_owner() {
 }
 
 #[test]
-fn a_file_that_takes_the_place_of_another_gets_its_acl_and_attributes_and_no_others() {
+fn atomic_file_inherits_acl_and_xattrs_only_from_the_replaced_file() {
     /// That of a directory, which its new files inherit, and that of a file.
     const ACLS: [&str; 2] = ["system.posix_acl_default", "system.posix_acl_access"];
     // The user 4711 may read: version 2, then tag, rights and ID of owner, user, group, mask and
@@ -481,7 +481,7 @@ fn a_file_that_takes_the_place_of_another_gets_its_acl_and_attributes_and_no_oth
 }
 
 #[test]
-fn what_is_synced_can_be_read_before_it_appears() {
+fn atomic_file_is_readable_after_sync_and_before_commit() {
     let (dir, path) = output();
     fs::write(&path, "old").unwrap();
     let mut file = AtomicFile::create(&path, Replace::Allow).unwrap();
@@ -500,7 +500,7 @@ fn what_is_synced_can_be_read_before_it_appears() {
 }
 
 #[test]
-fn a_file_system_that_cannot_sync_directories_is_a_warning() {
+fn commit_only_warns_if_directory_sync_is_unsupported() {
     // A directory there answers EINVAL.
     assert!(File::open("/proc").unwrap().sync_all().is_err());
     sync_dir(Path::new("/proc")).unwrap();

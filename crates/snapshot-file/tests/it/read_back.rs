@@ -21,7 +21,7 @@ fn snapshot(epoch: u32) -> (Vec<u8>, SnapshotSummary) {
 }
 
 #[test]
-fn progress_counts_bytes_of_the_file_compressed_or_not() {
+fn verify_progress_counts_bytes_on_disk_even_if_compressed() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, _) = snapshot(1);
     for name in ["a.bin", "a.bin.zst"] {
@@ -37,7 +37,7 @@ fn progress_counts_bytes_of_the_file_compressed_or_not() {
 }
 
 #[test]
-fn only_what_reads_as_it_was_written_takes_the_place_of_an_output() {
+fn read_back_rejects_different_corrupt_or_truncated_output() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, summary) = snapshot(1);
     let (other, _) = snapshot(2);
@@ -69,7 +69,7 @@ fn only_what_reads_as_it_was_written_takes_the_place_of_an_output() {
 }
 
 #[test]
-fn a_failed_read_is_no_verdict() {
+fn read_back_reads_by_descriptor_and_io_error_is_not_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, summary) = snapshot(1);
     let mut file = AtomicFile::create(&dir.path().join("a.bin"), Replace::Refuse).unwrap();

@@ -96,7 +96,7 @@ fn released_verify_file_gives_the_same_summary() {
 
 #[cfg(feature = "blob-id")]
 #[test]
-fn released_statement_is_that_of_version_1() {
+fn released_statement_matches_version_1() {
     use std::num::NonZeroUsize;
 
     use snapshot_file::{encode_blob, statement, statement_versioned};
@@ -117,7 +117,7 @@ fn released_statement_is_that_of_version_1() {
 }
 
 #[test]
-fn released_boundary_record_is_that_of_version_1() {
+fn released_boundary_record_matches_version_1() {
     let record = BoundaryRecord {
         epoch: Epoch(7),
         event_id: rows::event(1),

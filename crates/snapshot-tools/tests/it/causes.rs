@@ -10,7 +10,8 @@ use snapshot_tools::side::Side;
 
 use crate::support::{EPOCH, Numbers, Tables, differences, sealed_header};
 
-/// The causes that `diff` names for two nodes, whose rows must add up to all differences.
+/// The causes that `diff` names for two nodes. Asserts that the explained and unexplained rows add
+/// up to all differences.
 pub(crate) fn reading(a: &Tables, b: &Tables) -> Reading {
     let (_, summary) = differences(&a.sealed(), &b.sealed());
     let reading = summary.reading();
@@ -26,15 +27,15 @@ pub(crate) fn reading(a: &Tables, b: &Tables) -> Reading {
     reading
 }
 
-/// Expects a single cause for all differences: that of `expected` for the side of `b`. The order
-/// must not matter.
+/// Asserts that one cause explains all differences, in both orders of `a` and `b`. `expected`
+/// builds that cause from the side on which `b` is passed.
 pub(crate) fn assert_cause(a: &Tables, b: &Tables, expected: impl Fn(Side) -> Cause) {
-    assert_eq!(the_cause(a, b), expected(Side::B));
-    assert_eq!(the_cause(b, a), expected(Side::A));
+    assert_eq!(only_cause(a, b), expected(Side::B));
+    assert_eq!(only_cause(b, a), expected(Side::A));
 }
 
 /// The only cause of all differences.
-pub(crate) fn the_cause(a: &Tables, b: &Tables) -> Cause {
+pub(crate) fn only_cause(a: &Tables, b: &Tables) -> Cause {
     let reading = reading(a, b);
     assert_eq!(reading.unexplained, 0, "{reading:?}");
     match reading.causes.as_slice() {
@@ -44,7 +45,7 @@ pub(crate) fn the_cause(a: &Tables, b: &Tables) -> Cause {
 }
 
 #[test]
-fn garbage_collection_did_not_run() {
+fn diff_names_garbage_collection_that_did_not_run() {
     let mut numbers = Numbers(41);
     let a = Tables::at_boundary(41, 2000);
     let mut b = a.clone();
@@ -69,7 +70,7 @@ fn garbage_collection_did_not_run() {
 }
 
 #[test]
-fn garbage_collection_is_disabled() {
+fn diff_names_disabled_garbage_collection() {
     let mut numbers = Numbers(57);
     let a = Tables::at_boundary(55, 2000);
     let mut b = a.clone();
@@ -98,11 +99,11 @@ fn garbage_collection_is_disabled() {
         epoch: Some(EPOCH),
         rows: 4,
     };
-    assert_eq!(the_cause(&a, &b), at_boundary);
+    assert_eq!(only_cause(&a, &b), at_boundary);
 }
 
 #[test]
-fn registrations_were_never_seen() {
+fn diff_names_missing_registrations() {
     let mut a = Tables::at_boundary(56, 2000);
     for (number, key) in (0..).zip(a.keys().into_iter().step_by(100)) {
         let row = a.object(&key);
@@ -126,13 +127,13 @@ fn registrations_were_never_seen() {
         a.object(&key).certified_epoch = certified;
         b.object(&key).certified_epoch = certified;
         b.object(&key).registered_epoch = Epoch(EPOCH.0 - 2);
-        let cause = the_cause(&a, &b);
+        let cause = only_cause(&a, &b);
         assert!(matches!(cause, Cause::Damaged { rows: 1, .. }), "{cause:?}");
     }
 }
 
 #[test]
-fn taken_after_the_boundary() {
+fn diff_names_a_snapshot_taken_after_the_boundary() {
     let mut numbers = Numbers(42);
     let a = Tables::at_boundary(42, 2000);
     let mut b = a.clone();
@@ -167,7 +168,7 @@ fn taken_after_the_boundary() {
 }
 
 #[test]
-fn events_in_another_order() {
+fn diff_names_a_different_event_order() {
     let mut numbers = Numbers(43);
     let a = Tables::at_boundary(43, 2000);
     let mut b = a.clone();
@@ -181,7 +182,7 @@ fn events_in_another_order() {
 }
 
 #[test]
-fn a_range_of_rows_is_lost() {
+fn diff_names_a_missing_range_of_rows() {
     let a = Tables::at_boundary(44, 2000);
     for length in [4, 30, 700] {
         let mut b = a.clone();
@@ -190,7 +191,7 @@ fn a_range_of_rows_is_lost() {
         for key in lost {
             b.objects.remove(key);
         }
-        let Cause::RangeMissing { side, table, run } = the_cause(&a, &b) else {
+        let Cause::RangeMissing { side, table, run } = only_cause(&a, &b) else {
             panic!("a range: {:?}", reading(&a, &b));
         };
         assert_eq!((side, table), (Side::B, Table::PerObjectBlobInfo));
@@ -217,7 +218,7 @@ fn a_range_of_rows_is_lost() {
 }
 
 #[test]
-fn a_table_is_lost() {
+fn diff_names_an_empty_table() {
     let a = Tables::at_boundary(45, 800);
     let mut b = a.clone();
     b.pooled.clear();
@@ -232,7 +233,7 @@ fn a_table_is_lost() {
 }
 
 #[test]
-fn pools_are_missing() {
+fn diff_names_missing_pools() {
     let a = Tables::at_boundary(46, 2000);
     let mut b = a.clone();
     let lost: Vec<ObjectId> = a.pools.keys().copied().step_by(40).collect();
@@ -249,7 +250,7 @@ fn pools_are_missing() {
 }
 
 #[test]
-fn a_side_lacks_events() {
+fn diff_names_the_side_that_missed_events() {
     let mut numbers = Numbers(47);
     let a = Tables::at_boundary(47, 2000);
     let mut b = a.clone();
@@ -276,7 +277,7 @@ fn a_side_lacks_events() {
     for _ in 0..3 {
         b.add_object(&mut numbers, |_| {});
     }
-    let cause = the_cause(&a, &b);
+    let cause = only_cause(&a, &b);
     assert!(
         matches!(
             cause,
@@ -285,7 +286,7 @@ fn a_side_lacks_events() {
         ),
         "{cause:?}"
     );
-    let mirrored = the_cause(&b, &a);
+    let mirrored = only_cause(&b, &a);
     assert!(
         matches!(mirrored, Cause::EventsMissing { side: Side::A, .. }),
         "{mirrored:?}"
@@ -293,14 +294,14 @@ fn a_side_lacks_events() {
 }
 
 #[test]
-fn one_bit_is_flipped() {
+fn diff_names_a_flipped_bit_as_corruption() {
     let a = Tables::at_boundary(48, 1000);
     let keys = a.keys();
     let key = keys[444];
     let damage = |change: &dyn Fn(&mut Tables)| {
         let mut b = a.clone();
         change(&mut b);
-        the_cause(&a, &b)
+        only_cause(&a, &b)
     };
     let one_bit = Cause::Damaged {
         rows: 1,
@@ -341,10 +342,10 @@ fn one_bit_is_flipped() {
 }
 
 #[test]
-fn another_network_has_nothing_in_common() {
+fn diff_names_snapshots_without_a_common_row() {
     let (a, b) = (Tables::at_boundary(53, 400), Tables::at_boundary(54, 300));
     let rows = 400 + 20 + 300 + 15;
-    assert_eq!(the_cause(&a, &b), Cause::NothingInCommon { rows });
+    assert_eq!(only_cause(&a, &b), Cause::NothingInCommon { rows });
     // A single common row rules this cause out.
     let mut c = b.clone();
     c.objects
@@ -355,7 +356,7 @@ fn another_network_has_nothing_in_common() {
 }
 
 #[test]
-fn only_the_cursor_differs() {
+fn diff_names_different_event_cursors() {
     let tables = Tables::at_boundary(50, 300);
     let cursor = |element_index| {
         Header::Sealed(SealedHeader {
@@ -390,7 +391,7 @@ fn only_the_cursor_differs() {
 }
 
 #[test]
-fn rows_missing_explains_scattered_rows() {
+fn diff_names_scattered_missing_rows() {
     let a = Tables::at_boundary(51, 2000);
     let mut b = a.clone();
     for key in a.keys().iter().step_by(100) {
@@ -403,7 +404,7 @@ fn rows_missing_explains_scattered_rows() {
 }
 
 #[test]
-fn several_causes_are_told_apart() {
+fn diff_distinguishes_several_simultaneous_causes() {
     let mut numbers = Numbers(52);
     let a = Tables::at_boundary(52, 2000);
     let mut b = a.clone();

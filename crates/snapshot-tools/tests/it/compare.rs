@@ -9,7 +9,7 @@ use snapshot_tools::header::HeaderField;
 use snapshot_tools::side::Sides;
 use snapshot_tools::table::AnyTable;
 
-use crate::support::{ALL_KEYS, EPOCH, Numbers, Tables, fingerprint, focus_on, named};
+use crate::support::{ALL_KEYS, EPOCH, Numbers, Tables, fingerprint, focus_on, named_fingerprint};
 
 const OBJECTS: Table = Table::PerObjectBlobInfo;
 
@@ -57,15 +57,15 @@ pub(crate) fn exchange(one: &[u8], other: &[u8]) -> (VersionedDifference, usize)
 }
 
 #[test]
-fn one_of_three_is_found_out_whatever_the_framing() {
+fn compare_finds_the_outlier_among_three_in_any_framing() {
     let tables = Tables::at_boundary(21, 2000);
     let mut other = tables.clone();
     let key = tables.keys()[700];
     other.object(&key).deletable ^= true;
     let prints = [
-        named(&other.sealed(), ALL_KEYS, "odd"),
-        named(&tables.sealed(), ALL_KEYS, "a"),
-        named(&tables.counted(), ALL_KEYS, "b"),
+        named_fingerprint(&other.sealed(), ALL_KEYS, "odd"),
+        named_fingerprint(&tables.sealed(), ALL_KEYS, "a"),
+        named_fingerprint(&tables.counted(), ALL_KEYS, "b"),
     ];
     let comparison = compare_versioned(&prints);
     let [epoch] = comparison.as_slice() else {
@@ -96,7 +96,7 @@ fn one_of_three_is_found_out_whatever_the_framing() {
 }
 
 #[test]
-fn an_exchange_names_the_field() {
+fn compare_narrows_down_to_the_differing_field() {
     let tables = Tables::at_boundary(22, 30_000);
     let mut other = tables.clone();
     let key = tables.keys()[12_345];
@@ -115,7 +115,7 @@ fn an_exchange_names_the_field() {
 }
 
 #[test]
-fn an_exchange_names_a_row_that_is_missing() {
+fn compare_narrows_down_to_a_missing_row() {
     let tables = Tables::at_boundary(23, 3000);
     for table in Table::ALL {
         let mut other = tables.clone();
@@ -142,7 +142,7 @@ fn an_exchange_names_a_row_that_is_missing() {
 }
 
 #[test]
-fn the_same_row_looked_at_on_one_side_alone_is_said_to_be_there_alone() {
+fn compare_reports_a_focused_row_that_only_one_side_has() {
     let tables = Tables::at_boundary(24, 300);
     let mut other = tables.clone();
     let (key, _) = other.pools.pop_first().expect("a pool");
@@ -163,7 +163,7 @@ fn the_same_row_looked_at_on_one_side_alone_is_said_to_be_there_alone() {
 }
 
 #[test]
-fn keys_against_ranges_still_lead_on() {
+fn compare_finds_the_range_if_only_one_side_lists_keys() {
     // One side has the maximum number of rows that are listed by key, and the other has one more.
     let mut numbers = Numbers(25);
     let mut tables = Tables::default();
@@ -187,7 +187,7 @@ fn keys_against_ranges_still_lead_on() {
 }
 
 #[test]
-fn fingerprints_that_look_elsewhere_say_so() {
+fn compare_reports_a_difference_outside_the_focus() {
     let tables = Tables::at_boundary(26, 3000);
     let mut other = tables.clone();
     let key = tables.keys()[0];
@@ -212,7 +212,7 @@ fn fingerprints_that_look_elsewhere_say_so() {
 }
 
 #[test]
-fn parts_that_agree_do_not_hide_that_a_range_differs() {
+fn compare_reports_a_differing_range_whose_subranges_match() {
     let tables = Tables::at_boundary(29, 3000);
     let mut other = tables.clone();
     let key = tables.keys()[9];
@@ -236,7 +236,7 @@ fn parts_that_agree_do_not_hide_that_a_range_differs() {
 }
 
 #[test]
-fn other_epochs_are_apart_and_an_unknown_one_goes_with_the_rest() {
+fn compare_separates_epochs_but_not_a_database_of_unknown_epoch() {
     let tables = Tables::at_boundary(27, 300);
     let at = |epoch| {
         let header = Header::Sealed(SealedHeader::offline(epoch));
@@ -261,7 +261,7 @@ fn other_epochs_are_apart_and_an_unknown_one_goes_with_the_rest() {
 }
 
 #[test]
-fn headers_that_contradict_each_other_are_no_agreement() {
+fn compare_reports_conflicting_headers_as_disagreement() {
     let tables = Tables::at_boundary(28, 300);
     let with_index = |element_index| {
         let header = SealedHeader {
@@ -309,7 +309,7 @@ fn headers_that_contradict_each_other_are_no_agreement() {
 }
 
 #[test]
-fn values_of_fields_are_shown_as_elsewhere() {
+fn field_value_displays_epochs_and_flags() {
     let none = FieldValue::Epoch(None).to_string();
     assert_eq!(none, "none");
     assert_eq!(FieldValue::Epoch(Some(Epoch(7))).to_string(), "7");
@@ -317,7 +317,7 @@ fn values_of_fields_are_shown_as_elsewhere() {
 }
 
 #[test]
-fn an_unknown_epoch_is_that_of_the_others_if_they_have_one() {
+fn by_epoch_merges_unknown_epochs_into_the_only_known_epoch() {
     // 0 stands for an unknown epoch.
     let known = |epoch: &u32| (*epoch > 0).then_some(Epoch(*epoch));
     let groups = |epochs: &[u32]| -> Vec<(Option<Epoch>, Vec<u32>)> {
@@ -332,7 +332,7 @@ fn an_unknown_epoch_is_that_of_the_others_if_they_have_one() {
 }
 
 #[test]
-fn of_groups_of_one_size_the_first_given_stays_first() {
+fn largest_first_keeps_the_order_of_groups_of_equal_size() {
     let mut groups = by_key([3, 1, 1, 2], |number| *number);
     largest_first(&mut groups);
     let keys: Vec<i32> = groups.iter().map(|group| group.key).collect();

@@ -13,7 +13,7 @@ use snapshot_tools::table::AnyTable;
 use crate::support::{EPOCH, Numbers, Tables, differences};
 
 #[test]
-fn a_snapshot_does_not_differ_from_itself_in_any_framing() {
+fn diff_finds_nothing_for_equal_rows_in_any_framing() {
     let tables = Tables::at_boundary(31, 5000);
     let (sealed, counted) = (tables.sealed(), tables.counted());
     for (a, b) in [
@@ -74,7 +74,7 @@ fn planted(seed: u64) -> (Tables, Tables, Vec<Planted>) {
 }
 
 #[test]
-fn each_difference_is_found_once_and_in_order() {
+fn diff_reports_each_difference_once_and_in_order() {
     for seed in 0..10 {
         let (a, b, expected) = planted(seed);
         let (sealed, counted) = (b.sealed(), b.counted());
@@ -95,7 +95,7 @@ fn each_difference_is_found_once_and_in_order() {
 }
 
 #[test]
-fn the_other_way_round_is_the_mirror_image() {
+fn diff_is_symmetric_when_the_inputs_are_swapped() {
     let (a, b, expected) = planted(77);
     let (_, there) = differences(&a.sealed(), &b.sealed());
     let (back, summary) = differences(&b.sealed(), &a.sealed());
@@ -109,7 +109,7 @@ fn the_other_way_round_is_the_mirror_image() {
 }
 
 #[test]
-fn fields_are_named_and_counted() {
+fn diff_names_and_counts_differing_fields() {
     let a = Tables::at_boundary(32, 500);
     let mut b = a.clone();
     let keys = a.keys();
@@ -143,7 +143,7 @@ fn fields_are_named_and_counted() {
 }
 
 #[test]
-fn empty_snapshots_and_tables_are_no_exception() {
+fn diff_handles_empty_snapshots() {
     let (empty, full) = (Tables::default(), Tables::at_boundary(33, 100));
     let (found, summary) = differences(&empty.sealed(), &full.counted());
     let rows = full.rows(Framing::Sealed).len();
@@ -178,7 +178,7 @@ fn no_rows() -> RowReceiver {
 }
 
 #[test]
-fn a_side_that_breaks_off_is_no_side_that_ends() {
+fn diff_fails_if_one_input_is_interrupted() {
     let (sender, mut broken) = channel();
     drop(sender);
     let result = compare(&mut no_rows(), &mut broken, |_| Ok::<(), Infallible>(()));
@@ -208,7 +208,7 @@ impl Rows for Damaged {
 }
 
 #[test]
-fn a_value_that_is_not_canonical_is_an_error() {
+fn diff_rejects_a_non_canonical_value() {
     let mut damaged = Damaged(false);
     let result = compare(&mut damaged, &mut no_rows(), |_| Ok::<(), Infallible>(()));
     let error = result.expect_err("not canonical").to_string();
@@ -216,7 +216,7 @@ fn a_value_that_is_not_canonical_is_an_error() {
 }
 
 #[test]
-fn whoever_takes_differences_can_stop() {
+fn diff_stops_when_the_callback_fails() {
     let bytes = Tables::at_boundary(34, 100).sealed();
     let (mut sender, mut rows) = channel();
     std::thread::scope(|scope| {
@@ -237,7 +237,7 @@ fn whoever_takes_differences_can_stop() {
 }
 
 #[test]
-fn one_framing_takes_one_pass_and_two_take_two() {
+fn passes_reads_once_for_equal_framings_and_otherwise_twice() {
     let (sealed, counted) = (Framing::Sealed, Framing::Counted);
     assert_eq!(passes(sealed, sealed), [Table::ALL.to_vec()]);
     assert_eq!(passes(counted, counted), [counted.tables().to_vec()]);

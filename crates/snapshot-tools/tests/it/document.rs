@@ -23,7 +23,7 @@ fn refused(value: &Value) -> String {
 }
 
 #[test]
-fn documents_are_small_and_read_back() {
+fn document_round_trips_and_is_below_16_kib() {
     let tables = Tables::at_boundary(11, 60_000);
     let snapshot = tables.counted();
     let key = tables.keys()[3];
@@ -97,7 +97,7 @@ fn document_size_is_bounded_in_the_worst_case() {
 }
 
 #[test]
-fn contradictions_are_refused() {
+fn document_rejects_inconsistent_or_malformed_fields() {
     let print = fingerprint(&Tables::at_boundary(13, 3000).sealed(), ALL_KEYS);
     let sound: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     let objects = "per_object_blob_info";
@@ -157,7 +157,7 @@ fn contradictions_are_refused() {
 }
 
 #[test]
-fn contradictions_of_keys_and_rows_are_refused() {
+fn document_rejects_inconsistent_keys_and_rows() {
     let tables = Tables::at_boundary(14, 200);
     let snapshot = tables.sealed();
     let table = Table::StoragePoolInfo;
@@ -191,7 +191,7 @@ fn contradictions_of_keys_and_rows_are_refused() {
 }
 
 #[test]
-fn other_versions_other_json_and_long_input_are_told_apart() {
+fn document_error_distinguishes_version_json_and_size() {
     let print = fingerprint(&Tables::at_boundary(15, 10).sealed(), ALL_KEYS);
     let mut value: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     value["fingerprint"] = json!(99);
@@ -212,7 +212,7 @@ fn other_versions_other_json_and_long_input_are_told_apart() {
 }
 
 #[test]
-fn a_changed_document_is_refused_or_another() {
+fn document_mutation_is_rejected_or_parses_consistently() {
     let tables = Tables::at_boundary(16, 20);
     let key = *tables.pools.keys().next().expect("a pool");
     for focus in [ALL_KEYS, focus_on(Table::StoragePoolInfo, key.into())] {

@@ -26,7 +26,7 @@ fn rows(tables: &Tables, table: Table) -> Vec<(ObjectId, Vec<u8>)> {
 }
 
 #[test]
-fn framing_and_header_do_not_show() {
+fn fingerprint_of_the_rows_ignores_framing_and_header() {
     let tables = Tables::at_boundary(1, 3000);
     let (sealed, counted) = (tables.sealed(), tables.counted());
     let one = fingerprint(&sealed, ALL_KEYS);
@@ -39,7 +39,7 @@ fn framing_and_header_do_not_show() {
 }
 
 #[test]
-fn any_change_of_any_row_shows_in_its_table_and_range_only() {
+fn fingerprint_changes_only_in_the_table_and_range_of_a_changed_row() {
     let tables = Tables::at_boundary(2, 3000);
     let before = fingerprint(&tables.sealed(), ALL_KEYS);
     for key in tables.keys().into_iter().step_by(499) {
@@ -67,7 +67,7 @@ fn any_change_of_any_row_shows_in_its_table_and_range_only() {
 }
 
 #[test]
-fn the_digests_of_a_walk_are_those_of_the_definition() {
+fn fingerprint_digests_match_their_definition() {
     let tables = Tables::at_boundary(3, 3000);
     let print = fingerprint(&tables.counted(), ALL_KEYS);
     for table in Table::ALL {
@@ -107,7 +107,7 @@ fn the_digests_of_a_walk_are_those_of_the_definition() {
 }
 
 #[test]
-fn a_part_is_the_range_that_is_looked_at_next() {
+fn subrange_digest_matches_the_fingerprint_focused_on_it() {
     let tables = Tables::at_boundary(4, 40_000);
     let snapshot = tables.sealed();
     let table = Table::PerObjectBlobInfo;
@@ -142,7 +142,7 @@ fn a_part_is_the_range_that_is_looked_at_next() {
 }
 
 #[test]
-fn few_rows_are_shown_key_by_key_and_one_more_is_not() {
+fn fingerprint_lists_keys_only_up_to_the_key_limit() {
     let mut tables = Tables::at_boundary(5, 400);
     let extra: Vec<ObjectId> = tables.keys().split_off(MOST_KEYS);
     let (last, rest) = extra.split_first().expect("more");
@@ -159,7 +159,7 @@ fn few_rows_are_shown_key_by_key_and_one_more_is_not() {
 }
 
 #[test]
-fn empty_ranges_and_tables_have_digests_too() {
+fn fingerprint_covers_empty_ranges_and_tables() {
     let empty = Tables::default();
     let print = fingerprint(&empty.sealed(), ALL_KEYS);
     assert_eq!(print.rows(), 0);
@@ -177,7 +177,7 @@ fn empty_ranges_and_tables_have_digests_too() {
 }
 
 #[test]
-fn the_same_bytes_in_another_place_have_another_digest() {
+fn range_digest_depends_on_table_prefix_and_row_boundaries() {
     let key = ObjectId::new([7; 32]);
     let value: &[u8] = &[1, 2, 3];
     let prefix = |text: &str| text.parse::<Prefix>().expect("a prefix");
@@ -203,7 +203,7 @@ fn the_same_bytes_in_another_place_have_another_digest() {
 }
 
 #[test]
-fn prefixes_are_hex_of_at_most_a_key() {
+fn prefix_accepts_only_hex_up_to_the_key_length() {
     for text in ["", "ab", "0xAB", &"f0".repeat(32)] {
         let prefix: Prefix = text.parse().expect(text);
         let digits = text.trim_start_matches("0x").to_lowercase();

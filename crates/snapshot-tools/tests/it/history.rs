@@ -4,7 +4,7 @@ use snapshot_format::{Epoch, Header, SealedHeader, Table, TransactionDigest};
 use snapshot_tools::diff::Cause;
 use snapshot_tools::side::Side;
 
-use crate::causes::{assert_cause, reading, the_cause};
+use crate::causes::{assert_cause, only_cause, reading};
 use crate::support::{EPOCH, Numbers, Tables, differences, mark};
 
 /// A node with 2 marks of each epoch from 1 to 20. The mark with index `n` has epoch `1 + n % 20`.
@@ -41,14 +41,14 @@ fn diff_names_marks_on_one_side_and_a_majority_decides() {
         side: Side::B,
         rows,
     };
-    assert_eq!(the_cause(&a, &b).with_majority(Side::A), wrong);
+    assert_eq!(only_cause(&a, &b).with_majority(Side::A), wrong);
     assert_eq!(
-        the_cause(&a, &b).with_majority(Side::B),
+        only_cause(&a, &b).with_majority(Side::B),
         missing(1, 9)(Side::A)
     );
     // The extra mark may be the oldest.
     b.marks()[40].epoch = Epoch(0);
-    assert_eq!(the_cause(&a, &b).with_majority(Side::A), wrong);
+    assert_eq!(only_cause(&a, &b).with_majority(Side::A), wrong);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn diff_names_incomplete_history_for_old_pools() {
     let mut b = a.clone();
     b.pools.retain(|_, pool| pool.start_epoch >= epoch);
     // A node that has the old pooled objects has seen their events.
-    assert!(matches!(the_cause(&a, &b), Cause::PoolsMissing { .. }));
+    assert!(matches!(only_cause(&a, &b), Cause::PoolsMissing { .. }));
     b.pooled.retain(|_, row| row.registered_epoch >= epoch);
     let pools = (a.pools.len() - b.pools.len()) as u64;
     let rows = pools + (a.pooled.len() - b.pooled.len()) as u64;

@@ -83,7 +83,7 @@ fn node(focus: AnyFocus, wrong: Option<u64>) -> VersionedFingerprint {
 }
 
 #[test]
-fn one_row_of_two_million_is_found_by_fingerprints_alone() {
+fn fingerprints_locate_one_wrong_row_of_a_large_table_in_four_rounds() {
     let wrong = 1_234_567 % row_count();
     let (key, _) = row(wrong);
     let mut focus = ALL_KEYS;

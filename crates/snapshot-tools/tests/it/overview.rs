@@ -53,7 +53,7 @@ fn divergence_of(overviews: &[&VersionedOverview]) -> Divergence {
 }
 
 #[test]
-fn a_blob_in_no_pool_is_bad_and_the_others_end_with_theirs() {
+fn overview_counts_pooled_blobs_and_flags_a_missing_pool() {
     let versioned = overview(7, &[0, 0, 0, 1, 5], 0..3);
     let overview = &versioned.base;
     let counts = overview.pools.largest.iter().map(|pool| pool.blobs);
@@ -76,7 +76,7 @@ fn a_blob_in_no_pool_is_bad_and_the_others_end_with_theirs() {
 }
 
 #[test]
-fn more_pools_than_are_told_apart_lose_no_large_one() {
+fn overview_finds_the_largest_pool_beyond_the_pool_limit() {
     let many = MOST_POOLS as u64 + 10;
     let mut pools: Vec<u64> = (0..many).collect();
     pools.extend([3; 5000]);
@@ -96,7 +96,7 @@ fn more_pools_than_are_told_apart_lose_no_large_one() {
 }
 
 #[test]
-fn two_that_agree_are_a_group_and_the_range_that_differs_is_named() {
+fn divergence_groups_equal_snapshots_and_finds_the_differing_range() {
     let (a, b) = (overview(7, &[0, 1], 0..3), overview(7, &[0, 2], 0..3));
     let found = divergence_of(&[&b, &a, &a]);
     assert_eq!(found.groups, [vec![1, 2], vec![0]]);
@@ -117,7 +117,7 @@ fn two_that_agree_are_a_group_and_the_range_that_differs_is_named() {
 }
 
 #[test]
-fn a_cursor_that_one_header_lacks_contradicts_nothing() {
+fn divergence_ignores_a_cursor_that_only_one_header_has() {
     let offline = overview(7, &[0], 0..1);
     let with_cursor = |element_index| {
         let mut overview = offline.clone();
@@ -138,7 +138,7 @@ fn a_cursor_that_one_header_lacks_contradicts_nothing() {
 }
 
 #[test]
-fn a_table_that_jumps_is_doubtful_and_steady_growth_is_not() {
+fn growth_warns_about_a_jump_but_not_a_steady_increase() {
     let of = |epoch, rows| overview(epoch, &vec![0; rows], 0..1).base;
     let (first, second, jump) = (of(7, 1000), of(8, 1900), of(9, 4000));
     let levels = |series: &[&Overview]| -> Vec<Level> {
@@ -151,7 +151,7 @@ fn a_table_that_jumps_is_doubtful_and_steady_growth_is_not() {
 
 /// Columns would drop a field without a column in silence.
 #[test]
-fn every_field_of_every_table_has_a_column() {
+fn columns_cover_every_field_of_every_table() {
     for (key, record) in Tables::at_boundary(81, 40).rows(Framing::Sealed) {
         let columns = Columns::new(key, &record);
         let filled = columns.cells().iter().filter(|cell| !cell.is_empty());

@@ -77,7 +77,7 @@ fn irregular(tables: &Tables, next: &Tables) -> Vec<Cause> {
 }
 
 #[test]
-fn an_epoch_explains_what_events_and_garbage_collection_do() {
+fn diff_across_epochs_accepts_events_and_garbage_collection() {
     let tables = Tables::at_boundary(71, 2000);
     let next = later(&tables);
     assert_eq!(irregular(&tables, &next), []);
@@ -85,7 +85,7 @@ fn an_epoch_explains_what_events_and_garbage_collection_do() {
 }
 
 #[test]
-fn a_row_that_cannot_have_ended_is_missed() {
+fn diff_across_epochs_reports_rows_lost_before_they_expire() {
     let tables = Tables::at_boundary(72, 2000);
     let mut next = later(&tables);
     let survivors = |deletable| {
@@ -119,7 +119,7 @@ fn a_row_that_cannot_have_ended_is_missed() {
 }
 
 #[test]
-fn a_row_from_before_the_earlier_snapshot_is_not_new() {
+fn diff_across_epochs_reports_a_new_row_with_an_old_registration() {
     let tables = Tables::at_boundary(73, 2000);
     let mut next = later(&tables);
     let mut numbers = Numbers(78);
@@ -135,7 +135,7 @@ fn a_row_from_before_the_earlier_snapshot_is_not_new() {
 }
 
 #[test]
-fn what_no_event_changes_does_not_change() {
+fn diff_across_epochs_reports_changes_that_no_event_causes() {
     let tables = Tables::at_boundary(74, 2000);
     let next = later(&tables);
     let same = |key: &&ObjectId| {
@@ -179,7 +179,7 @@ fn what_no_event_changes_does_not_change() {
 }
 
 #[test]
-fn snapshots_of_two_networks_are_called_unrelated() {
+fn diff_across_epochs_reports_two_networks_as_unrelated() {
     let tables = Tables::at_boundary(75, 400);
     let other = Tables::at_boundary(76, 300);
     let is_unrelated = |next: &Tables| match &causes(&tables, next)[..] {
@@ -198,7 +198,7 @@ fn snapshots_of_two_networks_are_called_unrelated() {
 
 /// `diff` calls a change impossible unless `further` in `diff/class.rs` knows an event for it.
 #[test]
-fn variants_have_only_fields_whose_changes_are_classified() {
+fn diff_classifies_every_field_of_every_row_variant() {
     let changed_by_events = ["certified_epoch", "deleted", "end_epoch", "event"];
     let never_changed = [
         "blob_id",

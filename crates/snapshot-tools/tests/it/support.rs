@@ -38,6 +38,7 @@ impl Numbers {
         self.next() % limit
     }
 
+    /// A random epoch in `first..=last`.
     pub(crate) fn epoch(&mut self, first: u32, last: u32) -> Epoch {
         Epoch(first + u32::try_from(self.below(u64::from(last - first) + 1)).expect("a u32"))
     }
@@ -61,16 +62,18 @@ impl Numbers {
 /// The tables of a node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Tables {
+    /// The blob objects that are not in a pool.
     pub(crate) objects: BTreeMap<ObjectId, PerObjectBlobInfoV1>,
+    /// The blob objects that are in a pool.
     pub(crate) pooled: BTreeMap<ObjectId, PerObjectPooledBlobInfoV1>,
     pub(crate) pools: BTreeMap<ObjectId, StoragePoolInfoV1>,
-    /// `None` for version 1.
+    /// The marks of invalid blobs. `None` selects format version 1, which has no marks.
     pub(crate) marks: Option<Vec<InvalidBlob>>,
 }
 
 impl Tables {
-    /// Makes random tables as a node has them directly after garbage collection at the start of
-    /// [`EPOCH`].
+    /// Generates random tables as a node has them directly after garbage collection at the start of
+    /// [`EPOCH`]. There is one pool for every 20 `objects`, and every fourth object is in a pool.
     pub(crate) fn at_boundary(seed: u64, objects: u64) -> Self {
         let mut numbers = Numbers(seed);
         let mut tables = Self::default();
@@ -81,8 +84,8 @@ impl Tables {
         for number in 0..objects {
             let id = ObjectId::new(numbers.bytes());
             if number % 4 == 0 && !pools.is_empty() {
-                let place = numbers.below(pools.len() as u64) as usize;
-                tables.pooled.insert(id, pooled(&mut numbers, pools[place]));
+                let index = numbers.below(pools.len() as u64) as usize;
+                tables.pooled.insert(id, pooled(&mut numbers, pools[index]));
             } else {
                 tables.objects.insert(id, object(&mut numbers));
             }
@@ -96,18 +99,18 @@ impl Tables {
         for table in framing.tables() {
             match table {
                 Table::PerObjectBlobInfo => {
-                    let row = |row: &_| Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(*row));
-                    rows.extend(self.objects.iter().map(|(id, it)| (*id, row(it))));
+                    let record = |row: &_| Record::PerObjectBlobInfo(PerObjectBlobInfo::V1(*row));
+                    rows.extend(self.objects.iter().map(|(id, row)| (*id, record(row))));
                 }
                 Table::PerObjectPooledBlobInfo => {
-                    let row = |row: &_| {
+                    let record = |row: &_| {
                         Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(*row))
                     };
-                    rows.extend(self.pooled.iter().map(|(id, it)| (*id, row(it))));
+                    rows.extend(self.pooled.iter().map(|(id, row)| (*id, record(row))));
                 }
                 Table::StoragePoolInfo => {
-                    let row = |row: &_| Record::StoragePoolInfo(StoragePoolInfo::V1(*row));
-                    rows.extend(self.pools.iter().map(|(id, it)| (*id, row(it))));
+                    let record = |row: &_| Record::StoragePoolInfo(StoragePoolInfo::V1(*row));
+                    rows.extend(self.pools.iter().map(|(id, row)| (*id, record(row))));
                 }
             }
         }
@@ -116,12 +119,13 @@ impl Tables {
 
     /// A snapshot with `header`.
     pub(crate) fn snapshot(&self, header: &Header) -> Vec<u8> {
-        let version = self
-            .marks
-            .as_ref()
-            .map_or(FormatVersion::V1, |_| FormatVersion::V2);
+        let version = match self.marks {
+            None => FormatVersion::V1,
+            Some(_) => FormatVersion::V2,
+        };
         let mut marks = self.marks.clone().unwrap_or_default();
         marks.sort_by_key(|mark| mark.blob_id);
+
         let mut encoder = match header {
             Header::Sealed(header) => Encoder::sealed_versioned(Vec::new(), header, version),
             Header::Counted(header) => {
@@ -135,6 +139,7 @@ impl Tables {
             }
         }
         .expect("a vector takes anything");
+
         for (key, record) in self.rows(header.framing()) {
             encoder.record(&key, &record).expect("rows in order");
         }
@@ -162,15 +167,17 @@ impl Tables {
         self.marks.as_mut().expect("version 2")
     }
 
+    /// A snapshot in the sealed framing.
     pub(crate) fn sealed(&self) -> Vec<u8> {
         self.snapshot(&sealed_header())
     }
 
+    /// A snapshot in the counted framing.
     pub(crate) fn counted(&self) -> Vec<u8> {
         self.snapshot(&counted_header())
     }
 
-    /// The keys of the objects that own their storage.
+    /// The keys of the objects that are not in a pool.
     pub(crate) fn keys(&self) -> Vec<ObjectId> {
         self.objects.keys().copied().collect()
     }
@@ -179,7 +186,7 @@ impl Tables {
         self.objects.get_mut(key).expect("an object")
     }
 
-    /// Adds a random object that owns its storage, after `change`. Returns its key.
+    /// Adds a random object that is not in a pool, and applies `change` to it. Returns its key.
     pub(crate) fn add_object(
         &mut self,
         numbers: &mut Numbers,
@@ -190,7 +197,7 @@ impl Tables {
         key
     }
 
-    /// Adds a random pool, after `change`. Returns its key.
+    /// Adds a random pool, and applies `change` to it. Returns its key.
     pub(crate) fn add_pool(
         &mut self,
         numbers: &mut Numbers,
@@ -208,6 +215,7 @@ impl Tables {
     }
 }
 
+/// A random object that is still live in [`EPOCH`]. About 90% of the objects are certified.
 pub(crate) fn object(numbers: &mut Numbers) -> PerObjectBlobInfoV1 {
     let registered = numbers.epoch(EPOCH.0 - 15, EPOCH.0 - 1);
     let certified = (numbers.below(10) > 0).then_some(registered);
@@ -222,6 +230,7 @@ pub(crate) fn object(numbers: &mut Numbers) -> PerObjectBlobInfoV1 {
     }
 }
 
+/// A random object in `pool`. About 90% of the objects are certified.
 pub(crate) fn pooled(numbers: &mut Numbers, pool: ObjectId) -> PerObjectPooledBlobInfoV1 {
     let registered = numbers.epoch(EPOCH.0 - 15, EPOCH.0 - 1);
     PerObjectPooledBlobInfoV1 {
@@ -260,7 +269,8 @@ pub(crate) fn counted_header() -> Header {
     })
 }
 
-/// The focus on all keys of all tables.
+/// The focus on all keys of all tables. A fingerprint has digests of ranges of keys, and its
+/// *focus* is the range that it describes in detail.
 pub(crate) const ALL_KEYS: AnyFocus = None;
 
 /// The focus on the keys of `table` that begin with `prefix`.
@@ -270,13 +280,18 @@ pub(crate) fn focus_on(table: Table, prefix: Prefix) -> AnyFocus {
 
 /// The fingerprint of a snapshot.
 pub(crate) fn fingerprint(snapshot: &[u8], focus: AnyFocus) -> VersionedFingerprint {
-    named(snapshot, focus, "a.bin")
+    named_fingerprint(snapshot, focus, "a.bin")
 }
 
-pub(crate) fn named(snapshot: &[u8], focus: AnyFocus, name: &str) -> VersionedFingerprint {
+/// Like [`fingerprint`], but records `name` as the name of the input.
+pub(crate) fn named_fingerprint(
+    snapshot: &[u8],
+    focus: AnyFocus,
+    name: &str,
+) -> VersionedFingerprint {
     let mut fingerprinter = VersionedFingerprinter::new(focus);
     let mut decoder = VersionedDecoder::new();
-    // The slices are cut at arbitrary places, within entries too.
+    // This arbitrary size also splits the input in the middle of entries.
     for slice in snapshot.chunks(10_007) {
         decoder
             .push(slice, |item| fingerprinter.item(&item))
@@ -293,8 +308,13 @@ pub(crate) fn named(snapshot: &[u8], focus: AnyFocus, name: &str) -> VersionedFi
             counted: Some(decoded.digest),
         },
     };
-    let (name, kind) = (name.to_owned(), InputKind::File);
-    let mut print = VersionedFingerprint::new(name, kind, decoded.header, fingerprinter.finish());
+
+    let mut print = VersionedFingerprint::new(
+        name.to_owned(),
+        InputKind::File,
+        decoded.header,
+        fingerprinter.finish(),
+    );
     print.digests = digests;
     print
 }
@@ -304,7 +324,8 @@ pub(crate) fn document(print: &VersionedFingerprint) -> Vec<u8> {
     serde_json::to_vec(print).expect("a document")
 }
 
-/// Sends a snapshot of any version, with its tables in the order of the framing `order`.
+/// Sends the rows of a snapshot to `sender`, with the tables in the order of the framing `order`.
+/// This takes two passes over a snapshot in the other framing.
 pub(crate) fn send(snapshot: &[u8], order: Framing, mut sender: RowSender) {
     let passes = passes(framing(snapshot), order);
     for (index, pass) in passes.iter().enumerate() {
@@ -325,7 +346,7 @@ pub(crate) fn differences(a: &[u8], b: &[u8]) -> (Vec<Difference>, VersionedSumm
         a: version(a),
         b: version(b),
     };
-    // As for a database, whose epoch may be unknown.
+    // Epoch 0 simulates a database whose epoch is unknown.
     let with_origin = |header: Header| match header.epoch() {
         Epoch(0) => (header, Origin::Assumed),
         _ => (header, Origin::Found),

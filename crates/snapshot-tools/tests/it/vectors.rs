@@ -4,7 +4,7 @@
 use snapshot_format::{Epoch, Header, ObjectId, SealedHeader, StoragePoolInfoV1, Table};
 use snapshot_tools::fingerprint::{Part, VersionedFingerprint};
 
-use crate::support::{ALL_KEYS, Tables, document, fingerprint, focus_on, named};
+use crate::support::{ALL_KEYS, Tables, document, fingerprint, focus_on, named_fingerprint};
 
 const DOCS: &str = include_str!("../../../../docs/fingerprint.md");
 
@@ -33,7 +33,7 @@ fn vector(what: &str) -> &'static str {
 }
 
 #[test]
-fn the_digests_are_those_of_the_document() {
+fn fingerprint_digests_match_the_documented_vectors() {
     let snapshot = snapshot();
     let print = fingerprint(&snapshot, ALL_KEYS);
     for table in Table::ALL {
@@ -66,10 +66,10 @@ fn the_digests_are_those_of_the_document() {
 }
 
 #[test]
-fn the_document_is_that_of_the_document() {
+fn fingerprint_json_matches_the_documented_example() {
     let (_, rest) = DOCS.split_once("```json\n").expect("a document");
     let (expected, _) = rest.split_once("\n```").expect("the end of it");
-    let print = named(&snapshot(), ALL_KEYS, "pools.bin");
+    let print = named_fingerprint(&snapshot(), ALL_KEYS, "pools.bin");
     let text = String::from_utf8(document(&print)).expect("JSON is UTF-8");
     assert_eq!(text, expected);
     let read = VersionedFingerprint::parse(expected.as_bytes()).expect("a fingerprint");

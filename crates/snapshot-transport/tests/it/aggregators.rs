@@ -15,8 +15,9 @@ use test_support::fast_clock;
 use crate::publish::servers::nginx_cache;
 use crate::server::{Fault, Files, Request, Server};
 use crate::snapshots::{Made, made, make};
-use crate::{each_of, options};
+use crate::{for_each_parallel, options};
 
+/// An aggregator's response to a request that exceeds its size limit.
 pub(crate) const TOO_LARGE: Fault = Fault::Says(
     "403 Forbidden",
     r#"{"error":{"status":"SIZE_EXCEEDED","code":403,"details":[{"reason":"BLOB_TOO_LARGE"}]}}"#,
@@ -29,6 +30,7 @@ pub(crate) fn large() -> Made {
     made
 }
 
+/// Starts a mock Walrus aggregator that serves `made`. `behaviour` chooses the fault of a response.
 pub(crate) fn aggregator(
     made: &Made,
     behaviour: impl Fn(&Request) -> Fault + Send + Sync + 'static,
@@ -60,7 +62,7 @@ fn aggregator_may_take_longer_than_a_mirror_for_its_first_byte() {
     }
 
     let made = make(9, 10);
-    each_of(&["walrus+", ""], |prefix| {
+    for_each_parallel(&["walrus+", ""], |prefix| {
         let server = aggregator(&made, |request| {
             let (lock, never) = (Mutex::new(()), Condvar::new());
             let is_cold = request.path.starts_with("v1/") && request.before == 0;
@@ -84,7 +86,7 @@ fn aggregator_behind_nginx_sends_each_byte_once() {
     let made = large();
     let slice = "slice 8m; proxy_cache_key $uri$slice_range; proxy_set_header Range $slice_range;";
     let slices = made.bytes.len().div_ceil(8 << 20);
-    each_of(&[("", 1), (slice, slices)], |(directives, requests)| {
+    for_each_parallel(&[("", 1), (slice, slices)], |(directives, requests)| {
         // The aggregator answers only after the client has reported that it waits.
         let is_ready = Arc::new(OnceLock::new());
         let awaited = Arc::clone(&is_ready);
@@ -107,7 +109,7 @@ fn aggregator_behind_nginx_sends_each_byte_once() {
 
 #[test]
 fn aggregator_delivers_before_a_silent_source_times_out() {
-    each_of(&["walrus+", ""], |prefix| {
+    for_each_parallel(&["walrus+", ""], |prefix| {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let live = aggregator(made(), |_| Fault::Nothing);
         let sources = [
@@ -156,7 +158,7 @@ fn aggregator_with_size_limit_is_asked_for_smaller_ranges() {
 }
 
 #[test]
-fn body_longer_than_the_snapshot_is_rejected_before_it_is_written() {
+fn fetch_rejects_an_oversized_body_before_writing_it() {
     let made = make(9, 1000);
     let long = [made.bytes.clone(), vec![0; 1 << 20]].concat();
     let (sized, trailing) = ("but the blob has", "did not send a snapshot");

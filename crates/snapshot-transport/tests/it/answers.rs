@@ -8,7 +8,7 @@ use test_support::sweep;
 use crate::faults::{Phase, faulty_in};
 use crate::server::{Change, Fault};
 use crate::snapshots::make;
-use crate::{each_of, fetch_to, options};
+use crate::{fetch_to, for_each_parallel, options};
 
 /// No answer has as many bytes before its body.
 const HEAD: usize = 140;
@@ -20,7 +20,7 @@ const PHASES: [Phase; 2] = [Phase::Certificate, Phase::Rows];
 const CHANGES: [Change; 3] = [Change::Flipped, Change::Removed, Change::Doubled];
 
 #[test]
-fn a_wrong_byte_before_the_body_gives_the_right_file_or_none() {
+fn fetch_gives_the_right_file_or_none_with_corrupt_http_headers() {
     // The snapshot takes several requests, and hardly any time to verify.
     let made = make(9, 2000);
     let cases: Vec<_> = (0..HEAD)
@@ -30,7 +30,7 @@ fn a_wrong_byte_before_the_body_gives_the_right_file_or_none() {
         .step_by(sweep::size(13, 1))
         .collect();
     let (changed, arrived) = (AtomicU32::new(0), AtomicU32::new(0));
-    each_of(&cases, |(phase, fault)| {
+    for_each_parallel(&cases, |(phase, fault)| {
         let server = faulty_in(phase, fault, &made.files);
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("a.bin");

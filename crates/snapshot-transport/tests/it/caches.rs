@@ -62,7 +62,7 @@ fn cache_with_an_old_catalog_is_bypassed() {
 }
 
 #[test]
-fn cache_that_insists_on_an_old_catalog_is_named() {
+fn cache_that_always_serves_an_old_catalog_is_reported() {
     let cache = Scripted::start(|_| catalog_with_age(Catalog::default().to_json(), 864_000));
 
     let catalog = read_catalog(&cache.url().parse().expect("a URL"), &Progress::new());

@@ -22,7 +22,7 @@ fn entry(epoch: u32) -> CatalogEntry {
 }
 
 #[test]
-fn lists_of_invalid_blobs_stand_where_release_0_1_ignores_them() {
+fn catalog_with_invalid_blob_lists_is_readable_by_release_0_1() {
     let mut catalog = Catalog::default();
     catalog.insert(entry(9));
     catalog.insert(entry(8));
@@ -113,7 +113,7 @@ fn catalog_keeps_unknown_fields_beside_an_uppercase_digest() {
 }
 
 #[test]
-fn what_is_no_catalog_is_refused() {
+fn catalog_rejects_invalid_documents() {
     let mut catalog = Catalog::default();
     catalog.insert(entry(9));
     let one = String::from_utf8(catalog.to_json()).unwrap();

@@ -129,7 +129,7 @@ fn chain_retries_only_temporary_http_statuses() {
         (429, Unavailable, "rate limit", 6),
         (503, Unavailable, "is unavailable", 6),
     ];
-    crate::each_of(&cases, |(status, fault, cause, calls)| {
+    crate::for_each_parallel(&cases, |(status, fault, cause, calls)| {
         let (url, requests) = server(status, &[], 0);
         let (mut chain, mut faults) = (testnet(&[url]), Vec::new());
         chain.timeout = Duration::MAX;

@@ -18,7 +18,7 @@ use crate::snapshots::make;
 use crate::{fetch_to, options};
 
 #[test]
-fn an_older_snapshot_is_taken_when_the_newest_is_damaged_behind_its_beginning() {
+fn fetch_falls_back_to_an_older_snapshot_if_the_newest_is_corrupt() {
     if fast_clock::ran_in_child() {
         return;
     }

@@ -10,9 +10,9 @@ use test_support::fast_clock;
 
 use crate::server::{Fault, Files, Request, Server};
 use crate::snapshots::made;
-use crate::{each_of, fetch_to, options};
+use crate::{fetch_to, for_each_parallel, options};
 
-/// A phase of a fetch, named after what is asked for.
+/// A phase of a fetch, named after the file or the part of the snapshot that is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Catalog,
@@ -103,13 +103,13 @@ fn each(work: impl Fn(Phase, Fault) + Sync) {
     let cases = Phase::ALL
         .into_iter()
         .flat_map(|phase| FAULTS.map(|fault| (phase, fault)));
-    each_of(&cases.collect::<Vec<_>>(), |(phase, fault)| {
+    for_each_parallel(&cases.collect::<Vec<_>>(), |(phase, fault)| {
         work(phase, fault);
     });
 }
 
 #[test]
-fn one_faulty_mirror_delivers_the_right_file_or_none() {
+fn fetch_from_a_faulty_mirror_gives_the_right_file_or_none() {
     each(|phase, fault| {
         let made = made();
         let server = faulty_in(phase, fault, &made.files);
@@ -134,7 +134,7 @@ fn one_faulty_mirror_delivers_the_right_file_or_none() {
 }
 
 #[test]
-fn a_passing_fault_is_outlasted() {
+fn fetch_succeeds_after_a_temporary_fault() {
     each(|phase, fault| {
         if matches!(
             fault,
@@ -162,7 +162,7 @@ fn a_passing_fault_is_outlasted() {
 }
 
 #[test]
-fn a_good_mirror_makes_up_for_a_faulty_one_and_liars_are_named() {
+fn fetch_uses_the_good_mirror_and_reports_the_corrupt_mirror() {
     each(|phase, fault| {
         let made = made();
         let faulty = faulty_in(phase, fault, &made.files);
@@ -183,7 +183,7 @@ fn a_good_mirror_makes_up_for_a_faulty_one_and_liars_are_named() {
 }
 
 #[test]
-fn a_slow_mirror_loses_its_share_to_a_faster_one() {
+fn fetch_takes_most_bytes_from_the_faster_mirror() {
     let made = made();
     // The server sends some 20 KB/s, with which the snapshot would take minutes.
     let slow = Server::start(made.files.clone(), |request: &Request| {
@@ -218,12 +218,12 @@ fn without_metadata(fault: Fault) -> Server {
 }
 
 #[test]
-fn without_metadata_others_deliver_what_one_mirror_would_send_forever() {
+fn fetch_without_metadata_bypasses_an_endless_or_slow_mirror() {
     if fast_clock::ran_in_child() {
         return;
     }
 
-    each_of(&[Fault::Huge, Fault::Drip(100)], |fault| {
+    for_each_parallel(&[Fault::Huge, Fault::Drip(100)], |fault| {
         let (faulty, good) = (without_metadata(fault), without_metadata(Fault::Nothing));
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("a.bin");
@@ -237,7 +237,7 @@ fn without_metadata_others_deliver_what_one_mirror_would_send_forever() {
 }
 
 #[test]
-fn a_source_that_cannot_be_reached_is_given_up_with_the_remedy() {
+fn fetch_explains_a_connection_failure_without_retrying() {
     let made = made();
     let plain = Server::start(made.files.clone(), |_| Fault::Nothing);
     for (source, remedy) in [
@@ -272,7 +272,7 @@ fn a_source_that_cannot_be_reached_is_given_up_with_the_remedy() {
 }
 
 #[test]
-fn a_source_that_is_asked_again_is_told_of_in_the_bulk_too() {
+fn fetch_reports_retries_during_the_main_download() {
     let made = made();
     let busy = Server::start(made.files.clone(), |request: &Request| {
         match Phase::Rows.has(request) && request.before < 8 {
@@ -302,7 +302,7 @@ fn a_source_that_is_asked_again_is_told_of_in_the_bulk_too() {
 }
 
 #[test]
-fn who_is_not_there_is_named_and_nothing_is_said_to_be_wrong() {
+fn fetch_reports_unreachable_mirror_as_io_error() {
     let made = made();
     let address = Server::start(made.files.clone(), |_| Fault::Nothing).url();
     let dir = tempfile::tempdir().expect("a directory");

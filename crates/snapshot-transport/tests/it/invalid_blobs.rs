@@ -26,6 +26,7 @@ use crate::snapshots::{EVENT, header, made};
 /// The epoch of the snapshot in `snapshots`.
 const EPOCH: Epoch = Epoch(9);
 
+/// A list with one invalid blob, whose ID repeats `byte`.
 pub(crate) fn list(byte: u8) -> InvalidBlobs {
     let blob = InvalidBlob {
         blob_id: BlobId::new([byte; 32]),
@@ -63,7 +64,7 @@ fn fetch(
 }
 
 #[test]
-fn the_list_that_is_proven_is_taken_whoever_has_others() {
+fn fetch_invalid_blobs_prefers_the_verified_list() {
     let (right, wrong) = (list(1), list(2));
     let good = store(&right, Some(&certificate(&right)));
     let liar = store(&wrong, Some(&certificate(&right)));
@@ -86,7 +87,7 @@ fn the_list_that_is_proven_is_taken_whoever_has_others() {
 }
 
 #[test]
-fn stores_without_a_list_and_with_damaged_ones_give_none() {
+fn fetch_invalid_blobs_ignores_missing_corrupt_or_wrong_epoch_lists() {
     let without = Server::start(made().files.clone(), |_| Fault::Nothing);
     assert_eq!(
         fetch(&[&without], made().certified(), None).expect("asked"),
@@ -107,7 +108,7 @@ fn stores_without_a_list_and_with_damaged_ones_give_none() {
 }
 
 #[test]
-fn a_list_that_a_bucket_denies_is_not_there() {
+fn fetch_invalid_blobs_treats_access_denied_as_a_missing_list() {
     let closed = Server::start(Files::new(), |_| {
         Fault::Says("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>")
     });
@@ -118,7 +119,7 @@ fn a_list_that_a_bucket_denies_is_not_there() {
 }
 
 #[test]
-fn blobs_of_another_network_are_found_in_a_list() {
+fn foreign_blobs_finds_marks_without_a_certified_object() {
     let mut counts = PerTable::default();
     counts[Table::PerObjectBlobInfo] = 2;
     let mut encoder = Encoder::counted_versioned(Vec::new(), &header(EPOCH), counts_v1(counts))
@@ -144,7 +145,7 @@ fn blobs_of_another_network_are_found_in_a_list() {
 }
 
 #[test]
-fn a_list_is_published_once_and_pruned_with_its_snapshot() {
+fn invalid_blob_list_is_published_once_and_pruned_with_its_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let read = |name: &str| fs::read(dir.path().join(name)).ok();
     let progress = Progress::new();

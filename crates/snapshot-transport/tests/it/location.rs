@@ -3,7 +3,7 @@
 use snapshot_transport::{Location, Url};
 
 #[test]
-fn each_kind_of_place_is_recognised_and_shown_without_what_permits_to_read_it() {
+fn location_parses_every_kind_and_displays_no_credentials() {
     let blob = "v1/blobs/M4hsZGQ1oCktdzegB6HnI6Mi28S2nqOPHxK-W7_4BUk";
     for (text, expected) in [
         ("store", "store"),
@@ -51,7 +51,7 @@ fn each_kind_of_place_is_recognised_and_shown_without_what_permits_to_read_it() 
 }
 
 #[test]
-fn what_is_no_place_is_refused_with_what_is_one() {
+fn location_rejects_invalid_input_with_a_reason() {
     for (text, reason) in [
         ("", "expected a directory or a URL"),
         ("file://host/a", "file:// takes an absolute path"),

@@ -1,5 +1,5 @@
-//! Tests fetching from real servers on loopback, which fail and lie in every way: the file with the
-//! final name must be the right one, or not exist.
+//! Tests fetching and publishing with loopback servers that fail or send wrong data. After a fetch,
+//! the output must either be the right file or not exist.
 
 mod aggregators;
 mod answers;
@@ -41,7 +41,7 @@ fn options(sources: &[String], proof: Proof) -> FetchOptions {
     options
 }
 
-/// Fetches to `path`. Also returns the sources that were given up.
+/// Fetches to `path`. Also returns the names of the sources that the fetch gave up on.
 fn fetch_to(options: &FetchOptions, path: &Path) -> (Result<Fetched, FetchError>, Vec<String>) {
     let lost = RefCell::new(Vec::new());
     let on_event = |event: Event<'_>| {
@@ -53,8 +53,8 @@ fn fetch_to(options: &FetchOptions, path: &Path) -> (Result<Fetched, FetchError>
     (fetched, lost.into_inner())
 }
 
-/// Calls `work` with each of `cases`, several at a time, as most of them only wait.
-fn each_of<C: Copy + Sync>(cases: &[C], work: impl Fn(C) + Sync) {
+/// Calls `work` with each of `cases`, on several threads because most cases mainly wait.
+fn for_each_parallel<C: Copy + Sync>(cases: &[C], work: impl Fn(C) + Sync) {
     let next = AtomicUsize::new(0);
     let take_cases = || {
         while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -63,10 +63,10 @@ fn each_of<C: Copy + Sync>(cases: &[C], work: impl Fn(C) + Sync) {
     };
 
     // `test_support::skip` finds the test by the name of its thread.
-    let test = thread::current().name().unwrap().to_owned();
+    let test_name = thread::current().name().unwrap().to_owned();
     thread::scope(|scope| {
         for _ in 0..8 {
-            let builder = thread::Builder::new().name(test.clone());
+            let builder = thread::Builder::new().name(test_name.clone());
             builder.spawn_scoped(scope, take_cases).unwrap();
         }
     });

@@ -15,7 +15,7 @@ use tokio::net::TcpSocket;
 
 use crate::server::{Fault, Files, Request, Server};
 use crate::snapshots::{Made, NEXT_EVENT, make};
-use crate::{each_of, fetch_to, options};
+use crate::{fetch_to, for_each_parallel, options};
 
 const OLDER: u32 = 7;
 const NEWEST: u32 = 8;
@@ -203,7 +203,7 @@ fn fetch_takes_the_same_epoch_whatever_failing_sources_are_added() {
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("bound");
     let refusing = socket.local_addr().expect("an address");
 
-    each_of(&mixes, |mix| {
+    for_each_parallel(&mixes, |mix| {
         let mut servers = Vec::new();
         let mut urls = Vec::new();
         for source in mix {
@@ -279,7 +279,7 @@ fn fetch_does_not_wait_for_a_snapshot_that_a_store_does_not_list() {
 }
 
 #[test]
-fn fetch_finds_a_blob_in_a_directory_beside_a_failing_aggregator() {
+fn fetch_finds_a_blob_in_a_directory_despite_a_failing_aggregator() {
     let (mut options, _servers) =
         start_all(&[(Kind::Aggregator, State::FailsAlways(Fault::Missing))]);
     let dir = tempfile::tempdir().expect("a directory");
@@ -295,7 +295,7 @@ fn fetch_finds_a_blob_in_a_directory_beside_a_failing_aggregator() {
 }
 
 #[test]
-fn fetch_calls_a_snapshot_too_old_beside_a_source_that_lacks_it() {
+fn fetch_reports_a_too_old_snapshot_even_if_another_source_lacks_it() {
     let (mut options, _servers) = start_all(&[
         (Kind::UnmarkedAggregator, State::Healthy),
         (Kind::Aggregator, State::FailsAlways(Fault::Missing)),

@@ -10,7 +10,7 @@ use snapshot_transport::FetchError;
 
 use crate::server::{Fault, Files, Server};
 use crate::snapshots::{Made, made, make};
-use crate::{each_of, fetch_to, options};
+use crate::{fetch_to, for_each_parallel, options};
 
 /// Fetches from the one mirror `source`, and asserts that `made` arrives.
 #[track_caller]
@@ -25,7 +25,7 @@ fn arrives(made: &Made, source: &str, case: &str) {
 }
 
 #[test]
-fn answers_that_are_right_in_their_way_deliver() {
+fn fetch_accepts_chunked_bodies_and_unusual_range_responses() {
     let small = make(9, 10);
     let faults = [
         Fault::Chunked,
@@ -34,7 +34,7 @@ fn answers_that_are_right_in_their_way_deliver() {
         Fault::Block(300_000),
         Fault::StrictRange,
     ];
-    each_of(&faults, |fault| {
+    for_each_parallel(&faults, |fault| {
         // The small snapshot ends before the first range does.
         for made in [made(), &small] {
             let server = Server::start(made.files.clone(), move |_| fault);
@@ -44,7 +44,7 @@ fn answers_that_are_right_in_their_way_deliver() {
 }
 
 #[test]
-fn what_comes_compressed_is_read_although_nobody_asked_for_that() {
+fn fetch_decodes_unrequested_compression() {
     let pack = |encoding: &str, bytes: &[u8]| {
         let (mut packed, level) = (Vec::new(), Compression::fast());
         let written = match encoding {
@@ -56,7 +56,7 @@ fn what_comes_compressed_is_read_although_nobody_asked_for_that() {
         written.expect("in memory");
         packed
     };
-    each_of(&["gzip", "deflate", "Deflate"], |encoding| {
+    for_each_parallel(&["gzip", "deflate", "Deflate"], |encoding| {
         for made in [made(), &make(9, 10)] {
             let files = made.files.iter();
             let files = files.map(|(name, file)| (name.clone(), pack(encoding, file)));
@@ -68,7 +68,7 @@ fn what_comes_compressed_is_read_although_nobody_asked_for_that() {
 }
 
 #[test]
-fn a_blob_whose_length_nobody_says_is_fetched() {
+fn fetch_accepts_a_blob_without_content_length() {
     for made in [made(), &make(9, 10)] {
         let blob = (format!("v1/blobs/{}", made.blob_id), made.bytes.clone());
         let server = Server::start(Files::from([blob]), |_| Fault::Chunked);
@@ -84,7 +84,7 @@ fn a_blob_whose_length_nobody_says_is_fetched() {
 }
 
 #[test]
-fn the_query_of_an_address_goes_with_every_file_and_is_never_shown() {
+fn fetch_sends_the_url_query_for_every_file_and_never_prints_it() {
     let made = made();
     let server = Server::start(made.files.clone(), |request| match &*request.query {
         "sig=s3cret" => Fault::Nothing,
@@ -111,7 +111,7 @@ fn the_query_of_an_address_goes_with_every_file_and_is_never_shown() {
 }
 
 #[test]
-fn a_page_is_quoted_whatever_its_form() {
+fn fetch_error_quotes_a_web_page_in_any_format() {
     let made = made();
     let mut utf16 = vec![0xff, 0xfe];
     utf16.extend(
@@ -145,7 +145,7 @@ fn a_page_is_quoted_whatever_its_form() {
 }
 
 #[test]
-fn a_login_page_is_called_that_and_the_next_mirror_is_asked() {
+fn fetch_reports_a_login_page_and_tries_the_next_mirror() {
     let made = made();
     let page = Server::start(made.files.clone(), |_| Fault::Page);
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
@@ -164,7 +164,7 @@ fn a_login_page_is_called_that_and_the_next_mirror_is_asked() {
 }
 
 #[test]
-fn lone_store_without_ranges_delivers_after_a_misleading_probe() {
+fn fetch_from_a_store_without_ranges_survives_a_misleading_probe() {
     // The snapshot takes more than one range.
     let made = make(9, 2000);
     for fault in [Fault::Busy(503), Fault::Missing, Fault::Nothing] {

@@ -89,7 +89,7 @@ fn fetch_takes_the_end_of_a_slow_stream_in_ranges() {
 }
 
 #[test]
-fn fetch_continues_a_cut_stream_in_ranges() {
+fn fetch_continues_a_truncated_stream_in_ranges() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
     let server = aggregator(&made, |request| match request.range {
         None => Fault::Cut,

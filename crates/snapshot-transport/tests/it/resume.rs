@@ -28,7 +28,7 @@ fn sent(server: &Server) -> usize {
 }
 
 #[test]
-fn what_is_there_is_verified_and_not_fetched_again() {
+fn resume_verifies_and_reuses_the_partial_download() {
     let made = made();
     let length = made.bytes.len();
     let mut half = made.bytes[..length / 2].to_vec();
@@ -68,7 +68,7 @@ fn what_is_there_is_verified_and_not_fetched_again() {
 }
 
 #[test]
-fn a_file_that_is_the_snapshot_already_is_enough_and_another_one_stays() {
+fn fetch_reuses_a_matching_output_and_replaces_others_only_if_allowed() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -92,7 +92,7 @@ fn a_file_that_is_the_snapshot_already_is_enough_and_another_one_stays() {
 }
 
 #[test]
-fn without_metadata_all_is_fetched_in_order_and_proven_at_the_end() {
+fn fetch_without_metadata_verifies_the_complete_download() {
     let made = made();
     let mut files = made.files.clone();
     files.retain(|name, _| !name.ends_with(".meta"));
@@ -123,7 +123,7 @@ fn without_metadata_all_is_fetched_in_order_and_proven_at_the_end() {
 }
 
 #[test]
-fn a_server_without_ranges_sends_all_of_it_again() {
+fn resume_starts_over_if_the_server_does_not_support_ranges() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Whole);
     for there in [0, made.bytes.len() / 2] {
@@ -160,7 +160,7 @@ fn fetch_slowly(path: &Path, meanwhile: impl Fn()) -> Result<(), FetchError> {
 }
 
 #[test]
-fn a_run_that_is_ended_after_the_last_byte_leaves_all_of_them_to_the_next() {
+fn resume_reuses_all_bytes_after_cancellation_during_verification() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.bin");
@@ -181,7 +181,7 @@ fn a_run_that_is_ended_after_the_last_byte_leaves_all_of_them_to_the_next() {
 }
 
 #[test]
-fn two_runs_cannot_write_the_same_file_and_one_that_is_ended_leaves_its_part() {
+fn fetch_locks_its_partial_file_and_keeps_it_when_cancelled() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.bin");
@@ -207,7 +207,7 @@ fn two_runs_cannot_write_the_same_file_and_one_that_is_ended_leaves_its_part() {
 }
 
 #[test]
-fn time_runs_out() {
+fn fetch_times_out_on_a_slow_mirror() {
     let made = made();
     let slow = Server::start(made.files.clone(), |request: &Request| {
         match request.path.ends_with(".bin") {
@@ -227,7 +227,7 @@ fn time_runs_out() {
 }
 
 #[test]
-fn the_snapshot_can_be_read_while_it_arrives() {
+fn prefix_reader_reads_the_snapshot_during_the_download() {
     let made = made();
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");

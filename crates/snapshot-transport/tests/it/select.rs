@@ -13,7 +13,7 @@ use crate::snapshots::{NEXT_EVENT, made, make, shards};
 use crate::{fetch_to, options};
 
 #[test]
-fn the_newest_epoch_whose_certificate_holds_is_taken_and_refusals_have_reasons() {
+fn find_selects_the_newest_certified_epoch_and_explains_rejections() {
     let (old, new) = (make(7, 100), make(8, 100));
     let mut files = old.files.clone();
     files.extend(new.files.clone());
@@ -69,7 +69,7 @@ fn the_newest_epoch_whose_certificate_holds_is_taken_and_refusals_have_reasons()
 }
 
 #[test]
-fn a_snapshot_that_ends_too_early_is_refused_before_the_download() {
+fn fetch_rejects_a_too_old_snapshot_before_downloading_it() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -95,7 +95,7 @@ fn a_snapshot_that_ends_too_early_is_refused_before_the_download() {
 }
 
 #[test]
-fn a_directory_and_an_aggregator_of_walrus_will_do() {
+fn fetch_works_from_a_directory_and_from_an_aggregator() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     for (name, bytes) in &made.files {
@@ -125,7 +125,7 @@ fn a_directory_and_an_aggregator_of_walrus_will_do() {
 }
 
 #[test]
-fn a_blob_that_no_catalog_lists_is_not_looked_for() {
+fn fetch_fails_and_leaves_no_file_for_an_unlisted_blob() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");

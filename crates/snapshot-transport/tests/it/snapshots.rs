@@ -1,4 +1,4 @@
-//! The snapshots of the tests with all files that a store has beside them, made once.
+//! Generates test snapshots, each with the catalog, metadata and certificate that a store serves.
 
 use std::io::Write as _;
 use std::num::NonZeroUsize;
@@ -17,16 +17,17 @@ pub(crate) use test_support::rows::header;
 
 use crate::server::Files;
 
-/// With few shards, even a small snapshot has several rows and pieces.
+/// With few shards, even a small snapshot spans several rows of the erasure-coding matrix, and is
+/// downloaded in several pieces.
 const SHARDS: u16 = 100;
 
-/// The event after every snapshot of the tests.
+/// The index of the first event after each test snapshot.
 pub(crate) const NEXT_EVENT: u64 = header(Epoch(0)).next_event_index;
 
 /// The event at which each snapshot was taken.
 pub(crate) const EVENT: EventId = header(Epoch(0)).event_id;
 
-/// A snapshot, and what proves it.
+/// A snapshot from [`make`], with the blob ID and the committee that can verify it.
 pub(crate) struct Made {
     pub(crate) bytes: Vec<u8>,
     pub(crate) blob_id: BlobId,
@@ -35,7 +36,7 @@ pub(crate) struct Made {
     pub(crate) files: Files,
 }
 
-/// A snapshot of some pieces.
+/// The default snapshot, which is generated once and shared. Its download takes several requests.
 pub(crate) fn made() -> &'static Made {
     static MADE: OnceLock<Made> = OnceLock::new();
     MADE.get_or_init(|| make(9, 90_000))
@@ -46,7 +47,7 @@ pub(crate) fn shards() -> ShardCount {
 }
 
 impl Made {
-    /// Its blob ID as the proof.
+    /// A proof that accepts only this snapshot's blob ID.
     pub(crate) fn pinned(&self) -> Proof {
         Proof::BlobId {
             blob_id: self.blob_id,
@@ -54,7 +55,7 @@ impl Made {
         }
     }
 
-    /// Its certificate as the proof.
+    /// A proof that requires a certificate from this snapshot's committee.
     pub(crate) fn certified(&self) -> Proof {
         Proof::Certificate {
             committees: vec![self.committee.clone()],
@@ -63,11 +64,13 @@ impl Made {
     }
 }
 
+/// Generates a certified snapshot of `epoch` with `rows` storage pools.
 pub(crate) fn make(epoch: u32, rows: u32) -> Made {
     let epoch = Epoch(epoch);
     let bytes = test_support::rows::snapshot(epoch, rows);
     let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
     file.write_all(&bytes).expect("written");
+
     let progress = Progress::new();
     let summary = verify_file_versioned(file.path(), &progress).expect("a sound snapshot");
     let scratch = std::env::temp_dir();
@@ -99,6 +102,7 @@ pub(crate) fn make(epoch: u32, rows: u32) -> Made {
     }
 }
 
+/// Signs a snapshot. Returns the certificate, and a committee in which the signer holds all shards.
 fn certify(
     summary: &Versioned<SnapshotSummary>,
     metadata: &snapshot_trust::BlobMetadata,

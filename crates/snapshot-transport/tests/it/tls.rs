@@ -21,7 +21,7 @@ use snapshot_trust::Network;
 use tempfile::TempDir;
 use test_support::scripted::{Request, answer, listen};
 
-use crate::publish::program::{fetching, publishing};
+use crate::publish::program::{fetch_command, publish_command};
 
 /// Creates a CA, and one certificate for each fault. All of them have the key `key`.
 const CERTIFICATES: &str = r"
@@ -111,7 +111,7 @@ fn send_alert(mut client: &TcpStream, alert: AlertDescription) -> io::Result<u64
 /// The error of a fetch from `address`. `authorities` is a variable with the trusted CAs.
 fn error_of(address: &str, authorities: Option<(&str, &Path)>) -> String {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut fetch = fetching(
+    let mut fetch = fetch_command(
         &format!("https://{address}"),
         &dir.path().join("fetched"),
         "",
@@ -141,7 +141,7 @@ fn tls_failure_names_its_cause_and_who_can_fix_it() {
 }
 
 #[test]
-fn tls_unknown_ca_names_a_variable_only_as_the_cause() {
+fn tls_unknown_ca_error_names_an_ssl_cert_variable_only_if_set() {
     let (Some(dir), Some(other)) = (certificates(), certificates()) else {
         return;
     };
@@ -274,7 +274,7 @@ fn tls_certificate_of_a_bucket_or_publisher_is_verified() {
     for store in ["s3://bucket", "walrus+https://ADDRESS"] {
         let publish = |address: &str| {
             // Any file can be published.
-            publishing(&ca, 9, &store.replace("ADDRESS", address), address)
+            publish_command(&ca, 9, &store.replace("ADDRESS", address), address)
                 .env("AWS_ENDPOINT_URL", format!("https://{address}"))
                 .env("SSL_CERT_FILE", &ca)
                 .output()

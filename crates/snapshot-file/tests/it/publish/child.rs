@@ -1,4 +1,6 @@
-//! Parts that a second process plays: this test binary, started again for one of them.
+//! Runs a scenario, such as "hold the lock", in a child process that a test can kill or restrict.
+//!
+//! The child is this test binary. It reports to its parent with messages on standard output.
 
 use std::env;
 use std::fs::{self, File, OpenOptions};
@@ -13,28 +15,35 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use snapshot_file::publish::{AtomicFile, Destination, Replace};
 use snapshot_file::with_causes;
 
-const PART: &str = "SNAPSHOT_STORE_TEST_PART";
-const TARGET: &str = "SNAPSHOT_STORE_TEST_TARGET";
-/// Starts a line of the child that is meant for its parent.
-const MARK: &str = "child says: ";
+/// The environment variable with the name of the scenario.
+const SCENARIO_VAR: &str = "SNAPSHOT_STORE_TEST_PART";
+/// The environment variable with the path that the scenario uses.
+const PATH_VAR: &str = "SNAPSHOT_STORE_TEST_TARGET";
+/// Distinguishes the messages for the parent from the output of the test harness.
+const MESSAGE_PREFIX: &str = "child says: ";
 
-/// A command that plays `part` on `path`, by way of `program` and its arguments if there are any.
-pub(crate) fn command(wrapper: &[&str], part: &str, path: &Path) -> Command {
-    command_of(&env::current_exe().unwrap(), wrapper, part, path)
+/// A command that runs `scenario` on `path`. `wrapper` is a program with its arguments that starts
+/// the child, such as `unshare`. It may be empty.
+pub(crate) fn command(wrapper: &[&str], scenario: &str, path: &Path) -> Command {
+    command_of(&env::current_exe().unwrap(), wrapper, scenario, path)
 }
 
-/// The same with another copy of this binary.
-pub(crate) fn command_of(binary: &Path, wrapper: &[&str], part: &str, path: &Path) -> Command {
-    let mut command = test_support::child_via(wrapper, binary, "publish::child::plays_its_part");
+/// Like [`command`], but runs `binary`, which is a copy of this test binary.
+pub(crate) fn command_of(binary: &Path, wrapper: &[&str], scenario: &str, path: &Path) -> Command {
+    let mut command = test_support::child_via(
+        wrapper,
+        binary,
+        "publish::child::child_process_runs_the_requested_scenario",
+    );
     command
-        .env(PART, part)
-        .env(TARGET, path)
+        .env(SCENARIO_VAR, scenario)
+        .env(PATH_VAR, path)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
     command
 }
 
-/// A child that plays its part until its standard input is closed or it is killed.
+/// A child process that is running a scenario.
 pub(crate) struct Running {
     pub(crate) child: Child,
     output: BufReader<ChildStdout>,
@@ -47,99 +56,101 @@ impl Running {
         Self { child, output }
     }
 
-    /// Waits for the next thing the child says; `None` if it ends without another word.
-    pub(crate) fn said(&mut self) -> Option<String> {
+    /// Waits for the child's next message. Returns `None` if the child exits first.
+    pub(crate) fn next_message(&mut self) -> Option<String> {
         for line in self.output.by_ref().lines() {
             let line = line.unwrap();
-            // The test harness may have begun the line.
-            if let Some((_, said)) = line.split_once(MARK) {
-                return Some(said.to_owned());
+            // The test harness may have printed the start of the line.
+            if let Some((_, message)) = line.split_once(MESSAGE_PREFIX) {
+                return Some(message.to_owned());
             }
         }
         None
     }
 
-    /// Lets the child end by itself.
+    /// Closes the child's standard input, and asserts that the child exits successfully.
     pub(crate) fn finish(mut self) {
         drop(self.child.stdin.take());
         assert!(self.child.wait().unwrap().success());
     }
 }
 
-fn say(what: &str) {
-    println!("{MARK}{what}");
+fn report(message: &str) {
+    println!("{MESSAGE_PREFIX}{message}");
 }
 
-fn until_parent_closes() {
+fn wait_until_stdin_closes() {
     io::stdin().read_to_end(&mut Vec::new()).unwrap();
 }
 
-/// Without a part to play, as in every ordinary run, there is nothing to do here.
+/// The entry point of the child. In an ordinary test run, no scenario is set and it does nothing.
 #[test]
-fn plays_its_part() {
-    let Ok(part) = env::var(PART) else {
+fn child_process_runs_the_requested_scenario() {
+    let Ok(scenario) = env::var(SCENARIO_VAR) else {
         return;
     };
-    let path = PathBuf::from(env::var_os(TARGET).unwrap());
-    match part.as_str() {
+    let path = PathBuf::from(env::var_os(PATH_VAR).unwrap());
+    match scenario.as_str() {
         "write and hang" => {
             let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
             file.append(&vec![7; 10 << 20]).unwrap();
-            say("written");
-            until_parent_closes();
+            report("written");
+            wait_until_stdin_closes();
         }
         "write under a fixed name and hang" => {
             let tmp = path.with_file_name("out.bin.tmp");
             let mut file = AtomicFile::create_as(&path, &tmp, Replace::Refuse).unwrap();
             file.append(&vec![7; 10 << 20]).unwrap();
-            say("written");
-            until_parent_closes();
+            report("written");
+            wait_until_stdin_closes();
         }
         "write 1 MiB" => {
             let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
             file.reserve(1 << 20).unwrap();
-            say(&with_causes(&file.append(&vec![7; 1 << 20]).unwrap_err()));
+            report(&with_causes(&file.append(&vec![7; 1 << 20]).unwrap_err()));
         }
         #[cfg(target_os = "linux")]
         "write without links" => {
-            forbid(&[libc::SYS_linkat], libc::EPERM);
-            forbid(&[libc::SYS_renameat2], libc::EINVAL);
+            fail_syscalls(&[libc::SYS_linkat], libc::EPERM);
+            fail_syscalls(&[libc::SYS_renameat2], libc::EINVAL);
             let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
             file.append(b"whole").unwrap();
-            say("written");
-            until_parent_closes();
-            say(&file
-                .commit()
-                .map_or_else(|it| with_causes(&it), |_| "published".to_owned()));
+            report("written");
+            wait_until_stdin_closes();
+            match file.commit() {
+                Ok(_) => report("published"),
+                Err(error) => report(&with_causes(&error)),
+            }
         }
         #[cfg(target_os = "linux")]
         "write at an offset after a sync" => {
             let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
             file.sync().unwrap();
             file.write_at(b"late", 0).unwrap();
-            forbid(&[libc::SYS_fsync], libc::EIO);
-            say(&format!("{:?}", file.commit()));
+            fail_syscalls(&[libc::SYS_fsync], libc::EIO);
+            report(&format!("{:?}", file.commit()));
         }
         "exchange a set" => super::set::exchange(&path),
-        "fill the disk" => fill(&path),
+        "fill the disk" => fill_disk(&path),
         "create" => match AtomicFile::create(&path, Replace::Refuse) {
-            Ok(_) => say("created"),
-            Err(error) => say(&with_causes(&error)),
+            Ok(_) => report("created"),
+            Err(error) => report(&with_causes(&error)),
         },
-        "name the destination" => say(&format!("{:?}", Destination::of(&path).unwrap())),
+        "name the destination" => report(&format!("{:?}", Destination::of(&path).unwrap())),
         "hold the lock" => {
             let _file = lock(&path);
-            say("locked");
-            until_parent_closes();
+            report("locked");
+            wait_until_stdin_closes();
         }
-        "ask for the holder" => say(&format!("{:?}", snapshot_file::lock::holder(&path))),
-        other => panic!("no such part: {other}"),
+        "ask for the holder" => report(&format!("{:?}", snapshot_file::lock::holder(&path))),
+        other => panic!("no such scenario: {other}"),
     }
 }
 
-/// Has these system calls fail from now on, as on a file system that does not know them.
+/// Makes these system calls fail with `errno` from now on, to simulate a limited or failing file
+/// system.
 #[cfg(target_os = "linux")]
-fn forbid(calls: &[i64], errno: i32) {
+fn fail_syscalls(calls: &[i64], errno: i32) {
     let rules = calls.iter().map(|call| (*call, Vec::new())).collect();
     let action = SeccompAction::Errno(errno.unsigned_abs());
     let architecture = env::consts::ARCH.try_into().unwrap();
@@ -148,21 +159,21 @@ fn forbid(calls: &[i64], errno: i32) {
     seccompiler::apply_filter(&filter).unwrap();
 }
 
-/// Writes to a file system of 1 MiB more than fits there.
-fn fill(path: &Path) {
+/// Writes to `path` until its file system of 1 MiB is full, and reports each error.
+fn fill_disk(path: &Path) {
     let mut file = AtomicFile::create(path, Replace::Refuse).unwrap();
-    say(&with_causes(&file.reserve(3 << 20).unwrap_err()));
+    report(&with_causes(&file.reserve(3 << 20).unwrap_err()));
     file.reserve(100 << 10).unwrap();
     let error = loop {
         if let Err(error) = file.append(&[7; 4096]) {
             break error;
         }
     };
-    say(&with_causes(&error));
-    say(&with_causes(&file.append(b"x").unwrap_err()));
-    say(&with_causes(&file.commit().unwrap_err()));
+    report(&with_causes(&error));
+    report(&with_causes(&file.append(b"x").unwrap_err()));
+    report(&with_causes(&file.commit().unwrap_err()));
     let left = fs::read_dir(path.parent().unwrap()).unwrap().count();
-    say(&format!("{left} files left"));
+    report(&format!("{left} files left"));
 }
 
 /// Takes the lock file at `path` as RocksDB does.

@@ -12,7 +12,7 @@ use super::child::{self, Running};
 use super::{make_fifo, output};
 
 #[test]
-fn files_devices_and_names_without_a_file_are_told_apart() {
+fn destination_distinguishes_files_devices_and_descriptors() {
     let (dir, path) = output();
     assert_eq!(
         Destination::of(Path::new("-")).unwrap(),
@@ -68,13 +68,13 @@ fn files_devices_and_names_without_a_file_are_told_apart() {
 }
 
 #[test]
-fn standard_output_is_known_by_any_name() {
+fn destination_detects_stdout_under_any_path() {
     let (dir, path) = output();
     symlink("/proc/self/fd/1", dir.path().join("link")).unwrap();
     for name in ["/dev/stdout", "/dev/fd/1", "link"] {
         let command = child::command(&[], "name the destination", &dir.path().join(name));
         let mut running = Running::start(command);
-        assert_eq!(running.said().as_deref(), Some("Stdout"), "{name}");
+        assert_eq!(running.next_message().as_deref(), Some("Stdout"), "{name}");
         running.finish();
     }
     // The very file that it was redirected to.
@@ -87,7 +87,7 @@ fn standard_output_is_known_by_any_name() {
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[test]
-fn standard_output_is_known_if_fstat_reports_another_inode_as_on_macos() {
+fn destination_detects_stdout_if_fstat_reports_another_inode() {
     const LIBRARY: &str = r#"
         #include <stdio.h>
         #include <sys/stat.h>
@@ -127,7 +127,7 @@ fn standard_output_is_known_if_fstat_reports_another_inode_as_on_macos() {
 }
 
 #[test]
-fn a_file_is_the_same_by_any_link() {
+fn is_same_file_detects_symlinks_and_hard_links() {
     let (dir, path) = output();
     let [link, hard, other] = ["link", "hard", "other"].map(|name| dir.path().join(name));
     assert!(!is_same_file(&path, &path));

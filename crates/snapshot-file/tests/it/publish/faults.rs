@@ -12,10 +12,10 @@ use super::child::{self, Running};
 use super::{UNFINISHED_NAMES, make_fifo, names, output};
 
 #[test]
-fn a_killed_run_leaves_nothing_and_one_with_a_fixed_name_its_leftover() {
+fn atomic_file_cleans_up_after_a_killed_run() {
     let (dir, path) = output();
     let mut running = Running::start(child::command(&[], "write and hang", &path));
-    assert_eq!(running.said().as_deref(), Some("written"));
+    assert_eq!(running.next_message().as_deref(), Some("written"));
     running.child.kill().unwrap();
     running.child.wait().unwrap();
     assert_eq!(names(dir.path()).len(), UNFINISHED_NAMES);
@@ -25,7 +25,7 @@ fn a_killed_run_leaves_nothing_and_one_with_a_fixed_name_its_leftover() {
 
     let part = "write under a fixed name and hang";
     let mut running = Running::start(child::command(&[], part, &path));
-    assert_eq!(running.said().as_deref(), Some("written"));
+    assert_eq!(running.next_message().as_deref(), Some("written"));
 
     // As long as it lives, no other run gets in its way.
     let tmp = dir.path().join("out.bin.tmp");
@@ -53,16 +53,16 @@ fn a_killed_run_leaves_nothing_and_one_with_a_fixed_name_its_leftover() {
 }
 
 #[test]
-fn a_file_system_without_links_and_special_renames_will_do() {
+fn atomic_file_works_without_linkat_and_renameat2() {
     for appears in [false, true] {
         let (dir, path) = output();
         let mut running = Running::start(child::command(&[], "write without links", &path));
-        assert_eq!(running.said().as_deref(), Some("written"));
+        assert_eq!(running.next_message().as_deref(), Some("written"));
         if appears {
             fs::write(&path, "of another").unwrap();
         }
         drop(running.child.stdin.take());
-        let said = running.said().unwrap();
+        let said = running.next_message().unwrap();
         assert_eq!(said.contains("already exists"), appears, "{said}");
         running.finish();
         assert_eq!(names(dir.path()), ["out.bin"]);
@@ -73,7 +73,7 @@ fn a_file_system_without_links_and_special_renames_will_do() {
 
 #[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
-fn output_has_no_name_at_any_time_before_commit() {
+fn atomic_file_is_anonymous_until_commit() {
     use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 
     let (dir, path) = output();
@@ -90,7 +90,7 @@ fn output_has_no_name_at_any_time_before_commit() {
 
 #[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
-fn output_in_append_only_directory_fails_at_once() {
+fn atomic_file_create_fails_in_an_append_only_directory() {
     let (dir, path) = output();
     let chattr = |change| {
         let changed = std::process::Command::new("chattr")
@@ -112,7 +112,7 @@ fn output_in_append_only_directory_fails_at_once() {
 }
 
 #[test]
-fn two_runs_with_one_output_do_not_mix() {
+fn atomic_file_rejects_the_second_of_two_concurrent_commits() {
     let (dir, path) = output();
     let mut first = AtomicFile::create(&path, Replace::Refuse).unwrap();
     first.append(b"first").unwrap();
@@ -127,12 +127,12 @@ fn two_runs_with_one_output_do_not_mix() {
 }
 
 #[test]
-fn a_file_longer_than_the_process_may_make_is_an_error_and_leaves_nothing() {
+fn atomic_file_reports_the_file_size_limit_and_leaves_nothing() {
     let (dir, path) = output();
     let wrapper = ["bash", "-c", "ulimit -f 100 && exec \"$0\" \"$@\""];
     let mut running = Running::start(child::command(&wrapper, "write 1 MiB", &path));
     assert_eq!(
-        running.said().unwrap(),
+        running.next_message().unwrap(),
         format!(
             "cannot write {}: it is larger than 102400 bytes, the file size limit of this process; \
              raise the limit (ulimit -f)",
@@ -144,7 +144,7 @@ fn a_file_longer_than_the_process_may_make_is_an_error_and_leaves_nothing() {
 }
 
 #[test]
-fn many_runs_at_once_leave_one_whole_output() {
+fn atomic_file_leaves_one_intact_output_with_concurrent_writers() {
     let (dir, path) = output();
     let runs: Vec<_> = (0..8_u8)
         .map(|run| {
@@ -173,7 +173,7 @@ fn many_runs_at_once_leave_one_whole_output() {
 }
 
 #[test]
-fn an_unfinished_file_that_was_taken_away_is_not_published() {
+fn commit_fails_if_the_temporary_file_was_replaced() {
     let (dir, path) = output();
     let tmp = dir.path().join("out.bin.tmp");
     let mut file = AtomicFile::create_as(&path, &tmp, Replace::Refuse).unwrap();
@@ -185,7 +185,7 @@ fn an_unfinished_file_that_was_taken_away_is_not_published() {
 }
 
 #[test]
-fn only_a_file_is_taken_for_a_leftover() {
+fn create_as_rejects_a_leftover_that_is_not_a_regular_file() {
     let (dir, path) = output();
     let tmp = dir.path().join("out.bin.tmp");
     let refused = || {
@@ -205,7 +205,7 @@ fn only_a_file_is_taken_for_a_leftover() {
 }
 
 #[test]
-fn a_full_disk_is_reported_with_what_is_free() {
+fn atomic_file_reports_free_space_when_the_disk_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let script = "mount -t tmpfs -o size=1m none \"$0\" && exec \"$@\"";
     let mount = dir.path().to_str().unwrap();
@@ -229,7 +229,7 @@ fn a_full_disk_is_reported_with_what_is_free() {
     }
     let path = dir.path().join("out.bin");
     let mut running = Running::start(child::command(&unshare, "fill the disk", &path));
-    let mut said = || running.said().unwrap();
+    let mut said = || running.next_message().unwrap();
     let name = path.display();
     assert_eq!(
         said(),
@@ -254,7 +254,7 @@ fn a_full_disk_is_reported_with_what_is_free() {
 }
 
 #[test]
-fn a_full_device_keeps_its_error_through_io_write() {
+fn atomic_file_passes_the_disk_full_error_through_io_write() {
     let mut full = AtomicFile::create(Path::new("/dev/full"), Replace::Refuse).unwrap();
     let error = full.write(b"x").unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
@@ -274,7 +274,7 @@ fn a_full_device_keeps_its_error_through_io_write() {
 }
 
 #[test]
-fn a_directory_without_permission_is_reported() {
+fn atomic_file_reports_a_directory_without_write_permission() {
     /// `nobody`, for a run as root, which may write anywhere.
     const NOBODY: u32 = 65_534;
 
@@ -296,7 +296,7 @@ fn a_directory_without_permission_is_reported() {
         "no permission to write {}: Permission denied (os error 13)",
         path.display()
     );
-    assert_eq!(running.said(), Some(expected));
+    assert_eq!(running.next_message(), Some(expected));
     running.finish();
     mode(dir.path(), 0o755);
 }
@@ -308,14 +308,14 @@ fn write_at_after_a_sync_is_synced_before_the_file_appears() {
     let part = "write at an offset after a sync";
     let mut running = Running::start(child::command(&[], part, &path));
     // The child's second sync fails, which shows that there is one.
-    let result = running.said().unwrap();
+    let result = running.next_message().unwrap();
     assert!(result.starts_with("Err(Sync {"), "{result}");
     running.finish();
     assert!(names(dir.path()).is_empty());
 }
 
 #[test]
-fn write_at_that_failed_prevents_the_commit() {
+fn write_at_failure_prevents_the_commit() {
     let (dir, path) = output();
     let file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.write_at(b"too far", 1 << 63).unwrap_err();

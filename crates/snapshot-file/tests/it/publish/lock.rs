@@ -9,7 +9,7 @@ use super::child::{self, Running};
 use super::names;
 
 #[test]
-fn nobody_holds_a_database_without_a_lock_or_with_a_free_one() {
+fn lock_holder_distinguishes_absent_and_free_locks() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(holder(dir.path()).unwrap(), LockState::Absent);
     assert!(names(dir.path()).is_empty(), "nothing is created");
@@ -27,12 +27,12 @@ fn nobody_holds_a_database_without_a_lock_or_with_a_free_one() {
 }
 
 #[test]
-fn a_process_that_holds_the_lock_is_named_until_it_ends() {
+fn lock_holder_reports_the_pid_until_the_process_exits() {
     let dir = tempfile::tempdir().unwrap();
     let lock = dir.path().join("LOCK");
     for killed in [false, true] {
         let mut running = Running::start(child::command(&[], "hold the lock", &lock));
-        assert_eq!(running.said().as_deref(), Some("locked"));
+        assert_eq!(running.next_message().as_deref(), Some("locked"));
         let pid = Some(running.child.id());
         // Asking does not take it away.
         for _ in 0..2 {
@@ -49,7 +49,7 @@ fn a_process_that_holds_the_lock_is_named_until_it_ends() {
 }
 
 #[test]
-fn the_lock_of_this_process_is_seen_and_survives_the_question() {
+fn lock_holder_detects_our_own_lock_without_releasing_it() {
     let dir = tempfile::tempdir().unwrap();
     let file = child::lock(&dir.path().join("LOCK"));
     let own = LockState::Held {
@@ -59,7 +59,7 @@ fn the_lock_of_this_process_is_seen_and_survives_the_question() {
 
     let ask = || {
         let mut running = Running::start(child::command(&[], "ask for the holder", dir.path()));
-        let said = running.said().unwrap();
+        let said = running.next_message().unwrap();
         running.finish();
         said
     };

@@ -65,7 +65,7 @@ const ASIDE: usize = 4;
 const LAST_NAMED: usize = 7;
 
 #[test]
-fn each_step_is_told_once() {
+fn file_set_reports_each_step_once() {
     let (_dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     let mut steps = Vec::new();
@@ -80,7 +80,7 @@ fn each_step_is_told_once() {
 }
 
 #[test]
-fn a_set_appears_as_a_whole_and_replaces_another_only_if_allowed() {
+fn file_set_appears_complete_and_replaces_only_if_allowed() {
     let (dir, path) = output();
     let set = begin(&path, Replace::Refuse, "old").unwrap();
     assert_eq!(names(dir.path()), [".out.bin.chunks.tmp"]);
@@ -99,7 +99,7 @@ fn a_set_appears_as_a_whole_and_replaces_another_only_if_allowed() {
 }
 
 #[test]
-fn a_file_that_appears_in_between_is_not_replaced() {
+fn file_set_does_not_replace_a_concurrently_created_file() {
     let (dir, path) = output();
     let set = begin(&path, Replace::Refuse, "new").unwrap();
     fs::write(dir.path().join("b"), "another's").unwrap();
@@ -109,7 +109,7 @@ fn a_file_that_appears_in_between_is_not_replaced() {
 }
 
 #[test]
-fn a_step_that_fails_leaves_the_old_set() {
+fn file_set_keeps_the_old_files_if_any_step_fails() {
     for at in 0..STEPS.len() {
         let (dir, path) = output();
         write(&path, Replace::Refuse, "old").unwrap();
@@ -129,7 +129,7 @@ fn a_step_that_fails_leaves_the_old_set() {
     }
 }
 
-/// The part of a child: replaces a set, and waits for its end at one step.
+/// Runs in a child process: replaces a set, but blocks at the step in [`STOP`] until it is killed.
 pub(crate) fn exchange(path: &Path) {
     let stop: usize = env::var(STOP).unwrap().parse().unwrap();
     let mut told = 0;
@@ -151,13 +151,13 @@ fn killed_at(stop: usize, path: &Path) {
     let mut command = child::command(&[], "exchange a set", path);
     command.env(STOP, stop.to_string());
     let mut running = Running::start(command);
-    assert_eq!(running.said().as_deref(), Some("stopped"));
+    assert_eq!(running.next_message().as_deref(), Some("stopped"));
     running.child.kill().unwrap();
     running.child.wait().unwrap();
 }
 
 #[test]
-fn a_kill_at_any_step_mixes_nothing_and_the_next_run_has_the_old_set_or_the_new() {
+fn file_set_recovers_all_old_or_all_new_files_after_a_kill() {
     for stop in 0..STEPS.len() {
         let (dir, path) = output();
         write(&path, Replace::Refuse, "old").unwrap();
@@ -178,7 +178,7 @@ fn a_kill_at_any_step_mixes_nothing_and_the_next_run_has_the_old_set_or_the_new(
 }
 
 #[test]
-fn a_killed_first_set_is_no_obstacle() {
+fn file_set_can_be_written_after_its_first_writer_was_killed() {
     let (dir, path) = output();
     // Two of three are in place.
     killed_at(LAST_NAMED, &path);
@@ -188,7 +188,7 @@ fn a_killed_first_set_is_no_obstacle() {
 }
 
 #[test]
-fn what_another_put_in_the_place_is_not_removed() {
+fn file_set_recovery_keeps_a_file_that_it_did_not_write() {
     let (dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     killed_at(LAST_NAMED, &path);
@@ -208,7 +208,7 @@ fn what_another_put_in_the_place_is_not_removed() {
 }
 
 #[test]
-fn two_runs_do_not_make_one_set() {
+fn file_set_rejects_a_second_concurrent_writer() {
     let (dir, path) = output();
     let first = begin(&path, Replace::Refuse, "first").unwrap();
     let error = write(&path, Replace::Allow, "second").unwrap_err();
@@ -218,7 +218,7 @@ fn two_runs_do_not_make_one_set() {
 }
 
 #[test]
-fn a_directory_that_is_no_stage_is_refused_and_stays() {
+fn file_set_rejects_and_keeps_unrelated_data_at_its_staging_path() {
     let stage = |path: &Path| path.with_file_name(".out.bin.chunks.tmp");
     let make: [fn(PathBuf); 5] = [
         |stage| fs::write(stage, "a file").unwrap(),
@@ -256,7 +256,7 @@ fn a_directory_that_is_no_stage_is_refused_and_stays() {
 }
 
 #[test]
-fn what_is_no_file_is_not_moved_aside() {
+fn file_set_does_not_replace_a_directory_symlink_or_fifo() {
     let (dir, path) = output();
     let other = tempfile::NamedTempFile::new().unwrap();
     let make: [&dyn Fn(&Path); 3] = [
@@ -274,7 +274,7 @@ fn what_is_no_file_is_not_moved_aside() {
 }
 
 #[test]
-fn others_that_a_set_replaces_go_with_the_old_files_and_come_back_with_them() {
+fn replace_too_removes_the_extra_file_only_if_publish_succeeds() {
     let (dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     let other = dir.path().join("other");

@@ -10,21 +10,21 @@ use tempfile::TempDir;
 use test_support::sweep;
 
 use super::common::{Read, Sample, assert_complete, exchange, get, request};
-use super::program::{fetching, publishing, sent};
+use super::program::{fetch_command, publish_command, run_publish};
 use super::proxy::Proxy;
 use super::servers::{Server, moto, rclone};
 use crate::server::{self as web, Fault};
 use crate::snapshots::made;
 
-pub(super) const TO: &str = "s3://snapshots/mainnet";
+pub(super) const BUCKET_URL: &str = "s3://snapshots/mainnet";
 
-/// The ID of a key, and the key.
+/// The access key ID and the secret key, in the format of rclone's `--auth-key`.
 pub(super) const KEY: Option<&str> = Some("key,secret");
 
 /// More than two parts of an upload.
 const SIZE: usize = 20 << 20;
 
-/// An S3 server with an empty bucket, and a function that reads files under the prefix of [`TO`].
+/// An S3 server with an empty bucket, and a function that reads files under [`BUCKET_URL`].
 pub(super) struct Bucket {
     pub(super) server: Server,
     read: Box<Read>,
@@ -38,7 +38,7 @@ impl Bucket {
     }
 }
 
-/// An S3 server by `rclone`. With a key, it accepts no other one.
+/// Starts rclone's S3 server. It requires `key` if one is given, and is otherwise open to all.
 pub(super) fn on_disk(key: Option<&str>) -> Option<Bucket> {
     let dir = tempfile::tempdir().expect("a directory");
     let bucket = dir.path().join("snapshots");
@@ -69,11 +69,18 @@ fn in_memory() -> Option<Bucket> {
 }
 
 #[test]
-fn a_snapshot_is_sent_once_to_each_s3() {
+fn publish_to_s3_uploads_a_snapshot_only_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), SIZE, 1);
     for bucket in [on_disk(KEY), in_memory()].into_iter().flatten() {
-        let publish = || sent(&mut publishing(&sample.path, 7, TO, &bucket.server.address));
+        let publish = || {
+            run_publish(&mut publish_command(
+                &sample.path,
+                7,
+                BUCKET_URL,
+                &bucket.server.address,
+            ))
+        };
         assert_eq!(publish(), 3);
         assert_eq!(assert_complete(&bucket.read, &[&sample]), [Epoch(7)]);
         assert_eq!(publish(), 0);
@@ -88,7 +95,7 @@ fn publish_to_s3_tells_caches_to_revalidate() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let address = &bucket.server.address;
-    sent(&mut publishing(&sample.path, 7, TO, address));
+    run_publish(&mut publish_command(&sample.path, 7, BUCKET_URL, address));
 
     for name in [
         "catalog.json",
@@ -107,10 +114,10 @@ fn publish_to_s3_sets_and_clears_the_out_of_order_marker() {
     let sample = Sample::new(dir.path(), 1000, 1);
     for bucket in [on_disk(KEY), in_memory()].into_iter().flatten() {
         for (epoch, is_marked) in [(11, false), (10, true), (12, false)] {
-            sent(&mut publishing(
+            run_publish(&mut publish_command(
                 &sample.path,
                 epoch,
-                TO,
+                BUCKET_URL,
                 &bucket.server.address,
             ));
             assert_eq!((bucket.read)("10/OUT_OF_ORDER").is_some(), is_marked);
@@ -119,13 +126,18 @@ fn publish_to_s3_sets_and_clears_the_out_of_order_marker() {
 }
 
 #[test]
-fn a_snapshot_comes_back_from_each_s3() {
+fn fetch_from_s3_returns_the_published_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let (path, fetched) = (dir.path().join("made"), dir.path().join("fetched"));
     fs::write(&path, &made().bytes).expect("written");
     for bucket in [on_disk(KEY), in_memory()].into_iter().flatten() {
-        sent(&mut publishing(&path, 9, TO, &bucket.server.address));
-        let ended = fetching(TO, &fetched, &bucket.server.address).status();
+        run_publish(&mut publish_command(
+            &path,
+            9,
+            BUCKET_URL,
+            &bucket.server.address,
+        ));
+        let ended = fetch_command(BUCKET_URL, &fetched, &bucket.server.address).status();
         assert!(ended.expect("started").success());
         assert!(fs::read(&fetched).expect("read") == made().bytes);
         fs::remove_file(&fetched).expect("removed");
@@ -133,7 +145,7 @@ fn a_snapshot_comes_back_from_each_s3() {
 }
 
 #[test]
-fn credentials_are_found_where_people_have_them() {
+fn s3_credentials_are_read_from_aws_profile_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let (path, fetched) = (dir.path().join("made"), dir.path().join("fetched"));
     fs::write(&path, &made().bytes).expect("written");
@@ -158,8 +170,8 @@ fn credentials_are_found_where_people_have_them() {
     for (bucket, home, variable, expected) in cases {
         let Some(bucket) = bucket else { continue };
         let address = &bucket.server.address;
-        sent(&mut publishing(&path, 9, TO, address));
-        let mut fetching = fetching(TO, &fetched, address);
+        run_publish(&mut publish_command(&path, 9, BUCKET_URL, address));
+        let mut fetching = fetch_command(BUCKET_URL, &fetched, address);
         for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
             fetching.env_remove(name);
         }
@@ -175,7 +187,7 @@ fn credentials_are_found_where_people_have_them() {
 }
 
 #[test]
-fn what_a_provider_refuses_is_not_asked_for_again_and_again() {
+fn s3_permanent_error_is_explained_and_not_retried() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("made");
     fs::write(&path, &made().bytes).expect("written");
@@ -210,8 +222,11 @@ fn what_a_provider_refuses_is_not_asked_for_again_and_again() {
         let address = &provider.address;
         // Each command has the largest total of requests that is permitted after it.
         for (mut command, most) in [
-            (publishing(&path, 9, TO, address), 1),
-            (fetching(TO, &dir.path().join("fetched"), address), 3),
+            (publish_command(&path, 9, BUCKET_URL, address), 1),
+            (
+                fetch_command(BUCKET_URL, &dir.path().join("fetched"), address),
+                3,
+            ),
         ] {
             let ended = command.output().expect("started");
             let stderr = String::from_utf8_lossy(&ended.stderr);
@@ -226,12 +241,13 @@ fn what_a_provider_refuses_is_not_asked_for_again_and_again() {
 }
 
 #[test]
-fn publishers_at_the_same_time_lose_no_entry() {
+fn publish_to_s3_keeps_the_entries_of_concurrent_writers() {
     let Some(bucket) = in_memory() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let epochs = 1..=6;
-    let start = |epoch| publishing(&sample.path, epoch, TO, &bucket.server.address).spawn();
+    let start =
+        |epoch| publish_command(&sample.path, epoch, BUCKET_URL, &bucket.server.address).spawn();
     let running: Vec<_> = epochs
         .clone()
         .map(|epoch| start(epoch).expect("started"))
@@ -244,16 +260,21 @@ fn publishers_at_the_same_time_lose_no_entry() {
 }
 
 #[test]
-fn whenever_it_is_killed_the_catalog_is_true_and_the_next_run_completes_it() {
+fn publish_to_s3_keeps_the_catalog_valid_and_can_rerun_when_killed() {
     // Like S3, moto discards a truncated request. rclone 1.73 stores it as the object.
     let Some(bucket) = in_memory() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), SIZE, 1);
     // The first publication also looks for files that the empty catalog may lack.
     let address = &bucket.server.address;
-    sent(&mut publishing(&sample.path, 1, TO, address));
+    run_publish(&mut publish_command(&sample.path, 1, BUCKET_URL, address));
     let all = Proxy::new(address, u64::MAX);
-    sent(&mut publishing(&sample.path, 2, TO, &all.address));
+    run_publish(&mut publish_command(
+        &sample.path,
+        2,
+        BUCKET_URL,
+        &all.address,
+    ));
     let total = all.passed.load(Ordering::SeqCst);
     // The snapshot has most of the bytes, and most requests come after it.
     let during = (0..4).map(|part| total * part / 4 + 100);
@@ -261,7 +282,7 @@ fn whenever_it_is_killed_the_catalog_is_true_and_the_next_run_completes_it() {
     let limits = during.chain(after).step_by(sweep::size(3, 1));
     for (epoch, limit) in (3..).zip(limits) {
         let proxy = Proxy::new(&bucket.server.address, limit);
-        let mut killed = publishing(&sample.path, epoch, TO, &proxy.address)
+        let mut killed = publish_command(&sample.path, epoch, BUCKET_URL, &proxy.address)
             .spawn()
             .expect("started");
         let stopped = proxy.stopped.recv_timeout(Duration::from_secs(120));
@@ -269,10 +290,10 @@ fn whenever_it_is_killed_the_catalog_is_true_and_the_next_run_completes_it() {
         killed.wait().expect("ended");
         assert!(stopped.is_ok(), "{limit} of {total} bytes were never sent");
         assert_complete(&bucket.read, &[&sample]);
-        sent(&mut publishing(
+        run_publish(&mut publish_command(
             &sample.path,
             epoch,
-            TO,
+            BUCKET_URL,
             &bucket.server.address,
         ));
         assert!(assert_complete(&bucket.read, &[&sample]).contains(&Epoch(epoch)));

@@ -1,4 +1,4 @@
-//! The files that these tests publish, and a check that a store has all that its catalog names.
+//! Sample files to publish, a check of a store against its catalog, and a minimal HTTP client.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -13,18 +13,18 @@ use snapshot_transport::{CATALOG, Catalog, DirectoryStore, Files, Options, Parce
 use snapshot_trust::{BlobMetadata, ShardCount};
 
 /// Options to publish without replacing anything.
-pub(crate) const NEW: Options = Options {
+pub(crate) const NO_REPLACE: Options = Options {
     replace: Replace::Refuse,
     dry_run: false,
 };
 
-/// An empty directory at `root`, as a store.
+/// Creates the directory `root`, and opens it as a store.
 pub(crate) fn empty_store(root: PathBuf, progress: &Progress) -> DirectoryStore<'_> {
     fs::create_dir(&root).expect("created");
     DirectoryStore::open(root, progress).expect("a store")
 }
 
-/// A file with its metadata for 100 shards. Stores do not care whether it is a snapshot.
+/// A file with its blob metadata for 100 shards. Stores do not care whether it is a snapshot.
 pub(crate) struct Sample {
     pub(crate) path: PathBuf,
     pub(crate) file: File,
@@ -57,6 +57,7 @@ impl Sample {
         }
     }
 
+    /// The argument for `publish` that presents this file as the uncertified snapshot of `epoch`.
     pub(crate) fn parcel(&self, epoch: u32) -> Parcel<'_> {
         Parcel {
             epoch: Epoch(epoch),
@@ -67,11 +68,11 @@ impl Sample {
     }
 }
 
-/// Reads a file of a store, if it is there.
+/// A function that reads a file of a store by name. It returns `None` if the file is missing.
 pub(crate) type Read = dyn Fn(&str) -> Option<Vec<u8>>;
 
-/// Asserts that the store has every file that its catalog names, and that each is one of `samples`.
-/// Returns the epochs.
+/// Asserts that a store has every file that its catalog lists, and that each snapshot is one of
+/// `samples`. `get` reads a file of the store. Returns the listed epochs.
 #[track_caller]
 pub(crate) fn assert_complete(
     get: &dyn Fn(&str) -> Option<Vec<u8>>,
@@ -86,8 +87,9 @@ pub(crate) fn assert_complete(
         let metadata = get(&files.metadata).expect("metadata that the catalog names");
         BlobMetadata::from_bytes(&metadata, entry.blob_id).expect("metadata of this blob");
         let snapshot = get(&files.snapshot).expect("a snapshot that the catalog names");
-        let mut samples = samples.iter();
-        let sample = samples.find(|it| it.metadata.blob_id() == entry.blob_id);
+        let sample = samples
+            .iter()
+            .find(|sample| sample.metadata.blob_id() == entry.blob_id);
         assert!(
             sample.expect("one of them").bytes == snapshot,
             "epoch {}",
@@ -108,7 +110,7 @@ pub(crate) fn request(method: &str, address: &str, path: &str) -> (u16, Vec<u8>)
     (status.expect("a status"), body)
 }
 
-/// As [`request`], with the status line and headers in place of the status.
+/// Sends a request, and returns the head (status line and headers) and body of the answer.
 pub(crate) fn exchange(method: &str, address: &str, path: &str) -> (String, Vec<u8>) {
     let mut connection = TcpStream::connect(address).expect("the server listens");
     // moto demands credentials, and accepts any.
@@ -117,17 +119,18 @@ pub(crate) fn exchange(method: &str, address: &str, path: &str) -> (String, Vec<
          Authorization: AWS4-HMAC-SHA256 Credential=key/20260101/us-east-1/s3/aws4_request\r\n\r\n"
     );
     connection.write_all(head.as_bytes()).expect("sent");
+
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).expect("received");
-    let end = answer
+    let head_end = answer
         .windows(4)
-        .position(|four| four == b"\r\n\r\n")
+        .position(|window| window == b"\r\n\r\n")
         .expect("a head");
-    let body = answer.split_off(end + 4);
+    let body = answer.split_off(head_end + 4);
     (String::from_utf8_lossy(&answer).into_owned(), body)
 }
 
-/// Reads a file from a server, if that has it.
+/// Downloads a file. Returns `None` if the server does not have it.
 pub(crate) fn get(address: &str, path: &str) -> Option<Vec<u8>> {
     match request("GET", address, path) {
         (200, body) => Some(body),

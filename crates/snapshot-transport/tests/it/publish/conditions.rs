@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use test_support::scripted::{self, Answer, Scripted};
 
-use super::buckets::TO;
+use super::buckets::BUCKET_URL;
 use super::common::Sample;
-use super::program::publishing;
+use super::program::publish_command;
 
 const LISTING: &str = "<ListBucketResult></ListBucketResult>";
 const UPLOAD: &str =
@@ -48,7 +48,7 @@ fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
         }
     });
 
-    let output = publishing(&sample.path, 7, TO, &server.host).output();
+    let output = publish_command(&sample.path, 7, BUCKET_URL, &server.host).output();
     let is_unconditional = |head: &String| {
         let head = head.to_lowercase();
         head.starts_with("put") && head.contains("catalog.json") && !head.contains("if-none-match")

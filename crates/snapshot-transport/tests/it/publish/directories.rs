@@ -8,21 +8,21 @@ use flate2::write::GzEncoder;
 use snapshot_file::Progress;
 use snapshot_transport::{Files, publish};
 
-use super::common::{NEW, Sample, empty_store};
-use super::program::{fetching, publishing};
+use super::common::{NO_REPLACE, Sample, empty_store};
+use super::program::{fetch_command, publish_command};
 use super::servers::{nginx, rclone};
 use crate::snapshots::made;
 use crate::{fetch_to, options};
 
 #[test]
-fn a_snapshot_comes_back_from_each_web_server() {
+fn published_directory_can_be_fetched_through_each_web_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("made");
     fs::write(&file, &made().bytes).expect("written");
     let root = dir.path().join("store");
     let progress = Progress::new();
     let store = empty_store(root.clone(), &progress);
-    publish(&store, &Sample::of(file).parcel(9), NEW).expect("published");
+    publish(&store, &Sample::of(file).parcel(9), NO_REPLACE).expect("published");
     // Some servers keep a compressed copy beside each file.
     let snapshot = root.join(Files::of(snapshot_format::Epoch(9)).snapshot);
     let packed = File::create(snapshot.with_extension("bin.gz")).expect("created");
@@ -55,7 +55,7 @@ fn a_snapshot_comes_back_from_each_web_server() {
 }
 
 #[test]
-fn a_site_that_has_a_page_for_every_address_is_told_from_a_mirror() {
+fn fetch_and_publish_quote_the_catch_all_page_of_a_website() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(server) = nginx(dir.path()) else {
         return;
@@ -74,8 +74,8 @@ fn a_site_that_has_a_page_for_every_address_is_told_from_a_mirror() {
     // Such an address may be that of a provider's console instead of its S3.
     fs::write(&path, "any").expect("written");
     for mut command in [
-        fetching("s3://a/b", &path, &site),
-        publishing(&path, 9, "s3://a/b", &site),
+        fetch_command("s3://a/b", &path, &site),
+        publish_command(&path, 9, "s3://a/b", &site),
     ] {
         let ended = command.output().expect("started");
         let stderr = String::from_utf8_lossy(&ended.stderr);

@@ -13,7 +13,7 @@ use snapshot_transport::{
     publish_invalid_blobs,
 };
 
-use super::common::{NEW, Sample, assert_complete, empty_store};
+use super::common::{NO_REPLACE, Sample, assert_complete, empty_store};
 
 /// A store that does `left` more operations, and then fails.
 struct Failing<'a> {
@@ -88,7 +88,7 @@ fn with_each_failure(
         let store = DirectoryStore::open(dir.path().to_path_buf(), &progress);
         let store = store.expect("a store");
         for epoch in 1..=3 {
-            publish(&store, &samples[0].parcel(epoch), NEW).expect("published");
+            publish(&store, &samples[0].parcel(epoch), NO_REPLACE).expect("published");
         }
         let read = |name: &str| store.read(name, usize::MAX).expect("read");
         let failing = Failing {
@@ -108,12 +108,15 @@ fn with_each_failure(
 }
 
 #[test]
-fn publishing_never_lists_what_is_not_there() {
+fn publish_keeps_the_catalog_valid_if_any_operation_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let [first, second] = [1, 2].map(|seed| Sample::new(dir.path(), 3_000_000, seed));
     let samples = [&first, &second];
     let publish_second = |epoch, replace| {
-        let options = Options { replace, ..NEW };
+        let options = Options {
+            replace,
+            ..NO_REPLACE
+        };
         let parcel = second.parcel(epoch);
         with_each_failure(&samples, &move |store| {
             publish(store, &parcel, options).map(|_| ())
@@ -126,27 +129,35 @@ fn publishing_never_lists_what_is_not_there() {
 }
 
 #[test]
-fn a_list_of_invalid_blobs_goes_with_the_snapshot_that_it_is_of() {
+fn publish_removes_the_invalid_blob_list_of_a_replaced_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let [first, second] = [1, 2].map(|seed| Sample::new(dir.path(), 1000, seed));
     let progress = Progress::new();
     let store = empty_store(dir.path().join("store"), &progress);
-    publish(&store, &first.parcel(1), NEW).expect("published");
+    publish(&store, &first.parcel(1), NO_REPLACE).expect("published");
     let list = InvalidBlobs::new(Epoch(1), Vec::new()).expect("a list");
-    publish_invalid_blobs(&store, &list, None, NEW).expect("published");
+    publish_invalid_blobs(&store, &list, None, NO_REPLACE).expect("published");
     let name = Files::of(Epoch(1)).list;
     let is_there = || store.read(&name, usize::MAX).expect("read").is_some();
-    publish(&store, &first.parcel(1), NEW).expect("published again");
+    publish(&store, &first.parcel(1), NO_REPLACE).expect("published again");
     assert!(is_there());
     let replace = Replace::Allow;
-    publish(&store, &second.parcel(1), Options { replace, ..NEW }).expect("replaced");
+    publish(
+        &store,
+        &second.parcel(1),
+        Options {
+            replace,
+            ..NO_REPLACE
+        },
+    )
+    .expect("replaced");
     assert!(!is_there());
     let catalog = store.catalog().expect("a catalog");
     assert_eq!(catalog.invalid_blobs(Epoch(1)), None);
 }
 
 #[test]
-fn pruning_never_lists_what_is_not_there() {
+fn prune_keeps_the_catalog_valid_if_any_operation_fails() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let prune = |store: &dyn Store| {

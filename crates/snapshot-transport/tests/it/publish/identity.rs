@@ -12,8 +12,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use test_support::scripted::{Request, answer, listen};
 
-use super::buckets::{KEY, TO, on_disk};
-use super::program::{fetching, publishing, sent};
+use super::buckets::{BUCKET_URL, KEY, on_disk};
+use super::program::{fetch_command, publish_command, run_publish};
 use crate::snapshots::made;
 
 /// The parameters that the service expects, as the library encodes them in an address.
@@ -56,7 +56,7 @@ fn certify(dir: &Path) -> bool {
 }
 
 #[test]
-fn an_authority_is_read_from_the_file_that_the_environment_names() {
+fn ca_certificates_are_read_from_ssl_cert_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let other = tempfile::tempdir().expect("a directory");
     if !certify(dir.path()) || !certify(other.path()) {
@@ -78,7 +78,7 @@ fn an_authority_is_read_from_the_file_that_the_environment_names() {
             "missing, which SSL_CERT_FILE names",
         ),
     ] {
-        let mut fetching = fetching(&service, &dir.path().join("fetched"), "");
+        let mut fetching = fetch_command(&service, &dir.path().join("fetched"), "");
         let ended = fetching.env("SSL_CERT_FILE", &file).output();
         let ended = ended.expect("started");
         let stderr = String::from_utf8_lossy(&ended.stderr);
@@ -121,7 +121,7 @@ fn token_service(dir: &Path) -> String {
 }
 
 #[test]
-fn a_web_identity_gets_credentials_of_its_role() {
+fn web_identity_token_is_exchanged_for_role_credentials() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(bucket) = on_disk(KEY).filter(|_| certify(dir.path())) else {
         return;
@@ -144,7 +144,7 @@ fn a_web_identity_gets_credentials_of_its_role() {
     write("home/.aws/config", &profile);
     let (made_at, fetched) = (dir.path().join("made"), dir.path().join("fetched"));
     fs::write(&made_at, &made().bytes).expect("written");
-    sent(&mut publishing(&made_at, 9, TO, address));
+    run_publish(&mut publish_command(&made_at, 9, BUCKET_URL, address));
 
     for (home, token, role, expected) in [
         ("", Some(&right), Some(role), Ok(())),
@@ -158,7 +158,7 @@ fn a_web_identity_gets_credentials_of_its_role() {
         ("", Some(&right), None, Err("set AWS_ROLE_ARN")),
         ("", Some(&missing), Some(role), Err("cannot read")),
     ] {
-        let mut fetching = fetching(TO, &fetched, address);
+        let mut fetching = fetch_command(BUCKET_URL, &fetched, address);
         fetching
             .env_remove("AWS_ACCESS_KEY_ID")
             .env_remove("AWS_SECRET_ACCESS_KEY")

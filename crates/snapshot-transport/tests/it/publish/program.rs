@@ -1,5 +1,5 @@
-//! Publishes to buckets and fetches from them in a process of its own, which reads its settings
-//! from the environment and can be killed.
+//! Publishes, fetches and verifies in a child process, so that a test can set its environment or
+//! kill it. The child is this test binary, which runs one of the `child_process_` tests.
 
 use std::env;
 use std::path::Path;
@@ -9,41 +9,48 @@ use snapshot_file::Progress;
 use snapshot_format::Epoch;
 use snapshot_transport::{BucketStore, Location, publish, verify_daily};
 
-use super::common::{NEW, Sample};
+use super::common::{NO_REPLACE, Sample};
 use super::walrus::send_file;
 use crate::snapshots::made;
 use crate::{fetch_to, options};
 
-const TO: &str = "TEST_PUBLISH_TO";
-const FILE: &str = "TEST_PUBLISH_FILE";
-const EPOCH: &str = "TEST_PUBLISH_EPOCH";
-const FETCH: &str = "TEST_FETCH_TO";
-const FROM: &str = "TEST_FETCH_FROM";
+// These environment variables pass the arguments to the child.
+const STORE_VAR: &str = "TEST_PUBLISH_TO";
+const FILE_VAR: &str = "TEST_PUBLISH_FILE";
+const EPOCH_VAR: &str = "TEST_PUBLISH_EPOCH";
+const OUTPUT_VAR: &str = "TEST_FETCH_TO";
+const SOURCE_VAR: &str = "TEST_FETCH_FROM";
 
-/// Publishes `file` to a bucket of the S3 at `endpoint`, or to a publisher of Walrus.
-pub(crate) fn publishing(file: &Path, epoch: u32, to: &str, endpoint: &str) -> Command {
-    let mut command = with_bucket("publishes_what_the_environment_says", endpoint);
-    command.env(TO, to).env(FILE, file);
-    command.env(EPOCH, epoch.to_string()).stdout(Stdio::piped());
+/// A command that publishes `file`. `to` is a bucket of the S3 server at `endpoint`, or a Walrus
+/// publisher.
+pub(crate) fn publish_command(file: &Path, epoch: u32, to: &str, endpoint: &str) -> Command {
+    let mut command = child_command("child_process_publishes", endpoint);
+    command.env(STORE_VAR, to).env(FILE_VAR, file);
+    command
+        .env(EPOCH_VAR, epoch.to_string())
+        .stdout(Stdio::piped());
     command
 }
 
-/// Fetches [`made`] from a bucket of the S3 at `endpoint`.
-pub(crate) fn fetching(from: &str, path: &Path, endpoint: &str) -> Command {
-    let mut command = with_bucket("fetches_what_the_environment_says", endpoint);
-    command.env(FROM, from).env(FETCH, path);
+/// A command that fetches the snapshot [`made`] to `path`. If `from` is a bucket, `endpoint` is its
+/// S3 server.
+pub(crate) fn fetch_command(from: &str, path: &Path, endpoint: &str) -> Command {
+    let mut command = child_command("child_process_fetches", endpoint);
+    command.env(SOURCE_VAR, from).env(OUTPUT_VAR, path);
     command
 }
 
-/// Verifies the snapshot of `epoch` in a bucket of the S3 at `endpoint`, if that is due.
-pub(crate) fn verifying(epoch: u32, bucket: &str, endpoint: &str) -> Command {
-    let mut command = with_bucket("verifies_what_the_environment_says", endpoint);
-    command.env(TO, bucket).env(EPOCH, epoch.to_string());
+/// A command that runs [`verify_daily`] on a bucket of the S3 server at `endpoint`.
+pub(crate) fn verify_command(epoch: u32, bucket: &str, endpoint: &str) -> Command {
+    let mut command = child_command("child_process_verifies", endpoint);
+    command
+        .env(STORE_VAR, bucket)
+        .env(EPOCH_VAR, epoch.to_string());
     command
 }
 
-/// Runs this test program with only the test `name`, and with the settings of a bucket.
-fn with_bucket(name: &str, endpoint: &str) -> Command {
+/// A command that runs only the test `name`, with the settings for the S3 server at `endpoint`.
+fn child_command(name: &str, endpoint: &str) -> Command {
     let mut command = test_support::child(&format!("publish::program::{name}"));
     command
         .env("AWS_ENDPOINT_URL", format!("http://{endpoint}"))
@@ -55,24 +62,26 @@ fn with_bucket(name: &str, endpoint: &str) -> Command {
     command
 }
 
-/// Runs the command, and returns the number of files that were sent.
+/// Runs a [`publish_command`], asserts that it succeeds, and returns the number of uploaded files.
 #[track_caller]
-pub(crate) fn sent(command: &mut Command) -> usize {
+pub(crate) fn run_publish(command: &mut Command) -> usize {
     let output = command.output().expect("started");
-    let text = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{text}{errors}");
-    let (_, rest) = text.split_once("sent=").expect("a number");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stdout}{stderr}");
+    let (_, rest) = stdout.split_once("sent=").expect("a number");
     rest.split_whitespace()
         .next()
-        .and_then(|it| it.parse().ok())
+        .and_then(|count| count.parse().ok())
         .expect("a number")
 }
 
-/// This tests nothing by itself: it is what [`publishing`] runs.
+/// The entry point for [`publish_command`]. It does nothing in an ordinary test run.
 #[test]
-fn publishes_what_the_environment_says() {
-    let (Ok(to), Ok(file), Ok(epoch)) = (env::var(TO), env::var(FILE), env::var(EPOCH)) else {
+fn child_process_publishes() {
+    let (Ok(to), Ok(file), Ok(epoch)) =
+        (env::var(STORE_VAR), env::var(FILE_VAR), env::var(EPOCH_VAR))
+    else {
         return;
     };
     let sample = Sample::of(file.into());
@@ -84,14 +93,14 @@ fn publishes_what_the_environment_says() {
     let progress = Progress::new();
     let store = BucketStore::open(&bucket, &progress, &|_| {}).expect("settings");
     let parcel = sample.parcel(epoch.parse().expect("a number"));
-    let published = publish(&store, &parcel, NEW).expect("published");
+    let published = publish(&store, &parcel, NO_REPLACE).expect("published");
     println!("sent={}", published.sent.len());
 }
 
-/// This tests nothing by itself: it is what [`fetching`] runs.
+/// The entry point for [`fetch_command`]. It does nothing in an ordinary test run.
 #[test]
-fn fetches_what_the_environment_says() {
-    let (Ok(from), Ok(path)) = (env::var(FROM), env::var(FETCH)) else {
+fn child_process_fetches() {
+    let (Ok(from), Ok(path)) = (env::var(SOURCE_VAR), env::var(OUTPUT_VAR)) else {
         return;
     };
     let (fetched, lost) = fetch_to(&options(&[from], made().pinned()), path.as_ref());
@@ -99,10 +108,10 @@ fn fetches_what_the_environment_says() {
     assert!(lost.is_empty(), "{lost:?}");
 }
 
-/// This tests nothing by itself: it is what [`verifying`] runs.
+/// The entry point for [`verify_command`]. It does nothing in an ordinary test run.
 #[test]
-fn verifies_what_the_environment_says() {
-    let (Ok(bucket), Ok(epoch)) = (env::var(TO), env::var(EPOCH)) else {
+fn child_process_verifies() {
+    let (Ok(bucket), Ok(epoch)) = (env::var(STORE_VAR), env::var(EPOCH_VAR)) else {
         return;
     };
     let progress = Progress::new();

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
-/// Passes bytes between clients and a server until there were `limit` of them.
+/// Forwards bytes between clients and a server, up to a total of `limit` bytes in both directions.
 pub(crate) struct Proxy {
     pub(crate) address: String,
-    /// Bytes that were to be passed, before and after the limit.
+    /// The number of bytes read for forwarding. It can exceed the limit.
     pub(crate) passed: Arc<AtomicU64>,
     /// Receives a message when the limit is reached.
     pub(crate) stopped: Receiver<()>,
@@ -20,12 +20,13 @@ impl Proxy {
     pub(crate) fn new(server: &str, limit: u64) -> Self {
         let passed = Arc::new(AtomicU64::new(0));
         let (sender, stopped) = mpsc::channel();
-        let (server, counter) = (server.to_owned(), Arc::clone(&passed));
+        let server = server.to_owned();
+        let counter = Arc::clone(&passed);
         let address = test_support::scripted::listen(move |client| {
             let server = TcpStream::connect(&server).expect("the server listens");
             thread::scope(|scope| {
-                scope.spawn(|| pass(&client, &server, &counter, limit, &sender));
-                pass(&server, &client, &counter, limit, &sender)
+                scope.spawn(|| forward(&client, &server, &counter, limit, &sender));
+                forward(&server, &client, &counter, limit, &sender)
             })
         });
         Self {
@@ -36,7 +37,8 @@ impl Proxy {
     }
 }
 
-fn pass(
+/// Forwards one direction of a connection. Notifies `stopped` when `passed` exceeds `limit`.
+fn forward(
     mut from: &TcpStream,
     mut to: &TcpStream,
     passed: &AtomicU64,

@@ -8,7 +8,7 @@ use snapshot_file::Progress;
 use snapshot_format::Epoch;
 use snapshot_transport::{CATALOG, Files, PIN, Store as _, prune, publish};
 
-use super::common::{NEW, Sample, assert_complete, empty_store};
+use super::common::{NO_REPLACE, Sample, assert_complete, empty_store};
 use crate::snapshots::make;
 
 /// A snapshot of `epoch` in `dir`, and its certificate.
@@ -21,14 +21,14 @@ fn certified_sample(dir: &Path, epoch: u32) -> (Sample, Vec<u8>) {
 }
 
 #[test]
-fn the_newest_the_pinned_and_the_last_certified_stay() {
+fn prune_keeps_the_newest_pinned_and_last_certified_snapshots() {
     let dir = tempfile::tempdir().expect("a directory");
     let (sample, certificate) = certified_sample(dir.path(), 4);
     let root = dir.path().join("store");
     let progress = Progress::new();
     let store = empty_store(root.clone(), &progress);
     for epoch in 1..=8 {
-        publish(&store, &sample.parcel(epoch), NEW).expect("published");
+        publish(&store, &sample.parcel(epoch), NO_REPLACE).expect("published");
     }
     fs::write(root.join("2").join(PIN), "").expect("pinned");
     // The certificate of epoch 3 is of another snapshot, and that of epoch 5 was cut, or is of a
@@ -75,7 +75,7 @@ fn the_newest_the_pinned_and_the_last_certified_stay() {
 }
 
 #[test]
-fn a_damaged_certified_snapshot_does_not_replace_a_sound_one() {
+fn prune_keeps_an_older_certified_snapshot_if_the_newest_is_corrupt() {
     let names = Files::of(Epoch(9));
     let made = [6, 7, 8, 9].map(|epoch| make(epoch, 2000));
     for name in [&names.snapshot, &names.metadata] {
@@ -111,7 +111,7 @@ fn a_damaged_certified_snapshot_does_not_replace_a_sound_one() {
 }
 
 #[test]
-fn what_lies_in_a_store_counts_when_its_catalog_was_lost() {
+fn prune_counts_the_stored_snapshots_after_the_catalog_is_lost() {
     let dir = tempfile::tempdir().expect("a directory");
     let (sample, certificate) = certified_sample(dir.path(), 2);
     let progress = Progress::new();
@@ -121,7 +121,7 @@ fn what_lies_in_a_store_counts_when_its_catalog_was_lost() {
         let root = dir.path().join(format!("store-{lost}"));
         let store = empty_store(root.clone(), &progress);
         for epoch in 1..=5 {
-            publish(&store, &sample.parcel(epoch), NEW).expect("published");
+            publish(&store, &sample.parcel(epoch), NO_REPLACE).expect("published");
             if epoch == 2 {
                 store.put(&certified, &certificate).expect("written");
             }
@@ -142,14 +142,14 @@ fn what_lies_in_a_store_counts_when_its_catalog_was_lost() {
 }
 
 #[test]
-fn what_is_listed_and_not_there_does_not_count() {
+fn prune_does_not_count_missing_or_truncated_snapshots() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let root = dir.path().join("store");
     let progress = Progress::new();
     let store = empty_store(root.clone(), &progress);
     for epoch in 1..=4 {
-        publish(&store, &sample.parcel(epoch), NEW).expect("published");
+        publish(&store, &sample.parcel(epoch), NO_REPLACE).expect("published");
     }
     fs::remove_dir_all(root.join("4")).expect("removed");
     fs::write(root.join(Files::of(Epoch(3)).snapshot), "").expect("emptied");

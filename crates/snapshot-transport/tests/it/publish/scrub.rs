@@ -9,9 +9,9 @@ use snapshot_file::Progress;
 use snapshot_format::Epoch;
 use snapshot_transport::{DirectoryStore, Files, Store as _, publish, verify_daily};
 
-use super::buckets::{KEY, TO, on_disk};
-use super::common::{NEW, Sample, assert_complete, empty_store};
-use super::program::{publishing, sent, verifying};
+use super::buckets::{BUCKET_URL, KEY, on_disk};
+use super::common::{NO_REPLACE, Sample, assert_complete, empty_store};
+use super::program::{publish_command, run_publish, verify_command};
 
 const EPOCH: Epoch = Epoch(7);
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -39,7 +39,7 @@ fn verify_daily_reads_a_snapshot_only_when_it_is_due() {
     publish(
         &store,
         &Sample::new(dir.path(), 1000, 1).parcel(EPOCH.0),
-        NEW,
+        NO_REPLACE,
     )
     .expect("published");
     let metadata = root.join(Files::of(EPOCH).metadata);
@@ -69,7 +69,7 @@ fn verify_daily_finds_a_changed_file_at_once() {
     let (root, progress) = (dir.path().join("store"), Progress::new());
     let store = empty_store(root.clone(), &progress);
     let sample = Sample::new(dir.path(), 1000, 1);
-    publish(&store, &sample.parcel(EPOCH.0), NEW).expect("published");
+    publish(&store, &sample.parcel(EPOCH.0), NO_REPLACE).expect("published");
 
     // A copy can keep the time of modification.
     let files = Files::of(EPOCH);
@@ -81,7 +81,7 @@ fn verify_daily_finds_a_changed_file_at_once() {
     assert!(root.join(&files.metadata).exists(), "a dry run removed it");
     assert!(!verify_daily(&store, EPOCH, false).expect("read"));
     assert_eq!(store.catalog().expect("a catalog").get(EPOCH), None);
-    publish(&store, &sample.parcel(EPOCH.0), NEW).expect("published");
+    publish(&store, &sample.parcel(EPOCH.0), NO_REPLACE).expect("published");
     assert!(verify_daily(&store, EPOCH, false).expect("read"));
     assert_complete(&move |name| fs::read(root.join(name)).ok(), &[&sample]);
 }
@@ -100,20 +100,27 @@ fn verify_daily_finds_silent_corruption_in_a_bucket_after_a_day() {
         let root = bucket.directory().join("snapshots/mainnet");
         let progress = Progress::new();
         let store = empty_store(root.clone(), &progress);
-        publish(&store, &sample.parcel(EPOCH.0), NEW).expect("published");
+        publish(&store, &sample.parcel(EPOCH.0), NO_REPLACE).expect("published");
         corrupt(&root.join(&files.snapshot));
         let published = SystemTime::now() - age;
         set_modified(&root.join(&files.snapshot), published);
         set_modified(&root.join(&files.metadata), published);
 
         let address = &bucket.server.address;
-        let output = verifying(EPOCH.0, TO, address).output().expect("started");
+        let output = verify_command(EPOCH.0, BUCKET_URL, address)
+            .output()
+            .expect("started");
         let expected = format!("intact={}", !is_found);
         let stdout = String::from_utf8_lossy(&output.stdout);
         assert!(stdout.contains(&expected), "{output:?}");
 
         if is_found {
-            sent(&mut publishing(&sample.path, EPOCH.0, TO, address));
+            run_publish(&mut publish_command(
+                &sample.path,
+                EPOCH.0,
+                BUCKET_URL,
+                address,
+            ));
             assert_complete(&move |name| fs::read(root.join(name)).ok(), &[&sample]);
         }
     }

@@ -1,7 +1,7 @@
-//! Starts real servers, each on a free port of this machine, and ends them with the test.
+//! Starts real servers, each on a free port of this machine, and stops them when the test ends.
 //!
-//! A test whose server is not installed says so and passes, except in CI: `.ci/run` installs all of
-//! them.
+//! If a server is not installed, its function returns `None` and the test is skipped. In CI the
+//! test fails instead, because `.ci/run` installs all servers.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -15,13 +15,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// How long a server may take to start.
-const PATIENCE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server that runs until this is dropped.
 pub(crate) struct Server {
     process: Child,
     /// The signal that stops the server.
-    stop: Signal,
+    stop_signal: Signal,
     /// Host and port, such as `127.0.0.1:8080`.
     pub(crate) address: String,
     /// The directory with the server's configuration.
@@ -30,13 +30,13 @@ pub(crate) struct Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let _ = kill_process(Pid::from_child(&self.process), self.stop);
+        let _ = kill_process(Pid::from_child(&self.process), self.stop_signal);
         let _ = self.process.wait();
     }
 }
 
-/// Runs `rclone serve` for a directory, with the protocol `http`, `webdav` or `s3`. The buckets of
-/// `s3` are the directories in it. Without a `key` it is open to all.
+/// Runs `rclone serve` for a directory, with the protocol `http`, `webdav` or `s3`. For `s3`, each
+/// subdirectory is a bucket. Without a `key`, the server requires no credentials.
 pub(crate) fn rclone(protocol: &str, key: Option<&str>, dir: &Path) -> Option<Server> {
     let mut command = Command::new("rclone");
     command.args(["serve", protocol, "--addr", "127.0.0.1:0", "--config", ""]);
@@ -58,22 +58,21 @@ pub(crate) fn moto() -> Option<Server> {
     })
 }
 
-/// Runs nginx for a directory. It also serves the directory below these paths, in ways that other
-/// servers have:
+/// Runs nginx for a directory. To imitate other servers, it also serves the directory under these
+/// paths:
 ///
-/// - `compressing`: through a proxy that has all compressed, whether its clients ask for that or
-///   not,
-/// - `packed`: with `FILE.gz` in place of each file that has one,
-/// - `signed`: only to those who give the query `sig=s3cret`,
-/// - `site`: with a page in place of what is not there.
+/// - `compressing` compresses every response, even if the client did not ask for compression.
+/// - `packed` sends `FILE.gz`, if it exists, instead of `FILE`.
+/// - `signed` requires the query `sig=s3cret`.
+/// - `site` sends a web page with status 200 for a missing file.
 pub(crate) fn nginx(dir: &Path) -> Option<Server> {
     let root = dir.display();
-    nginx_with(|port, own| {
+    nginx_with(|port, work_dir| {
         format!(
             r#"server {{
                 listen 127.0.0.1:{port}; root {root};
                 location /compressing/ {{
-                    proxy_pass http://unix:{own}/compressing:/;
+                    proxy_pass http://unix:{work_dir}/compressing:/;
                     proxy_http_version 1.1; proxy_set_header Accept-Encoding gzip;
                 }}
                 location /packed/ {{ alias {root}/; gzip_static always; }}
@@ -84,16 +83,16 @@ pub(crate) fn nginx(dir: &Path) -> Option<Server> {
                     return 200 "<!DOCTYPE html><title>Our site</title><p>Welcome";
                 }}
             }}
-            server {{ listen unix:{own}/compressing; root {root}; gzip on; gzip_types *; }}"#
+            server {{ listen unix:{work_dir}/compressing; root {root}; gzip on; gzip_types *; }}"#
         )
     })
 }
 
 /// Runs nginx as a cache for the URL `origin`, with further `directives`.
 pub(crate) fn nginx_cache(origin: &str, directives: &str) -> Option<Server> {
-    nginx_with(|port, own| {
+    nginx_with(|port, work_dir| {
         format!(
-            "proxy_cache_path {own}/cache keys_zone=blobs:1m;
+            "proxy_cache_path {work_dir}/cache keys_zone=blobs:1m;
             server {{
                 listen 127.0.0.1:{port};
                 location / {{ proxy_pass {origin}; proxy_cache blobs; proxy_cache_valid 200 206 \
@@ -103,25 +102,28 @@ pub(crate) fn nginx_cache(origin: &str, directives: &str) -> Option<Server> {
     })
 }
 
-/// Runs nginx with the `servers` for a port and a scratch directory.
+/// Runs nginx. `servers` receives the port and a scratch directory, and returns the `server` blocks
+/// of the configuration.
 fn nginx_with(servers: impl Fn(u16, &str) -> String) -> Option<Server> {
     let scratch = tempfile::tempdir().expect("a directory");
     // nginx cannot choose a free port by itself.
     let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     let port = port.expect("a free port").port();
-    let own = scratch.path().display().to_string();
-    let servers = servers(port, &own);
+
+    let work_dir = scratch.path().display().to_string();
+    let servers = servers(port, &work_dir);
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let paths = paths.map(|name| format!("{name}_temp_path {own}/{name};"));
+    let paths = paths.map(|name| format!("{name}_temp_path {work_dir}/{name};"));
     let paths = paths.join(" ");
     // As root, nginx needs the option `user`: by default it would run as a user who cannot read the
     // directory of a test.
     let configuration = format!(
-        "user root root; daemon off; pid {own}/pid; error_log stderr notice; events {{}}
+        "user root root; daemon off; pid {work_dir}/pid; error_log stderr notice; events {{}}
         http {{ access_log off; {paths} {servers} }}"
     );
     let file = scratch.path().join("nginx.conf");
     fs::write(&file, configuration).expect("written");
+
     let mut command = Command::new("nginx");
     command.args(["-e", "stderr", "-p"]).arg(scratch.path());
     let mut server = start(command.arg("-c").arg(file), &|line| {
@@ -129,13 +131,13 @@ fn nginx_with(servers: impl Fn(u16, &str) -> String) -> Option<Server> {
         is_ready.then(|| format!("127.0.0.1:{port}"))
     })?;
     // SIGKILL would leave the worker process running.
-    server.stop = Signal::TERM;
+    server.stop_signal = Signal::TERM;
     server._scratch = Some(scratch);
     Some(server)
 }
 
-/// Starts a server, and waits for the line that says where it listens.
-fn start(command: &mut Command, address: &dyn Fn(&str) -> Option<String>) -> Option<Server> {
+/// Starts a server, and waits until `parse_address` finds its address in a line of standard error.
+fn start(command: &mut Command, parse_address: &dyn Fn(&str) -> Option<String>) -> Option<Server> {
     let name = command.get_program().to_string_lossy().into_owned();
     let started = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut process = match started {
@@ -145,6 +147,7 @@ fn start(command: &mut Command, address: &dyn Fn(&str) -> Option<String>) -> Opt
             return None;
         }
     };
+
     let lines = BufReader::new(process.stderr.take().expect("piped")).lines();
     let (sender, receiver) = mpsc::channel();
     // The output is read to its end, as a server whose pipe is full would block.
@@ -153,14 +156,15 @@ fn start(command: &mut Command, address: &dyn Fn(&str) -> Option<String>) -> Opt
             let _ = sender.send(line);
         }
     });
+
     let mut lines = Vec::new();
     loop {
-        match receiver.recv_timeout(PATIENCE) {
+        match receiver.recv_timeout(START_TIMEOUT) {
             Ok(line) => {
-                if let Some(address) = address(&line) {
+                if let Some(address) = parse_address(&line) {
                     return Some(Server {
                         process,
-                        stop: Signal::KILL,
+                        stop_signal: Signal::KILL,
                         address,
                         _scratch: None,
                     });

@@ -12,7 +12,7 @@ use snapshot_trust::ShardCount;
 use test_support::scripted::{Answer, Request, listen};
 
 use super::common::Sample;
-use super::program::{publishing, sent};
+use super::program::{publish_command, run_publish};
 
 /// The publisher's own limit.
 const MAX_BODY: u64 = 10 << 20;
@@ -72,7 +72,7 @@ fn send(publisher: &Location, size: usize) -> Result<Stored, PublisherError> {
     send_file(publisher, &Sample::new(dir.path(), size, 1))
 }
 
-/// Has `publisher` store a file.
+/// Uploads `sample` to the Walrus publisher, to be stored for two epochs.
 pub(crate) fn send_file(publisher: &Location, sample: &Sample) -> Result<Stored, PublisherError> {
     let snapshot = Snapshot {
         file: &sample.file,
@@ -91,7 +91,7 @@ pub(crate) fn send_file(publisher: &Location, sample: &Sample) -> Result<Stored,
 }
 
 #[test]
-fn a_blob_is_stored_once_however_busy_the_publisher_is() {
+fn store_blob_retries_a_busy_publisher_and_stores_the_blob_once() {
     let busy = &[(504, ""), (429, ""), (503, r#"{"error":{"code":503}}"#)];
     let (publisher, asked) = publisher(100, busy);
     let stored = |is_new| Stored {
@@ -106,22 +106,22 @@ fn a_blob_is_stored_once_however_busy_the_publisher_is() {
 }
 
 #[test]
-fn the_token_of_the_environment_goes_to_the_publisher() {
+fn store_blob_sends_the_token_from_the_environment() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let (publisher, asked) = publisher(100, &[]);
     // Tokens may end with a line break, as in a file, and begin with the word that the header has
     // before them.
     for token in ["t0ken\n", "Bearer t0ken", " bearer  t0ken"] {
-        let mut publishing = publishing(&sample.path, 1, &publisher.to_string(), "");
-        sent(publishing.env("WALRUS_PUBLISHER_TOKEN", token));
+        let mut publishing = publish_command(&sample.path, 1, &publisher.to_string(), "");
+        run_publish(publishing.env("WALRUS_PUBLISHER_TOKEN", token));
     }
     let line = "PUT /v1/blobs?epochs=2&permanent=true HTTP/1.1 Bearer t0ken";
     assert_eq!(*asked.lock().expect("no panic"), [line; 3]);
 }
 
 #[test]
-fn a_publisher_that_nobody_runs_is_asked_once() {
+fn store_blob_reports_a_refused_connection() {
     let publisher: Location = "walrus+http://127.0.0.1:1/v1/blobs".parse().expect("one");
     assert_eq!(publisher.to_string(), "walrus+http://127.0.0.1:1");
     let error = send(&publisher, 1000).expect_err("nothing listens");
@@ -130,7 +130,7 @@ fn a_publisher_that_nobody_runs_is_asked_once() {
 }
 
 #[test]
-fn what_a_publisher_refuses_is_named() {
+fn store_blob_explains_each_publisher_failure() {
     let (limited, _) = publisher(100, &[]);
     let error = send(&limited, 11 << 20).expect_err("too large").to_string();
     assert!(error.contains("does not accept 11534336 bytes"), "{error}");
