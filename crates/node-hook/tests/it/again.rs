@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::common::probe::{Ask, Recorder};
+use crate::common::probe::{FnProbe, Recorder};
 use crate::common::{
     Node, boundary, files_like, flip, identity, names, truncate, write_rows, written,
 };
@@ -12,7 +12,7 @@ use crate::logs::logged;
 use node_hook::{EpochBoundary, Mode, Outcome, Stage, Step};
 
 #[tokio::test]
-async fn a_checkpoint_that_is_there_is_kept() {
+async fn replay_keeps_an_existing_checkpoint() {
     let node = Node::new();
     assert_eq!(
         node.hook(Mode::Checkpoint).boundary(7).await,
@@ -32,7 +32,7 @@ async fn a_checkpoint_that_is_there_is_kept() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_there_is_kept_without_another_checkpoint() {
+async fn replay_keeps_an_existing_snapshot_and_takes_no_checkpoint() {
     for is_started in [true, false] {
         let node = Node::new();
         assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
@@ -67,7 +67,7 @@ async fn a_snapshot_that_is_there_is_kept_without_another_checkpoint() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_missing_is_made_of_the_checkpoint_that_is_there() {
+async fn replay_writes_a_missing_snapshot_from_the_existing_checkpoint() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     assert_eq!(
@@ -101,7 +101,7 @@ async fn retention_waits_until_an_existing_snapshot_is_durable() {
 }
 
 #[tokio::test]
-async fn older_ones_go_when_the_boundary_comes_again() {
+async fn replay_removes_older_artifacts() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
@@ -149,7 +149,7 @@ async fn replaced(damage: impl FnOnce(&Path)) {
 }
 
 #[tokio::test]
-async fn a_checkpoint_is_replaced_that_is_empty() {
+async fn replay_replaces_an_empty_checkpoint() {
     replaced(|path| {
         fs::remove_dir_all(path).expect("removed");
         fs::create_dir(path).expect("made");
@@ -158,7 +158,7 @@ async fn a_checkpoint_is_replaced_that_is_empty() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_is_replaced_that_does_not_say_what_it_is() {
+async fn replay_replaces_a_checkpoint_without_a_valid_boundary_file() {
     replaced(|path| fs::remove_file(path.join("BOUNDARY")).expect("removed")).await;
     replaced(|path| fs::write(path.join("BOUNDARY"), "{}").expect("written")).await;
     replaced(|path| truncate(&path.join("BOUNDARY"), 1)).await;
@@ -189,7 +189,7 @@ async fn checkpoint_of_newer_software_is_neither_renamed_nor_removed_as_corrupt(
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_cannot_be_read_keeps_its_name() {
+async fn replay_leaves_an_unreadable_checkpoint_in_place() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -203,7 +203,7 @@ async fn a_checkpoint_that_cannot_be_read_keeps_its_name() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_is_replaced_that_lacks_a_file_of_any_column_family() {
+async fn replay_replaces_a_checkpoint_with_a_missing_or_truncated_sst() {
     for number in 0.. {
         let node = Node::new();
         assert_eq!(
@@ -222,7 +222,7 @@ async fn a_checkpoint_is_replaced_that_lacks_a_file_of_any_column_family() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_is_replaced_whose_manifest_is_damaged() {
+async fn replay_replaces_a_checkpoint_with_a_corrupt_manifest() {
     let manifest = |path: &Path| files_like(path, "MANIFEST-").remove(0);
     replaced(|path| fs::remove_file(manifest(path)).expect("removed")).await;
     // An unfinished last record alone costs no row; here tables are missing, too.
@@ -236,7 +236,7 @@ async fn a_checkpoint_is_replaced_whose_manifest_is_damaged() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_of_another_boundary_is_replaced() {
+async fn replay_replaces_a_checkpoint_of_another_boundary() {
     let other = EpochBoundary {
         event_index: 699,
         ..boundary(7)
@@ -261,7 +261,7 @@ async fn a_checkpoint_of_another_boundary_is_replaced() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_replaced_that_is_damaged_or_of_another_boundary() {
+async fn replay_replaces_a_corrupt_or_mismatched_snapshot() {
     let other = EpochBoundary {
         event_index: 699,
         ..boundary(7)
@@ -299,11 +299,11 @@ async fn a_snapshot_is_replaced_that_is_damaged_or_of_another_boundary() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_does_not_read_back_gets_no_name_and_costs_nothing() {
+async fn read_back_failure_keeps_the_checkpoint_and_the_older_snapshot() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(6).await, Outcome::Taken);
     let tmp = node.path("snapshot_epoch_7.bin.unfinished");
-    let damage = Ask(move |step, _: &Path| {
+    let damage = FnProbe(move |step, _: &Path| {
         if step == Step::ReadSnapshot {
             // As a bad disk would.
             let mut bytes = fs::read(&tmp)?;
@@ -323,7 +323,7 @@ async fn a_snapshot_that_does_not_read_back_gets_no_name_and_costs_nothing() {
 }
 
 #[test]
-fn what_is_in_the_way_and_not_ours_is_left_and_told() {
+fn boundary_reports_and_keeps_a_path_of_the_wrong_file_type() {
     let node = Node::new();
     fs::create_dir(node.directory()).expect("made");
     fs::write(node.path("checkpoint_epoch_7"), "a file").expect("written");

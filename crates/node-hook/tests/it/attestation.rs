@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::{env, fs};
 
-use crate::common::probe::{Ask, Recorder};
+use crate::common::probe::{FnProbe, Recorder};
 use crate::common::signer::{
-    Hand, SHARDS, key, only_blob_ids, signing, signing_as, signing_in, with_blob_ids,
+    MockSigner, SHARDS, key, only_blob_ids, signing, signing_as, signing_in, with_blob_ids,
 };
 use crate::common::{
-    Hook, Node, begin, boundary, database_options, deriving, families, identity, names, write_rows,
+    Hook, Node, begin, boundary, database_options, families, identity, names, names_while_hashing,
+    write_rows,
 };
 use node_hook::{BlobInfoSnapshotConfig, DIRECTORY, Mode, Network, Outcome, Step};
 use rustix::process::{Signal, getpid, kill_process};
@@ -68,7 +69,7 @@ fn require_attested(directory: &Path) {
 }
 
 #[tokio::test]
-async fn a_committee_that_knows_the_key_believes_it() {
+async fn attestation_is_accepted_by_a_committee_with_the_nodes_key() {
     let member = Member {
         name: "a node".into(),
         public_key: key().public_key(),
@@ -83,7 +84,7 @@ async fn a_committee_that_knows_the_key_believes_it() {
                 framing,
                 ..with_blob_ids(mode)
             };
-            let hook = signing_as(config, &node, Hand::Signs, None);
+            let hook = signing_as(config, &node, MockSigner::Signs, None);
             assert_eq!(hook.boundary(7).await, Outcome::Taken);
             require_attested(&node.directory());
             let document = fs::read(node.path(ATTESTATION)).expect("there");
@@ -99,13 +100,15 @@ async fn a_committee_that_knows_the_key_believes_it() {
 #[tokio::test]
 async fn attestation_with_an_unknown_field_is_not_overwritten() {
     let node = Node::new();
-    signing(&node, Mode::Live, Hand::Signs).boundary(7).await;
+    signing(&node, Mode::Live, MockSigner::Signs)
+        .boundary(7)
+        .await;
     let path = node.path(ATTESTATION);
     let written = fs::read_to_string(&path).expect("written");
     let newer = written.replacen('{', r#"{"future": 1,"#, 1);
     fs::write(&path, &newer).expect("written");
 
-    signing(&node, Mode::Live, Hand::Signs).start().await;
+    signing(&node, Mode::Live, MockSigner::Signs).start().await;
     assert_eq!(fs::read_to_string(&path).expect("still there"), newer);
 }
 
@@ -118,39 +121,39 @@ fn failures(hook: &Hook) -> f64 {
 }
 
 #[tokio::test]
-async fn a_signer_that_fails_or_panics_costs_the_attestation_until_the_next_start() {
+async fn attestation_is_retried_at_startup_after_a_signer_failure() {
     for mode in MODES {
-        for hand in [Hand::Fails, Hand::Panics] {
+        for signer in [MockSigner::Fails, MockSigner::Panics] {
             let node = Node::new();
-            let hook = signing(&node, mode, hand);
+            let hook = signing(&node, mode, signer);
             assert_eq!(hook.boundary(7).await, Outcome::Taken);
             assert_eq!(failures(&hook), 1.0);
             assert_eq!(node.names(), [SNAPSHOT, LIST]);
-            let hook = signing(&node, mode, Hand::Signs);
+            let hook = signing(&node, mode, MockSigner::Signs);
             hook.start().await;
             assert_eq!(failures(&hook), 0.0);
             require_attested(&node.directory());
 
             // Once it is there it stays.
             let first = identity(&node.path(ATTESTATION));
-            signing(&node, mode, Hand::Signs).start().await;
+            signing(&node, mode, MockSigner::Signs).start().await;
             assert_eq!(identity(&node.path(ATTESTATION)), first);
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signer_that_hangs_holds_up_neither_a_boundary_nor_the_end() {
+async fn signer_that_hangs_blocks_neither_boundary_nor_shutdown() {
     for mode in MODES {
         let node = Node::new();
-        let (hand, hangs, let_go) = Hand::hanging();
-        let hook = signing(&node, mode, hand);
+        let (signer, hangs, let_go) = MockSigner::hanging();
+        let hook = signing(&node, mode, signer);
         for epoch in [7, 8] {
             let outcome = hook.capture(boundary(epoch)).await;
             assert_eq!(outcome, Outcome::Taken);
             // It is never let go, and asked for the next snapshot all the same.
             hangs.recv().expect("asked to sign");
-            assert_eq!(node.names(), deriving(epoch));
+            assert_eq!(node.names(), names_while_hashing(epoch));
         }
         hook.hook.shutdown().await;
         assert_eq!(hook.failures(), 0.0);
@@ -159,11 +162,11 @@ async fn a_signer_that_hangs_holds_up_neither_a_boundary_nor_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_attestation_that_fails_as_the_node_stops_is_left_to_the_next_start() {
+async fn attestation_failure_during_shutdown_is_not_counted_and_is_retried() {
     let node = Node::new();
     let ((reached, is_reached), (fail, told)) = (mpsc::channel(), mpsc::channel::<()>());
     let told = Mutex::new(told);
-    let probe = Ask(move |step, path: &Path| {
+    let probe = FnProbe(move |step, path: &Path| {
         if step != Step::WriteSnapshot || !path.ends_with(ATTESTATION) {
             return Ok(());
         }
@@ -172,7 +175,7 @@ async fn an_attestation_that_fails_as_the_node_stops_is_left_to_the_next_start()
         Err(std::io::Error::other("injected"))
     });
     let config = with_blob_ids(Mode::Snapshot);
-    let hook = signing_as(config, &node, Hand::Signs, Some(Arc::new(probe)));
+    let hook = signing_as(config, &node, MockSigner::Signs, Some(Arc::new(probe)));
     let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
     is_reached.recv().expect("it is signed");
@@ -181,15 +184,17 @@ async fn an_attestation_that_fails_as_the_node_stops_is_left_to_the_next_start()
     drop(fail);
     shutdown.await;
     assert_eq!(failures(&hook), 0.0);
-    signing(&node, Mode::Snapshot, Hand::Signs).start().await;
+    signing(&node, Mode::Snapshot, MockSigner::Signs)
+        .start()
+        .await;
     require_attested(&node.directory());
 }
 
 #[tokio::test]
-async fn it_goes_with_its_snapshot() {
+async fn attestation_is_removed_with_its_snapshot_and_rewritten_if_corrupt() {
     for mode in MODES {
         let node = Node::new();
-        let hook = signing(&node, mode, Hand::Signs);
+        let hook = signing(&node, mode, MockSigner::Signs);
         assert_eq!(hook.boundary(6).await, Outcome::Taken);
         write_rows(&node.db, 400, 410);
         assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -211,23 +216,23 @@ async fn it_goes_with_its_snapshot() {
 
         // One that is damaged is written again.
         crate::common::flip(&node.path(ATTESTATION), 100);
-        signing(&node, mode, Hand::Signs).start().await;
+        signing(&node, mode, MockSigner::Signs).start().await;
         require_attested(&node.directory());
     }
 }
 
 #[tokio::test]
-async fn what_is_in_its_way_is_told_and_left() {
+async fn attestation_fails_and_keeps_a_directory_at_its_path() {
     let node = Node::new();
     fs::create_dir_all(node.path(ATTESTATION)).expect("made");
-    let hook = signing(&node, Mode::Live, Hand::Signs);
+    let hook = signing(&node, Mode::Live, MockSigner::Signs);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
     assert_eq!(failures(&hook), 1.0);
     assert!(node.path(ATTESTATION).is_dir());
 }
 
 #[tokio::test]
-async fn each_step_of_writing_it_may_fail_or_be_the_last() {
+async fn attestation_recovers_from_a_failure_or_crash_at_each_step() {
     const STEPS: [Step; 5] = [
         Step::WriteSnapshot,
         Step::SyncSnapshot,
@@ -240,7 +245,7 @@ async fn each_step_of_writing_it_may_fail_or_be_the_last() {
             let node = Node::new();
             let failed = Arc::new(AtomicU32::new(0));
             let (count, died) = (Arc::clone(&failed), Mutex::new(false));
-            let probe = Ask(move |step, path: &Path| {
+            let probe = FnProbe(move |step, path: &Path| {
                 let mut died = died.lock().expect("no panic");
                 if *died || (step == at && path.ends_with(ATTESTATION)) {
                     *died = is_last;
@@ -250,7 +255,7 @@ async fn each_step_of_writing_it_may_fail_or_be_the_last() {
                 Ok(())
             });
             let config = only_blob_ids(Mode::Snapshot);
-            let hook = signing_as(config, &node, Hand::Signs, Some(Arc::new(probe)));
+            let hook = signing_as(config, &node, MockSigner::Signs, Some(Arc::new(probe)));
             assert_eq!(hook.boundary(7).await, Outcome::Taken);
             assert!(node.names().contains(&SNAPSHOT.to_owned()));
             assert_eq!(failures(&hook), 1.0, "{at:?}");
@@ -263,7 +268,7 @@ async fn each_step_of_writing_it_may_fail_or_be_the_last() {
                 let is_there = node.names().contains(&ATTESTATION.to_owned());
                 assert_eq!(is_there, at == Step::SnapshotDone, "{at:?}");
             }
-            let hook = signing(&node, Mode::Snapshot, Hand::Signs);
+            let hook = signing(&node, Mode::Snapshot, MockSigner::Signs);
             hook.start().await;
             assert_eq!(failures(&hook), 0.0);
             require_attested(&node.directory());
@@ -274,7 +279,7 @@ async fn each_step_of_writing_it_may_fail_or_be_the_last() {
     assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
     let probe = Recorder::failing(Step::SyncSnapshot, 1);
     let config = with_blob_ids(Mode::Snapshot);
-    let hook = signing_as(config, &node, Hand::Signs, Some(probe.clone()));
+    let hook = signing_as(config, &node, MockSigner::Signs, Some(probe.clone()));
     hook.start().await;
     assert_eq!((probe.count(Step::SyncSnapshot), failures(&hook)), (2, 0.0));
     require_attested(&node.directory());
@@ -286,7 +291,7 @@ const CHILD: &str = "NODE_HOOK_TEST_STORAGE";
 /// name.
 async fn die(mode: Mode, at: Step, dir: &Path) {
     let node = Node::new_in(dir);
-    let probe = Ask(move |step, path: &Path| {
+    let probe = FnProbe(move |step, path: &Path| {
         if step == at && path.ends_with(ATTESTATION) {
             kill_process(getpid(), Signal::KILL)?;
         }
@@ -295,14 +300,14 @@ async fn die(mode: Mode, at: Step, dir: &Path) {
     let hook = signing_as(
         with_blob_ids(mode),
         &node,
-        Hand::Signs,
+        MockSigner::Signs,
         Some(Arc::new(probe)),
     );
     hook.boundary(7).await;
 }
 
 #[tokio::test]
-async fn a_node_that_is_killed_before_it_is_there_makes_it_at_the_next_start() {
+async fn attestation_is_written_at_startup_after_the_node_was_killed() {
     let cases = MODES.map(|mode| [Step::WriteSnapshot, Step::RenameSnapshot].map(|at| (mode, at)));
     let cases = cases.concat();
     if let Ok(child) = env::var(CHILD) {
@@ -310,7 +315,7 @@ async fn a_node_that_is_killed_before_it_is_there_makes_it_at_the_next_start() {
         let (mode, at) = cases[case.parse::<usize>().expect("a number")];
         return die(mode, at, dir.as_ref()).await;
     }
-    let test = "attestation::a_node_that_is_killed_before_it_is_there_makes_it_at_the_next_start";
+    let test = "attestation::attestation_is_written_at_startup_after_the_node_was_killed";
     for (case, (mode, at)) in cases.iter().enumerate() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut child = test_support::child(test);
@@ -324,7 +329,13 @@ async fn a_node_that_is_killed_before_it_is_there_makes_it_at_the_next_start() {
         let path = storage.join("db");
         let db = Db::open_cf_descriptors(&database_options(), path, families()).expect("opened");
         let store = Arc::new(RocksDbStore::new(Arc::new(db)));
-        let hook = signing_in(&storage, store, with_blob_ids(*mode), Hand::Signs, None);
+        let hook = signing_in(
+            &storage,
+            store,
+            with_blob_ids(*mode),
+            MockSigner::Signs,
+            None,
+        );
         hook.start().await;
         assert_eq!(failures(&hook), 0.0, "{mode:?} {at:?}");
         require_attested(&artifacts);

@@ -5,14 +5,15 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, mpsc};
 
-use crate::common::probe::{Ask, Gate};
-use crate::common::signer::{Hand, SHARDS, only_blob_ids, with_blob_ids};
-use crate::common::store::{Act, Wilful};
+use crate::common::probe::{FnProbe, Gate};
+use crate::common::signer::{MockSigner, SHARDS, only_blob_ids, with_blob_ids};
+use crate::common::store::{Act, FaultyStore};
 use crate::common::{
-    Hook, Node, begin, boundary, build, config, deriving, metric, scraped, write_rows, written,
+    Hook, Node, begin, boundary, build, config, metric, names_while_hashing, scraped, write_rows,
+    written,
 };
 use crate::logs::logged;
-use crate::misconfigured::told;
+use crate::misconfigured::config_error;
 use node_hook::{BlobInfoSnapshotConfig, Mode, Network, Outcome, Probe, SnapshotHook, Stage, Step};
 use snapshot_format::{BlobId, Framing};
 use snapshot_trust::{BlobEncoder, ShardCount};
@@ -44,7 +45,7 @@ fn shown(hook: &Hook) -> Vec<String> {
 }
 
 #[test]
-fn it_is_that_of_the_file_in_every_mode_and_framing() {
+fn blob_id_matches_the_file_in_every_mode_and_framing() {
     for mode in MODES {
         for framing in [Framing::Sealed, Framing::Counted] {
             let node = Node::new();
@@ -76,7 +77,7 @@ fn it_is_that_of_the_file_in_every_mode_and_framing() {
 }
 
 #[tokio::test]
-async fn only_the_latest_is_exported_and_a_restart_exports_it_again() {
+async fn blob_id_metric_has_only_the_latest_epoch_and_survives_a_restart() {
     for mode in MODES {
         let node = Node::new();
         let hook = node.hook_on(with_blob_ids(mode), node.store(), None);
@@ -98,7 +99,7 @@ async fn only_the_latest_is_exported_and_a_restart_exports_it_again() {
 }
 
 #[tokio::test]
-async fn that_of_a_file_in_the_framing_of_before_is_not_exported() {
+async fn blob_id_metric_is_omitted_after_a_framing_change() {
     let node = Node::new();
     let hook = node.hook_on(with_blob_ids(Mode::Live), node.store(), None);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -116,7 +117,7 @@ async fn that_of_a_file_in_the_framing_of_before_is_not_exported() {
 }
 
 #[tokio::test]
-async fn without_a_word_there_is_none() {
+async fn blob_id_is_disabled_by_default() {
     let node = Node::new();
     let hook = node.hook(Mode::Live);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -128,9 +129,9 @@ async fn without_a_word_there_is_none() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_told_when_the_node_starts_and_costs_no_snapshot() {
+async fn blob_id_misconfiguration_is_reported_and_does_not_block_snapshots() {
     let node = Node::new();
-    let refused = |config| told(config, node.storage(), &node.store());
+    let refused = |config| config_error(config, node.storage(), &node.store());
     let text = refused(with_blob_ids(Mode::Checkpoint));
     assert!(
         text.contains("set mode to snapshot or live, or blob_id to false"),
@@ -161,7 +162,7 @@ async fn what_cannot_work_is_told_when_the_node_starts_and_costs_no_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
+async fn blob_id_job_blocks_neither_boundary_nor_shutdown() {
     for mode in MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -171,7 +172,7 @@ async fn neither_the_next_boundary_nor_the_end_waits_for_it() {
         keeper.wait();
         // The file is there and counted, and the one who computes its ID does not move until the
         // gate opens.
-        assert_eq!(node.names(), deriving(7));
+        assert_eq!(node.names(), names_while_hashing(7));
         assert_eq!(hook.metric("last_epoch"), Some(7.0));
 
         assert_eq!(hook.boundary(8).await, Outcome::Taken);
@@ -224,12 +225,12 @@ impl Probe for PauseWatch {
 #[tokio::test(flavor = "multi_thread")]
 async fn blob_id_job_pauses_during_checkpoint() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     let (gate, keeper) = Gate::at(Step::ReadRows);
     let (action, actions) = mpsc::channel();
     let (config, registry) = (only_blob_ids(Mode::Snapshot), prometheus::Registry::new());
     let hook = SnapshotHook::builder(config, node.storage(), &registry, store.clone())
-        .signer(Network::MAINNET, Hand::Signs)
+        .signer(Network::MAINNET, MockSigner::Signs)
         .probe(Arc::new(PauseWatch(gate, action)))
         .build()
         .expect("a new registry");
@@ -247,7 +248,7 @@ async fn blob_id_job_pauses_during_checkpoint() {
     let action = actions.recv();
     let exported = shown(&hook);
     // The checkpoint fails, so no newer file cancels the job, which resumes.
-    hanging.go_on(Act::Fail);
+    hanging.resume(Act::Fail);
     assert_eq!((action, exported), (Ok("paused"), vec![]));
     assert_eq!(at_boundary.await, Outcome::Failed(Stage::Checkpoint));
     hook.hook.idle().await;
@@ -255,7 +256,7 @@ async fn blob_id_job_pauses_during_checkpoint() {
 }
 
 #[tokio::test]
-async fn a_file_that_was_changed_since_gets_none() {
+async fn blob_id_job_fails_if_the_file_was_modified() {
     let node = Node::new();
     let change = |step, path: &Path| {
         if step == Step::ReadRows {
@@ -275,7 +276,7 @@ async fn a_file_that_was_changed_since_gets_none() {
         (counted, "error_total"),
         (only_blob_ids(Mode::Live), "error_total{stage=\"blob_id\"}"),
     ] {
-        let probe = Arc::new(Ask(change));
+        let probe = Arc::new(FnProbe(change));
         let hook = node.hook_on(config, node.store(), Some(probe));
         assert_eq!(hook.boundary(7).await, Outcome::Taken);
         assert_eq!(hook.metric("encode_error_total"), Some(1.0));

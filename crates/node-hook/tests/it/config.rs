@@ -23,7 +23,7 @@ fn read(yaml: &str) -> Result<BlobInfoSnapshotConfig, String> {
 }
 
 #[test]
-fn without_a_word_it_is_off() {
+fn config_is_disabled_by_default() {
     let off = BlobInfoSnapshotConfig::default();
     assert!(!off.enabled);
     assert_eq!(off.mode, Mode::Checkpoint);
@@ -41,7 +41,7 @@ fn without_a_word_it_is_off() {
 }
 
 #[test]
-fn every_key_is_read() {
+fn config_parses_every_key() {
     let config = read("blob_info_snapshot:\n  enabled: true").expect("read");
     assert!(config.enabled);
     assert_eq!(config.mode, Mode::Checkpoint);
@@ -65,7 +65,7 @@ fn every_key_is_read() {
 }
 
 #[test]
-fn a_key_it_does_not_know_is_refused_by_name() {
+fn config_rejects_an_unknown_key_by_name() {
     assert_eq!(
         read("blob_info_snapshot:\n  enabled: true\n  modus: snapshot").expect_err("unknown"),
         "blob_info_snapshot: unknown field `modus`, expected one of `enabled`, `mode`, `framing`, \
@@ -74,7 +74,7 @@ fn a_key_it_does_not_know_is_refused_by_name() {
 }
 
 #[test]
-fn a_value_it_does_not_know_is_refused_with_what_it_may_be() {
+fn config_rejects_an_invalid_value_and_lists_the_valid_ones() {
     let error = read("blob_info_snapshot:\n  mode: both").expect_err("unknown");
     assert!(
         error.contains("unknown variant `both`, expected one of `checkpoint`, `snapshot`, `live`"),
@@ -92,7 +92,7 @@ fn a_value_it_does_not_know_is_refused_with_what_it_may_be() {
 }
 
 #[test]
-fn what_is_written_reads_back() {
+fn config_round_trips_through_yaml() {
     let config = BlobInfoSnapshotConfig {
         enabled: true,
         mode: Mode::Snapshot,
@@ -120,7 +120,7 @@ struct ReleasedConfig {
 }
 
 #[test]
-fn an_old_section_or_none_takes_the_files_that_nodes_took() {
+fn writer_config_defaults_to_counted_snapshots_with_blob_ids() {
     let read = |yaml: &str| -> BlobInfoSnapshotConfig {
         let read: ReleasedConfig = serde_yaml_ng::from_str(yaml).expect("read");
         read.blob_info_snapshot.into()
@@ -161,7 +161,7 @@ fn an_old_section_or_none_takes_the_files_that_nodes_took() {
 }
 
 #[test]
-fn the_section_of_released_nodes_is_written_as_it_is_read() {
+fn writer_config_of_released_nodes_round_trips_through_yaml() {
     let config = BlobInfoSnapshotWriterConfig::default();
     let yaml = serde_yaml_ng::to_string(&config).expect("text");
     assert!(

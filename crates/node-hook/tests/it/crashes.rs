@@ -11,7 +11,7 @@ use std::{fs, io};
 use node_hook::{Epoch, Mode, Outcome, Probe, Step};
 
 use crate::common::probe::Recorder;
-use crate::common::{Hook, Node, boundary, left, marker, written};
+use crate::common::{Hook, Node, artifact_names, boundary, marker, written};
 use crate::in_front;
 use crate::logs::logged;
 
@@ -65,7 +65,7 @@ async fn supervise(node: &Node, mode: Mode, step: Step, suffix: &'static str) ->
 }
 
 #[tokio::test]
-async fn crash_at_the_same_step_happens_twice_and_the_next_epoch_works() {
+async fn crash_loop_ends_after_two_attempts_and_the_next_epoch_works() {
     let of_checkpoint = [
         (Step::MakeCheckpoint, ""),
         (Step::SyncRecord, ""),
@@ -94,7 +94,11 @@ async fn crash_at_the_same_step_happens_twice_and_the_next_epoch_works() {
 
             let next = node.hook(mode);
             assert_eq!(next.boundary(8).await, Outcome::Taken);
-            assert_eq!(node.names(), left(mode, 8), "{mode}, {step:?} {suffix}");
+            assert_eq!(
+                node.names(),
+                artifact_names(mode, 8),
+                "{mode}, {step:?} {suffix}"
+            );
             fs::remove_dir_all(node.directory()).expect("removed");
         }
     }
@@ -116,7 +120,7 @@ fn crashed_epoch_is_left_alone_in_every_mode_until_its_marker_is_removed() {
             hook.start().await;
             hook.boundary(7).await;
         });
-        assert_eq!(probe.count(Step::ReadDirectory), probe.told().len());
+        assert_eq!(probe.count(Step::ReadDirectory), probe.recorded().len());
         let [line] = &log[..] else {
             panic!("{log:?}");
         };
@@ -132,7 +136,7 @@ fn crashed_epoch_is_left_alone_in_every_mode_until_its_marker_is_removed() {
 }
 
 #[tokio::test]
-async fn crashes_of_the_list_or_the_digest_do_not_cost_the_snapshot() {
+async fn crashes_in_the_list_or_digest_keep_the_snapshot() {
     for mode in [Mode::Snapshot, Mode::Live] {
         for (step, suffix) in [(Step::WriteSnapshot, "-blobs"), (Step::ReadRows, "")] {
             let node = Node::new();
@@ -147,7 +151,7 @@ async fn crashes_of_the_list_or_the_digest_do_not_cost_the_snapshot() {
 }
 
 #[tokio::test]
-async fn crash_while_verifying_an_existing_snapshot_happens_twice() {
+async fn crash_loop_in_snapshot_verification_ends_after_two_attempts() {
     let node = Node::new();
     node.hook(Mode::Live).boundary(7).await;
     let (crashes, hook) = supervise(&node, Mode::Live, Step::ReadSnapshot, "").await;
@@ -190,7 +194,7 @@ impl Probe for SlowMarker {
 }
 
 #[tokio::test]
-async fn marker_adds_nothing_to_the_pause_of_mode_live() {
+async fn attempt_marker_does_not_delay_the_boundary_in_mode_live() {
     let node = Node::new();
     let (hold, held) = std::sync::mpsc::channel();
     let hook = node.hook_with_probe(Mode::Live, Arc::new(SlowMarker(held.into())));
@@ -203,7 +207,7 @@ async fn marker_adds_nothing_to_the_pause_of_mode_live() {
 }
 
 #[tokio::test]
-async fn kill_is_forgotten_when_the_work_succeeds() {
+async fn crash_count_is_reset_when_the_work_succeeds() {
     let node = Node::new();
     node.hook(Mode::Live).boundary(7).await;
     for step in [Step::ReadSnapshot, Step::ReadRows].repeat(2) {
@@ -255,7 +259,7 @@ fn crash_in_list(node: &Node, epoch: u32) {
 }
 
 #[tokio::test]
-async fn list_after_one_crash_is_written_while_the_handler_waits() {
+async fn invalid_blob_list_is_written_synchronously_after_one_crash() {
     let node = Node::new();
     crash_in_list(&node, 6);
     let hook = in_front::hook(&node, Mode::Live, Recorder::new());
@@ -268,7 +272,7 @@ async fn list_after_one_crash_is_written_while_the_handler_waits() {
 }
 
 #[test]
-fn list_after_crashes_in_two_epochs_returns_ten_epochs_later() {
+fn invalid_blob_list_is_suspended_for_ten_epochs_after_two_crashes() {
     let node = Node::new();
     crash_in_list(&node, 5);
     crash_in_list(&node, 6);
@@ -301,7 +305,7 @@ impl Probe for NoMarkers {
 }
 
 #[tokio::test]
-async fn without_a_marker_the_hook_only_reads() {
+async fn hook_only_reads_if_it_cannot_create_an_attempt_marker() {
     let node = Node::new();
     node.hook(Mode::Live).boundary(7).await;
     let hook = node.hook_with_probe(Mode::Live, Arc::new(NoMarkers));
@@ -315,7 +319,7 @@ async fn without_a_marker_the_hook_only_reads() {
 }
 
 #[test]
-fn list_that_a_crash_cost_is_reported_if_the_boundary_does_not_reach_the_hook() {
+fn startup_warns_about_an_invalid_blob_list_lost_in_a_crash() {
     let node = Node::new();
     let log = logged(async {
         let crashed = run(&node, Mode::Live, Step::WriteSnapshot, "-blobs").await;

@@ -6,12 +6,12 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{env, fs};
 
-use crate::common::probe::{Ask, Gate, Recorder};
+use crate::common::probe::{FnProbe, Gate, Recorder};
 use crate::common::signer::with_blob_ids;
 use crate::common::{Node, boundary, build, config, key, names, write_rows, written};
 use crate::in_front;
 use crate::logs::logged;
-use crate::misconfigured::refused;
+use crate::misconfigured::mode_error;
 use node_hook::{BlobInfoSnapshotConfig, Epoch, Mode, Outcome, Probe, Stage, Step};
 use snapshot_format::{Framing, max_size};
 use snapshot_store::{Database, OpenOptions, TableView as _};
@@ -89,9 +89,9 @@ fn flush(node: &Node) {
 }
 
 #[test]
-fn a_snapshot_that_does_not_fit_is_an_error_and_made_once_it_does() {
+fn snapshot_fails_on_a_full_disk_and_is_retried_at_startup() {
     if !is_child(
-        "a_snapshot_that_does_not_fit_is_an_error_and_made_once_it_does",
+        "snapshot_fails_on_a_full_disk_and_is_retried_at_startup",
         200,
     ) {
         return;
@@ -138,8 +138,8 @@ fn write_snapshot_leaves_room_for_the_nodes_writer() {
 }
 
 #[test]
-fn operands_that_are_not_merged_do_not_count_as_rows() {
-    if !is_child("operands_that_are_not_merged_do_not_count_as_rows", 200) {
+fn space_check_does_not_count_unmerged_operands_as_rows() {
+    if !is_child("space_check_does_not_count_unmerged_operands_as_rows", 200) {
         return;
     }
     let node = node_on_small_disk();
@@ -187,8 +187,8 @@ impl Probe for Filling {
 }
 
 #[test]
-fn a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time() {
-    let test = "a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time";
+fn snapshot_is_aborted_if_the_disk_fills_up_during_the_write() {
+    let test = "snapshot_is_aborted_if_the_disk_fills_up_during_the_write";
     if !is_child(test, 400) {
         return;
     }
@@ -202,8 +202,8 @@ fn a_disk_that_fills_up_while_a_snapshot_is_written_ends_it_in_time() {
 }
 
 #[test]
-fn a_blob_id_takes_room_for_half_the_file() {
-    if !is_child("a_blob_id_takes_room_for_half_the_file", 400) {
+fn blob_id_needs_free_space_for_half_the_file() {
+    if !is_child("blob_id_needs_free_space_for_half_the_file", 400) {
         return;
     }
     let node = node_on_small_disk();
@@ -264,7 +264,7 @@ fn checkpoint_is_refused_if_its_flush_does_not_fit() {
 /// Reports each removal of a checkpoint.
 fn watch_removals() -> (Arc<dyn Probe>, mpsc::Receiver<()>) {
     let (removed, removals) = mpsc::channel();
-    let probe = Ask(move |step, path: &Path| {
+    let probe = FnProbe(move |step, path: &Path| {
         if step == Step::Removed && path.to_string_lossy().contains("checkpoint_epoch_") {
             let _ = removed.send(());
         }
@@ -375,9 +375,9 @@ fn leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode() {
 }
 
 #[test]
-fn checkpoint_in_use_is_removed_and_counts_as_one_failure() {
+fn checkpoint_in_use_is_removed_from_a_full_disk_as_one_failure() {
     if !is_child(
-        "checkpoint_in_use_is_removed_and_counts_as_one_failure",
+        "checkpoint_in_use_is_removed_from_a_full_disk_as_one_failure",
         200,
     ) {
         return;
@@ -415,7 +415,7 @@ impl Probe for Reporting {
 }
 
 #[test]
-fn kept_checkpoint_stays_while_it_is_harmless() {
+fn kept_checkpoint_stays_with_ample_space_or_no_deleted_files() {
     for (free, holds_deleted_files) in [(4 << 30, true), (64 << 20, false)] {
         let node = Node::new();
         replace_slivers(&node);
@@ -458,14 +458,17 @@ fn kept_checkpoint_is_removed_once_it_holds_deleted_blob_files() {
 }
 
 #[test]
-fn a_storage_path_on_another_file_system() {
-    if !is_child("a_storage_path_on_another_file_system", 200) {
+fn checkpoint_modes_reject_a_storage_path_on_another_file_system() {
+    if !is_child(
+        "checkpoint_modes_reject_a_storage_path_on_another_file_system",
+        200,
+    ) {
         return;
     }
     let node = node_on_small_disk();
     let other = tempfile::tempdir().expect("a directory");
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
-        let text = refused(mode, other.path(), &node.store());
+        let text = mode_error(mode, other.path(), &node.store());
         assert!(text.contains("would be copied"), "{text}");
     }
     // It links nothing.

@@ -33,7 +33,7 @@ fn blocks(text: &str, begin: &str, end: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_code_in_the_docs_is_that_of_the_example() {
+fn guide_code_matches_the_example() {
     let sources = [
         "examples/node/src/main.rs",
         "examples/node/src/node.rs",
@@ -68,7 +68,7 @@ fn guide_lines_that_encode_in_a_task_are_in_the_example() {
 }
 
 #[test]
-fn the_dependencies_in_the_docs_are_those_of_the_example() {
+fn guide_and_readme_dependencies_match_the_example() {
     let example = file("examples/node/Cargo.toml");
     let added = example
         .lines()
@@ -109,7 +109,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn alerts_and_dashboard_show_metrics_that_the_docs_list_and_the_hook_exports() {
+fn alerts_and_dashboard_use_only_documented_metrics() {
     let docs = file("docs/lifecycle.md");
     let table = docs
         .lines()
@@ -157,7 +157,7 @@ fn comment<'a>(source: &'a str, setting: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_example_configuration_has_every_setting_and_recommends_mode_live() {
+fn example_config_has_every_setting_and_recommends_mode_live() {
     let defaults = SnapshotHookConfig::default();
     let source = file("crates/node-hook/src/config.rs");
     let table = file("docs/lifecycle.md");
@@ -195,7 +195,7 @@ fn the_example_configuration_has_every_setting_and_recommends_mode_live() {
 }
 
 #[test]
-fn every_alert_says_how_bad_it_is_and_has_its_section_in_the_runbook() {
+fn alerts_all_have_a_severity_and_a_runbook_section() {
     let rules: Value =
         serde_yaml_ng::from_str(&file("ops/blob_info_snapshots.rules.yml")).expect("YAML");
     let rules = rules["groups"][0]["rules"].as_sequence().expect("rules");
@@ -234,7 +234,7 @@ fn groupings(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_dashboard_groups_as_the_alerts_do() {
+fn dashboard_groups_by_the_same_labels_as_the_alerts() {
     let (rules, dashboard) = (
         file("ops/blob_info_snapshots.rules.yml"),
         file("ops/grafana-dashboard.json"),

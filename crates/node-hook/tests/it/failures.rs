@@ -7,19 +7,19 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::common::probe::{Ask, Gate, Recorder};
-use crate::common::store::{Act, Hanging, Wilful};
-use crate::common::{Node, boundary, handled, left, marker, names, written};
+use crate::common::probe::{FnProbe, Gate, Recorder};
+use crate::common::store::{Act, FaultyStore, HangControl};
+use crate::common::{Node, artifact_names, boundary, marker, names, set_latest_handled, written};
 use node_hook::{Mode, Outcome, Stage, Step};
 
 /// The modes that begin with a checkpoint.
 const MODES: [Mode; 2] = [Mode::Checkpoint, Mode::Snapshot];
 
 #[tokio::test]
-async fn a_store_that_errs_or_panics_is_counted() {
+async fn store_errors_and_panics_are_counted() {
     for mode in MODES {
         let node = Node::new();
-        let (store, _hanging) = Wilful::new(node.store());
+        let (store, _hanging) = FaultyStore::new(node.store());
         let hook = node.hook_with_store(mode, store.clone());
         for (count, act) in [(1.0, Act::Fail), (2.0, Act::Panic)] {
             store.on_index(act);
@@ -28,7 +28,7 @@ async fn a_store_that_errs_or_panics_is_counted() {
             assert!(!node.directory().exists());
         }
         store.on_index(Act::Pass);
-        for (count, act) in [(1.0, Act::Fail), (2.0, Act::Panic), (3.0, Act::Half)] {
+        for (count, act) in [(1.0, Act::Fail), (2.0, Act::Panic), (3.0, Act::FailHalfway)] {
             store.on_checkpoint(act);
             assert_eq!(hook.boundary(7).await, Outcome::Failed(Stage::Checkpoint));
             assert_eq!(hook.failures_in("checkpoint"), count);
@@ -36,13 +36,13 @@ async fn a_store_that_errs_or_panics_is_counted() {
         }
         store.on_checkpoint(Act::Pass);
         assert_eq!(hook.boundary(7).await, Outcome::Taken);
-        assert_eq!(node.names(), left(mode, 7));
+        assert_eq!(node.names(), artifact_names(mode, 7));
         assert_eq!(hook.failures(), 5.0);
     }
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_read_costs_the_content_digest_alone() {
+async fn corrupt_row_fails_only_the_content_digest_in_mode_checkpoint() {
     let node = Node::new();
     let objects = node.db.cf_handle("per_object_blob_info").expect("there");
     node.db
@@ -52,25 +52,29 @@ async fn a_row_that_cannot_be_read_costs_the_content_digest_alone() {
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
     assert_eq!((hook.failures(), hook.failures_in("content")), (1.0, 1.0));
     assert_eq!(hook.metric("last_epoch"), Some(7.0));
-    assert_eq!(node.names(), left(Mode::Checkpoint, 7));
+    assert_eq!(node.names(), artifact_names(Mode::Checkpoint, 7));
 }
 
 #[tokio::test]
-async fn a_failure_leaves_the_older_one() {
+async fn checkpoint_failure_keeps_the_previous_artifact() {
     for mode in MODES {
         let node = Node::new();
-        let (store, _hanging) = Wilful::new(node.store());
+        let (store, _hanging) = FaultyStore::new(node.store());
         let hook = node.hook_with_store(mode, store.clone());
         assert_eq!(hook.boundary(7).await, Outcome::Taken);
-        store.on_checkpoint(Act::Half);
+        store.on_checkpoint(Act::FailHalfway);
         assert_eq!(hook.boundary(8).await, Outcome::Failed(Stage::Checkpoint));
-        assert_eq!(node.names(), left(mode, 7));
+        assert_eq!(node.names(), artifact_names(mode, 7));
         assert_eq!(hook.metric("last_epoch"), Some(7.0));
     }
 }
 
 /// Lets the time limit of a boundary pass while the store hangs.
-async fn timed_out(hook: &crate::common::Hook, epoch: u32, hanging: Hanging) -> (Outcome, Hanging) {
+async fn timed_out(
+    hook: &crate::common::Hook,
+    epoch: u32,
+    hanging: HangControl,
+) -> (Outcome, HangControl) {
     let limit_passes = async {
         let hanging = tokio::task::spawn_blocking(move || {
             hanging.wait();
@@ -86,10 +90,10 @@ async fn timed_out(hook: &crate::common::Hook, epoch: u32, hanging: Hanging) -> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_hangs_does_not_hold_the_boundary() {
+async fn boundary_times_out_if_the_store_hangs() {
     for mode in MODES {
         let node = Node::new();
-        let (store, hanging) = Wilful::new(node.store());
+        let (store, hanging) = FaultyStore::new(node.store());
         let hook = node.hook_with_store(mode, store.clone());
         assert_eq!(hook.boundary(6).await, Outcome::Taken);
 
@@ -122,10 +126,10 @@ async fn a_store_that_hangs_does_not_hold_the_boundary() {
         assert_eq!(hook.failures_in("checkpoint"), 2.0);
 
         // The late checkpoint may be past the boundary, so nothing of it stays.
-        hanging.go_on(Act::Pass);
+        hanging.resume(Act::Pass);
         let outcome = until_free(&hook, 9).await;
         assert_eq!(outcome, Outcome::Taken);
-        assert_eq!(node.names(), left(mode, 9));
+        assert_eq!(node.names(), artifact_names(mode, 9));
         assert_eq!(hook.metric("last_epoch"), Some(9.0));
     }
 }
@@ -141,14 +145,14 @@ async fn until_free(hook: &crate::common::Hook, epoch: u32) -> Outcome {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_after_the_time_limit_is_not_counted_twice() {
+async fn timeout_and_a_later_panic_count_as_one_failure() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
     store.on_checkpoint(Act::Hang);
     let (outcome, hanging) = timed_out(&hook, 7, hanging).await;
     assert_eq!(outcome, Outcome::Failed(Stage::Checkpoint));
-    hanging.go_on(Act::Panic);
+    hanging.resume(Act::Panic);
     let mut refused = 0.0;
     while hook.boundary(8).await != Outcome::Taken {
         refused += 1.0;
@@ -158,14 +162,14 @@ async fn a_failure_after_the_time_limit_is_not_counted_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_index_that_comes_after_the_time_limit_decides_nothing() {
+async fn timeout_reading_the_event_index_fails_only_that_boundary() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
     store.on_index(Act::Hang);
     let (outcome, hanging) = timed_out(&hook, 7, hanging).await;
     assert_eq!(outcome, Outcome::Failed(Stage::Checkpoint));
-    hanging.go_on(Act::Pass);
+    hanging.resume(Act::Pass);
     // The hung thread would make a checkpoint of epoch 7 now.
     assert_eq!(until_free(&hook, 8).await, Outcome::Taken);
     assert_eq!(node.names(), ["checkpoint_epoch_8"]);
@@ -173,7 +177,7 @@ async fn an_index_that_comes_after_the_time_limit_decides_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_checkpoint_with_the_right_content_is_published_after_the_time_limit() {
+async fn timeout_keeps_a_checkpoint_that_was_already_captured() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     let (gate, keeper) = Gate::at(Step::SyncRecord);
@@ -202,9 +206,9 @@ async fn a_checkpoint_with_the_right_content_is_published_after_the_time_limit()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_boundary_that_is_cancelled_leaves_nothing() {
+async fn boundary_succeeds_after_a_cancelled_boundary() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
     store.on_checkpoint(Act::Hang);
     {
@@ -213,14 +217,14 @@ async fn a_boundary_that_is_cancelled_leaves_nothing() {
         assert!(at_boundary.as_mut().poll(&mut context).is_pending());
         hanging.wait();
     }
-    hanging.go_on(Act::Pass);
+    hanging.resume(Act::Pass);
     // Whoever dropped it may have gone on, so the tables may be past the boundary.
     assert_eq!(until_free(&hook, 8).await, Outcome::Taken);
     assert_eq!(node.names(), ["checkpoint_epoch_8"]);
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_not_repeated_but_built_again() {
+async fn sync_failure_rebuilds_the_artifact_once() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     let of_checkpoint = [
@@ -268,7 +272,7 @@ async fn a_failed_sync_is_not_repeated_but_built_again() {
 }
 
 #[tokio::test]
-async fn what_fails_otherwise_waits_for_the_next_start() {
+async fn write_failure_is_not_retried_and_keeps_the_checkpoint() {
     let node = Node::new();
     let probe = Recorder::failing(Step::AppendSnapshot, 1);
     let hook = node.hook_with_probe(Mode::Snapshot, probe.clone());
@@ -279,7 +283,7 @@ async fn what_fails_otherwise_waits_for_the_next_start() {
 }
 
 #[tokio::test]
-async fn the_directory_is_made_again_if_its_name_could_not_be_synced() {
+async fn directory_is_recreated_if_syncing_its_parent_fails() {
     let node = Node::new();
     let probe = Recorder::failing(Step::SyncStorage, 1);
     let hook = node.hook_with_probe(Mode::Checkpoint, probe.clone());
@@ -298,7 +302,7 @@ async fn the_directory_is_made_again_if_its_name_could_not_be_synced() {
 }
 
 #[tokio::test]
-async fn every_step_may_fail_once() {
+async fn hook_recovers_from_one_failure_at_any_step() {
     for mode in MODES {
         for step in Step::ALL {
             let node = Node::new();
@@ -325,7 +329,7 @@ async fn every_step_may_fail_once() {
             }
             assert_eq!(hook.boundary(8).await, Outcome::Taken, "{mode:?} {step:?}");
             node.hook(mode).start().await;
-            let mut left = left(mode, 8);
+            let mut left = artifact_names(mode, 8);
             left.push("checkpoint_epoch_8.unsound".to_owned());
             left.sort();
             assert_eq!(node.names(), left, "{mode:?} {step:?}");
@@ -337,26 +341,28 @@ async fn every_step_may_fail_once() {
 }
 
 #[tokio::test]
-async fn a_crash_at_any_step_is_repaired_by_the_next_start_and_boundary() {
+async fn hook_recovers_from_a_crash_at_any_step() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let node = Node::new();
         let expected = node.snapshot_now(&boundary(7));
         for at in 0.. {
             let _ = fs::remove_dir_all(node.directory());
             assert_eq!(node.hook(mode).boundary(6).await, Outcome::Taken);
-            let probe = Recorder::dying(at);
+            let probe = Recorder::crashing_at(at);
             let hook = node.hook_with_probe(mode, probe.clone());
             hook.start().await;
             let _ = hook.boundary(7).await;
-            let survived = probe.told().len() <= at;
+            let survived = probe.recorded().len() <= at;
             drop(hook);
-            let durable = node.names().contains(&left(mode, 7)[0]);
-            let older = node.names().contains(&left(mode, 6)[0]);
-            let checkpoint = node.names().contains(&left(Mode::Checkpoint, 7)[0]);
+            let durable = node.names().contains(&artifact_names(mode, 7)[0]);
+            let older = node.names().contains(&artifact_names(mode, 6)[0]);
+            let checkpoint = node
+                .names()
+                .contains(&artifact_names(Mode::Checkpoint, 7)[0]);
             assert!(
                 durable || older || checkpoint,
                 "{mode:?}, step {at}, {:?}: nothing is left",
-                probe.told().get(at)
+                probe.recorded().get(at)
             );
 
             // The event comes again, as the crash was before the cursor moved on.
@@ -368,10 +374,12 @@ async fn a_crash_at_any_step_is_repaired_by_the_next_start_and_boundary() {
                     .all(|name| !name.ends_with(".tmp") && !name.ends_with(".unfinished"))
             );
             assert_eq!(hook.boundary(7).await, Outcome::Taken);
-            assert_eq!(node.names(), left(mode, 7), "{mode:?}, step {at}");
+            assert_eq!(node.names(), artifact_names(mode, 7), "{mode:?}, step {at}");
             let snapshot = match mode {
-                Mode::Checkpoint => Node::snapshot_of(&node.path(&left(mode, 7)[0]), &boundary(7)),
-                _ => fs::read(node.path(&left(mode, 7)[0])).expect("there"),
+                Mode::Checkpoint => {
+                    Node::snapshot_of(&node.path(&artifact_names(mode, 7)[0]), &boundary(7))
+                }
+                _ => fs::read(node.path(&artifact_names(mode, 7)[0])).expect("there"),
             };
             assert!(snapshot == expected, "{mode:?}, step {at}");
             if survived {
@@ -383,7 +391,7 @@ async fn a_crash_at_any_step_is_repaired_by_the_next_start_and_boundary() {
 }
 
 #[tokio::test]
-async fn a_probe_that_panics_is_no_worse_than_one_that_fails() {
+async fn hook_counts_a_panic_in_a_step_and_recovers() {
     for step in [
         Step::ReadDirectory,
         Step::SyncRecord,
@@ -391,7 +399,7 @@ async fn a_probe_that_panics_is_no_worse_than_one_that_fails() {
         Step::Removed,
     ] {
         let node = Node::new();
-        let probe = Ask(move |told, _: &std::path::Path| {
+        let probe = FnProbe(move |told, _: &std::path::Path| {
             assert!(told != step, "the probe panics");
             Ok(())
         });
@@ -407,7 +415,7 @@ async fn a_probe_that_panics_is_no_worse_than_one_that_fails() {
 }
 
 #[tokio::test]
-async fn a_directory_that_cannot_be_read_fails_nothing_else() {
+async fn hook_fails_and_keeps_a_file_at_the_path_of_its_directory() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     // Not even root reads a file as a directory.
@@ -420,7 +428,7 @@ async fn a_directory_that_cannot_be_read_fails_nothing_else() {
 }
 
 #[test]
-fn a_hook_without_a_runtime_fails_but_does_not_panic() {
+fn hook_without_a_runtime_fails_but_does_not_panic() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     hook.hook.start();
@@ -434,9 +442,9 @@ fn a_hook_without_a_runtime_fails_but_does_not_panic() {
 }
 
 #[test]
-fn a_runtime_without_a_timer_fails_but_does_not_panic() {
+fn hook_without_a_runtime_timer_fails_but_does_not_panic() {
     let node = Node::new();
-    handled(&node.db, 1);
+    set_latest_handled(&node.db, 1);
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.build().expect("a runtime");
     let hook = node.hook(Mode::Checkpoint);

@@ -31,7 +31,7 @@ fn counted_now(node: &Node, boundary: &EpochBoundary) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_counted_file_is_that_of_a_released_node_and_stays_after_a_restart() {
+async fn counted_file_matches_released_nodes_and_survives_a_restart() {
     for mode in MODES {
         let node = Node::new();
         let expected = counted_now(&node, &boundary(7));
@@ -52,7 +52,7 @@ async fn a_counted_file_is_that_of_a_released_node_and_stays_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_file_in_the_other_framing_stays_until_the_next_boundary() {
+async fn framing_change_keeps_the_existing_file_until_the_next_boundary() {
     for mode in MODES {
         for (before, after) in [
             (Framing::Sealed, Framing::Counted),
@@ -82,7 +82,7 @@ async fn a_file_in_the_other_framing_stays_until_the_next_boundary() {
 }
 
 #[tokio::test]
-async fn with_counted_files_the_metrics_are_those_of_released_nodes_too() {
+async fn counted_framing_exports_the_metrics_of_released_nodes() {
     let node = Node::new();
     let name = "per_object_blob_info_snapshot_digest";
     let sealed = hook(&node, Mode::Live, Framing::Sealed);
@@ -119,7 +119,7 @@ async fn with_counted_files_the_metrics_are_those_of_released_nodes_too() {
 }
 
 #[tokio::test]
-async fn a_counted_file_that_is_cut_is_replaced() {
+async fn counted_file_is_replaced_if_truncated() {
     let node = Node::new();
     let expected = counted_now(&node, &boundary(7));
     let first = hook(&node, Mode::Snapshot, Framing::Counted);

@@ -14,14 +14,15 @@ use node_hook::{
 use prometheus::{IntCounter, Registry};
 use tokio::task::spawn_blocking;
 
-use crate::common::probe::{Ask, Gate, GateKeeper, Recorder};
-use crate::common::store::{Act, Wilful};
-use crate::common::{Hook, Node, begin, boundary, handled, identity, written};
+use crate::common::probe::{FnProbe, Gate, GateKeeper, Recorder};
+use crate::common::store::{Act, FaultyStore};
+use crate::common::{Hook, Node, begin, boundary, identity, set_latest_handled, written};
 use crate::writers::{counted, writer};
 
 pub(crate) const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
 const SNAPSHOT: &str = "snapshot_epoch_7.bin";
 
+/// Returns the default settings of `mode` for a node with snapshots enabled and 1,000 shards.
 pub(crate) fn settings(mode: Mode) -> BlobInfoSnapshotConfig {
     let mut settings = SnapshotHookConfig::default();
     settings.mode = mode;
@@ -41,6 +42,7 @@ pub(crate) fn errors(hook: &Hook) -> f64 {
     hook.metric("error_total").expect("exported")
 }
 
+/// Waits until the hook reaches the gate, without blocking the runtime.
 pub(crate) async fn reached(keeper: GateKeeper) -> GateKeeper {
     let waiting = spawn_blocking(move || {
         keeper.wait();
@@ -50,7 +52,7 @@ pub(crate) async fn reached(keeper: GateKeeper) -> GateKeeper {
 }
 
 #[tokio::test]
-async fn write_snapshot_returns_the_file_of_the_nodes_writer() {
+async fn write_snapshot_writes_the_same_bytes_as_the_nodes_writer() {
     for mode in FILE_MODES {
         let node = Node::new();
         let hook = hook(&node, mode, Recorder::new());
@@ -68,7 +70,7 @@ async fn write_snapshot_returns_the_file_of_the_nodes_writer() {
 }
 
 #[tokio::test]
-async fn write_snapshot_counts_one_error_and_accepts_the_nodes_file() {
+async fn write_snapshot_failure_counts_once_and_accepts_the_nodes_file() {
     for mode in FILE_MODES {
         for step in [
             Step::AppendSnapshot,
@@ -76,7 +78,7 @@ async fn write_snapshot_counts_one_error_and_accepts_the_nodes_file() {
             Step::RenameSnapshot,
         ] {
             let node = Node::new();
-            let failing = Ask(move |told, path: &Path| {
+            let failing = FnProbe(move |told, path: &Path| {
                 if told == step && path.ends_with(SNAPSHOT) {
                     return Err(std::io::Error::other("injected"));
                 }
@@ -144,10 +146,10 @@ async fn write_snapshot_writes_nothing_after_its_time_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn write_snapshot_that_was_dropped_keeps_the_nodes_file_after_a_failed_sync() {
+async fn write_snapshot_keeps_the_nodes_file_if_dropped_and_a_sync_fails() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::SyncSnapshotName);
-    let failing_sync = Ask(move |step, path: &Path| {
+    let failing_sync = FnProbe(move |step, path: &Path| {
         gate.step(step, path)?;
         if step == Step::SyncSnapshotName {
             return Err(std::io::Error::other("injected"));
@@ -172,7 +174,7 @@ async fn write_snapshot_that_was_dropped_keeps_the_nodes_file_after_a_failed_syn
 #[tokio::test(flavor = "multi_thread")]
 async fn late_startup_keeps_the_temporary_file_of_the_nodes_writer() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_on(settings(Mode::Live), store.clone(), None);
     store.on_index(Act::Hang);
     store.on_view(Act::Fail);
@@ -183,13 +185,13 @@ async fn late_startup_keeps_the_temporary_file_of_the_nodes_writer() {
     fs::create_dir(node.directory()).expect("made");
     writer(&node).begin(6, b"left by a crash");
     writer(&node).begin(7, b"being written");
-    hanging.go_on(Act::Pass);
+    hanging.resume(Act::Pass);
     hook.hook.idle().await;
     assert_eq!(node.names(), ["snapshot_epoch_7.bin.tmp"]);
 }
 
 #[tokio::test]
-async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node_without_an_error() {
+async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node() {
     let node = Node::new();
     let hook = hook(&node, Mode::Checkpoint, Recorder::new());
     for epoch in [7, 8] {
@@ -207,7 +209,7 @@ async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node_without_a
 #[tokio::test]
 async fn write_snapshot_in_mode_checkpoint_distinguishes_failures_and_skips() {
     let node = Node::new();
-    let (store, _hanging) = Wilful::new(node.store());
+    let (store, _hanging) = FaultyStore::new(node.store());
     let hook = node.hook_on(settings(Mode::Checkpoint), store.clone(), None);
     for (act, expected) in [(Act::Fail, "the store will not"), (Act::Panic, "panicked")] {
         store.on_checkpoint(act);
@@ -220,7 +222,7 @@ async fn write_snapshot_in_mode_checkpoint_distinguishes_failures_and_skips() {
     }
 
     store.on_checkpoint(Act::Pass);
-    handled(&node.db, 701);
+    set_latest_handled(&node.db, 701);
     let replayed = SkipReason::Reprocessing {
         latest_handled: 701,
         boundary: 700,
@@ -239,7 +241,7 @@ async fn write_snapshot_in_mode_checkpoint_distinguishes_failures_and_skips() {
 }
 
 #[tokio::test]
-async fn write_snapshot_in_mode_checkpoint_fails_after_crashes_and_keeps_a_later_checkpoint() {
+async fn write_snapshot_fails_after_crashes_and_keeps_a_later_checkpoint() {
     let node = Node::new();
     node.hook(Mode::Checkpoint).boundary(9).await;
     writer(&node).write(7, &counted(&node, 7));
@@ -274,7 +276,7 @@ async fn write_snapshot_keeps_the_metrics_at_a_skipped_boundary() {
     let hook = hook(&node, Mode::Live, Recorder::new());
     write(&hook, 6).await.expect("a file");
     hook.hook.idle().await;
-    handled(&node.db, 701);
+    set_latest_handled(&node.db, 701);
     let result = write(&hook, 7).await;
     assert!(matches!(result, Err(SnapshotFileError::Skipped(_))));
     assert_eq!(hook.metric("last_epoch"), Some(6.0));

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::common::probe::{Ask, Gate};
-use crate::common::{Node, boundary, identity, key, left, written};
+use crate::common::probe::{FnProbe, Gate};
+use crate::common::{Node, artifact_names, boundary, identity, key, written};
 use crate::logs::logged;
 use node_hook::{Mode, Outcome, Step};
 use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
@@ -20,9 +20,10 @@ const MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
 const SNAPSHOT: &str = "snapshot_epoch_7.bin";
 const LIST: &str = "snapshot_epoch_7.invalid-blobs";
 
-/// Notes that the blob with this byte was found invalid in an epoch, as a node does.
-pub(crate) fn find_invalid(node: &Node, byte: u8, epoch: u32) -> InvalidBlob {
-    let (epoch, event) = (Epoch(epoch), boundary(epoch).event_id);
+/// Marks the blob with the ID `[byte; 32]` as invalid since `epoch`, and returns the mark.
+pub(crate) fn mark_invalid(node: &Node, byte: u8, epoch: u32) -> InvalidBlob {
+    let event = boundary(epoch).event_id;
+    let epoch = Epoch(epoch);
     let row = BlobInfo::V1(BlobInfoV1::Invalid { epoch, event });
     let blobs = node.db.cf_handle("aggregate_blob_info").expect("there");
     node.db
@@ -39,9 +40,9 @@ pub(crate) fn find_invalid(node: &Node, byte: u8, epoch: u32) -> InvalidBlob {
 fn node() -> (Node, Vec<u8>) {
     let node = Node::new();
     // Only the first blob has a certified object.
-    let listed = vec![find_invalid(&node, 2, 5), find_invalid(&node, 3, 5)];
+    let listed = vec![mark_invalid(&node, 2, 5), mark_invalid(&node, 3, 5)];
     // This blob is declared invalid after the boundary.
-    find_invalid(&node, 4, 7);
+    mark_invalid(&node, 4, 7);
     let list = InvalidBlobs::complete(Epoch(7), listed).expect("a list");
     (node, list.encode())
 }
@@ -53,7 +54,7 @@ fn open(checkpoint: &Path) -> Database {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_is_that_of_the_boundary_and_the_node_does_not_wait_for_it() {
+async fn list_has_the_marks_of_the_boundary_and_does_not_block_the_node() {
     for mode in MODES {
         let (node, expected) = node();
         let (gate, keeper) = Gate::at(Step::WriteSnapshot);
@@ -62,7 +63,7 @@ async fn it_is_that_of_the_boundary_and_the_node_does_not_wait_for_it() {
         assert_eq!(outcome, Outcome::Taken);
         keeper.wait();
         // The node goes on, and neither file is begun.
-        let found_since = find_invalid(&node, 6, 5);
+        let found_since = mark_invalid(&node, 6, 5);
         keeper.open();
         hook.hook.idle().await;
         assert_eq!(node.names(), [SNAPSHOT, LIST], "{mode:?}");
@@ -92,7 +93,7 @@ async fn it_is_that_of_the_boundary_and_the_node_does_not_wait_for_it() {
 }
 
 #[tokio::test]
-async fn one_that_is_missing_is_made_when_the_boundary_comes_again() {
+async fn list_is_rewritten_on_replay_if_missing() {
     for mode in MODES {
         let (node, expected) = node();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
@@ -113,7 +114,7 @@ async fn list_of_version_1_is_kept_at_start() {
     for mode in MODES {
         let (node, _) = node();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
-        let old = InvalidBlobs::new(Epoch(7), vec![find_invalid(&node, 2, 5)]);
+        let old = InvalidBlobs::new(Epoch(7), vec![mark_invalid(&node, 2, 5)]);
         let old = old.expect("a list").encode();
         fs::write(node.path(LIST), &old).expect("written");
         let hook = node.hook(mode);
@@ -126,7 +127,7 @@ async fn list_of_version_1_is_kept_at_start() {
 }
 
 #[tokio::test]
-async fn mode_checkpoint_writes_none_and_the_command_makes_it_of_the_checkpoint() {
+async fn list_is_omitted_in_mode_checkpoint_but_can_be_derived_later() {
     let (node, expected) = node();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -145,7 +146,7 @@ async fn mode_checkpoint_writes_none_and_the_command_makes_it_of_the_checkpoint(
 }
 
 #[test]
-fn a_failure_to_write_it_costs_nothing_else() {
+fn list_write_failure_keeps_the_snapshot() {
     for mode in MODES {
         for at in [
             Step::WriteSnapshot,
@@ -154,7 +155,7 @@ fn a_failure_to_write_it_costs_nothing_else() {
             Step::SyncSnapshotName,
         ] {
             let (node, _) = node();
-            let probe = Ask(move |step, path: &Path| match path.ends_with(LIST) {
+            let probe = FnProbe(move |step, path: &Path| match path.ends_with(LIST) {
                 true if step == at => Err(std::io::Error::other("injected")),
                 _ => Ok(()),
             });
@@ -173,14 +174,14 @@ fn a_failure_to_write_it_costs_nothing_else() {
             let log = logged(async {
                 assert_eq!(hook.boundary(8).await, Outcome::Taken);
             });
-            assert_eq!(node.names(), left(mode, 8), "{log:?}");
+            assert_eq!(node.names(), artifact_names(mode, 8), "{log:?}");
             assert_eq!(hook.failures(), 1.0);
         }
     }
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_read_costs_the_list_alone() {
+async fn list_fails_on_a_corrupt_aggregate_row_but_the_snapshot_succeeds() {
     for mode in MODES {
         let (node, _) = node();
         let blobs = node.db.cf_handle("aggregate_blob_info").expect("there");
@@ -195,7 +196,7 @@ async fn a_row_that_cannot_be_read_costs_the_list_alone() {
 }
 
 #[tokio::test]
-async fn what_is_in_its_way_is_told_and_left() {
+async fn list_fails_and_keeps_a_directory_at_its_path() {
     for mode in MODES {
         let (node, _) = node();
         fs::create_dir_all(node.path(LIST)).expect("made");

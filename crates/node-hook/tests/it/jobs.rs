@@ -13,7 +13,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Event, Metadata, Subscriber, dispatcher};
 
 use crate::common::probe::Gate;
-use crate::common::{Node, begin, boundary, left};
+use crate::common::{Node, artifact_names, begin, boundary};
 
 const MODES: [Mode; 3] = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
 
@@ -78,14 +78,18 @@ fn panic_at_any_log_line_is_counted_and_the_next_boundary_works() {
             assert_eq!(hook.failures(), 1.0, "{mode}, line {fatal_line}");
 
             assert_eq!(runtime.block_on(hook.boundary(8)), Outcome::Taken);
-            assert_eq!(node.names(), left(mode, 8), "{mode}, line {fatal_line}");
+            assert_eq!(
+                node.names(),
+                artifact_names(mode, 8),
+                "{mode}, line {fatal_line}"
+            );
             std::fs::remove_dir_all(node.directory()).expect("removed");
         }
     }
 }
 
 #[test]
-fn one_blocking_thread_serves_a_boundary_during_a_digest() {
+fn boundary_during_a_digest_needs_only_one_blocking_thread() {
     for mode in MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -105,14 +109,14 @@ fn one_blocking_thread_serves_a_boundary_during_a_digest() {
             keeper.open();
             hook.hook.idle().await;
         });
-        assert_eq!(node.names(), left(mode, 8));
+        assert_eq!(node.names(), artifact_names(mode, 8));
         assert!(hook.metric("content_digest{epoch_bucket=\"8\"}").is_some());
         assert_eq!(hook.failures(), 0.0);
     }
 }
 
 #[test]
-fn one_blocking_thread_is_freed_by_the_next_view() {
+fn boundary_frees_the_only_blocking_thread_by_cancelling_the_old_job() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
@@ -135,5 +139,5 @@ fn one_blocking_thread_is_freed_by_the_next_view() {
         assert!(error.contains("epoch 8 started before"), "{error}");
         hook.hook.idle().await;
     });
-    assert_eq!(node.names(), left(Mode::Live, 8));
+    assert_eq!(node.names(), artifact_names(Mode::Live, 8));
 }

@@ -6,19 +6,19 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
-use crate::common::probe::{Ask, Gate};
-use crate::common::store::{Act, Wilful};
+use crate::common::probe::{FnProbe, Gate};
+use crate::common::store::{Act, FaultyStore};
 use crate::common::{
-    Node, begin, boundary, database_options, families, flip, handled, identity, marker, write_rows,
-    written,
+    Node, begin, boundary, database_options, families, flip, identity, marker, set_latest_handled,
+    write_rows, written,
 };
 use crate::logs::logged;
 use node_hook::{Mode, Outcome, SkipReason, Stage, Step};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_file_has_the_rows_of_the_boundary_and_the_node_goes_on() {
+async fn live_snapshot_excludes_rows_written_after_the_boundary() {
     let node = Node::new();
-    handled(&node.db, 699);
+    set_latest_handled(&node.db, 699);
     let expected = node.snapshot_now(&boundary(7));
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
@@ -27,7 +27,7 @@ async fn the_file_has_the_rows_of_the_boundary_and_the_node_goes_on() {
     keeper.wait();
     // No checkpoint is there, and events go on.
     assert_eq!(node.names(), [marker(7)]);
-    handled(&node.db, 701);
+    set_latest_handled(&node.db, 701);
     write_rows(&node.db, 100, 500);
     let objects = node.db.cf_handle("per_object_blob_info").expect("there");
     node.db.flush_cf(objects).expect("flushed");
@@ -44,11 +44,11 @@ async fn the_file_has_the_rows_of_the_boundary_and_the_node_goes_on() {
 
     // The same boundary again, as after a crash: what is there stays.
     let before = identity(&path);
-    handled(&node.db, 699);
+    set_latest_handled(&node.db, 699);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
     assert_eq!(identity(&path), before);
 
-    handled(&node.db, 799);
+    set_latest_handled(&node.db, 799);
     let expected = node.snapshot_now(&boundary(8));
     assert_eq!(hook.boundary(8).await, Outcome::Taken);
     assert_eq!(node.names(), written(8));
@@ -57,7 +57,7 @@ async fn the_file_has_the_rows_of_the_boundary_and_the_node_goes_on() {
 }
 
 #[test]
-fn the_next_boundary_gives_up_the_view_before() {
+fn live_snapshot_is_cancelled_by_the_next_boundary() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::AppendSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
@@ -81,9 +81,9 @@ fn the_next_boundary_gives_up_the_view_before() {
 }
 
 #[tokio::test]
-async fn a_panic_while_the_file_is_written_costs_the_file_alone() {
+async fn live_snapshot_panic_is_counted_and_does_not_fail_the_boundary() {
     let node = Node::new();
-    let probe = Ask(|step, _: &Path| {
+    let probe = FnProbe(|step, _: &Path| {
         assert!(step != Step::AppendSnapshot, "the probe panics");
         Ok(())
     });
@@ -93,7 +93,7 @@ async fn a_panic_while_the_file_is_written_costs_the_file_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_shuts_down_can_open_its_database_again() {
+async fn shutdown_during_a_live_snapshot_lets_the_database_reopen() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::AppendSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
@@ -125,9 +125,9 @@ fn begun(node: &Node) {
 }
 
 #[tokio::test]
-async fn a_file_that_a_crash_cost_is_told_at_the_next_start() {
+async fn startup_reports_a_live_snapshot_lost_in_a_crash() {
     let node = Node::new();
-    handled(&node.db, 701);
+    set_latest_handled(&node.db, 701);
     begun(&node);
     let hook = node.hook(Mode::Live);
     hook.start().await;
@@ -135,9 +135,9 @@ async fn a_file_that_a_crash_cost_is_told_at_the_next_start() {
     assert_eq!((hook.failures(), hook.failures_in("serialize")), (1.0, 1.0));
 
     // Nothing is lost where the file is there, nor if it is damaged.
-    handled(&node.db, 699);
+    set_latest_handled(&node.db, 699);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
-    handled(&node.db, 701);
+    set_latest_handled(&node.db, 701);
     begun(&node);
     let hook = node.hook(Mode::Live);
     hook.start().await;
@@ -149,10 +149,10 @@ async fn a_file_that_a_crash_cost_is_told_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn a_file_is_not_lost_while_its_boundary_may_come_again() {
+async fn live_snapshot_is_not_reported_lost_while_a_replay_is_possible() {
     for (epoch, lost) in [(7, 0.0), (8, 1.0)] {
         let node = Node::new();
-        handled(&node.db, 699);
+        set_latest_handled(&node.db, 699);
         begun(&node);
         let hook = node.hook(Mode::Live);
         hook.start().await;
@@ -165,7 +165,7 @@ async fn a_file_is_not_lost_while_its_boundary_may_come_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_content_digest_is_that_of_the_file_that_appeared_while_the_start_read_the_older_one() {
+async fn content_digest_covers_a_snapshot_written_during_startup() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Live).boundary(6).await, Outcome::Taken);
     let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -183,9 +183,9 @@ async fn the_content_digest_is_that_of_the_file_that_appeared_while_the_start_re
 }
 
 #[tokio::test]
-async fn tables_that_are_past_the_boundary_are_not_taken() {
+async fn live_snapshot_is_skipped_if_the_tables_are_past_the_boundary() {
     let node = Node::new();
-    handled(&node.db, 700);
+    set_latest_handled(&node.db, 700);
     let hook = node.hook(Mode::Live);
     let skipped = SkipReason::Reprocessing {
         latest_handled: 700,
@@ -197,9 +197,9 @@ async fn tables_that_are_past_the_boundary_are_not_taken() {
 }
 
 #[tokio::test]
-async fn a_store_without_views_fails_the_snapshot_and_not_the_epoch() {
+async fn view_failure_is_counted_and_a_retry_succeeds() {
     let node = Node::new();
-    let (store, _hanging) = Wilful::new(node.store());
+    let (store, _hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Fail);
     let hook = node.hook_with_store(Mode::Live, Arc::clone(&store) as _);
     assert_eq!(hook.boundary(7).await, Outcome::Failed(Stage::Checkpoint));
@@ -212,9 +212,9 @@ async fn a_store_without_views_fails_the_snapshot_and_not_the_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_view_that_comes_too_late_is_dropped() {
+async fn view_is_dropped_if_its_boundary_was_cancelled() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Hang);
     let hook = node.hook_with_store(Mode::Live, store);
     {
@@ -228,7 +228,7 @@ async fn a_view_that_comes_too_late_is_dropped() {
         // The node goes on without it.
     }
     write_rows(&node.db, 400, 500);
-    hanging.go_on(Act::Pass);
+    hanging.resume(Act::Pass);
     hook.hook.idle().await;
     assert!(node.names().is_empty());
 }

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::{fs, mem};
 
 use crate::common::probe::Gate;
-use crate::common::store::{Act, Wilful};
-use crate::common::{Node, boundary, config, handled};
+use crate::common::store::{Act, FaultyStore};
+use crate::common::{Node, boundary, config, set_latest_handled};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Event, Metadata, Subscriber, dispatcher};
 
-/// Remembers what is logged.
+/// A subscriber that collects the hook's log lines.
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<String>>>);
 
@@ -48,18 +48,19 @@ impl Subscriber for Collector {
     fn exit(&self, _: &Id) {}
 }
 
-/// What is logged while `work` runs, on any thread of its runtime: other tests log at the same
-/// time.
+/// Runs `work` on a new runtime, and returns the lines that the hook logs on that runtime's
+/// threads. The subscriber is not global, because other tests log concurrently.
 pub(crate) fn logged(work: impl Future<Output = ()>) -> Vec<String> {
-    // While there is only one, what a thread without any logs first is switched off for all.
+    // Keep a second dispatcher alive. With only one, `tracing` disables a callsite for all threads
+    // if a thread without a subscriber reaches it first.
     let _second = Dispatch::new(Collector::default());
     let collector = Collector::default();
     let log = Dispatch::new(collector.clone());
-    let everywhere = log.clone();
+    let thread_log = log.clone();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
-        // Each thread keeps it until it ends.
-        .on_thread_start(move || mem::forget(dispatcher::set_default(&everywhere)))
+        // Each thread keeps the subscriber for life, because the guard is never dropped.
+        .on_thread_start(move || mem::forget(dispatcher::set_default(&thread_log)))
         .build()
         .expect("a runtime");
     dispatcher::with_default(&log, || runtime.block_on(work));
@@ -67,9 +68,9 @@ pub(crate) fn logged(work: impl Future<Output = ()>) -> Vec<String> {
 }
 
 #[test]
-fn a_skipped_boundary_says_why_for_whoever_asks() {
+fn log_gives_the_reason_for_a_skipped_boundary_at_debug_level() {
     let node = Node::new();
-    handled(&node.db, 712);
+    set_latest_handled(&node.db, 712);
     let hook = node.hook(Mode::Checkpoint);
     let log = logged(async {
         hook.boundary(7).await;
@@ -84,9 +85,9 @@ fn a_skipped_boundary_says_why_for_whoever_asks() {
 }
 
 #[test]
-fn a_failure_is_logged_with_its_cause_and_stage() {
+fn log_gives_the_cause_and_stage_of_a_failure() {
     let node = Node::new();
-    let (store, _hanging) = Wilful::new(node.store());
+    let (store, _hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
     store.on_checkpoint(Act::Fail);
     let log = logged(async {
@@ -113,7 +114,7 @@ fn a_failure_is_logged_with_its_cause_and_stage() {
 }
 
 #[test]
-fn leftovers_of_a_feature_that_is_off_are_warned_about_once() {
+fn log_warns_once_about_leftovers_if_the_hook_is_disabled() {
     let node = Node::new();
     let off = BlobInfoSnapshotConfig {
         enabled: false,
@@ -147,7 +148,7 @@ fn leftovers_of_a_feature_that_is_off_are_warned_about_once() {
 }
 
 #[test]
-fn what_is_doubtful_about_a_checkpoint_that_is_read_is_logged() {
+fn log_warns_about_a_checkpoint_with_a_truncated_wal() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let log = logged(async {
@@ -163,7 +164,7 @@ fn what_is_doubtful_about_a_checkpoint_that_is_read_is_logged() {
 }
 
 #[test]
-fn the_digest_is_logged_as_operators_compare_it() {
+fn log_has_the_file_digest_at_info_level() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     let log = logged(async {
@@ -180,7 +181,7 @@ fn the_digest_is_logged_as_operators_compare_it() {
 }
 
 #[test]
-fn the_content_digest_is_logged_in_full_and_gives_way_to_the_next_boundary() {
+fn log_has_the_full_content_digest_or_its_cancellation() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::ReadRows);
     let hook = node.hook_with_probe(Mode::Checkpoint, gate);

@@ -39,7 +39,7 @@ const ERRORS: [&str; 8] = [
 ];
 
 #[tokio::test]
-async fn mode_snapshot_exports_all_of_the_latest_snapshot_and_no_other() {
+async fn metrics_in_mode_snapshot_describe_only_the_latest_snapshot() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     for (epoch, bucket) in [(199, 99), (200, 0), (201, 1)] {
@@ -97,7 +97,7 @@ async fn mode_snapshot_exports_all_of_the_latest_snapshot_and_no_other() {
 }
 
 #[tokio::test]
-async fn mode_checkpoint_exports_the_checkpoint() {
+async fn metrics_in_mode_checkpoint_describe_the_checkpoint() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let before = now();
@@ -130,7 +130,7 @@ fn exported_content(snapshot: &[u8]) -> Option<f64> {
 }
 
 #[tokio::test]
-async fn every_mode_exports_the_same_content_digest_of_the_same_rows() {
+async fn content_digest_is_equal_in_modes_checkpoint_and_snapshot() {
     let node = Node::new();
     let mut seen = Vec::new();
     for rows in [400, 401] {
@@ -154,7 +154,7 @@ async fn every_mode_exports_the_same_content_digest_of_the_same_rows() {
 }
 
 #[tokio::test]
-async fn no_row_is_read_for_a_content_digest_that_is_switched_off() {
+async fn content_digest_reads_no_rows_if_disabled() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let off = BlobInfoSnapshotConfig {
@@ -171,7 +171,7 @@ async fn no_row_is_read_for_a_content_digest_that_is_switched_off() {
 }
 
 #[tokio::test]
-async fn a_restart_shows_what_was_there_before() {
+async fn metrics_describe_the_existing_artifact_after_a_restart() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let first = node.hook(mode);
@@ -192,7 +192,7 @@ async fn a_restart_shows_what_was_there_before() {
 }
 
 #[tokio::test]
-async fn a_damaged_snapshot_is_not_shown_after_a_restart() {
+async fn metrics_omit_a_corrupt_snapshot_after_a_restart() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
     crate::common::flip(&node.path("snapshot_epoch_7.bin"), 200);
@@ -204,7 +204,7 @@ async fn a_damaged_snapshot_is_not_shown_after_a_restart() {
 }
 
 #[tokio::test]
-async fn the_node_adds_its_own_prefix() {
+async fn metrics_get_the_prefix_of_the_registry() {
     let node = Node::new();
     let registry = Registry::new_custom(Some("walrus".into()), None).expect("a registry");
     let hook = SnapshotHook::builder(
@@ -227,7 +227,7 @@ async fn the_node_adds_its_own_prefix() {
 }
 
 #[tokio::test]
-async fn a_registry_in_a_wrapper_takes_them_with_the_namespace_of_the_node() {
+async fn metrics_registered_by_a_callback_get_the_namespace() {
     let node = Node::new();
     let registry = Registry::new();
     let config = BlobInfoSnapshotConfig {
@@ -257,7 +257,7 @@ async fn a_registry_in_a_wrapper_takes_them_with_the_namespace_of_the_node() {
 }
 
 #[test]
-fn a_registry_takes_the_metrics_once_and_all_or_none() {
+fn metrics_registration_is_atomic_and_rejects_duplicates() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let before = series(&hook.registry);

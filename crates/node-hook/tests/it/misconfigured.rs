@@ -1,5 +1,5 @@
-//! What is misconfigured is told when the node starts, and not at the first boundary, two weeks
-//! later; but the node starts.
+//! The hook reports a configuration error at startup, rather than at the first boundary up to two
+//! weeks later. The node still starts.
 
 use std::fs;
 use std::path::Path;
@@ -15,13 +15,14 @@ use tempfile::TempDir;
 
 const MODES: [Mode; 3] = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
 
-pub(crate) fn refused(mode: Mode, storage: &Path, store: &Arc<dyn NodeStore>) -> String {
-    told(config(mode), storage, store)
+/// Like [`config_error`], with the default configuration of `mode`.
+pub(crate) fn mode_error(mode: Mode, storage: &Path, store: &Arc<dyn NodeStore>) -> String {
+    config_error(config(mode), storage, store)
 }
 
-/// The error that a faulty configuration is reported with. The node starts all the same, and counts
-/// one error.
-pub(crate) fn told(
+/// Returns the error message for a faulty configuration. Asserts that the hook can still be built,
+/// and that it counts one error.
+pub(crate) fn config_error(
     config: BlobInfoSnapshotConfig,
     storage: &Path,
     store: &Arc<dyn NodeStore>,
@@ -31,23 +32,23 @@ pub(crate) fn told(
         ..config
     };
     build(off, storage, Arc::clone(store)).expect("it has nothing to do");
-    let refused = build(config, storage, Arc::clone(store));
+    let checked = build(config, storage, Arc::clone(store));
     let registry = Registry::new();
     let hook = SnapshotHook::builder(config, storage, &registry, Arc::clone(store)).build();
     let _hook = hook.expect("the node starts all the same");
-    let counted = "blob_info_snapshot_error_total{stage=\"start\"}";
-    assert_eq!(metric(&registry, counted), Some(1.0));
-    with_causes(&refused.expect_err("misconfigured"))
+    let error_counter = "blob_info_snapshot_error_total{stage=\"start\"}";
+    assert_eq!(metric(&registry, error_counter), Some(1.0));
+    with_causes(&checked.expect_err("misconfigured"))
 }
 
 #[test]
-fn a_storage_path_that_is_no_directory() {
+fn check_rejects_a_storage_path_that_is_not_a_directory() {
     let node = Node::new();
     let file = node.storage().join("file");
     fs::write(&file, "a file").expect("written");
     for mode in MODES {
         for path in [&file, &node.storage().join("missing")] {
-            let text = refused(mode, path, &node.store());
+            let text = mode_error(mode, path, &node.store());
             assert!(text.contains(&*path.to_string_lossy()), "{text}");
         }
         build(config(mode), node.storage(), node.store()).expect("all is well");
@@ -55,7 +56,7 @@ fn a_storage_path_that_is_no_directory() {
     }
     // The directory of the hook itself.
     fs::write(node.directory(), "a file").expect("written");
-    let text = refused(Mode::Live, node.storage(), &node.store());
+    let text = mode_error(Mode::Live, node.storage(), &node.store());
     assert!(
         text.contains(&*node.directory().to_string_lossy()),
         "{text}"
@@ -74,7 +75,7 @@ fn store(
 }
 
 #[test]
-fn a_table_that_is_not_open() {
+fn check_rejects_a_database_with_a_missing_table() {
     for missing in [
         "latest_handled_event_index",
         "per_object_blob_info",
@@ -86,14 +87,14 @@ fn a_table_that_is_not_open() {
             .filter(|family| family.name() != missing);
         let (storage, store) = store(others.collect(), &database_options());
         for mode in MODES {
-            let text = refused(mode, storage.path(), &store);
+            let text = mode_error(mode, storage.path(), &store);
             assert!(text.contains(&format!("{missing} is not open")), "{text}");
         }
     }
 }
 
 #[test]
-fn a_database_whose_views_would_show_the_present() {
+fn check_rejects_in_place_updates_in_mode_live() {
     let mut options = database_options();
     options.set_allow_concurrent_memtable_write(false);
     let mut in_place = Options::default();
@@ -101,7 +102,7 @@ fn a_database_whose_views_would_show_the_present() {
     let mut families = families();
     families.push(ColumnFamilyDescriptor::new("updated_in_place", in_place));
     let (storage, store) = store(families, &options);
-    let text = refused(Mode::Live, storage.path(), &store);
+    let text = mode_error(Mode::Live, storage.path(), &store);
     assert!(text.contains("inplace_update_support"), "{text}");
     build(config(Mode::Checkpoint), storage.path(), store).expect("a checkpoint needs no view");
 }

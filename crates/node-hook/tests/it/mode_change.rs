@@ -37,7 +37,7 @@ impl Probe for MarkerGate {
 const UNUSED_STEP: Step = Step::MakeCheckpoint;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mode_change_counts_no_error_if_the_boundary_removes_the_checkpoint_during_startup() {
+async fn mode_change_counts_no_error_if_the_boundary_overtakes_startup() {
     // The node was rolled back, replays its boundary, or reaches the next one.
     for epoch in [6, 7, 8] {
         for stop_at in [0, 1] {

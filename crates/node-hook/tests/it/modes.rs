@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::common::probe::{Gate, Recorder};
 use crate::common::{
-    Node, boundary, config, database_options, families, handled, header, marker, write_rows,
-    written,
+    Node, boundary, config, database_options, families, header, marker, set_latest_handled,
+    write_rows, written,
 };
 use node_hook::{DIRECTORY, FormatVersion, Mode, Outcome, SkipReason, SnapshotHook, Step};
 use prometheus::Registry;
@@ -46,7 +46,7 @@ async fn mode_checkpoint_keeps_the_latest_checkpoint() {
 }
 
 #[tokio::test]
-async fn a_snapshot_gets_its_name_once_it_is_durable_and_reads_as_it_was_written() {
+async fn snapshot_is_synced_and_read_back_before_its_rename() {
     let node = Node::new();
     let probe = Recorder::new();
     let hook = node.hook_with_probe(Mode::Snapshot, probe.clone());
@@ -73,7 +73,7 @@ async fn a_snapshot_gets_its_name_once_it_is_durable_and_reads_as_it_was_written
 }
 
 #[tokio::test]
-async fn mode_snapshot_writes_what_create_writes_of_the_checkpoint() {
+async fn mode_snapshot_writes_the_same_bytes_as_create() {
     let node = Node::new();
     // The same tables, by way of a checkpoint that stays.
     let other = node.hook(Mode::Checkpoint);
@@ -98,7 +98,7 @@ async fn mode_snapshot_writes_what_create_writes_of_the_checkpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_written_after_the_boundary_are_not_in_its_snapshot() {
+async fn mode_snapshot_excludes_rows_written_after_the_boundary() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
@@ -128,7 +128,7 @@ macro_rules! on {
         async fn $name() {
             let node = Node::new();
             let expected = node.snapshot_now(&boundary(7));
-            handled(&node.db, 699);
+            set_latest_handled(&node.db, 699);
             let storage = node.close();
 
             let path = storage.path().join("db");
@@ -158,19 +158,25 @@ macro_rules! on {
     };
 }
 
-on!(a_plain_database, DBWithThreadMode<SingleThreaded>);
-on!(a_multi_threaded_database, DBWithThreadMode<MultiThreaded>);
 on!(
-    a_database_with_optimistic_transactions,
+    hook_works_on_a_single_threaded_database,
+    DBWithThreadMode<SingleThreaded>
+);
+on!(
+    hook_works_on_a_multi_threaded_database,
+    DBWithThreadMode<MultiThreaded>
+);
+on!(
+    hook_works_on_a_single_threaded_transaction_database,
     OptimisticTransactionDB<SingleThreaded>
 );
 on!(
-    a_multi_threaded_database_with_optimistic_transactions,
+    hook_works_on_a_multi_threaded_transaction_database,
     OptimisticTransactionDB<MultiThreaded>
 );
 
 #[test]
-fn a_node_can_share_the_hook_and_spawn_its_handler() {
+fn hook_is_send_and_sync_and_its_future_is_send_and_lazy() {
     fn is_shared<T: Send + Sync + 'static>(_: &T) {}
     fn is_spawned<T: Send>(_: &T) {}
     let node = Node::new();

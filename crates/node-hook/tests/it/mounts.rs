@@ -32,7 +32,7 @@ impl Drop for Bound<'_> {
 }
 
 #[tokio::test]
-async fn another_mount_of_the_same_file_system_is_refused_before_all_is_copied() {
+async fn checkpoint_is_rejected_on_a_bind_mount_of_the_same_file_system() {
     let node = Node::new();
     let directory = node.directory();
     fs::create_dir(&directory).expect("made");

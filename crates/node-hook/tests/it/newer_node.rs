@@ -18,7 +18,7 @@ use test_support::rows::{event, pool_row};
 
 use crate::common::probe::Recorder;
 use crate::common::{Hook, Node, config, families_without, identity, key};
-use crate::misconfigured::refused;
+use crate::misconfigured::mode_error;
 
 const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
 
@@ -253,7 +253,7 @@ async fn node_options_without_a_table_or_its_operator_give_no_file() {
     options.push((StoragePoolInfo.name(), Options::default()));
     let without_operator = store_with(&node, options);
 
-    let text = refused(Mode::Snapshot, node.storage(), &without_table);
+    let text = mode_error(Mode::Snapshot, node.storage(), &without_table);
     assert!(text.contains("no options for storage_pool_info"), "{text}");
     for store in [without_table, without_operator] {
         let result = snapshot(&node.hook_with_store(Mode::Snapshot, store), 7, V1).await;
@@ -385,7 +385,7 @@ async fn unknown_variant_in_a_file_is_corruption_unless_the_tables_have_one() {
 }
 
 #[tokio::test]
-async fn sections_with_a_newer_variant_in_the_file_and_the_tables_leave_the_file_alone() {
+async fn sections_with_a_newer_variant_leave_the_nodes_file_unchanged() {
     let node = newer_node();
     let path = node.path("snapshot_epoch_7.bin");
     let new_hook = |mode| {

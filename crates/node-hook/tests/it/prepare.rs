@@ -7,8 +7,8 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
 
 use crate::common::probe::Gate;
-use crate::common::store::{Act, Wilful};
-use crate::common::{Node, begin, boundary, config, handled};
+use crate::common::store::{Act, FaultyStore};
+use crate::common::{Node, begin, boundary, config, set_latest_handled};
 use node_hook::{
     BlobInfoSnapshotConfig, EpochBoundary, Mode, NodeStore, Outcome, Step, StoreError,
 };
@@ -28,7 +28,7 @@ fn unflushed(node: &Node) -> u64 {
 }
 
 #[tokio::test]
-async fn all_column_families_are_flushed_and_the_checkpoint_is_the_same() {
+async fn prepare_flushes_all_column_families_and_the_boundary_succeeds() {
     for mode in MODES {
         let node = Node::new();
         let hook = node.hook(mode);
@@ -48,9 +48,9 @@ async fn all_column_families_are_flushed_and_the_checkpoint_is_the_same() {
 }
 
 #[tokio::test]
-async fn nothing_is_flushed_for_a_boundary_without_a_checkpoint() {
+async fn prepare_does_not_flush_if_no_checkpoint_will_be_taken() {
     let node = Node::new();
-    handled(&node.db, 700);
+    set_latest_handled(&node.db, 700);
     let off = BlobInfoSnapshotConfig {
         enabled: false,
         ..config(Mode::Checkpoint)
@@ -67,7 +67,7 @@ async fn nothing_is_flushed_for_a_boundary_without_a_checkpoint() {
         (config(Mode::Checkpoint), boundary(7), 0),
         (config(Mode::Checkpoint), boundary(8), 1),
     ] {
-        let (store, _hanging) = Wilful::new(node.store());
+        let (store, _hanging) = FaultyStore::new(node.store());
         let hook = node.hook_on(config, Arc::clone(&store) as _, None);
         hook.hook.prepare(boundary);
         hook.hook.idle().await;
@@ -76,9 +76,9 @@ async fn nothing_is_flushed_for_a_boundary_without_a_checkpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flush_that_fails_or_hangs_costs_the_boundary_nothing() {
+async fn prepare_failure_or_hang_does_not_affect_the_boundary() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, Arc::clone(&store) as _);
     for act in [Act::Fail, Act::Panic] {
         store.on_flush(act);
@@ -93,7 +93,7 @@ async fn a_flush_that_fails_or_hangs_costs_the_boundary_nothing() {
     hook.hook.prepare(boundary(7));
     let outcome = hook.capture(boundary(7)).await;
     assert_eq!(outcome, Outcome::Taken);
-    hanging.go_on(Act::Pass);
+    hanging.resume(Act::Pass);
     hook.hook.idle().await;
     assert_eq!(store.flushes(), 3);
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
@@ -129,7 +129,7 @@ impl NodeStore for Asking {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flush_ends_when_a_boundary_comes_or_the_node_shuts_down() {
+async fn prepare_stops_flushing_at_a_boundary_or_when_the_hook_is_dropped() {
     let node = Node::new();
     let ((ask, asked), (answers, answered)) = (mpsc::channel(), mpsc::channel());
     let store = Asking {
@@ -159,7 +159,7 @@ async fn a_flush_ends_when_a_boundary_comes_or_the_node_shuts_down() {
 }
 
 #[test]
-fn without_a_runtime_nothing_happens() {
+fn prepare_does_nothing_without_a_runtime() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     hook.hook.prepare(boundary(7));

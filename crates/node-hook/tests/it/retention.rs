@@ -70,7 +70,7 @@ fn valid(present: &[ArtifactName], chosen: &[(bool, bool)]) -> Vec<ValidArtifact
 
 proptest! {
     #[test]
-    fn older_and_newer_are_the_finished_of_a_kind_but_the_one_itself(
+    fn older_and_newer_partition_the_finished_artifacts_of_other_epochs(
         present in present(),
         epoch in epoch(),
     ) {
@@ -85,7 +85,7 @@ proptest! {
     }
 
     #[test]
-    fn a_start_costs_nothing_unless_something_sound_and_newer_stays(
+    fn startup_plan_removes_only_temporary_or_superseded_artifacts(
         present in present(),
         chosen in vec((any::<bool>(), any::<bool>()), 16),
         latest in option::of(0_u64..600),
@@ -125,7 +125,7 @@ proptest! {
     }
 
     #[test]
-    fn of_what_boundaries_leave_only_the_newest_stay(present in present(), mode in mode()) {
+    fn startup_plan_keeps_only_the_newest_valid_artifacts(present in present(), mode in mode()) {
         let chosen = [(true, false); 16];
         let valid = valid(&present, &chosen);
         let plan = at_start(&present, &valid, None, mode);

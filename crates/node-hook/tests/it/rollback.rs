@@ -8,7 +8,7 @@ use node_hook::{Mode, SnapshotHook, Step};
 use prometheus::Registry;
 
 use crate::common::probe::{Gate, Recorder};
-use crate::common::{Hook, Node, handled, written};
+use crate::common::{Hook, Node, set_latest_handled, written};
 use crate::in_front::{FILE_MODES, errors, hook, settings, write};
 use crate::writers::counted;
 
@@ -54,7 +54,7 @@ async fn rollback_leaves_an_unremovable_file_to_the_nodes_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollback_file_is_not_exported_by_a_startup_that_the_boundary_overtakes() {
+async fn rollback_omits_a_later_file_from_metrics_if_startup_is_slow() {
     let node = Node::new();
     plant(&node, 9, &counted(&node, 9));
     let (gate, keeper) = Gate::at(Step::ReadSnapshot);
@@ -71,14 +71,14 @@ async fn rollback_file_is_not_exported_by_a_startup_that_the_boundary_overtakes(
 }
 
 #[tokio::test]
-async fn rollback_file_replaces_no_snapshot_at_startup_before_the_database_reaches_it() {
+async fn rollback_keeps_older_snapshots_until_the_database_catches_up() {
     let node = Node::new();
     for epoch in [6, 7, 9] {
         plant(&node, epoch, &counted(&node, epoch));
     }
 
     for (latest_handled, kept) in [(690, &[6, 7, 9][..]), (898, &[7, 9]), (899, &[9])] {
-        handled(&node.db, latest_handled);
+        set_latest_handled(&node.db, latest_handled);
         let registry = Registry::new();
         let settings = settings(Mode::Live);
         let builder = SnapshotHook::builder(settings, node.storage(), &registry, node.store());

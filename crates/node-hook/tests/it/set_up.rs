@@ -2,8 +2,8 @@
 
 use node_hook::{FormatVersion, Mode, SnapshotFileError, SnapshotHookConfig};
 
-use crate::common::store::{Act, Wilful};
-use crate::common::{Node, boundary, left};
+use crate::common::store::{Act, FaultyStore};
+use crate::common::{Node, artifact_names, boundary};
 
 const MODES: [Mode; 3] = [Mode::Live, Mode::Checkpoint, Mode::Snapshot];
 
@@ -17,14 +17,14 @@ async fn handle_boundary_succeeds_in_every_mode() {
         let file = hook.handle_boundary(boundary(7), FormatVersion::V1).await;
         assert_eq!(file.expect("success").is_none(), mode == Mode::Checkpoint);
         hook.idle().await;
-        assert_eq!(node.names(), left(mode, 7));
+        assert_eq!(node.names(), artifact_names(mode, 7));
     }
 }
 
 #[tokio::test]
 async fn handle_boundary_returns_an_error_for_a_failure_or_skip_in_every_mode() {
     let node = Node::new();
-    let (store, _hanging) = Wilful::new(node.store());
+    let (store, _hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Fail);
     store.on_checkpoint(Act::Fail);
     for mode in MODES {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::probe::{Gate, GateKeeper, Recorder};
-use crate::common::store::{Act, Wilful};
+use crate::common::store::{Act, FaultyStore};
 use crate::common::{Node, begin, boundary, config, key, marker, poll_once, written};
 use crate::handover::Pause;
 use crate::in_front::{self, errors, write};
@@ -68,7 +68,7 @@ fn resumed(node: &Node, keeper: &GateKeeper) {
 }
 
 #[test]
-fn a_dropped_hook_gives_the_snapshot_up() {
+fn dropping_the_hook_cancels_the_snapshot() {
     let (node, _runtime, hook, keeper) = writing();
     assert_eq!(hook.failures(), 0.0);
     drop(hook);
@@ -77,7 +77,7 @@ fn a_dropped_hook_gives_the_snapshot_up() {
 }
 
 #[test]
-fn a_runtime_that_shuts_down_does_not_wait_for_the_snapshot() {
+fn runtime_shutdown_cancels_the_snapshot() {
     let (node, runtime, hook, keeper) = writing();
     // The hook itself lives on, as it may in a static.
     runtime.shutdown_background();
@@ -87,7 +87,7 @@ fn a_runtime_that_shuts_down_does_not_wait_for_the_snapshot() {
 }
 
 #[test]
-fn a_snapshot_in_the_making_does_not_keep_the_database_open() {
+fn snapshot_job_does_not_keep_the_database_open() {
     let (node, runtime, hook, keeper) = writing();
     drop(hook);
     assert_eq!(Arc::strong_count(&node.db), 1);
@@ -115,7 +115,7 @@ fn shut_down(runtime: &Runtime, hook: &crate::common::Hook, keeper: &GateKeeper)
 }
 
 #[test]
-fn a_hook_that_shuts_down_while_it_reads_a_snapshot_has_not_failed() {
+fn shutdown_while_reading_a_snapshot_is_not_a_failure() {
     let node = Node::new();
     runtime().block_on(node.hook(Mode::Checkpoint).boundary(7));
     let snapshot = Node::snapshot_of(&node.path("checkpoint_epoch_7"), &boundary(7));
@@ -127,7 +127,7 @@ fn a_hook_that_shuts_down_while_it_reads_a_snapshot_has_not_failed() {
 }
 
 #[test]
-fn a_hook_that_shuts_down_gives_the_content_digest_up() {
+fn shutdown_cancels_the_content_digest() {
     let (node, runtime, hook, keeper) = at_work(Node::new(), Mode::Checkpoint, Step::ReadRows);
     shut_down(&runtime, &hook, &keeper);
     let text = crate::common::scraped(&hook.registry);
@@ -137,7 +137,7 @@ fn a_hook_that_shuts_down_gives_the_content_digest_up() {
 }
 
 #[test]
-fn a_registry_takes_the_metrics_of_the_next_hook() {
+fn dropping_the_hook_frees_the_registry_for_the_next_hook() {
     let (node, _runtime, hook, keeper) = writing();
     let crate::common::Hook { hook, registry } = hook;
     // Its job still runs, and sets its own metrics.
@@ -171,7 +171,7 @@ fn a_registry_takes_the_metrics_of_the_next_hook() {
 }
 
 #[test]
-fn jobs_that_were_not_begun_are_left_to_the_next_start() {
+fn dropping_the_hook_before_its_job_starts_keeps_the_checkpoint() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     let runtime = runtime();
@@ -201,9 +201,9 @@ async fn shutdown_releases_the_database_and_fails_later_boundaries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shutdown_waits_for_a_checkpoint_that_its_boundary_has_left() {
+async fn shutdown_waits_for_the_checkpoint_of_a_cancelled_boundary() {
     let node = Node::new();
-    let (store, hanging) = Wilful::new(node.store());
+    let (store, hanging) = FaultyStore::new(node.store());
     store.on_checkpoint(Act::Hang);
     let hook = node.hook_with_store(Mode::Snapshot, store);
     {
@@ -214,14 +214,14 @@ async fn shutdown_waits_for_a_checkpoint_that_its_boundary_has_left() {
 
     let mut shutdown = pin!(hook.hook.shutdown());
     begin(shutdown.as_mut()).await;
-    hanging.go_on(Act::Pass);
+    hanging.resume(Act::Pass);
     shutdown.await;
     assert_eq!(Arc::strong_count(&node.db), 1);
     assert!(node.names().is_empty());
 }
 
 #[test]
-fn runtime_that_shuts_down_cancels_the_content_digest() {
+fn runtime_shutdown_cancels_the_content_digest() {
     let (node, runtime, hook, keeper) = at_work(Node::new(), Mode::Live, Step::ReadRows);
     drop(runtime);
     keeper.open();
@@ -310,7 +310,7 @@ async fn stop_before_step(node: &Node, mode: Mode, number: usize, at_stop: Handl
 }
 
 #[test]
-fn shutdown_at_any_step_is_no_failure_and_announces_no_other_writer() {
+fn shutdown_at_any_step_logs_no_error_and_no_fallback() {
     let node = Node::new();
     // The scan for the list of invalid blobs notices a shutdown only at a row.
     let aggregate = node.db.cf_handle("aggregate_blob_info").expect("opened");
@@ -341,7 +341,7 @@ fn shutdown_at_any_step_is_no_failure_and_announces_no_other_writer() {
 }
 
 #[test]
-fn shutdown_after_a_failure_does_not_hide_that_the_writer_took_over() {
+fn shutdown_after_a_failure_still_logs_the_fallback() {
     let node = Node::new();
     let hook = in_front::hook(
         &node,

@@ -4,15 +4,15 @@ use std::fs;
 use std::sync::Arc;
 
 use crate::common::probe::Recorder;
-use crate::common::store::{Act, Wilful};
-use crate::common::{Node, boundary, config, handled, scraped};
+use crate::common::store::{Act, FaultyStore};
+use crate::common::{Node, boundary, config, scraped, set_latest_handled};
 use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, Mode, Outcome, SkipReason};
 
 #[tokio::test]
-async fn the_feature_is_off_by_default() {
+async fn hook_is_disabled_by_default() {
     let node = Node::new();
     // A store that panics whenever it is asked.
-    let (store, _hanging) = Wilful::new(node.store());
+    let (store, _hanging) = FaultyStore::new(node.store());
     store.on_index(Act::Panic);
     store.on_checkpoint(Act::Panic);
     let hook = node.hook_on(BlobInfoSnapshotConfig::default(), store, None);
@@ -26,10 +26,10 @@ async fn the_feature_is_off_by_default() {
 }
 
 #[tokio::test]
-async fn genesis_and_catching_up_are_skipped_without_asking_the_store() {
+async fn boundary_is_skipped_at_genesis_and_while_catching_up() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let node = Node::new();
-        let (store, _hanging) = Wilful::new(node.store());
+        let (store, _hanging) = FaultyStore::new(node.store());
         store.on_index(Act::Panic);
         let hook = node.hook_with_store(mode, store);
         assert_eq!(
@@ -50,38 +50,38 @@ async fn genesis_and_catching_up_are_skipped_without_asking_the_store() {
 }
 
 #[tokio::test]
-async fn an_event_that_is_processed_again_is_skipped() {
+async fn boundary_is_skipped_if_its_event_was_already_handled() {
     let node = Node::new();
     let probe = Recorder::new();
     let hook = node.hook_with_probe(Mode::Checkpoint, probe.clone());
     for latest_handled in [700, 701, u64::MAX] {
-        handled(&node.db, latest_handled);
+        set_latest_handled(&node.db, latest_handled);
         let reason = SkipReason::Reprocessing {
             latest_handled,
             boundary: 700,
         };
         assert_eq!(hook.boundary(7).await, Outcome::Skipped(reason));
     }
-    assert!(probe.told().is_empty(), "{:?}", probe.told());
+    assert!(probe.recorded().is_empty(), "{:?}", probe.recorded());
     assert!(!node.directory().exists());
 
-    handled(&node.db, 699);
+    set_latest_handled(&node.db, 699);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
     assert_eq!(hook.failures(), 0.0);
 }
 
 #[tokio::test]
-async fn a_skipped_boundary_leaves_what_is_there() {
+async fn skipped_boundary_keeps_the_existing_checkpoint() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
-    handled(&node.db, 900);
+    set_latest_handled(&node.db, 900);
     assert!(matches!(hook.boundary(8).await, Outcome::Skipped(_)));
     assert_eq!(node.names(), ["checkpoint_epoch_7"]);
 }
 
 #[tokio::test]
-async fn off_means_that_leftovers_stay() {
+async fn disabled_hook_keeps_leftover_files() {
     let node = Node::new();
     let names = ["checkpoint_epoch_4.tmp", "snapshot_epoch_3.bin"];
     fs::create_dir_all(node.path(names[0])).expect("made");

@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::pin::pin;
 
-use crate::common::probe::{Ask, Gate, Recorder};
+use crate::common::probe::{FnProbe, Gate, Recorder};
 use crate::common::{
-    Node, begin, boundary, files_like, handled, header, left, marker, names, write_rows, written,
+    Node, artifact_names, begin, boundary, files_like, header, marker, names, set_latest_handled,
+    write_rows, written,
 };
 use node_hook::{EpochBoundary, Mode, Outcome, Step};
 use snapshot_format::{EventCursor, Header};
@@ -32,7 +33,7 @@ const NOT_OURS: [&str; 16] = [
 ];
 
 #[tokio::test]
-async fn only_the_newest_stay_and_what_is_not_ours_is_not_touched() {
+async fn startup_keeps_only_the_newest_artifacts_and_unrelated_files() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let node = Node::new();
         assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
@@ -100,7 +101,7 @@ async fn only_the_newest_stay_and_what_is_not_ours_is_not_touched() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_made_of_the_checkpoint_that_a_crash_left() {
+async fn startup_writes_the_snapshot_from_a_leftover_checkpoint() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     assert_eq!(
@@ -120,7 +121,7 @@ async fn a_snapshot_is_made_of_the_checkpoint_that_a_crash_left() {
 }
 
 #[tokio::test]
-async fn a_log_that_was_copied_while_others_wrote_to_it_costs_no_row() {
+async fn startup_accepts_a_checkpoint_with_a_partial_last_wal_record() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     assert_eq!(
@@ -149,7 +150,7 @@ async fn a_log_that_was_copied_while_others_wrote_to_it_costs_no_row() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_whose_snapshot_is_whole_is_only_removed() {
+async fn startup_removes_a_checkpoint_without_rewriting_its_valid_snapshot() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -166,7 +167,7 @@ async fn a_checkpoint_whose_snapshot_is_whole_is_only_removed() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_older_than_the_snapshot_goes() {
+async fn startup_removes_a_checkpoint_older_than_the_snapshot() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(8).await, Outcome::Taken);
     assert_eq!(
@@ -180,7 +181,7 @@ async fn a_checkpoint_older_than_the_snapshot_goes() {
 }
 
 #[tokio::test]
-async fn boundaries_may_be_one_event_apart() {
+async fn startup_accepts_boundaries_that_are_one_event_apart() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
     let hook = node.hook(Mode::Checkpoint);
@@ -197,7 +198,7 @@ async fn boundaries_may_be_one_event_apart() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_no_snapshot_can_be_made_of_is_told_and_left() {
+async fn startup_reports_and_keeps_a_checkpoint_with_a_bad_boundary_file() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         for damage in ["BOUNDARY", "renamed"] {
             let node = Node::new();
@@ -275,16 +276,17 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn what_only_has_the_name_of_a_later_epoch_costs_nothing_and_is_told() {
+async fn startup_reports_and_ignores_an_invalid_artifact_of_a_later_epoch() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let impostor = match mode {
             Mode::Checkpoint => "checkpoint_epoch_4294967295",
             _ => "snapshot_epoch_4294967295.bin",
         };
-        let with_impostor = |epoch| [vec![impostor.to_owned()], left(mode, epoch)].concat();
+        let with_impostor =
+            |epoch| [vec![impostor.to_owned()], artifact_names(mode, epoch)].concat();
         for number in 0.. {
             let node = Node::new();
-            handled(&node.db, 690);
+            set_latest_handled(&node.db, 690);
             assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
             let impostors = impostors(&node, mode);
             let Some(make) = impostors.get(number) else {
@@ -309,7 +311,7 @@ async fn what_only_has_the_name_of_a_later_epoch_costs_nothing_and_is_told() {
 }
 
 #[tokio::test]
-async fn nothing_older_goes_for_a_checkpoint_that_is_damaged_as_soon_as_it_is_there() {
+async fn retention_keeps_the_older_checkpoint_if_the_new_one_is_corrupt() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         assert_eq!(
@@ -317,7 +319,7 @@ async fn nothing_older_goes_for_a_checkpoint_that_is_damaged_as_soon_as_it_is_th
             Outcome::Taken
         );
         let path = node.path("checkpoint_epoch_8");
-        let damage = Ask(move |step, _: &Path| {
+        let damage = FnProbe(move |step, _: &Path| {
             if step == Step::CheckpointDone {
                 fs::remove_file(path.join("CURRENT"))?;
             }
@@ -332,12 +334,12 @@ async fn nothing_older_goes_for_a_checkpoint_that_is_damaged_as_soon_as_it_is_th
 }
 
 #[tokio::test]
-async fn checkpoints_that_are_refused_do_not_pile_up() {
+async fn retention_keeps_at_most_one_corrupt_checkpoint() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let sound = node.hook(Mode::Checkpoint);
         assert_eq!(sound.boundary(5).await, Outcome::Taken);
-        let damage = Ask(|step, path: &Path| {
+        let damage = FnProbe(|step, path: &Path| {
             if step == Step::CheckpointDone {
                 fs::remove_file(path.join("CURRENT"))?;
             }
@@ -363,10 +365,10 @@ async fn checkpoints_that_are_refused_do_not_pile_up() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_is_gone_as_soon_as_it_is_there_is_no_success() {
+async fn checkpoint_that_vanishes_after_creation_counts_as_a_failure() {
     let node = Node::new();
     let path = node.path("checkpoint_epoch_7");
-    let remove = Ask(move |step, _: &Path| match step {
+    let remove = FnProbe(move |step, _: &Path| match step {
         Step::CheckpointDone => fs::remove_dir_all(&path),
         _ => Ok(()),
     });
@@ -377,7 +379,7 @@ async fn a_checkpoint_that_is_gone_as_soon_as_it_is_there_is_no_success() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_cannot_be_read_is_told_and_kept() {
+async fn startup_reports_and_keeps_an_unreadable_checkpoint() {
     let node = Node::new();
     assert_eq!(
         node.hook(Mode::Checkpoint).boundary(7).await,
@@ -394,7 +396,7 @@ async fn a_checkpoint_that_cannot_be_read_is_told_and_kept() {
 }
 
 #[tokio::test]
-async fn an_empty_start_does_nothing() {
+async fn startup_does_nothing_without_a_snapshot_directory() {
     let node = Node::new();
     let probe = Recorder::new();
     let hook = node.hook_with_probe(Mode::Snapshot, probe.clone());
@@ -408,7 +410,7 @@ async fn an_empty_start_does_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_boundary_does_not_wait_for_the_clean_up_of_the_start() {
+async fn boundary_does_not_wait_for_startup_cleanup() {
     let node = Node::new();
     assert_eq!(
         node.hook(Mode::Checkpoint).boundary(6).await,
@@ -435,7 +437,7 @@ async fn a_boundary_does_not_wait_for_the_clean_up_of_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_epoch_that_gets_no_snapshot_since_the_next_one_came_is_told() {
+async fn snapshot_overtaken_by_the_next_boundary_counts_as_a_failure() {
     for (mode, failures) in [(Mode::Checkpoint, 0.0), (Mode::Snapshot, 1.0)] {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadDirectory);
@@ -450,12 +452,12 @@ async fn an_epoch_that_gets_no_snapshot_since_the_next_one_came_is_told() {
         hook.hook.idle().await;
         assert_eq!(hook.failures_in("serialize"), failures, "{mode:?}");
         assert_eq!(hook.failures(), failures, "{mode:?}");
-        assert_eq!(node.names(), left(mode, 8));
+        assert_eq!(node.names(), artifact_names(mode, 8));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_boundary_does_not_wait_for_a_snapshot_that_is_resumed() {
+async fn boundary_does_not_wait_for_a_resumed_snapshot() {
     let node = Node::new();
     assert_eq!(
         node.hook(Mode::Checkpoint).boundary(7).await,
@@ -486,7 +488,7 @@ async fn a_boundary_does_not_wait_for_a_snapshot_that_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_boundary_that_comes_again_during_its_own_resumption_is_kept() {
+async fn replay_succeeds_while_startup_resumes_the_same_snapshot() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     for step in [
@@ -522,7 +524,7 @@ async fn the_boundary_that_comes_again_during_its_own_resumption_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leftovers_of_snapshots_go_while_a_checkpoint_of_their_epoch_is_made() {
+async fn startup_removes_a_temporary_snapshot_during_a_checkpoint() {
     let node = Node::new();
     fs::create_dir(node.directory()).expect("made");
     fs::write(node.path("snapshot_epoch_7.bin.tmp"), "half").expect("written");
@@ -539,7 +541,7 @@ async fn leftovers_of_snapshots_go_while_a_checkpoint_of_their_epoch_is_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leftovers_of_the_boundary_that_comes_first_go_too() {
+async fn startup_after_the_first_boundary_still_removes_leftovers() {
     let node = Node::new();
     fs::create_dir_all(node.path("checkpoint_epoch_7.tmp")).expect("made");
     fs::write(node.path("checkpoint_epoch_7.tmp/999999.sst"), "half").expect("written");

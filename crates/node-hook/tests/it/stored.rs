@@ -4,7 +4,7 @@
 use node_hook::{EpochBoundary, Mode, Outcome};
 use snapshot_format::{Epoch, EventId, TransactionDigest};
 
-use crate::common::{Node, identity, left, names};
+use crate::common::{Node, artifact_names, identity, names};
 
 /// The boundary that they are of.
 fn boundary() -> EpochBoundary {
@@ -20,7 +20,7 @@ fn boundary() -> EpochBoundary {
 }
 
 #[tokio::test]
-async fn what_a_released_hook_left_is_kept_and_exported() {
+async fn artifacts_of_released_hooks_are_kept_and_exported() {
     let root = test_support::golden::path("stored");
     // No directory of the hook was recorded for release 0.4.0.
     for commit in names(&root).into_iter().filter(|name| name != "2cb26754") {
@@ -42,7 +42,7 @@ async fn what_a_released_hook_left_is_kept_and_exported() {
             hook.hook.idle().await;
             assert_eq!(identity(&node.path(file)), before, "{commit}, {mode}");
             // With the list of invalid blobs, which earlier commits did not write.
-            assert_eq!(node.names(), left(mode, 11), "{commit}");
+            assert_eq!(node.names(), artifact_names(mode, 11), "{commit}");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use node_hook::{Mode, Outcome, Step};
 
-use crate::common::probe::{Ask, Recorder};
+use crate::common::probe::{FnProbe, Recorder};
 use crate::common::signer::with_blob_ids;
 use crate::common::{Hook, Node};
 use crate::in_front;
@@ -30,7 +30,7 @@ async fn metrics_of_a_boundary_are_in_seconds() {
     let node = Node::new();
     let times = Arc::new(Mutex::new(BTreeMap::new()));
     let recorded = Arc::clone(&times);
-    let probe = Ask(move |step, _: &Path| {
+    let probe = FnProbe(move |step, _: &Path| {
         let mut times = recorded.lock().expect("no panic");
         times.entry(step).or_insert_with(Instant::now);
         Ok(())

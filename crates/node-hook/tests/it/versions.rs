@@ -12,9 +12,11 @@ use snapshot_format::{Epoch, InvalidBlob, Item};
 use snapshot_trust::Certificate;
 
 use crate::common::probe::{Gate, Recorder};
-use crate::common::signer::{Hand, signing};
-use crate::common::{Hook, Node, boundary, config, identity, key, left, truncate, written};
-use crate::invalid_blobs::find_invalid;
+use crate::common::signer::{MockSigner, signing};
+use crate::common::{
+    Hook, Node, artifact_names, boundary, config, identity, key, truncate, written,
+};
+use crate::invalid_blobs::mark_invalid;
 
 const MODES: [Mode; 3] = [Mode::Checkpoint, Mode::Snapshot, Mode::Live];
 const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
@@ -26,7 +28,7 @@ const MARKS: &str = "entries{table=\"invalid_blobs\"}";
 /// A node with two invalid blobs, and their marks.
 fn node() -> (Node, Vec<InvalidBlob>) {
     let node = Node::new();
-    let marks = vec![find_invalid(&node, 2, 5), find_invalid(&node, 3, 6)];
+    let marks = vec![mark_invalid(&node, 2, 5), mark_invalid(&node, 3, 6)];
     (node, marks)
 }
 
@@ -73,7 +75,7 @@ async fn version_2_has_the_marks_of_the_boundary_and_no_list() {
             assert_eq!(outcome, Outcome::Taken);
             keeper.wait();
             // The epoch of this mark does not exclude it; only the checkpoint or view does.
-            find_invalid(&node, 1, 5);
+            mark_invalid(&node, 1, 5);
             keeper.open();
             hook.hook.idle().await;
             assert_eq!(node.names(), [SNAPSHOT], "{mode:?}");
@@ -85,7 +87,7 @@ async fn version_2_has_the_marks_of_the_boundary_and_no_list() {
 }
 
 #[tokio::test]
-async fn version_1_is_written_by_the_unversioned_call() {
+async fn version_1_is_recorded_in_every_mode_and_has_no_marks_metric() {
     for mode in MODES {
         let (node, _) = node();
         let hook = node.hook(mode);
@@ -172,9 +174,9 @@ async fn version_switch_replaces_older_artifacts_in_both_directions() {
         let hook = node.hook(mode);
         assert_eq!(hook.boundary_versioned(6, V1).await, Outcome::Taken);
         assert_eq!(hook.boundary_versioned(7, V2).await, Outcome::Taken);
-        assert_eq!(node.names(), left(mode, 7)[..1], "{mode:?}");
+        assert_eq!(node.names(), artifact_names(mode, 7)[..1], "{mode:?}");
         assert_eq!(hook.boundary_versioned(8, V1).await, Outcome::Taken);
-        assert_eq!(node.names(), left(mode, 8), "{mode:?}");
+        assert_eq!(node.names(), artifact_names(mode, 8), "{mode:?}");
         assert_eq!((hook.metric(MARKS), hook.failures()), (None, 0.0));
     }
 }
@@ -185,7 +187,7 @@ async fn version_2_is_attested_as_version_2() {
         let (node, _) = node();
         let attestation = node.path("snapshot_epoch_7.attestation.json");
         for is_restart in [false, true] {
-            let hook = signing(&node, mode, Hand::Signs);
+            let hook = signing(&node, mode, MockSigner::Signs);
             if is_restart {
                 hook.start().await;
             } else {
@@ -237,7 +239,7 @@ async fn version_2_fails_on_an_unreadable_aggregate_row() {
 
 /// A view and a checkpoint are read by different code, and each must know every section.
 #[tokio::test(flavor = "multi_thread")]
-async fn versions_of_the_golden_vectors_are_written_again_in_each_mode() {
+async fn versions_reproduce_their_golden_vectors_in_both_file_modes() {
     let vectors = test_support::golden::path("");
     for &version in FormatVersion::ALL {
         for mode in FILE_MODES {

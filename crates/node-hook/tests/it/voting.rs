@@ -16,8 +16,8 @@ use snapshot_file::{Progress, verify_file_versioned, with_causes};
 
 use crate::common::probe::{Gate, Recorder};
 use crate::common::signer::with_blob_ids;
-use crate::common::store::{Act, Wilful};
-use crate::common::{Hook, Node, begin, boundary, config, handled, metric, scraped};
+use crate::common::store::{Act, FaultyStore};
+use crate::common::{Hook, Node, begin, boundary, config, metric, scraped, set_latest_handled};
 use crate::logs::logged;
 
 const FILE_MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
@@ -101,7 +101,7 @@ async fn snapshot_file_returns_the_cause_of_a_failure() {
         );
         hook.hook.idle().await;
 
-        let (store, _hanging) = Wilful::new(node.store());
+        let (store, _hanging) = FaultyStore::new(node.store());
         let hook = node.hook_with_store(mode, store.clone());
         store.on_checkpoint(Act::Panic);
         store.on_view(Act::Panic);
@@ -140,7 +140,7 @@ async fn snapshot_file_explains_why_no_file_is_written() {
         assert_eq!(file(&hook, 7).await, Err(NotFound));
         assert_eq!(hook.boundary(6).await, Outcome::Taken);
         assert_eq!(file(&hook, 7).await, Err(NotFound));
-        handled(&node.db, 701);
+        set_latest_handled(&node.db, 701);
         let Outcome::Skipped(reason) = hook.boundary(7).await else {
             panic!("the tables are past the boundary");
         };
@@ -153,7 +153,7 @@ async fn snapshot_file_is_resumed_after_a_crash_with_its_version() {
     let node = Node::new();
     let crashing = node.hook_with_probe(Mode::Snapshot, Recorder::failing(Step::RenameSnapshot, 1));
     assert_eq!(crashing.boundary_versioned(7, V2).await, Outcome::Taken);
-    handled(&node.db, 701);
+    set_latest_handled(&node.db, 701);
     // The first start writes the file, and the second finds it.
     for is_replayed in [false, true] {
         let hook = node.hook(Mode::Snapshot);
@@ -288,7 +288,7 @@ fn counted_with_blob_ids() -> BlobInfoSnapshotConfig {
 }
 
 #[tokio::test]
-async fn metrics_of_the_node_are_left_to_it() {
+async fn metrics_that_the_node_registered_are_left_unchanged() {
     let all = [&FILE_METRICS[..], &ENCODE_METRICS].concat();
     for taken in all.chunks(1).chain([&all[..]]) {
         let (node, registry) = (Node::new(), Registry::new());
@@ -330,7 +330,7 @@ async fn metrics_of_the_node_are_left_to_it() {
 }
 
 #[test]
-fn metrics_of_encoding_stay_free_if_the_node_encodes() {
+fn encoding_metrics_are_not_registered_if_the_node_encodes() {
     let (node, registry) = (Node::new(), Registry::new());
     let config = counted_with_blob_ids();
     let builder = SnapshotHook::builder(config, node.storage(), &registry, node.store());

@@ -1,13 +1,13 @@
-//! Another writer of snapshots in the same directory: that of released nodes, which the hook
-//! replaces, left switched on.
+//! Tests the hook while the node's own snapshot writer is still enabled, and writes to the same
+//! directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::common::probe::Ask;
+use crate::common::probe::FnProbe;
 use crate::common::signer::with_blob_ids;
-use crate::common::store::{Act, Wilful};
+use crate::common::store::{Act, FaultyStore};
 use crate::common::{Hook, Node, boundary, config, identity, written};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
@@ -16,7 +16,7 @@ use snapshot_format::{CountedHeader, Framing, Header};
 /// The modes that write a file.
 const MODES: [Mode; 2] = [Mode::Snapshot, Mode::Live];
 
-/// The writer of a released node, in the directory of its snapshots.
+/// A mock of the snapshot writer of a released Walrus node.
 pub(crate) struct Writer {
     directory: PathBuf,
 }
@@ -31,7 +31,7 @@ impl Writer {
         self.directory.join(format!("snapshot_epoch_{epoch}.bin"))
     }
 
-    /// Writes the file of an epoch unless it is there, and removes all others.
+    /// Writes the snapshot of `epoch` unless it exists, and removes the snapshots of other epochs.
     pub(crate) fn write(&self, epoch: u32, bytes: &[u8]) {
         fs::create_dir_all(&self.directory).expect("made");
         if !self.finished(epoch).exists() {
@@ -46,12 +46,14 @@ impl Writer {
         }
     }
 
-    /// Writes the file of an epoch, whose name was free when it began.
+    /// Writes the snapshot of `epoch` over any existing file. The real writer does this if that
+    /// file appears after the writer has checked for it.
     pub(crate) fn replace(&self, epoch: u32, bytes: &[u8]) {
         self.begin(epoch, bytes);
         fs::rename(self.unfinished(epoch), self.finished(epoch)).expect("renamed");
     }
 
+    /// Writes only the temporary file, without renaming it into place.
     pub(crate) fn begin(&self, epoch: u32, bytes: &[u8]) {
         let unfinished = self.unfinished(epoch);
         if unfinished.exists() {
@@ -66,7 +68,7 @@ pub(crate) fn writer(node: &Node) -> Writer {
     Writer { directory }
 }
 
-/// What it writes of the tables as they are now.
+/// Returns the counted snapshot that the node's writer would write from the current tables.
 pub(crate) fn counted(node: &Node, epoch: u32) -> Vec<u8> {
     let boundary = boundary(epoch);
     node.file_now(&Header::Counted(CountedHeader {
@@ -77,7 +79,7 @@ pub(crate) fn counted(node: &Node, epoch: u32) -> Vec<u8> {
 }
 
 fn hook(node: &Node, mode: Mode, at_work: impl Fn(&Path) + Send + Sync + 'static) -> Hook {
-    let probe = Ask(move |step, path: &Path| {
+    let probe = FnProbe(move |step, path: &Path| {
         if step == Step::AppendSnapshot {
             at_work(path);
         }
@@ -87,7 +89,7 @@ fn hook(node: &Node, mode: Mode, at_work: impl Fn(&Path) + Send + Sync + 'static
 }
 
 #[tokio::test]
-async fn unfinished_files_of_both_do_not_meet() {
+async fn temporary_files_of_hook_and_node_writer_do_not_collide() {
     for mode in MODES {
         let node = Node::new();
         let expected = node.snapshot_now(&boundary(7));
@@ -110,7 +112,7 @@ async fn unfinished_files_of_both_do_not_meet() {
 }
 
 #[tokio::test]
-async fn whichever_file_is_there_first_stays_and_the_other_writer_is_told_once() {
+async fn node_writer_that_wins_the_race_keeps_its_file_and_is_reported_once() {
     for mode in MODES {
         let node = Node::new();
         let files: Vec<_> = (0..10).map(|epoch| counted(&node, epoch)).collect();
@@ -134,7 +136,7 @@ async fn whichever_file_is_there_first_stays_and_the_other_writer_is_told_once()
 }
 
 #[tokio::test]
-async fn a_writer_that_is_done_before_the_boundary_or_after_it_is_told_too() {
+async fn node_writer_is_reported_if_it_runs_before_or_after_the_boundary() {
     for mode in MODES {
         let node = Node::new();
         let expected = counted(&node, 7);
@@ -162,12 +164,12 @@ async fn a_writer_that_is_done_before_the_boundary_or_after_it_is_told_too() {
 }
 
 #[tokio::test]
-async fn a_file_that_takes_the_place_of_the_hooks_is_told_once_and_not_as_damage() {
+async fn node_writer_that_replaces_the_hooks_file_is_reported_once() {
     for mode in MODES {
         let node = Node::new();
         let files: Vec<_> = (0..10).map(|epoch| counted(&node, epoch)).collect();
         let (other, theirs) = (writer(&node), files.clone());
-        let probe = Ask(move |step, path: &Path| {
+        let probe = FnProbe(move |step, path: &Path| {
             let name = path.file_name().and_then(|name| name.to_str());
             let name = name.and_then(ArtifactName::parse);
             let is_snapshot = |name: &ArtifactName| name.kind == ArtifactKind::Snapshot;
@@ -187,7 +189,7 @@ async fn a_file_that_takes_the_place_of_the_hooks_is_told_once_and_not_as_damage
 }
 
 #[tokio::test]
-async fn a_counted_file_of_the_other_writer_is_that_of_the_hook() {
+async fn node_writer_and_hook_write_the_same_counted_file() {
     for mode in MODES {
         let node = Node::new();
         let config = BlobInfoSnapshotConfig {
@@ -205,13 +207,13 @@ async fn a_counted_file_of_the_other_writer_is_that_of_the_hook() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_startup_keeps_the_temporary_file_of_a_node_that_waits_only_for_the_capture() {
+async fn late_startup_keeps_the_nodes_temporary_file_after_a_capture() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         for capture_fails in [false, true] {
             let node = Node::new();
             fs::create_dir(node.directory()).expect("created");
             writer(&node).begin(6, b"left by a crash");
-            let (store, hanging) = Wilful::new(node.store());
+            let (store, hanging) = FaultyStore::new(node.store());
             let hook = node.hook_with_store(mode, store.clone());
             store.on_index(Act::Hang);
             hook.hook.start();
@@ -223,7 +225,7 @@ async fn late_startup_keeps_the_temporary_file_of_a_node_that_waits_only_for_the
             }
             hook.capture(boundary(7)).await;
             writer(&node).begin(7, b"being written");
-            hanging.go_on(Act::Pass);
+            hanging.resume(Act::Pass);
             hook.hook.idle().await;
 
             assert!(writer(&node).unfinished(7).exists(), "{mode}");

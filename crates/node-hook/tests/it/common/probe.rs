@@ -1,5 +1,7 @@
-//! Probes: one that remembers, fails or dies, and one that stops at a step until it is told to go
-//! on.
+//! Probes that record, fail or pause the hook's work.
+//!
+//! The hook calls its [`Probe`] before each [`Step`] on disk, such as a write or a rename. If the
+//! probe returns an error, the step fails with that error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,30 +10,30 @@ use std::sync::{Arc, Mutex};
 
 use node_hook::{Probe, Step};
 
-/// A probe that asks a function.
-pub(crate) struct Ask<F>(pub(crate) F);
+/// A probe that calls a closure at each step.
+pub(crate) struct FnProbe<F>(pub(crate) F);
 
-impl<F: Fn(Step, &Path) -> io::Result<()> + Send + Sync + 'static> Probe for Ask<F> {
+impl<F: Fn(Step, &Path) -> io::Result<()> + Send + Sync + 'static> Probe for FnProbe<F> {
     fn step(&self, step: Step, path: &Path) -> io::Result<()> {
         (self.0)(step, path)
     }
 }
 
-/// Remembers the steps, and fails some of them.
+/// A probe that records all steps, and can inject failures.
 #[derive(Default)]
 pub(crate) struct Recorder {
-    told: Mutex<Vec<(Step, PathBuf)>>,
-    plan: Mutex<Plan>,
+    recorded: Mutex<Vec<(Step, PathBuf)>>,
+    plan: Mutex<FaultPlan>,
 }
 
 #[derive(Default)]
-enum Plan {
+enum FaultPlan {
     #[default]
     Succeed,
-    /// This step fails, so many times.
+    /// Fails this step the given number of times.
     Fail(Step, u32),
-    /// From the step of this number on, everything fails.
-    Die(usize),
+    /// Simulates a crash: the step with this index and all later steps fail.
+    CrashAt(usize),
 }
 
 impl Recorder {
@@ -39,52 +41,57 @@ impl Recorder {
         Arc::default()
     }
 
+    /// Returns a recorder that fails the first `times` occurrences of `step`.
     pub(crate) fn failing(step: Step, times: u32) -> Arc<Self> {
         let recorder = Self::new();
-        *recorder.plan.lock().expect("no panic") = Plan::Fail(step, times);
+        *recorder.plan.lock().expect("no panic") = FaultPlan::Fail(step, times);
         recorder
     }
 
-    pub(crate) fn dying(at: usize) -> Arc<Self> {
+    /// Returns a recorder that simulates a crash by failing every step from index `at` on.
+    pub(crate) fn crashing_at(at: usize) -> Arc<Self> {
         let recorder = Self::new();
-        *recorder.plan.lock().expect("no panic") = Plan::Die(at);
+        *recorder.plan.lock().expect("no panic") = FaultPlan::CrashAt(at);
         recorder
     }
 
-    pub(crate) fn told(&self) -> Vec<(Step, PathBuf)> {
-        self.told.lock().expect("no panic").clone()
+    pub(crate) fn recorded(&self) -> Vec<(Step, PathBuf)> {
+        self.recorded.lock().expect("no panic").clone()
     }
 
-    /// The steps, with the last part of the path of each.
+    /// Returns the recorded steps, each with the file name of its path.
     pub(crate) fn steps(&self) -> Vec<(Step, String)> {
         let name = |path: PathBuf| -> String {
             let name = path.file_name().expect("a name").to_str().expect("text");
             name.to_owned()
         };
-        let told = self.told().into_iter();
-        told.map(|(step, path)| (step, name(path))).collect()
+        let recorded = self.recorded().into_iter();
+        recorded.map(|(step, path)| (step, name(path))).collect()
     }
 
-    /// How often a step was told.
+    /// Returns how often `step` was recorded.
     pub(crate) fn count(&self, step: Step) -> usize {
-        self.told().iter().filter(|(told, _)| *told == step).count()
+        self.recorded()
+            .iter()
+            .filter(|(recorded, _)| *recorded == step)
+            .count()
     }
 }
 
 impl Probe for Recorder {
     fn step(&self, step: Step, path: &Path) -> io::Result<()> {
-        let mut told = self.told.lock().expect("no panic");
-        let number = told.len();
-        told.push((step, path.to_path_buf()));
+        let mut recorded = self.recorded.lock().expect("no panic");
+        let number = recorded.len();
+        recorded.push((step, path.to_path_buf()));
         let fails = match &mut *self.plan.lock().expect("no panic") {
-            Plan::Succeed => false,
-            Plan::Fail(_, 0) => false,
-            Plan::Fail(failing, times) => {
+            FaultPlan::Succeed => false,
+            FaultPlan::Fail(_, 0) => false,
+            FaultPlan::Fail(failing, times) => {
                 let fails = *failing == step;
                 *times -= u32::from(fails);
                 fails
             }
-            Plan::Die(at) => number >= *at,
+            FaultPlan::CrashAt(at) => number >= *at,
         };
         if fails {
             return Err(io::Error::other("injected"));
@@ -93,55 +100,57 @@ impl Probe for Recorder {
     }
 }
 
-/// Stops once at a step, says so, and goes on when told to.
+/// A probe that blocks the first thread to reach `step`, until the test opens the gate.
 pub(crate) struct Gate {
     step: Step,
+    /// Signals that a thread has reached the gate. `None` once that has happened.
     reached: Mutex<Option<Sender<()>>>,
-    go_on: Mutex<Receiver<()>>,
-    /// Told of every step after that.
-    after: Sender<Step>,
+    resume: Mutex<Receiver<()>>,
+    /// Reports every step that follows the blocked one, on any thread.
+    later_steps: Sender<Step>,
 }
 
-/// The other side of a [`Gate`].
+/// The test's handle to a [`Gate`].
 pub(crate) struct GateKeeper {
     reached: Receiver<()>,
-    go_on: Sender<()>,
-    after: Receiver<Step>,
+    resume: Sender<()>,
+    later_steps: Receiver<Step>,
 }
 
 impl Gate {
     pub(crate) fn at(step: Step) -> (Arc<Self>, GateKeeper) {
-        let ((reached, is_reached), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel());
-        let (after, told_after) = mpsc::channel();
+        let (reached_sender, reached_receiver) = mpsc::channel();
+        let (resume_sender, resume_receiver) = mpsc::channel();
+        let (step_sender, step_receiver) = mpsc::channel();
         let gate = Self {
             step,
-            reached: Mutex::new(Some(reached)),
-            go_on: Mutex::new(may_go_on),
-            after,
+            reached: Mutex::new(Some(reached_sender)),
+            resume: Mutex::new(resume_receiver),
+            later_steps: step_sender,
         };
         let keeper = GateKeeper {
-            reached: is_reached,
-            go_on,
-            after: told_after,
+            reached: reached_receiver,
+            resume: resume_sender,
+            later_steps: step_receiver,
         };
         (Arc::new(gate), keeper)
     }
 }
 
 impl GateKeeper {
-    /// Waits until somebody stands at the gate.
+    /// Waits until a thread is blocked at the gate.
     pub(crate) fn wait(&self) {
         self.reached.recv().expect("somebody comes");
     }
 
-    /// Lets everybody pass from now on.
+    /// Lets the blocked thread continue.
     pub(crate) fn open(&self) {
-        self.go_on.send(()).expect("somebody waits");
+        self.resume.send(()).expect("somebody waits");
     }
 
-    /// Waits until a step is told after the gate.
+    /// Waits until the hook reports `step`. Only steps after the gate was reached count.
     pub(crate) fn wait_for(&self, step: Step) {
-        while self.after.recv().expect("somebody is at work") != step {}
+        while self.later_steps.recv().expect("somebody is at work") != step {}
     }
 }
 
@@ -149,19 +158,19 @@ impl Probe for Gate {
     fn step(&self, step: Step, _: &Path) -> io::Result<()> {
         let mut reached = self.reached.lock().expect("no panic");
         if reached.is_none() {
-            // The keeper may not care.
-            let _ = self.after.send(step);
+            // The test may have dropped its `GateKeeper`.
+            let _ = self.later_steps.send(step);
             return Ok(());
         }
         if step != self.step {
             return Ok(());
         }
         let sender = reached.take().expect("not none");
-        // Others pass in the meantime.
+        // Release the lock, so that other threads can pass while this one is blocked.
         drop(reached);
         sender.send(()).expect("the keeper is there");
-        let told = self.go_on.lock().expect("no panic").recv();
-        told.expect("told to go on");
+        let resumed = self.resume.lock().expect("no panic").recv();
+        resumed.expect("told to go on");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! A node's key, which signs, or errs, panics or hangs on demand, and hooks that have one.
+//! A mock signer, and hooks that use it to attest (sign a statement about) their snapshots.
 
 use std::io;
 use std::path::Path;
@@ -14,10 +14,10 @@ use snapshot_trust::SecretKey;
 
 use super::{Hook, Node, config};
 
-/// Few, so that nobody waits for the blob IDs of small files.
+/// A small number of shards, so that blob IDs are quick to compute.
 pub(crate) const SHARDS: u16 = 10;
 
-/// The feature, on, with blob IDs.
+/// Returns a configuration with the hook and blob IDs enabled.
 pub(crate) fn with_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     BlobInfoSnapshotConfig {
         blob_id: true,
@@ -26,8 +26,8 @@ pub(crate) fn with_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     }
 }
 
-/// The same without the content digest, which is derived first: a probe that fails or stops
-/// whatever comes next would meet its steps, too.
+/// Like [`with_blob_ids`], but disables the content digest. The hook computes that digest first, so
+/// its steps would trigger a probe that is meant for the blob ID or the attestation.
 pub(crate) fn only_blob_ids(mode: Mode) -> BlobInfoSnapshotConfig {
     BlobInfoSnapshotConfig {
         content_digest: false,
@@ -40,24 +40,27 @@ pub(crate) fn key() -> SecretKey {
     SecretKey::from_key_file(b"BBlm7tRefoPuaKoVoxVtnUBBDCfy+BGPREM8B6oSkOEj").expect("a key")
 }
 
-/// What a signer does.
-pub(crate) enum Hand {
+/// A signer that signs with [`key`], or misbehaves in the chosen way.
+pub(crate) enum MockSigner {
     Signs,
     Fails,
     Panics,
-    /// Says so and waits, until it is told to fail.
+    /// Signals on the sender, blocks on the receiver, and then fails.
     Hangs(Sender<()>, Mutex<Receiver<()>>),
 }
 
-impl Hand {
-    /// One that hangs, what tells that it does, and what lets it go.
+impl MockSigner {
+    /// Returns a signer that hangs, a receiver that signals each hang, and a sender that ends the
+    /// hang when it is used or dropped.
     pub(crate) fn hanging() -> (Self, Receiver<()>, Sender<()>) {
-        let ((hangs, it_hangs), (let_go, held)) = (mpsc::channel(), mpsc::channel());
-        (Self::Hangs(hangs, Mutex::new(held)), it_hangs, let_go)
+        let (reached_sender, reached_receiver) = mpsc::channel();
+        let (resume_sender, resume_receiver) = mpsc::channel();
+        let signer = Self::Hangs(reached_sender, Mutex::new(resume_receiver));
+        (signer, reached_receiver, resume_sender)
     }
 }
 
-impl Signer for Hand {
+impl Signer for MockSigner {
     type Error = io::Error;
 
     fn public_key(&self) -> PublicKey {
@@ -72,10 +75,10 @@ impl Signer for Hand {
             }
             Self::Fails => {}
             Self::Panics => panic!("the signer panics"),
-            Self::Hangs(hangs, held) => {
+            Self::Hangs(reached, resume) => {
                 // The test may be over.
-                let _ = hangs.send(());
-                let _ = held.lock().expect("no panic").recv();
+                let _ = reached.send(());
+                let _ = resume.lock().expect("no panic").recv();
             }
         }
         Err(io::Error::other("the device is locked"))
@@ -83,25 +86,26 @@ impl Signer for Hand {
 }
 
 /// A hook that computes blob IDs and signs.
-pub(crate) fn signing(node: &Node, mode: Mode, hand: Hand) -> Hook {
-    signing_as(with_blob_ids(mode), node, hand, None)
+pub(crate) fn signing(node: &Node, mode: Mode, signer: MockSigner) -> Hook {
+    signing_as(with_blob_ids(mode), node, signer, None)
 }
 
-/// The same with any configuration, and a probe.
+/// Like [`signing`], but with a custom configuration and an optional probe.
 pub(crate) fn signing_as(
     config: BlobInfoSnapshotConfig,
     node: &Node,
-    hand: Hand,
+    signer: MockSigner,
     probe: Option<Arc<dyn Probe>>,
 ) -> Hook {
-    signing_in(node.storage(), node.store(), config, hand, probe)
+    signing_in(node.storage(), node.store(), config, signer, probe)
 }
 
+/// Like [`signing_as`], but for a database that does not belong to a [`Node`].
 pub(crate) fn signing_in(
     storage: &Path,
     store: Arc<dyn NodeStore>,
     config: BlobInfoSnapshotConfig,
-    hand: Hand,
+    signer: MockSigner,
     probe: Option<Arc<dyn Probe>>,
 ) -> Hook {
     let registry = Registry::new();
@@ -109,7 +113,7 @@ pub(crate) fn signing_in(
     if let Some(probe) = probe {
         builder = builder.probe(probe);
     }
-    let hook = builder.signer(Network::TESTNET, hand).build();
+    let hook = builder.signer(Network::TESTNET, signer).build();
     Hook {
         hook: hook.expect("a new registry"),
         registry,
