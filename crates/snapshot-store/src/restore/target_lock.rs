@@ -31,7 +31,8 @@ pub struct TargetLock {
     target: PathBuf,
     /// `None` only before the lock is taken, and while this is dropped.
     held: Option<HeldLock>,
-    /// If this is set, the lock file is removed on drop, although the directory has a database.
+    /// If this is set, the lock file is removed on drop although the directory has a database,
+    /// unless a node may have opened the file.
     had_database_without_lock_file: bool,
     created_target: bool,
     /// The owner that new files get. A directory that was created for the lock may lack that owner.

@@ -276,7 +276,8 @@ fn replays_without_gap(error: &OpenError) -> bool {
             // RocksDB skips zeroes, and continues with the next block.
             Fault::Zeroed => false,
             // RocksDB mistakes some damage for the end of a log, and continues with the next log.
-            // So a gap can be ruled out only if no other log has any writes.
+            // Of several corrupt logs, it remembers only the last. So a gap can be ruled out only
+            // if all other logs are empty.
             _ => !may_have_other_nonempty_log(path),
         },
         _ => false,

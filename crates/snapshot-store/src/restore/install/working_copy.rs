@@ -87,7 +87,7 @@ impl<'a> WorkingCopy<'a> {
             progress,
         )?;
 
-        // Repairing a corrupt WAL leaves a gap in it. A record in the manifest accepts that gap, so
+        // Repairing a corrupt WAL gives up writes. A record in the manifest accepts that loss, so
         // that it is not reported again. RocksDB drops the record when it rewrites the manifest, so
         // the record of an earlier repair must be written again too.
         if target.wal.is_corrupt || before.as_ref().is_some_and(Manifest::has_accepted_logs) {
