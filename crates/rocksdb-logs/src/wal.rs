@@ -483,11 +483,17 @@ impl Pass<'_> {
         match result {
             // Defer the error, because a later log may prove the damage harmless.
             Err(error @ WalError::Damaged { offset, .. }) if self.corrupt.is_none() => {
+                let valid_bytes = unfinished_start.unwrap_or(offset);
                 self.corrupt = Some(Position {
                     log: number,
-                    offset: unfinished_start.unwrap_or(offset),
+                    offset: valid_bytes,
                 });
                 verifier.pending_damage = Some(error);
+
+                // The verifier counts only intact logs, so add the valid part of this log.
+                verifier.summary.files += 1;
+                verifier.summary.bytes += valid_bytes;
+                verifier.summary.batches += *batches;
             }
             // The log was emptied.
             Ok(()) if is_empty && manifest.log_must_have_record(number, is_first) => {

@@ -374,6 +374,21 @@ fn require_logs_rejects_a_tracked_log_shorter_than_its_synced_size() {
 }
 
 #[test]
+fn verify_wals_counts_the_valid_part_of_a_log_with_a_torn_tail() {
+    let mut first = LogWriter::default();
+    first.batch(1, 4, 30).batch(5, 2, 30);
+    let torn = &first.bytes[..first.bytes.len() - 1];
+    let second = log_of(5, 1);
+    let dir = directory(&[("000004.log", torn), ("000009.log", &second)]);
+
+    let summary = verify_wals(dir.path()).unwrap();
+    assert_eq!(summary.files, 2);
+    assert_eq!(summary.batches, 2);
+    assert_eq!(summary.operations, 5);
+    assert_eq!(summary.bytes, (first.ends[0] + second.len()) as u64);
+}
+
+#[test]
 fn verify_wals_accepts_a_corrupt_tail_if_the_sequence_continues() {
     let mut first = LogWriter::default();
     first.batch(1, 4, 30).batch(5, 2, 30);
