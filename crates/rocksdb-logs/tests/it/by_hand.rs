@@ -494,8 +494,10 @@ fn compressed_wal_is_verified_without_sequence_numbers() {
         (Some(1), Some(91))
     );
 
+    let up_to_first_batch = packed.bytes[..packed.ends[0]].to_vec();
+    assert!(verify(&up_to_first_batch).is_ok());
     assert_eq!(
-        accepted_flip(packed.bytes[..200].to_vec(), |bytes| verify(bytes).is_ok()),
+        accepted_flip(up_to_first_batch, |bytes| verify(bytes).is_ok()),
         None
     );
     let at = plain.bytes.len() as u64;
