@@ -32,8 +32,8 @@ pub(super) struct Checker<'a> {
     pub(super) progress: &'a Progress,
     /// The format version for which the content digest and the row counts are computed.
     pub(super) version: FormatVersion,
-    /// Computes the content digest. `None` if no digest is wanted, or once a row has failed to
-    /// decode.
+    /// Computes the content digest. `None` if no digest is wanted, or once a row that the digest
+    /// may cover has failed to decode.
     pub(super) hasher: Option<ContentHasher>,
     /// Whether the row of some blob object failed to decode. Its blob is unknown, so any blob may
     /// then have more objects than the check has counted.
