@@ -4,9 +4,9 @@
 //! the table's *merge operator* to apply the operands to the row. Each operator is a pure function
 //! `apply` in its own module. [`merge`] wraps the operators for encoded rows and operands.
 //!
-//! A node skips an operand that it cannot decode, and panics at an operand that it cannot apply to
-//! the row. Here both are errors: a snapshot must not silently lose a row, and a reader must not
-//! crash.
+//! A node skips an operand that it cannot decode or whose object has no row, and panics if an
+//! operand contradicts the row of its object. Here these cases are errors: a snapshot must not
+//! silently lose a row, and a reader must not crash.
 //!
 //! For backward compatibility, the public operand enums never gain a variant. A new operand goes
 //! into a private enum that only [`merge`] decodes (`docs/format-changes.md`, "A new merge
