@@ -99,6 +99,16 @@ test_new_databases() {
     require_content "$snapshot_digest" "after bootstrap"
 }
 
+# A killed restore of an early release leaves a directory beside the database. The next restore
+# locks the marker file in it, and must close that file before FUSE can remove the directory.
+test_legacy_cleanup() {
+    find disk/db -mindepth 1 -delete
+    mkdir disk/db.restore.tmp
+    touch disk/db.restore.tmp/RESTORE-UNFINISHED
+    run restore "$snapshot" --db disk/db > /dev/null
+    [ ! -e disk/db.restore.tmp ] || fail "the restore left db.restore.tmp"
+}
+
 for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse fuse_without_chmod; do
     mkdir -p "$scratch/$kind/disk"
     cd "$scratch/$kind"
@@ -112,6 +122,7 @@ for kind in ext4 xfs btrfs_subvolume mounted_btrfs_subvolume overlay fuse fuse_w
     run publish "$snapshot" --to disk/store --n-shards 10 > /dev/null
     test_repairs
     test_new_databases
+    test_legacy_cleanup
     echo "$kind: passed"
 done
 

@@ -25,6 +25,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::old_database;
+use super::removal::remove_closed_tree;
 use crate::database::UNFINISHED_FILE;
 use crate::files::{exists, if_exists, numbered_files};
 use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
@@ -219,5 +220,8 @@ pub(in crate::restore) fn finish(target: &Path, keep_old: bool) -> Result<(), Re
         Leftover::Removable => {}
         Leftover::Nothing | Leftover::BetweenRenames(_) | Leftover::Unknown(_) => return Ok(()),
     }
-    filesystem::remove_tree(&dir).map_err(cannot("remove", &dir))
+
+    // NFS and FUSE keep a removed file in its directory until the file is closed.
+    drop(marker);
+    remove_closed_tree(&dir).map_err(cannot("remove", &dir))
 }

@@ -7,5 +7,6 @@
 mod added;
 pub(super) mod legacy;
 pub(super) mod old_database;
+mod removal;
 pub(super) mod renames;
 pub(super) mod staging;

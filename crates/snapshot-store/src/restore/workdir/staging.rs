@@ -25,11 +25,10 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 use rocksdb_logs::{Manifest, TableFiles};
 
+use super::removal::remove_closed_tree;
 use super::{added, old_database, renames};
 use crate::database::{OpenError, WORKING_DIR};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
@@ -426,26 +425,6 @@ fn remove_working_directory(lock: &TargetLock, is_switched: bool) -> Result<(), 
 
     remove_closed_tree(&path).map_err(cannot("remove", &path))?;
     filesystem::sync_dir(target).map_err(cannot("sync", target))
-}
-
-/// Removes a directory whose files were just closed, with retries. FUSE releases a closed file
-/// after a short delay, and until then keeps it in the directory under a hidden name.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "no event tells when FUSE has released a file"
-)]
-fn remove_closed_tree(path: &Path) -> io::Result<()> {
-    const RETRIES: u32 = 10;
-
-    for _ in 0..RETRIES {
-        match filesystem::remove_tree(path) {
-            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
-                thread::sleep(Duration::from_millis(20));
-            }
-            result => return result,
-        }
-    }
-    filesystem::remove_tree(path)
 }
 
 /// Renames a working directory that cannot be removed. It may contain the old database, so only
