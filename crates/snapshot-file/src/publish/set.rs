@@ -367,6 +367,15 @@ impl Stage {
 
     /// Removes the new files and moves the old ones back. Returns whether there were old ones.
     fn roll_back(&mut self, members: &[Member]) -> Result<bool, PublishError> {
+        // A failed `mark_done` may have left `done/`, which tells the next run to delete the old
+        // files. So the marker must be durably removed before any new file is.
+        let done = self.path.join(DONE);
+        let removed = if_exists(fs::remove_dir(&done));
+        let removed = removed.map_err(PublishError::io("remove", &done))?;
+        if removed.is_some() {
+            sync_dir(&self.path).map_err(PublishError::syncing(&self.whole))?;
+        }
+
         for member in members {
             let path = self.final_path(member);
             if member.is_at(&path) {

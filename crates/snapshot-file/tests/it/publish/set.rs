@@ -129,6 +129,34 @@ fn file_set_keeps_the_old_files_if_any_step_fails() {
     }
 }
 
+#[test]
+fn file_set_recovers_the_old_files_after_a_failed_rollback() {
+    let (dir, path) = output();
+    write(&path, Replace::Refuse, "old").unwrap();
+    let obstacle = dir.path().join("a");
+
+    let mut steps = 0;
+    let set = begin(&path, Replace::Allow, "new").unwrap();
+    let published = set.publish_watched(|_| {
+        steps += 1;
+        if steps < STEPS.len() {
+            return Ok(());
+        }
+        // The last step creates its marker but cannot sync it. Another program's file then stops
+        // the rollback.
+        fs::create_dir(dir.path().join(".out.bin.chunks.tmp/done")).unwrap();
+        fs::remove_file(&obstacle).unwrap();
+        fs::write(&obstacle, "another's").unwrap();
+        Err(io::Error::other("injected"))
+    });
+    let error = published.unwrap_err();
+    assert!(matches!(error, PublishError::NotPutBack { .. }), "{error}");
+
+    fs::remove_file(&obstacle).unwrap();
+    assert!(FileSet::recover(&path).unwrap());
+    assert_eq!(state(dir.path()), (whole_set("old"), vec![]));
+}
+
 /// Runs in a child process: replaces a set, but blocks at the step in [`STOP`] until it is killed.
 pub(crate) fn exchange(path: &Path) {
     let stop: usize = env::var(STOP).unwrap().parse().unwrap();
