@@ -18,13 +18,13 @@ pub(crate) fn inspect(args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn files_of_both_framings_look_like_this() {
+fn inspect_prints_expected_text_for_both_framings() {
     insta::assert_snapshot!("inspect_sealed", inspect(&["sealed.bin"]).exits(0).text());
     insta::assert_snapshot!("inspect_counted", inspect(&["counted.bin"]).exits(0).text());
 }
 
 #[test]
-fn json_has_statistics_of_each_table() {
+fn inspect_json_has_statistics_of_each_table() {
     let json = inspect(&["sealed.bin", "--json"]).exits(0).json();
     let tables = &json["tables"];
     let objects = &tables["per_object_blob_info"];
@@ -72,7 +72,7 @@ fn json_has_statistics_of_each_table() {
 }
 
 #[test]
-fn a_chunk_is_shown_as_what_it_is() {
+fn inspect_reports_chunk_as_incomplete_snapshot() {
     let dir = temp_dir();
     let path = dir.path().join("chunk.bin");
     write_chunk(&path);
@@ -84,7 +84,7 @@ fn a_chunk_is_shown_as_what_it_is() {
 }
 
 #[test]
-fn the_blob_id_is_shown_on_request() {
+fn inspect_prints_blob_id_only_on_request() {
     let (counted, of_ten) = (
         "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w",
         "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U",
@@ -129,7 +129,7 @@ fn inspect_suggests_blob_id_only_for_a_checkpoint_with_a_cursor() {
 }
 
 #[test]
-fn what_is_no_snapshot_is_not_shown() {
+fn inspect_rejects_other_files() {
     let outcome =
         inspect(&["info.txt"]).refused(3, &["info.txt", "is a text file, not a snapshot"]);
     assert_eq!(outcome.text(), "");
@@ -138,7 +138,7 @@ fn what_is_no_snapshot_is_not_shown() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_checkpoint_shows_what_its_snapshot_would() {
+fn inspect_prints_same_details_for_checkpoint_and_its_snapshot() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let path = db.to_str().expect("UTF-8");
@@ -157,7 +157,7 @@ fn a_checkpoint_shows_what_its_snapshot_would() {
 
 #[cfg(feature = "database")]
 #[test]
-fn rows_that_should_be_gone_are_pointed_out() {
+fn inspect_warns_of_expired_rows() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_60");
     make_large_database(&db, 5);

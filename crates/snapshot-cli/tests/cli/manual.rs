@@ -1,7 +1,7 @@
 //! The operator's manual and the program's hints work as printed.
 //!
 //! `runbooks` runs every command block of the manual, and `hints` every command that a message
-//! suggests. Both use `host`, a copy of the official installation. `quotes` checks the messages and
+//! suggests. Both use `host`, which simulates a default node host. `quotes` checks the messages and
 //! options that the pages mention. `REWRITE_DOCS=1` updates the console output in the pages.
 
 mod checkpoints;

@@ -1,4 +1,4 @@
-//! Files that newer software wrote are called newer, stay as they are, and leave the rest usable.
+//! Commands report a file that newer software wrote, preserve it, and still use the other files.
 //!
 //! [`KINDS`] lists every kind of file that the commands store or publish, and `stores` has the
 //! cases with several epochs or nodes. The hook has its own tests, in `newer_node.rs`.
@@ -19,9 +19,9 @@ use crate::support::{Outcome, TempDir, checkpoint, fixture_bytes, names, temp_di
 /// A version or variant that no release knows.
 const UNKNOWN: u8 = 127;
 
-/// Where a snapshot or a list has the last byte of its version.
+/// Changes the last byte of the format version, in a snapshot or a list of invalid blobs.
 const VERSION: Change = Byte(7);
-/// Where the counted fixture has the variant of its first row. A new field needs a new variant.
+/// Changes the enum variant of the counted fixture's first row, as adding a field to rows would.
 const VARIANT: Change = Byte(106);
 
 const PUBLISH_NODE: &str = "publish --config node.yaml --to store";
@@ -40,18 +40,19 @@ struct Kind {
     file: &'static str,
     /// An unknown version, and an unknown field if the format has room for one.
     changes: &'static [Change],
-    /// The commands that must call the file newer.
+    /// The commands that must report that newer software wrote the file.
     called_newer_by: &'static [&'static str],
     /// The commands that must still succeed.
     unaffected: &'static [&'static str],
 }
 
+/// An edit that makes a file look as if newer software wrote it.
 #[derive(Clone, Copy, Debug)]
 enum Change {
-    /// The byte at this offset is [`UNKNOWN`].
+    /// Sets the byte at this offset to [`UNKNOWN`].
     Byte(usize),
-    /// The JSON field at this path is [`UNKNOWN`]; `*` is an object's first field. A string keeps
-    /// its name and gets that version.
+    /// Sets the JSON field at this path to [`UNKNOWN`]; `*` is an object's first field. In a string
+    /// such as `blob-snapshot-catalog-1`, only the version number changes.
     Field(&'static str),
 }
 
@@ -227,7 +228,7 @@ const KINDS: &[Kind] = &[
 ];
 
 #[test]
-fn newer_file_of_each_kind_is_called_newer_and_stays() {
+fn newer_file_of_each_kind_is_reported_as_newer_and_preserved() {
     let host = Host::new();
     let saved = temp_dir();
     copy_tree(host.0.path(), saved.path());
@@ -262,7 +263,7 @@ fn newer_file_of_each_kind_is_called_newer_and_stays() {
 }
 
 #[test]
-fn newer_kinds_cover_each_file_that_the_commands_leave() {
+fn newer_file_cases_cover_every_stored_file() {
     let host = Host::new();
     for dir in ["store", "store/11", "state", "restored/blob_info_snapshots"] {
         for name in names(&host.path(dir)) {
@@ -338,12 +339,17 @@ impl Host {
             .exits(0);
     }
 
-    fn configure(&self, file: &str, db: &str, more: &str) {
+    /// Writes a node configuration for the database `db` to `file`.
+    fn configure(&self, file: &str, db: &str, extra_yaml: &str) {
         let db = self.path(db);
-        self.write(file, format!("storage_path: {}\n{more}", db.display()));
+        self.write(
+            file,
+            format!("storage_path: {}\n{extra_yaml}", db.display()),
+        );
     }
 
-    /// Replaces all files by those in `saved`. The configurations need the same directory.
+    /// Replaces all files with the copies in `saved`. The directory keeps its path, because the
+    /// node configurations contain that path.
     fn reset(&self, saved: &Path) {
         fs::remove_dir_all(self.0.path()).expect("removed");
         fs::create_dir(self.0.path()).expect("created");
@@ -390,7 +396,8 @@ impl Host {
         bytes
     }
 
-    /// Whether `file` has what `change` wrote. A JSON file may have gained other entries.
+    /// Whether `change` is still in `file`, whose content was `changed` right after the edit. In a
+    /// JSON file, only the changed field is compared.
     fn still_has(&self, file: &str, change: Change, changed: &[u8]) -> bool {
         let Field(path) = change else {
             return fs::read(self.path(file)).is_ok_and(|bytes| bytes == changed);
@@ -432,7 +439,8 @@ fn boundary_record() -> Vec<u8> {
     record.encode_versioned(reader.version()).expect("encoded")
 }
 
-/// Keeps the modification times, by which a node recognizes what it has published.
+/// Copies a directory recursively. Modification times are preserved, because `publish` uses them to
+/// recognize the files that a node has already published.
 fn copy_tree(from: &Path, to: &Path) {
     for name in names(from) {
         let source = from.join(&name);

@@ -30,7 +30,7 @@ fn publish(file: &str, store: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn a_snapshot_lies_beside_its_metadata_and_the_catalog_names_it() {
+fn publish_writes_snapshot_metadata_and_catalog_once() {
     let dir = temp_dir();
     let would = publish("counted.bin", dir.path(), &["--dry-run"]).exits(0);
     assert!(would.text().contains("would send"), "{}", would.text());
@@ -59,7 +59,7 @@ fn a_snapshot_lies_beside_its_metadata_and_the_catalog_names_it() {
 }
 
 #[test]
-fn a_strict_umask_does_not_lock_web_servers_out() {
+fn publish_writes_world_readable_files_despite_strict_umask() {
     let dir = temp_dir();
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("changed");
     let mut command = cleaned(Command::new("sh"));
@@ -81,7 +81,7 @@ fn a_strict_umask_does_not_lock_web_servers_out() {
 }
 
 #[test]
-fn a_store_that_a_web_server_cannot_read_is_told_with_the_command_that_opens_it() {
+fn publish_suggests_chmod_if_store_is_not_world_readable() {
     let dir = temp_dir();
     let store = dir.path().join("my store");
     fs::create_dir(&store).expect("created");
@@ -104,7 +104,7 @@ fn a_store_that_a_web_server_cannot_read_is_told_with_the_command_that_opens_it(
 }
 
 #[test]
-fn a_closed_directory_above_a_store_is_told_with_the_command_that_opens_it() {
+fn publish_suggests_chmod_if_parent_directory_blocks_other_users() {
     let dir = temp_dir();
     let above = dir.path().canonicalize().expect("there");
     let store = above.join("store");
@@ -122,7 +122,7 @@ fn a_closed_directory_above_a_store_is_told_with_the_command_that_opens_it() {
 }
 
 #[test]
-fn no_store_is_made_inside_of_another_one() {
+fn publish_rejects_epoch_directory_of_another_store() {
     let dir = temp_dir();
     publish("counted.bin", dir.path(), &[]).exits(0);
     let inside = dir.path().join("11");
@@ -131,7 +131,7 @@ fn no_store_is_made_inside_of_another_one() {
 }
 
 #[test]
-fn a_copy_that_went_bad_is_sent_again() {
+fn publish_replaces_corrupt_copy_in_store() {
     let dir = temp_dir();
     publish("counted.bin", dir.path(), &[]).exits(0);
     let copy = dir.path().join("11/snapshot_epoch_11.bin");
@@ -143,7 +143,7 @@ fn a_copy_that_went_bad_is_sent_again() {
 }
 
 #[test]
-fn another_snapshot_of_the_epoch_is_replaced_only_if_told_to() {
+fn publish_replaces_other_snapshot_of_epoch_only_with_force() {
     let dir = temp_dir();
     publish("counted.bin", dir.path(), &[]).exits(0);
     publish("sealed.bin", dir.path(), &[]).refused(1, &[COUNTED, "--force"]);
@@ -155,7 +155,7 @@ fn another_snapshot_of_the_epoch_is_replaced_only_if_told_to() {
 }
 
 #[test]
-fn a_certificate_is_added_to_what_is_there_if_it_is_of_this_file() {
+fn publish_adds_certificate_only_if_valid_for_the_snapshot() {
     let dir = temp_dir();
     attested(dir.path());
     fs::create_dir(dir.path().join("store")).expect("created");
@@ -192,7 +192,7 @@ fn a_certificate_is_added_to_what_is_there_if_it_is_of_this_file() {
 }
 
 #[test]
-fn each_location_is_published_to_whatever_becomes_of_the_others() {
+fn publish_writes_to_working_store_even_if_others_fail() {
     let dir = temp_dir();
     let missing = dir.path().join("missing");
     let missing = missing.to_str().expect("UTF-8");
@@ -206,7 +206,7 @@ fn each_location_is_published_to_whatever_becomes_of_the_others() {
 }
 
 #[test]
-fn what_is_no_sound_snapshot_is_not_published() {
+fn publish_rejects_invalid_snapshot() {
     let dir = temp_dir();
     publish("info.txt", dir.path(), &[]).refused(3, &["info.txt"]);
     assert!(names(dir.path()).is_empty());

@@ -99,7 +99,7 @@ fn record_ends(bytes: &[u8]) -> Vec<usize> {
 }
 
 #[test]
-fn a_flipped_bit_in_a_wal_is_always_refused() {
+fn create_rejects_wal_with_flipped_bit() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let mut numbers = Numbers(2);
@@ -112,7 +112,7 @@ fn a_flipped_bit_in_a_wal_is_always_refused() {
 }
 
 #[test]
-fn a_torn_wal_is_always_refused() {
+fn create_rejects_torn_wal() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let whole = fs::read(db.join("000022.log")).expect("read");
@@ -143,7 +143,7 @@ fn a_torn_wal_is_always_refused() {
 }
 
 #[test]
-fn damaged_files_never_give_another_snapshot_in_silence() {
+fn create_fails_or_writes_correct_snapshot_if_any_file_is_corrupt() {
     let dir = temp_dir();
     let mut numbers = Numbers(4);
     let (mut tried, mut refused) = (0, 0);
@@ -174,7 +174,7 @@ fn damaged_files_never_give_another_snapshot_in_silence() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_file_of_the_tables_is_found() {
+fn create_fails_or_writes_correct_snapshot_after_sst_bit_flip() {
     // One level only, one file for each table that holds nothing else: the data is all of it.
     let dir = temp_dir();
     let db = dir.path().join("db");

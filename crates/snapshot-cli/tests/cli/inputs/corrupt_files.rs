@@ -18,7 +18,7 @@ fn refused_by_all(path: &Path, words: &[&str]) -> Outcome {
 }
 
 #[test]
-fn damage_is_named_with_its_section_and_offset() {
+fn corrupt_snapshot_error_names_section_and_offset() {
     let dir = temp_dir();
     let path = dir.path().join("x.bin");
     let sealed = fixture_bytes("sealed.bin");
@@ -68,7 +68,7 @@ fn damage_is_named_with_its_section_and_offset() {
 }
 
 #[test]
-fn claimed_lengths_allocate_nothing() {
+fn huge_length_field_is_rejected_without_allocating_it() {
     let dir = temp_dir();
     let path = dir.path().join("x.bin");
     let begin = b"\xb1\x0b\x1f\x05\0\0\0\x01";
@@ -92,7 +92,7 @@ fn claimed_lengths_allocate_nothing() {
 }
 
 #[test]
-fn no_flip_in_a_sealed_file_and_no_cut_is_accepted() {
+fn verify_rejects_truncated_files_and_bit_flips_in_sealed_files() {
     let dir = temp_dir();
     let path = dir.path().join("x.bin");
     let mut numbers = Numbers(1);
@@ -113,7 +113,7 @@ fn no_flip_in_a_sealed_file_and_no_cut_is_accepted() {
 }
 
 #[test]
-fn what_cannot_be_read_is_no_verdict() {
+fn verify_exits_with_3_if_file_is_unreadable() {
     let dir = temp_dir();
     let outcome = run(blob_snapshot().arg("verify").arg(dir.path().join("none")));
     outcome.refused(3, &["none: No such file", "hint: "]);
@@ -122,7 +122,7 @@ fn what_cannot_be_read_is_no_verdict() {
 }
 
 #[test]
-fn errors_are_json_lines_if_asked_for() {
+fn json_option_prints_errors_as_json() {
     let dir = temp_dir();
     let path = dir.path().join("x.bin");
     fs::write(&path, "not a snapshot at all").expect("write");

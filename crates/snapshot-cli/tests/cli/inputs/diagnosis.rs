@@ -272,7 +272,7 @@ fn diagnosis_of_two_damaged_files_agrees_with_rocksdb() {
 }
 
 #[test]
-fn diagnosis_of_a_missing_blob_file_is_only_a_warning_of_status() {
+fn status_only_warns_of_missing_blob_file() {
     let host = stopped_node();
     damage(&host, File::Blob, Damage::Missing);
     let warning = host.run(STATUS).exits(0).stderr;
@@ -284,7 +284,7 @@ fn diagnosis_of_a_missing_blob_file_is_only_a_warning_of_status() {
 }
 
 #[test]
-fn diagnosis_leaves_the_files_of_a_running_node_alone() {
+fn diagnosis_reports_missing_sst_file_only_after_node_stops() {
     let host = stopped_node();
     let node = host.open("db");
     damage(&host, File::KeptTable(SLIVERS), Damage::Missing);
@@ -332,7 +332,7 @@ fn diagnosis_suggests_a_dry_run_that_works_as_printed() {
 }
 
 #[test]
-fn diagnosis_calls_current_lost_only_if_it_is_missing() {
+fn diagnosis_reports_lost_current_file_only_if_it_is_missing() {
     let host = Host::without_peer(2);
     let path = host.path("CURRENT");
     let error = OpenError::Unreadable {
@@ -346,7 +346,7 @@ fn diagnosis_calls_current_lost_only_if_it_is_missing() {
 }
 
 #[test]
-fn diagnosis_advises_a_start_if_rocksdb_loses_nothing_to_the_damage() {
+fn diagnosis_advises_starting_node_if_only_wal_padding_is_corrupt() {
     /// The first record leaves three bytes of its block, which are padding.
     const BLOCK: usize = 32 << 10;
     const OVERHEAD: usize = 7 + 12 + 1 + 2 + 3;
@@ -370,7 +370,7 @@ fn diagnosis_advises_a_start_if_rocksdb_loses_nothing_to_the_damage() {
 }
 
 #[test]
-fn diagnosis_of_a_damaged_older_log_says_that_metadata_can_be_lost() {
+fn diagnosis_of_corrupt_older_wal_warns_of_lost_metadata() {
     for kind in [Damage::FlippedEnd, Damage::Missing, Damage::Empty] {
         let host = stopped_node();
         damage(&host, File::OlderLog, kind);
@@ -389,7 +389,7 @@ fn diagnosis_of_a_damaged_older_log_says_that_metadata_can_be_lost() {
 }
 
 #[test]
-fn diagnosis_of_a_checksum_mismatch_fails_status() {
+fn status_fails_on_every_run_after_sst_checksum_mismatch() {
     for family in [
         ColumnFamily::AggregateBlobInfo,
         ColumnFamily::StoragePoolInfo,

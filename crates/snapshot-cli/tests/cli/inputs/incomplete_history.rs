@@ -18,7 +18,7 @@ const CATCHING_UP: NodeStatus = NodeStatus::RecoveryCatchUpWithIncompleteHistory
 };
 
 #[test]
-fn incomplete_history_is_named_by_every_command_and_repaired() {
+fn incomplete_history_is_reported_until_bootstrap_repairs_it() {
     for fixture in ["incomplete-history", "incomplete-history-restarted"] {
         let host = Host::new(2);
         host.unpack(fixture, "db");
@@ -52,7 +52,7 @@ fn incomplete_history_is_named_by_every_command_and_repaired() {
 }
 
 #[test]
-fn incomplete_history_without_an_unknown_pool_is_a_warning_that_promises_no_start() {
+fn incomplete_history_is_a_bootstrap_warning_if_all_pools_are_known() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.put(
@@ -87,7 +87,7 @@ fn incomplete_history_without_an_unknown_pool_is_a_warning_that_promises_no_star
 }
 
 #[test]
-fn incomplete_history_shows_in_an_unknown_pool_after_the_node_has_caught_up() {
+fn incomplete_history_is_detected_by_unknown_pool_after_catch_up() {
     let host = Host::new(2);
     host.unpack("incomplete-history-restarted", "db");
     host.put(

@@ -10,7 +10,7 @@ use snapshot_format::{Epoch, FormatVersion};
 use crate::support::{command, content_digest, fixture, fixture_bytes, temp_dir};
 
 #[test]
-fn limit_of_a_zstandard_window_is_8_mib() {
+fn zstd_window_is_limited_to_8_mib() {
     let dir = temp_dir();
     for (window, code) in [(8_u32 << 20, 0), (16 << 20, 3)] {
         let mut encoder = zstd::Encoder::new(Vec::new(), 1).expect("an encoder");
@@ -25,7 +25,7 @@ fn limit_of_a_zstandard_window_is_8_mib() {
 }
 
 #[test]
-fn limit_of_a_boundary_file_is_4_kib() {
+fn boundary_file_is_limited_to_4_kib() {
     let dir = temp_dir();
     let record = BoundaryRecord {
         epoch: Epoch(11),
@@ -44,7 +44,7 @@ fn limit_of_a_boundary_file_is_4_kib() {
 }
 
 #[test]
-fn limit_of_a_reference_line_is_16_kib() {
+fn reference_line_is_limited_to_16_kib() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::create_dir(dir.join("node")).expect("created");

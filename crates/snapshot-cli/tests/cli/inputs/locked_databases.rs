@@ -10,7 +10,7 @@ use crate::support::databases::{database_with_wal, make_database, object_id, row
 use crate::support::{blob_snapshot, run, temp_dir};
 
 #[test]
-fn a_held_database_is_refused_with_its_holder() {
+fn locked_database_is_rejected_with_pid_unless_allow_live() {
     let dir = temp_dir();
     let path = dir.path().join("checkpoint_epoch_7");
     // This process is the node; the binary is another one.
@@ -50,7 +50,7 @@ fn a_held_database_is_refused_with_its_holder() {
 }
 
 #[test]
-fn corrupt_wal_suggests_recovery_only_where_it_has_an_effect() {
+fn wal_recovery_option_is_suggested_only_where_it_has_an_effect() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let log = db.join("000022.log");
@@ -74,7 +74,7 @@ fn corrupt_wal_suggests_recovery_only_where_it_has_an_effect() {
 /// A process that was killed has its locks until the kernel has torn it down, which takes as long
 /// as its memory is large.
 #[test]
-fn a_holder_that_was_killed_is_waited_for() {
+fn digest_waits_for_killed_process_to_release_database_lock() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let holds = "import fcntl, sys; memory = b'x' * (400 << 20); lock = open(sys.argv[1], 'r+b'); \

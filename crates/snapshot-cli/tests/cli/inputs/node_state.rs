@@ -41,7 +41,7 @@ fn corrupt_first_blocks(host: &Host, family: &str) {
 }
 
 #[test]
-fn checksum_mismatch_in_any_row_that_is_read_fails_status_and_if_absent() {
+fn status_and_bootstrap_if_absent_fail_on_checksum_mismatch() {
     for family in [
         NODE_STATUS_FAMILY,
         "event_cursor",
@@ -64,7 +64,7 @@ fn checksum_mismatch_in_any_row_that_is_read_fails_status_and_if_absent() {
 }
 
 #[test]
-fn node_status_of_newer_software_fails_neither_status_nor_if_absent() {
+fn status_and_bootstrap_if_absent_accept_unknown_node_status() {
     let host = healthy_node(2);
     host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &[99]);
     host.run(STATUS).exits(0);
@@ -72,7 +72,7 @@ fn node_status_of_newer_software_fails_neither_status_nor_if_absent() {
 }
 
 #[test]
-fn event_index_that_is_corrupt_is_not_taken_as_absent() {
+fn bootstrap_if_absent_fails_on_corrupt_event_index() {
     let host = healthy_node(2);
     let family = "latest_handled_event_index";
     host.put("db", family, LATEST_HANDLED_EVENT_INDEX_KEY, &[1, 2, 3]);
@@ -84,7 +84,7 @@ fn event_index_that_is_corrupt_is_not_taken_as_absent() {
 }
 
 #[test]
-fn dropped_tables_get_the_repair_as_advice() {
+fn dropped_tables_error_suggests_repair() {
     let as_in_walrus = [
         "per_object_blob_info",
         "aggregate_blob_info",

@@ -71,7 +71,7 @@ fn archive_hint_unpacks_each_kind_of_archive() {
 }
 
 #[test]
-fn url_or_store_in_place_of_a_file_gets_a_command_that_works() {
+fn url_or_store_given_as_file_is_rejected_with_working_hint() {
     let dir = with_snapshot();
     fs::create_dir(dir.path().join("store")).expect("created");
     command(dir.path(), "publish s.bin --to store").exits(0);
@@ -140,7 +140,7 @@ fn url_or_store_in_place_of_a_file_gets_a_command_that_works() {
 }
 
 #[test]
-fn sha256_in_place_of_a_digest_is_named() {
+fn digest_mismatch_error_recognizes_sha256_of_file() {
     let dir = with_snapshot();
     let bytes = fixture_bytes("counted.bin");
     let compressed = zstd::encode_all(&bytes[..], 1).expect("compressed");

@@ -52,7 +52,7 @@ fn manifest_of(host: &Host) -> String {
 }
 
 #[test]
-fn procedure_for_a_readable_database_is_the_repair() {
+fn recovery_advice_for_readable_database_is_repair() {
     let host = Host::new(2);
     host.unpack("behind", "db");
     assert_advice(&host, &[STATUS, BOOTSTRAP], DRY_RUN);
@@ -70,7 +70,7 @@ fn procedure_for_a_readable_database_is_the_repair() {
 }
 
 #[test]
-fn procedure_for_a_lost_current_file_is_to_rewrite_it() {
+fn recovery_advice_for_lost_current_file_is_to_rewrite_it() {
     let host = Host::new(2);
     reset_node(&host);
     let current = host.path("db/CURRENT");
@@ -95,7 +95,7 @@ fn procedure_for_a_lost_current_file_is_to_rewrite_it() {
 }
 
 #[test]
-fn procedure_without_a_usable_manifest_is_a_new_database() {
+fn recovery_advice_for_unusable_manifest_is_new_database() {
     let host = Host::new(2);
     reset_node(&host);
     let manifest = host.path("db").join(manifest_of(&host));
@@ -131,7 +131,7 @@ fn rocksdb_refuses_wal(host: &Host) -> bool {
 }
 
 #[test]
-fn procedure_for_a_wal_that_rocksdb_refuses_starts_with_the_dry_run() {
+fn recovery_advice_for_wal_that_rocksdb_rejects_is_repair_dry_run() {
     let host = Host::new(2);
     let replaced = ColumnFamily::AggregateBlobInfo.name();
     for (family, is_truncated) in [

@@ -26,7 +26,7 @@ fn node_at(path: &str) -> TempDir {
 }
 
 #[test]
-fn corrupt_table_is_reported_with_the_repair_that_keeps_the_slivers() {
+fn corrupt_table_error_suggests_repair_that_keeps_slivers() {
     let overwrite = |path: &Path| {
         let mut bytes = fs::read(path).expect("read");
         bytes[100..104].fill(b'X');
@@ -87,7 +87,7 @@ fn corrupt_table_gets_the_same_advice_from_every_command() {
 }
 
 #[test]
-fn corrupt_row_is_reported_with_the_repair_but_a_newer_row_is_not() {
+fn digest_suggests_repair_for_corrupt_row_but_not_for_newer_row() {
     for (value, is_corrupt) in [([0, 0], true), ([127, 0], false)] {
         for family in [
             ColumnFamily::StoragePoolInfo,
@@ -110,7 +110,7 @@ fn corrupt_row_is_reported_with_the_repair_but_a_newer_row_is_not() {
 }
 
 #[test]
-fn copy_over_another_database_is_to_be_repeated_into_an_empty_directory() {
+fn mixed_database_files_error_suggests_copying_to_empty_directory() {
     let databases = [
         ("", "db_boundary_unflushed"),
         ("", "checkpoint_epoch_11"),
@@ -159,7 +159,7 @@ fn hint_names_the_database_and_not_its_copies() {
 }
 
 #[test]
-fn boundary_that_cannot_be_opened_is_an_error() {
+fn create_fails_if_boundary_file_is_unreadable() {
     let dir = node_at("checkpoint_epoch_6");
     // Unlike a missing permission, a symlink loop also stops root.
     let boundary = dir.path().join("checkpoint_epoch_6/BOUNDARY");
@@ -168,7 +168,7 @@ fn boundary_that_cannot_be_opened_is_an_error() {
 }
 
 #[test]
-fn database_one_level_down_is_named_by_every_command() {
+fn check_and_restore_suggest_database_in_subdirectory() {
     let dir = node_at("db/data");
     for (line, code) in [
         ("check db", 3),
@@ -184,14 +184,14 @@ fn database_one_level_down_is_named_by_every_command() {
 }
 
 #[test]
-fn database_that_the_manual_sets_aside_causes_no_warning() {
+fn restore_does_not_warn_of_database_moved_aside_as_manual_advises() {
     let dir = node_at("db/broken-1700000000");
     let outcome = command(dir.path(), "restore s.bin --db db").exits(0);
     assert!(!outcome.stderr.contains("broken-"), "{outcome:?}");
 }
 
 #[test]
-fn backup_repository_is_recognized_from_inside() {
+fn backup_repository_is_recognized_from_its_subdirectories() {
     let dir = node_at("backups/private/2");
     fs::create_dir(dir.path().join("backups/meta")).expect("created");
     for db in ["backups", "backups/private", "backups/private/2"] {
@@ -205,7 +205,7 @@ fn backup_repository_is_recognized_from_inside() {
 }
 
 #[test]
-fn backup_repository_is_named_in_place_of_any_input() {
+fn backup_repository_is_recognized_when_given_as_input() {
     let dir = node_at("backups/private/2");
     for part in ["meta", "shared_checksum"] {
         fs::create_dir(dir.path().join("backups").join(part)).expect("created");
@@ -239,7 +239,7 @@ fn backup_repository_is_named_in_place_of_any_input() {
 }
 
 #[test]
-fn backup_repository_is_named_in_place_of_a_storage_path() {
+fn backup_repository_is_rejected_as_storage_path() {
     let dir = node_at("backups/private/2");
     for name in ["backups/meta", "store"] {
         fs::create_dir(dir.path().join(name)).expect("created");
@@ -258,7 +258,7 @@ fn backup_repository_is_named_in_place_of_a_storage_path() {
 }
 
 #[test]
-fn database_named_like_a_part_of_a_backup_is_read() {
+fn check_accepts_database_named_like_backup_subdirectory() {
     let dir = node_at("shared");
     fs::create_dir(dir.path().join("meta")).expect("created");
     command(dir.path(), "check shared").exits(0);
@@ -290,7 +290,7 @@ fn check_files_fails_after_an_unfinished_repair_by_rocksdb() {
 }
 
 #[test]
-fn directory_that_its_owner_cannot_enter_is_reported_with_its_mode() {
+fn inaccessible_directory_error_shows_mode_and_suggests_chmod() {
     if rustix::process::geteuid().is_root() {
         return test_support::skip("root can enter any directory");
     }
@@ -311,14 +311,14 @@ fn directory_that_its_owner_cannot_enter_is_reported_with_its_mode() {
 }
 
 #[test]
-fn zip_file_is_to_be_unpacked_and_not_piped() {
+fn create_suggests_unzip_for_zip_file() {
     let dir = temp_dir();
     fs::write(dir.path().join("c.zip"), b"PK\x03\x04\x14\0\0\0").expect("written");
     command(dir.path(), "create c.zip --epoch 1").refused(3, &["`unzip -n c.zip`"]);
 }
 
 #[test]
-fn unknown_variant_or_version_may_be_corruption() {
+fn unknown_variant_or_version_error_mentions_possible_corruption() {
     let dir = temp_dir();
     let original = fixture_bytes("counted.bin");
     let mut in_text_mode = Vec::new();
@@ -349,7 +349,7 @@ fn unknown_variant_or_version_may_be_corruption() {
 }
 
 #[test]
-fn restore_names_the_database_that_an_earlier_repair_has_kept() {
+fn restore_reports_old_database_kept_by_earlier_repair() {
     let dir = node_at("db");
     let repair = "restore s.bin --db db --replace-tables";
     command(dir.path(), &format!("{repair} --keep-old")).exits(0);

@@ -39,7 +39,7 @@ fn set_collected_epoch(host: &Host, db: &str, epoch: u32) {
 }
 
 #[test]
-fn resolution_never_adapts_a_recorded_version() {
+fn checkpoint_keeps_its_recorded_format_version_in_comparisons() {
     let host = with_checkpoints();
     fs::copy(real_fixture("counted-v2.bin"), host.path("v2.bin")).expect("copied");
 
@@ -68,7 +68,7 @@ fn resolution_never_adapts_a_recorded_version() {
 }
 
 #[test]
-fn resolution_reads_a_boundary_file_once() {
+fn boundary_file_is_opened_once_per_command() {
     if !can_trace_or_skip() {
         return;
     }
@@ -96,7 +96,7 @@ fn resolution_reads_a_boundary_file_once() {
 }
 
 #[test]
-fn resolution_doubts_an_epoch_that_is_one_too_high() {
+fn epoch_one_ahead_of_database_causes_warning_or_error() {
     let host = with_checkpoints();
     let stderr = host.run("create db --epoch 7").exits(0).stderr;
     assert!(
@@ -133,7 +133,7 @@ fn resolution_doubts_an_epoch_that_is_one_too_high() {
 }
 
 #[test]
-fn resolution_gives_get_the_mark_of_a_blob() {
+fn get_prints_invalid_blob_mark_from_database_or_checkpoint() {
     let host = with_checkpoints();
     let blob = Host::invalid_blob();
     for input in ["db", "v1", "v1 --json"] {
@@ -146,7 +146,7 @@ fn resolution_gives_get_the_mark_of_a_blob() {
 }
 
 #[test]
-fn checkpoint_type_writes_the_file_of_the_node_until_a_node_has_run() {
+fn checkpoint_reproduces_node_snapshot_and_rejects_changed_database() {
     let host = with_checkpoints();
     for (name, expected) in [("v1", "snapshot.bin"), ("v2", "counted-v2.bin")] {
         let checkpoint = Checkpoint::open(host.path(name)).expect("untouched");
@@ -176,7 +176,7 @@ fn checkpoint_type_writes_the_file_of_the_node_until_a_node_has_run() {
 }
 
 #[test]
-fn status_calls_a_database_without_an_epoch_behind_by_its_events() {
+fn status_reports_behind_by_event_index_if_database_has_no_epoch() {
     let host = Host::new(1);
     host.unpack("healthy", CHECKPOINT);
     host.unpack("behind", "db");
@@ -189,7 +189,7 @@ fn status_calls_a_database_without_an_epoch_behind_by_its_events() {
 }
 
 #[test]
-fn status_calls_a_lost_database_behind_with_or_without_its_snapshots() {
+fn status_reports_lost_database_as_behind_with_or_without_snapshots() {
     let host = with_node();
     host.run(STATUS).exits(0);
     for (name, _) in contents(&host.path("db")) {

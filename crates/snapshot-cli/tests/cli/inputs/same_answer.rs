@@ -122,7 +122,7 @@ fn expected_answer(node: &str, column: usize, line: &str) -> (i32, &'static str)
 }
 
 #[test]
-fn same_answer_from_every_command_for_every_form() {
+fn comparison_commands_give_same_answer_for_every_input_form() {
     let dir = temp_dir();
     let dir = dir.path();
     create_node(dir, "base");
@@ -156,7 +156,7 @@ fn same_answer_from_every_command_for_every_form() {
 }
 
 #[test]
-fn same_answer_keeps_a_checkpoint_sealed_where_that_was_asked_for() {
+fn digest_uses_sealed_framing_for_checkpoint_by_default_or_request() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     let dir = &dir.path().join("base");
@@ -175,7 +175,7 @@ fn same_answer_keeps_a_checkpoint_sealed_where_that_was_asked_for() {
 }
 
 #[test]
-fn same_answer_compares_a_checkpoint_with_files_of_both_framings() {
+fn digest_files_compares_checkpoint_with_files_of_both_framings() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     create_node(dir.path(), "row");
@@ -194,7 +194,7 @@ fn same_answer_compares_a_checkpoint_with_files_of_both_framings() {
 }
 
 #[test]
-fn same_answer_for_the_rows_of_a_database_without_a_name() {
+fn digest_files_compares_rows_of_database_without_epoch_in_name() {
     let host = Host::without_peer(1);
     host.copy_snapshot_to("node.bin");
     host.unpack("healthy", "copy");
@@ -217,7 +217,7 @@ fn same_answer_for_the_rows_of_a_database_without_a_name() {
 }
 
 #[test]
-fn same_answer_warns_only_of_known_cursors() {
+fn digest_warns_of_different_cursors_only_if_they_are_known() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     let dir = &dir.path().join("base");
@@ -236,7 +236,7 @@ fn same_answer_warns_only_of_known_cursors() {
 }
 
 #[test]
-fn same_answer_from_a_pipe_has_the_cause_of_the_file() {
+fn comparison_prints_same_cause_for_pipe_and_file() {
     let host = Host::without_peer(1);
     host.unpack("behind", "stopped");
     fs::copy(real_fixture("snapshot.bin"), host.path("current.bin")).expect("copied");
@@ -272,7 +272,7 @@ fn real_boundary() -> TempDir {
 }
 
 #[test]
-fn same_answer_as_a_real_node_logged() {
+fn checkpoint_gives_blob_id_digest_and_size_that_real_node_logged() {
     let dir = real_boundary();
     let dir = dir.path();
     let files = || (names(dir), contents(&dir.join("checkpoint_epoch_7")));
@@ -304,7 +304,7 @@ fn same_answer_as_a_real_node_logged() {
 }
 
 #[test]
-fn same_answer_for_the_expected_digest_of_either_framing() {
+fn expect_digest_accepts_either_framing_for_checkpoint() {
     let dir = real_boundary();
     let dir = dir.path();
     let printed = command(dir, "digest --files checkpoint_epoch_7")
@@ -335,7 +335,7 @@ fn same_answer_for_the_expected_digest_of_either_framing() {
 }
 
 #[test]
-fn same_answer_names_a_command_that_needs_no_cursor() {
+fn missing_cursor_error_suggests_compare() {
     let dir = real_boundary();
     let dir = dir.path();
     fs::remove_file(dir.join("checkpoint_epoch_7/BOUNDARY")).expect("removed");
@@ -353,7 +353,7 @@ fn same_answer_names_a_command_that_needs_no_cursor() {
 }
 
 #[test]
-fn same_answer_through_the_hints_for_a_checkpoint() {
+fn checkpoint_hints_suggest_commands_that_reproduce_node_blob_id() {
     let dir = real_boundary();
     let dir = dir.path();
     command(dir, "verify checkpoint_epoch_7").refused(

@@ -77,7 +77,7 @@ fn status_counts_peer_with_two_names_once() {
 }
 
 #[test]
-fn report_asks_for_third_node_only_if_it_has_two() {
+fn report_asks_for_third_node_only_with_two_inputs() {
     let dir = nodes();
     for (inputs, advice) in [
         ("a.bin bad.bin", "third node"),
@@ -132,7 +132,7 @@ fn fingerprint_at_common_path(dir: &Path, file: &str) -> Vec<u8> {
 }
 
 #[test]
-fn compare_finds_no_false_majority_in_a_fleet_with_one_path() {
+fn compare_finds_no_false_majority_if_all_nodes_use_same_path() {
     let dir = nodes();
     let dir = dir.path();
     let other = fingerprint_at_common_path(dir, "bad.bin");
@@ -166,7 +166,7 @@ fn compare_finds_no_false_majority_in_a_fleet_with_one_path() {
 }
 
 #[test]
-fn compare_counts_a_fingerprint_with_our_path_and_rows_but_another_cursor() {
+fn compare_counts_fingerprint_with_other_cursor_as_separate_node() {
     let dir = nodes();
     let dir = dir.path();
     for index in [5, 6] {

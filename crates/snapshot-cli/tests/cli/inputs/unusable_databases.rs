@@ -41,7 +41,7 @@ fn create(db: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn what_is_no_database_is_refused_and_stays_as_it_is() {
+fn non_database_directory_is_rejected_and_left_unchanged() {
     let dir = temp_dir();
     let empty = dir.path().join("empty");
     fs::create_dir(&empty).expect("mkdir");
@@ -54,7 +54,7 @@ fn what_is_no_database_is_refused_and_stays_as_it_is() {
 }
 
 #[test]
-fn without_a_database_nothing_but_the_error_is_printed() {
+fn non_database_directory_causes_only_one_error_line() {
     let dir = temp_dir();
     for command in ["create", "digest", "inspect", "fingerprint"] {
         let outcome = run(blob_snapshot().current_dir(dir.path()).args([command, "."]))
@@ -64,7 +64,7 @@ fn without_a_database_nothing_but_the_error_is_printed() {
 }
 
 #[test]
-fn an_empty_current_is_refused_with_advice_that_mends_it() {
+fn create_rejects_empty_current_file_with_working_advice() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     fs::write(db.join("CURRENT"), "").expect("write");
@@ -77,7 +77,7 @@ fn an_empty_current_is_refused_with_advice_that_mends_it() {
 }
 
 #[test]
-fn a_directory_that_is_missing_or_a_file_is_refused() {
+fn create_rejects_missing_path_or_regular_file_as_database() {
     let dir = temp_dir();
     create(&dir.path().join("none"), &[]).refused(3, &["none", "No such file"]);
     let file = dir.path().join("file");
@@ -86,14 +86,14 @@ fn a_directory_that_is_missing_or_a_file_is_refused() {
 }
 
 #[test]
-fn the_directory_above_a_checkpoint_is_refused_with_a_hint() {
+fn checkpoint_parent_directory_is_rejected_with_hint() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     refused_by_all(dir.path(), &["did you mean", db.to_str().expect("UTF-8")]);
 }
 
 #[test]
-fn a_backup_repository_is_refused_with_a_hint() {
+fn backup_repository_is_rejected_with_hint() {
     let dir = temp_dir();
     for name in ["meta", "private", "shared_checksum"] {
         fs::create_dir(dir.path().join(name)).expect("mkdir");
@@ -102,7 +102,7 @@ fn a_backup_repository_is_refused_with_a_hint() {
 }
 
 #[test]
-fn a_missing_column_family_is_named() {
+fn missing_column_family_is_named_in_error() {
     for missing in tables() {
         let dir = temp_dir();
         let db = dir.path().join("db");
@@ -116,7 +116,7 @@ fn a_missing_column_family_is_named() {
 }
 
 #[test]
-fn other_column_families_are_no_hindrance() {
+fn create_ignores_unrelated_column_families() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     {
@@ -137,7 +137,7 @@ fn other_column_families_are_no_hindrance() {
 }
 
 #[test]
-fn a_value_that_does_not_decode_is_refused_with_table_and_key() {
+fn create_names_table_and_key_of_undecodable_value() {
     let good = row(1).encode();
     let longer = [&good[..], b"\0"].concat();
     let newer = [b"\x01", &good[1..]].concat();
@@ -174,7 +174,7 @@ fn a_value_that_does_not_decode_is_refused_with_table_and_key() {
 }
 
 #[test]
-fn a_key_that_is_no_object_id_is_refused() {
+fn create_rejects_key_that_is_not_an_object_id() {
     let dir = temp_dir();
     let path = dir.path().join("db");
     write(&path, Table::PerObjectBlobInfo, true, |db, family| {
@@ -185,7 +185,7 @@ fn a_key_that_is_no_object_id_is_refused() {
 }
 
 #[test]
-fn an_operand_that_does_not_decode_or_fit_is_refused_with_table_and_key() {
+fn create_names_table_and_key_of_invalid_merge_operand() {
     // Certify, of an object that nobody registered: the operand is sound, but does not fit.
     let mut certify = vec![1];
     certify.extend([9; 32]);
@@ -230,7 +230,7 @@ fn write(
 }
 
 #[test]
-fn a_missing_table_file_is_refused() {
+fn create_fails_if_needed_sst_file_is_missing() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let mut refused = 0;
@@ -258,7 +258,7 @@ fn a_missing_table_file_is_refused() {
 }
 
 #[test]
-fn a_torn_wal_is_refused_or_taken_with_a_warning_if_told() {
+fn create_accepts_damaged_wal_only_with_wal_recovery_and_warns() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let wal = db.join("000022.log");
@@ -291,7 +291,7 @@ fn a_torn_wal_is_refused_or_taken_with_a_warning_if_told() {
 }
 
 #[test]
-fn a_database_without_rows_is_a_snapshot_without_rows() {
+fn create_and_bench_accept_empty_database() {
     let dir = temp_dir();
     let path = dir.path().join("checkpoint_epoch_1");
     drop(make_database(&path, &tables()));

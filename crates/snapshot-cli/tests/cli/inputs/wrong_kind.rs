@@ -32,6 +32,7 @@ const FILES: [(&str, &str); 12] = [
 /// The secret key 7.
 const KEY: &str = "BAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAH";
 
+/// Runs a Bash script in `dir`, with `blob-snapshot` on the `PATH`. The script must succeed.
 pub(super) fn shell(dir: &Path, script: &str) {
     let bin = Path::new(env!("CARGO_BIN_EXE_blob-snapshot"))
         .parent()
@@ -95,7 +96,7 @@ fn assert_named(needed: &str, valid: &[&str], lines: &[&str]) {
 }
 
 #[test]
-fn wrong_kind_of_snapshot_is_named() {
+fn file_type_is_named_when_snapshot_is_expected() {
     let lines = [
         "dump X",
         "fingerprint X",
@@ -119,7 +120,7 @@ fn wrong_kind_of_snapshot_is_named() {
 }
 
 #[test]
-fn wrong_kind_of_database_is_named() {
+fn file_type_is_named_when_database_is_expected() {
     let lines = [
         "create X",
         "check X",
@@ -130,7 +131,7 @@ fn wrong_kind_of_database_is_named() {
 }
 
 #[test]
-fn wrong_kind_of_document_is_named() {
+fn file_type_is_named_when_list_key_or_json_document_is_expected() {
     assert_named(LIST, &[], &["restore s.bin --db new --invalid-blobs X"]);
     assert_named(
         "a committee",
@@ -153,7 +154,7 @@ fn wrong_kind_of_document_is_named() {
 }
 
 #[test]
-fn wrong_kind_of_file_for_status_and_publish_is_named() {
+fn status_and_publish_name_type_of_wrong_input_file() {
     assert_named(SNAPSHOT, &[], &["publish X --to store"]);
     assert_named(
         "a node's configuration",
@@ -179,7 +180,7 @@ fn wrong_kind_of_file_for_status_and_publish_is_named() {
 }
 
 #[test]
-fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
+fn status_accepts_bom_and_utf16_and_explains_other_editor_artifacts() {
     let dir = temp_dir();
     let write =
         |name: &str, bytes: &[u8]| fs::write(dir.path().join(name), bytes).expect("written");
@@ -244,7 +245,7 @@ fn status_files_from_editors_give_same_verdict_or_name_the_cause() {
 }
 
 #[test]
-fn wrong_kind_of_binary_file_is_named() {
+fn verify_names_type_of_other_binary_files() {
     let dir = files();
     let script = "head -c 4096 /dev/zero > zeros; cp $(ls db/*.sst | head -n 1) 1.sst; cp \
     db/MANIFEST-* MANIFEST-1
@@ -265,7 +266,7 @@ fn wrong_kind_of_binary_file_is_named() {
 }
 
 #[test]
-fn wrong_kind_of_stream_is_named() {
+fn verify_and_restore_name_type_of_wrong_stdin() {
     let dir = temp_dir();
     for (input, kind) in [("<html>502</html>", "a web page"), ("", "empty")] {
         for line in ["verify -", "restore - --db new"] {
@@ -280,7 +281,7 @@ fn wrong_kind_of_stream_is_named() {
 }
 
 #[test]
-fn wrong_kind_hints_work_as_printed() {
+fn verify_hints_for_wrong_file_type_work_as_printed() {
     let dir = files();
     fs::rename(dir.path().join("db"), dir.path().join("my db")).expect("renamed");
     for (input, result) in [
@@ -297,7 +298,7 @@ fn wrong_kind_hints_work_as_printed() {
 }
 
 #[test]
-fn endless_input_is_rejected_with_its_limit() {
+fn oversized_input_error_names_size_limit() {
     let dir = files();
     let cases = [
         (

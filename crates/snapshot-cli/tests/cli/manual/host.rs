@@ -1,5 +1,9 @@
-//! The official installation of a Testnet node, below a temporary directory, with a chain that has
-//! certified epoch 11.
+//! A simulated host on which the manual's commands run as printed.
+//!
+//! The host has the default installation of a Testnet node below a temporary directory, and a mock
+//! chain that has certified epoch 11. Every script starts with `prelude.bash`, which replaces
+//! commands such as `sudo` and `curl`. In a script, `$ROOT` is the temporary directory, and `$V1`
+//! and `$V2` are the correct snapshot in format versions 1 and 2.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -17,6 +21,7 @@ use crate::support::databases::{database_with_wal, make_database};
 use crate::support::stand_in::StandIn;
 use crate::support::{TempDir, cleaned, cursor, fixture, run_unjudged, temp_dir};
 
+/// The ID of Walrus's system object on Testnet.
 pub(super) const TESTNET: &str =
     "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
 
@@ -41,7 +46,7 @@ const DIRECTORIES: [&str; 7] = [
 /// The manual's peers, `https://NAME.example.com`, which are directories here.
 const PEERS: [&str; 2] = ["node-b", "node-c"];
 
-/// What `/opt/walrus/db` is.
+/// The way in which the database is attached at `/opt/walrus/db`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Layout {
     Directory,
@@ -63,7 +68,8 @@ impl Layout {
         layouts
     }
 
-    /// One layout, or all in a full sweep, for commands that only read the database.
+    /// The layouts for commands that only read the database. One layout is enough, unless the
+    /// tests run with all their cases (a full sweep).
     pub(super) fn sample() -> Vec<Self> {
         if sweep::is_full() {
             return Self::all();
@@ -78,7 +84,8 @@ pub(super) struct Host {
     chain: StandIn,
     root: PathBuf,
     _directory: TempDir,
-    /// Has the link `repository`. Unlike the checkout's path, that needs no quotes in a script.
+    /// Contains `repository`, a symlink to the checkout. Scripts can use the symlink's path without
+    /// quotes, even if the checkout's path needs them.
     links: TempDir,
 }
 
@@ -88,7 +95,7 @@ impl Host {
         Self::with_shards(layout, 1000, CERTIFIED)
     }
 
-    /// As [`Self::new`], but much faster. Its blob IDs differ from the manual's.
+    /// Like [`Self::new`], but much faster. Its blob IDs differ from the manual's.
     pub(super) fn with_ten_shards(layout: Layout) -> Self {
         Self::with_shards(layout, 10, CERTIFIED_FOR_TEN)
     }
@@ -99,6 +106,7 @@ impl Host {
         for name in DIRECTORIES {
             fs::create_dir_all(root.join(&name[1..])).expect("created");
         }
+
         let unpacked = database_with_wal(&root.join("mnt/disk"));
         let db = root.join("opt/walrus/db");
         match layout {
@@ -107,6 +115,7 @@ impl Host {
         }
         // Other users can enter, as on a real host.
         fs::set_permissions(&root, fs::Permissions::from_mode(0o755)).expect("changed");
+
         let certified = json!([{"epoch": 11, "blob_id": blob_id, "end_epoch": 64}]);
         let links = temp_dir();
         symlink(repository(), links.path().join("repository")).expect("linked");
@@ -114,10 +123,11 @@ impl Host {
             links,
             layout,
             shards,
-            chain: StandIn::start(&root, chain(shards, &certified)),
+            chain: StandIn::start(&root, chain_state(shards, &certified)),
             root,
             _directory: directory,
         };
+
         host.succeeds(&format!(
             r#"mkdir config bin db/{{blob_info_snapshots,events,event_blob_writer}}
             mkdir "$ROOT"/node-{{b,c}}
@@ -135,12 +145,12 @@ impl Host {
         self.root.join("opt/walrus")
     }
 
-    /// Makes the network one that does not certify snapshots.
+    /// Turns off the certification of snapshots on the mock chain.
     pub(super) fn stop_certifying(&self) {
-        self.chain.describe(chain(self.shards, &Value::Null));
+        self.chain.describe(chain_state(self.shards, &Value::Null));
     }
 
-    /// Makes the network as Mainnet is: it certifies nothing, and the node and both peers have
+    /// Makes the network resemble Mainnet: it certifies nothing, and the node and both peers have
     /// format version 1.
     pub(super) fn become_like_mainnet(&self) {
         self.stop_certifying();
@@ -169,6 +179,7 @@ impl Host {
             .expect("written");
         drop(rows);
         drop(db);
+
         self.succeeds(&format!(
             "OWN=db/blob_info_snapshots/snapshot_epoch_11.bin
             VERSION=$(blob-snapshot inspect --json $OWN | jq .version)
@@ -179,13 +190,21 @@ impl Host {
         ));
     }
 
-    /// Runs a script with the manual's paths, and returns its exit code and its output with the
-    /// manual's paths.
+    /// Runs a script, and returns its exit code and output. The manual's paths and peer URLs are
+    /// translated to temporary directories in the script, and translated back in the output.
     pub(super) fn run(&self, script: &str) -> (i32, String) {
         let root = self.root.to_str().expect("UTF-8");
-        let peers = PEERS.map(|it| (format!("https://{it}.example.com"), format!("{root}/{it}")));
-        let mut script =
-            (peers.iter()).fold(script.to_owned(), |it, (url, dir)| it.replace(url, dir));
+        let peers = PEERS.map(|peer| {
+            (
+                format!("https://{peer}.example.com"),
+                format!("{root}/{peer}"),
+            )
+        });
+
+        let mut script = script.to_owned();
+        for (url, dir) in &peers {
+            script = script.replace(url, dir);
+        }
         // The prelude sends all requests of curl to loopback.
         for line in script.lines().filter(|line| !line.contains(" curl ")) {
             assert!(!line.contains("https://"), "a public address: {script}");
@@ -219,11 +238,14 @@ impl Host {
             .env("SHARDS", self.shards.to_string())
             .env("V1", fixtures.join("counted.bin"))
             .env("V2", fixtures.join("counted-v2.bin"));
+
         let outcome = run_unjudged(&mut command);
-        // The prelude adds the aggregator, which is a default on a real host.
-        let output = (outcome.text() + &outcome.stderr)
+        // Hide the `--from` option that the prelude adds. A real host uses a default instead.
+        let mut output = (outcome.text() + &outcome.stderr)
             .replace(&format!(" --from {}", self.chain.aggregator), "");
-        let output = (peers.iter()).fold(output, |it, (url, dir)| it.replace(dir, url));
+        for (url, dir) in &peers {
+            output = output.replace(dir, url);
+        }
         let output = output.replace(root, "");
         (outcome.code.expect("no signal"), output)
     }
@@ -242,7 +264,9 @@ impl Host {
     }
 }
 
-fn chain(shards: u16, certified: &Value) -> Value {
+/// The mock chain's state. `certified` lists the certified snapshots, or is null if the network
+/// does not certify snapshots.
+fn chain_state(shards: u16, certified: &Value) -> Value {
     let file = fixture("counted-v2.bin");
     let blobs = json!({CERTIFIED: file, CERTIFIED_FOR_TEN: file});
     json!({"epoch": 11, "shards": [shards], "certified": certified, "blobs": blobs})

@@ -28,7 +28,8 @@ pub(super) fn play(page: &mut Page, host: &Host) {
     page.exits(1, host, HEADING, 0);
     assert_eq!(ids_in("missing.txt"), missing);
 
-    if host.run("type -P curl && type -P openssl").0 != 0 {
+    let (exit_code, _) = host.run("type -P curl && type -P openssl");
+    if exit_code != 0 {
         test_support::skip("curl or openssl is missing");
         page.skip(HEADING, 1, "curl", "needs curl and openssl");
         return;
@@ -48,7 +49,8 @@ pub(super) fn play(page: &mut Page, host: &Host) {
     assert_eq!(ids_in("missing.txt"), missing);
 }
 
-/// Starts the server with a self-signed certificate, and tells the prelude's `curl` its port.
+/// Starts the server with a self-signed certificate, and writes its port to the file `port`, where
+/// the `curl` wrapper in `prelude.bash` reads it.
 fn start_server(host: &Host) -> Child {
     host.succeeds(
         "openssl ecparam -genkey -name prime256v1 -noout -out key.pem

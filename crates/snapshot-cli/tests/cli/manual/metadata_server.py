@@ -1,7 +1,9 @@
 """Gives the recorded answers of two storage nodes to requests for metadata, over TLS on loopback.
 
-The peer has the metadata of one blob, and the node accepts only that. The `Host` header says which of them is asked.
-The server prints its port, and ends with its standard input. It writes the ID of a stored blob to the file `stored`.
+The server plays both a peer and the local node, and the `Host` header selects between them.
+The peer has the metadata of one blob, and the local node accepts an upload of only that metadata.
+The server prints its port, and exits when its standard input closes. It writes the ID of an
+uploaded blob to the file `stored`.
 
 Usage: metadata_server.py RECORDED_ANSWERS CERTIFICATE KEY
 """
@@ -16,6 +18,7 @@ from pathlib import Path
 from socketserver import ThreadingTCPServer
 
 RECORDED = Path(sys.argv[1])
+# The 32 bytes of the blob ID, followed by the metadata.
 PEER_ANSWER = (RECORDED / "get-200.bin").read_bytes()
 BLOB_ID = base64.urlsafe_b64encode(PEER_ANSWER[:32]).decode().rstrip("=")
 RESOURCE = f"/v1/blobs/{BLOB_ID}/metadata"
@@ -42,6 +45,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(recorded["status"], recorded["body"].encode())
 
     def case_of_upload(self, body: bytes) -> str:
+        """Returns the name of the case in `put-answers.jsonl` that fits this upload."""
         if self.headers.get("Content-Type") not in (None, "application/octet-stream"):
             return "curl's default form content type"
         if body != PEER_ANSWER[32:]:

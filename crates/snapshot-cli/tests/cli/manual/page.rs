@@ -1,4 +1,4 @@
-//! The command blocks of one page: running them, and comparing the output that the page shows.
+//! Runs the command blocks of a manual page, and compares their output with the page.
 
 use std::fs;
 use std::ops::Range;
@@ -12,27 +12,37 @@ const NOT_COMMANDS: [&str; 7] = ["text", "yaml", "json", "mermaid", "nginx", "ru
 /// A line of console output that stands for any number of lines.
 const OMITTED: &str = "...";
 
+/// A fenced code block that contains commands.
 struct Block {
     heading: String,
     /// The commands, without a prompt. A `console` block has exactly one.
     script: String,
     /// The lines of the page with a `console` block's output.
     output: Option<Range<usize>>,
+    /// Whether a test has run the block, or explicitly skipped it.
     is_covered: bool,
+}
+
+/// Output on the page that differs from the command's actual output.
+struct OutdatedOutput {
+    lines: Range<usize>,
+    actual: String,
 }
 
 pub(super) struct Page {
     name: &'static str,
     lines: Vec<String>,
     blocks: Vec<Block>,
-    outdated: Vec<(Range<usize>, String)>,
+    outdated: Vec<OutdatedOutput>,
 }
 
 impl Page {
     pub(super) fn read(name: &'static str) -> Self {
         let text = fs::read_to_string(repository().join(name)).expect("a page");
         let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        let (mut blocks, mut heading) = (Vec::new(), "");
+
+        let mut blocks = Vec::new();
+        let mut heading = "";
         let mut numbered = lines.iter().enumerate();
         while let Some((start, line)) = numbered.next() {
             if line.starts_with('#') {
@@ -69,7 +79,10 @@ impl Page {
     /// Marks the `index`th block under `heading` as covered.
     #[track_caller]
     fn cover(&mut self, heading: &str, index: usize) -> &Block {
-        let mut blocks = self.blocks.iter_mut().filter(|it| it.heading == heading);
+        let mut blocks = self
+            .blocks
+            .iter_mut()
+            .filter(|block| block.heading == heading);
         let block = blocks.nth(index).expect("the page has this block");
         block.is_covered = true;
         block
@@ -104,33 +117,47 @@ impl Page {
     pub(super) fn exits(&mut self, code: i32, host: &Host, heading: &str, index: usize) -> String {
         let block = self.cover(heading, index);
         let output = host.exits(code, &as_in_home_of_root(&block.script));
-        if let (Some(range), Layout::Directory) = (block.output.clone(), host.layout) {
-            let shown = self.lines[range.clone()].iter().map(|line| stable(line));
-            let printed: Vec<String> = output.lines().map(stable).collect();
+
+        // The page shows the output for a database in a plain directory.
+        if host.layout == Layout::Directory
+            && let Some(range) = block.output.clone()
+        {
+            let shown = self.lines[range.clone()]
+                .iter()
+                .map(|line| mask_measurements(line));
+            let printed: Vec<String> = output.lines().map(mask_measurements).collect();
             if !matches(&shown.collect::<Vec<_>>(), &printed) {
-                self.outdated.push((range, output.clone()));
+                self.outdated.push(OutdatedOutput {
+                    lines: range,
+                    actual: output.clone(),
+                });
             }
         }
         output
     }
 
-    /// Fails if a block was neither run nor skipped, or if its output is outdated.
+    /// Fails if a block was neither run nor skipped, or if its output is outdated. If
+    /// `REWRITE_DOCS` is set, outdated output is rewritten instead.
     pub(super) fn finish(mut self) {
         let name = self.name;
         if let Some(block) = self.blocks.iter().find(|block| !block.is_covered) {
             panic!("{name}: no test runs this block:\n{}", block.script);
         }
         if std::env::var_os("REWRITE_DOCS").is_none() {
-            if let Some((range, output)) = self.outdated.first() {
-                let line = range.start;
-                panic!("{name}:{line} is outdated; REWRITE_DOCS=1 writes this output:\n{output}");
+            if let Some(OutdatedOutput { lines, actual }) = self.outdated.first() {
+                let line = lines.start;
+                panic!("{name}:{line} is outdated; REWRITE_DOCS=1 writes this output:\n{actual}");
             }
         } else if !self.outdated.is_empty() {
-            self.outdated.sort_by_key(|(range, _)| range.start);
-            self.outdated.dedup_by_key(|(range, _)| range.start);
-            for (range, output) in self.outdated.into_iter().rev() {
-                let lines = output.lines().map(|line| line.trim_end().to_owned());
-                self.lines.splice(range, lines);
+            self.outdated.sort_by_key(|outdated| outdated.lines.start);
+            self.outdated.dedup_by_key(|outdated| outdated.lines.start);
+            // Start at the end, so that the remaining line numbers stay valid.
+            for outdated in self.outdated.into_iter().rev() {
+                let lines = outdated
+                    .actual
+                    .lines()
+                    .map(|line| line.trim_end().to_owned());
+                self.lines.splice(outdated.lines, lines);
             }
             fs::write(repository().join(name), self.lines.join("\n") + "\n").expect("written");
         }
@@ -145,6 +172,7 @@ fn as_in_home_of_root(script: &str) -> String {
         let is_relative = matches!(word.split('/').next(), Some("bin" | "config" | "db"));
         assert!(!is_relative, "{word} needs its full path: {script}");
     }
+    // The mock `sudo -u walrus` changes to this directory, where no file can be created.
     format!("WALRUS_DIRECTORY=/proc\n{script}")
 }
 
@@ -159,20 +187,21 @@ fn matches(shown: &[String], printed: &[String]) -> bool {
     }
 }
 
-/// `line` without padding, times, rates and free space, which change from run to run.
-fn stable(line: &str) -> String {
+/// Collapses padding, and replaces times, rates and free space with `#`, as they vary between runs.
+fn mask_measurements(line: &str) -> String {
     let words: Vec<&str> = line.split_whitespace().collect();
     let word = |index: usize| {
         words
             .get(index)
-            .map_or("", |it| it.trim_end_matches([';', ',', ':']))
+            .map_or("", |word| word.trim_end_matches([';', ',', ':']))
     };
     let is_rate = |index: usize| word(index).ends_with("B/s");
     let varies = |index: usize| {
-        word(index + 1) == "s"
-            || (index.saturating_sub(1)..=index + 1).any(is_rate)
-            || (index + 1..=index + 2).any(|next| word(next) == "free")
+        let is_seconds = word(index + 1) == "s";
+        let is_near_rate = (index.saturating_sub(1)..=index + 1).any(is_rate);
+        let is_free_space = (index + 1..=index + 2).any(|next| word(next) == "free");
+        is_seconds || is_near_rate || is_free_space
     };
-    let kept = (0..words.len()).map(|index| if varies(index) { "#" } else { words[index] });
-    kept.collect::<Vec<_>>().join(" ")
+    let masked = (0..words.len()).map(|index| if varies(index) { "#" } else { words[index] });
+    masked.collect::<Vec<_>>().join(" ")
 }

@@ -9,7 +9,7 @@ use crate::support::{
 };
 
 #[test]
-fn the_script_of_the_timer_derives_each_content_digest_once_and_compares_it_each_time() {
+fn watch_script_caches_digest_and_compares_it_on_every_run() {
     let dir = temp_dir();
     let snapshots = dir.path().join("snapshots");
     fs::create_dir_all(snapshots.join("checkpoint_epoch_12.tmp")).expect("made");
@@ -128,7 +128,7 @@ fn the_script_of_the_timer_derives_each_content_digest_once_and_compares_it_each
 }
 
 #[test]
-fn no_script_has_the_name_of_a_manual_page() {
+fn ops_script_names_do_not_collide_with_manual_pages() {
     let pages = temp_dir();
     run(blob_snapshot().arg("man").arg("--out").arg(pages.path())).exits(0);
     let pages = names(pages.path());

@@ -9,13 +9,15 @@ use crate::support::names;
 /// The name and code of each source file, without comments and unit tests, and with continued
 /// strings joined.
 pub(super) fn files() -> Vec<(String, String)> {
-    let (crates, mut files) = (repository().join("crates"), Vec::new());
+    let crates = repository().join("crates");
+    let mut files = Vec::new();
     for name in names(&crates).iter().filter(|name| *name != "lab") {
         collect(&crates, &format!("{name}/src"), &mut files);
     }
     files
 }
 
+/// Adds the Rust files at or below `name`, a path relative to `crates`, to `files`.
 fn collect(crates: &Path, name: &str, files: &mut Vec<(String, String)>) {
     let path = crates.join(name);
     if path.is_dir() {
@@ -24,20 +26,29 @@ fn collect(crates: &Path, name: &str, files: &mut Vec<(String, String)>) {
         }
     } else if name.ends_with(".rs") {
         let text = fs::read_to_string(path).expect("a source file");
-        let text = text
-            .split("#[cfg(test)]\nmod tests {")
-            .next()
-            .unwrap_or_default();
-        let (mut code, mut continued) = (String::new(), false);
-        for line in text
-            .lines()
-            .filter(|line| !line.trim_start().starts_with("//"))
-        {
-            let line = if continued { line.trim_start() } else { line };
-            continued = line.ends_with('\\');
-            code += line.strip_suffix('\\').unwrap_or(line);
-            code += if continued { "" } else { "\n" };
-        }
-        files.push((name.to_owned(), code));
+        files.push((name.to_owned(), searchable_code(&text)));
     }
+}
+
+/// Removes unit tests and comment lines, and joins lines that a backslash continues.
+fn searchable_code(text: &str) -> String {
+    let before_tests = text
+        .split("#[cfg(test)]\nmod tests {")
+        .next()
+        .unwrap_or_default();
+
+    let mut code = String::new();
+    let mut continued = false;
+    for line in before_tests.lines() {
+        if line.trim_start().starts_with("//") {
+            continue;
+        }
+        let line = if continued { line.trim_start() } else { line };
+        continued = line.ends_with('\\');
+        code += line.strip_suffix('\\').unwrap_or(line);
+        if !continued {
+            code += "\n";
+        }
+    }
+    code
 }

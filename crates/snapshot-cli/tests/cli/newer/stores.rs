@@ -68,7 +68,7 @@ fn newer_origin() -> Value {
 }
 
 #[test]
-fn newer_epoch_leaves_the_older_one_to_fetch_and_bootstrap() {
+fn fetch_and_bootstrap_reject_newer_format_but_accept_older_epoch() {
     let host = Host::new();
     host.publish_newer("store", 12);
 
@@ -85,7 +85,7 @@ fn newer_epoch_leaves_the_older_one_to_fetch_and_bootstrap() {
 }
 
 #[test]
-fn newer_record_of_a_known_snapshot_is_named_in_place_of_the_file() {
+fn publish_error_names_catalog_record_with_newer_format() {
     let host = Host::new();
     host.publish_newer("store", 12);
     host.write("store/12/snapshot_epoch_12.bin", snapshot(12));
@@ -102,7 +102,7 @@ fn newer_record_of_a_known_snapshot_is_named_in_place_of_the_file() {
 }
 
 #[test]
-fn newer_epoch_of_a_peer_is_named_by_status() {
+fn status_reports_peer_snapshot_with_newer_format() {
     let host = Host::new();
     host.publish_newer("peer", 12);
     let text = host.run(STATUS).exits(1).text();
@@ -121,7 +121,7 @@ fn newer_epoch_of_a_peer_is_named_by_status() {
 }
 
 #[test]
-fn newer_epochs_survive_prune_and_do_not_count_as_kept() {
+fn prune_keeps_newer_format_epochs_without_counting_them() {
     let host = Host::new();
     for epoch in [12, 13] {
         host.write("next.bin", snapshot(epoch));
@@ -144,7 +144,7 @@ fn newer_epochs_survive_prune_and_do_not_count_as_kept() {
 }
 
 #[test]
-fn newer_epoch_is_not_withdrawn_after_a_restore() {
+fn publish_does_not_withdraw_newer_format_epoch_after_restore() {
     let host = Host::new();
     host.publish_newer("store", 10);
     let files = contents(&host.path("store/10"));
@@ -164,7 +164,7 @@ fn newer_epoch_is_not_withdrawn_after_a_restore() {
 }
 
 #[test]
-fn newer_epoch_follows_its_node_to_a_new_key() {
+fn publish_moves_newer_format_epoch_to_new_node_key() {
     let host = Host::new();
     host.publish_newer("store", 10);
     let former_keys = host.keys_of_newer(10);
@@ -185,7 +185,7 @@ fn newer_epoch_follows_its_node_to_a_new_key() {
 }
 
 #[test]
-fn newer_record_in_the_state_survives_status() {
+fn status_preserves_newer_format_record_in_state_file() {
     let host = Host::new();
     let mut state = host.json("state/status.json");
     *field_at(&mut state, "*/12") = field_at(&mut state, "*/11").clone();

@@ -68,7 +68,7 @@ fn full() -> File {
 }
 
 #[test]
-fn a_result_that_cannot_be_printed_is_a_failure() {
+fn printing_result_to_full_device_fails() {
     let dir = prepared();
     for args in COMMANDS {
         let child = command(&dir, args).stdout(full()).output().expect("starts");
@@ -110,7 +110,7 @@ fn a_result_that_cannot_be_printed_is_a_failure() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure() {
+fn broken_pipe_fails_document_output_but_not_line_output() {
     let dir = prepared();
     for args in COMMANDS {
         let (reader, writer) = io::pipe().expect("a pipe");
@@ -133,7 +133,7 @@ fn a_reader_that_goes_away_is_no_failure() {
 }
 
 #[test]
-fn data_for_a_closed_standard_output_is_a_failure() {
+fn closed_stdout_fails_commands_that_write_data() {
     let dir = prepared();
     for args in [
         &["create", "checkpoint_epoch_11", "-o", "-"][..],

@@ -53,7 +53,7 @@ fn with_no_more_open(dir: &Path, args: &[&str], output: &str) -> Command {
 }
 
 #[test]
-fn a_descriptor_that_is_not_open_names_no_file_of_the_database() {
+fn output_to_unopened_descriptor_fails_and_leaves_database_intact() {
     let dir = prepared();
     let before = contents(&dir.path().join("checkpoint_epoch_11"));
     symlink("/dev/fd", dir.path().join("fds")).expect("link");
@@ -69,7 +69,7 @@ fn a_descriptor_that_is_not_open_names_no_file_of_the_database() {
 }
 
 #[test]
-fn a_file_behind_standard_error_is_not_replaced() {
+fn output_to_dev_stderr_does_not_replace_log_file() {
     let dir = prepared();
     for args in WRITERS {
         let log = dir.path().join("log");
@@ -87,7 +87,7 @@ fn a_file_behind_standard_error_is_not_replaced() {
 }
 
 #[test]
-fn nothing_is_written_into_any_database() {
+fn output_inside_any_database_is_rejected() {
     let dir = prepared();
     let db = dir.path().join("checkpoint_epoch_11");
     fs::create_dir(db.join("below")).expect("mkdir");
@@ -120,7 +120,7 @@ fn nothing_is_written_into_any_database() {
 }
 
 #[test]
-fn a_link_that_leads_nowhere_yet_is_followed() {
+fn output_follows_dangling_symlink() {
     let dir = prepared();
     fs::create_dir(dir.path().join("there")).expect("mkdir");
     symlink("there/s.bin", dir.path().join("link")).expect("link");
@@ -132,7 +132,7 @@ fn a_link_that_leads_nowhere_yet_is_followed() {
 }
 
 #[test]
-fn chunks_go_to_files_and_a_directory_is_called_one() {
+fn output_cannot_be_a_directory_and_chunks_cannot_go_to_a_device() {
     let dir = prepared();
     fs::create_dir(dir.path().join("d")).expect("mkdir");
     for args in WRITERS {
@@ -146,7 +146,7 @@ fn chunks_go_to_files_and_a_directory_is_called_one() {
 }
 
 #[test]
-fn a_snapshot_is_not_called_a_table_a_page_or_an_archive() {
+fn output_with_extension_of_other_file_type_is_rejected() {
     let dir = prepared();
     for args in [WRITERS[0], WRITERS[1], WRITERS[2], WRITERS[3], WRITERS[4]] {
         for name in [
@@ -171,7 +171,7 @@ fn a_snapshot_is_not_called_a_table_a_page_or_an_archive() {
 }
 
 #[test]
-fn a_set_takes_the_place_of_one_of_another_count() {
+fn split_force_replaces_chunk_set_with_different_count() {
     let dir = prepared();
     let split = |size: &str| {
         let args = ["split", "a.bin", "--max-chunk-size", size, "--force"];
@@ -223,7 +223,7 @@ fn a_set_takes_the_place_of_one_of_another_count() {
 }
 
 #[test]
-fn rows_of_one_chunk_are_not_taken_for_all() {
+fn dump_and_get_warn_that_only_one_chunk_was_read() {
     let dir = prepared();
     run(&mut tool(dir.path(), WRITERS[4], "c.bin")).exits(0);
     let chunk = names(dir.path())
@@ -245,7 +245,7 @@ fn rows_of_one_chunk_are_not_taken_for_all() {
 }
 
 #[test]
-fn a_counted_file_is_not_called_verified_and_a_foreign_one_not_counted() {
+fn counted_framing_caveats_are_printed_only_for_counted_files() {
     let dir = prepared();
     fs::copy(fixture("counted.bin"), dir.path().join("counted.bin")).expect("copy");
     let args = ["convert", "counted.bin", "--framing", "counted"];

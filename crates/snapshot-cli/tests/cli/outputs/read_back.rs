@@ -8,7 +8,7 @@ use crate::support::{
 };
 
 #[test]
-fn read_back_keeps_a_corrupt_output_from_appearing() {
+fn read_back_discards_corrupt_output() {
     if !can_trace_or_skip() {
         return;
     }

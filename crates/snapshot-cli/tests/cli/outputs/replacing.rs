@@ -20,7 +20,7 @@ pub(crate) fn tool(dir: &Path, args: &[&str]) -> Command {
 }
 
 #[test]
-fn names_of_others_are_not_taken_and_modes_are_kept() {
+fn dump_force_preserves_file_mode_and_unrelated_tmp_file() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::write(dir.join("s.bin"), fixture_bytes("sealed.bin")).expect("write");
@@ -75,7 +75,7 @@ fn joined(dir: &Path) -> Option<Vec<u8>> {
 
 #[cfg(feature = "database")]
 #[test]
-fn killed_while_it_replaces_chunks_it_mixes_none_and_loses_none() {
+fn split_killed_while_replacing_neither_mixes_nor_loses_chunks() {
     let dir = temp_dir();
     let dir = dir.path();
     let count = two_sets(dir);
@@ -118,7 +118,7 @@ fn killed_while_it_replaces_chunks_it_mixes_none_and_loses_none() {
 
 #[cfg(feature = "database")]
 #[test]
-fn chunks_that_cannot_be_written_leave_those_that_were_there() {
+fn split_keeps_existing_chunks_if_staging_path_is_taken() {
     let dir = temp_dir();
     let dir = dir.path();
     two_sets(dir);

@@ -45,7 +45,7 @@ fn lose_first_row(from: &Path, to: &Path) {
 }
 
 #[test]
-fn screens_of_checkpoints() {
+fn terminal_output_for_checkpoints_matches_transcript() {
     assert_screens("checkpoints", |session| {
         let dir = session.dir();
         test_support::unpack(
@@ -84,7 +84,7 @@ fn set_up_node(session: &Session) {
 }
 
 #[test]
-fn screens_of_both_recoveries() {
+fn terminal_output_for_both_recoveries_matches_transcript() {
     assert_screens("recoveries", |session| {
         set_up_node(session);
         let dir = session.dir();
@@ -118,7 +118,7 @@ fn screens_of_both_recoveries() {
 }
 
 #[test]
-fn screens_of_a_corrupt_wal() {
+fn terminal_output_for_corrupt_wal_matches_transcript() {
     assert_screens("wal", |session| {
         set_up_node(session);
         let corrupt = [b'X'; 40_000];
@@ -135,7 +135,7 @@ fn screens_of_a_corrupt_wal() {
 }
 
 #[test]
-fn screens_of_absent_peers() {
+fn terminal_output_for_absent_peers_matches_transcript() {
     assert_screens("peers", |session| {
         set_up_node(session);
         session.show(STATUS);
@@ -159,7 +159,7 @@ fn screens_of_absent_peers() {
 }
 
 #[test]
-fn screens_of_likely_mistakes() {
+fn terminal_output_for_likely_mistakes_matches_transcript() {
     assert_screens("mistakes", |session| {
         unpack_database("behind", &session.dir().join("stopped"));
         unpack_database("healthy", &session.dir().join("healthy"));
@@ -205,7 +205,7 @@ fn screens_of_likely_mistakes() {
 }
 
 #[test]
-fn screens_have_styles_unless_no_color_is_set() {
+fn terminal_output_is_styled_unless_no_color_is_set() {
     let session = Session::new(80);
     set_up_node(&session);
     let status = |variable: &str, rest: &str| {
@@ -227,7 +227,7 @@ fn screens_have_styles_unless_no_color_is_set() {
 }
 
 #[test]
-fn screens_of_help_fit_and_keep_their_examples() {
+fn help_wraps_to_terminal_width_except_for_examples() {
     let session = Session::new(60);
     for line in [
         "--help",
@@ -259,7 +259,7 @@ fn screens_of_help_fit_and_keep_their_examples() {
 }
 
 #[test]
-fn screens_leave_pipes_and_json_on_one_line() {
+fn piped_and_json_output_is_not_wrapped() {
     let session = Session::new(30);
     let script = "
         export COLUMNS=30

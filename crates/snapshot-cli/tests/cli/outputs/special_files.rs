@@ -23,7 +23,7 @@ pub(crate) fn prepared() -> TempDir {
 }
 
 #[test]
-fn an_output_that_is_an_input_is_refused_and_untouched() {
+fn output_that_is_also_an_input_is_rejected_and_left_unchanged() {
     let dir = prepared();
     symlink("a.bin", dir.path().join("link")).expect("link");
     fs::hard_link(dir.path().join("a.bin"), dir.path().join("hard")).expect("link");
@@ -71,7 +71,7 @@ fn an_output_that_is_an_input_is_refused_and_untouched() {
 }
 
 #[test]
-fn the_case_of_a_name_does_not_matter() {
+fn output_extension_is_case_insensitive() {
     let dir = prepared();
     let read = |name: &str| fs::read(dir.path().join(name)).expect("read");
     let unpacked = |name: &str| zstd::stream::decode_all(&read(name)[..]).expect("compressed");
@@ -102,7 +102,7 @@ fn the_case_of_a_name_does_not_matter() {
 }
 
 #[test]
-fn every_row_has_the_same_columns() {
+fn dump_gives_every_row_the_same_columns() {
     let dir = prepared();
     let text = run_in(dir.path(), &["dump", "a.bin"]).exits(0).text();
     let columns = |line: &str| {
@@ -119,7 +119,7 @@ fn every_row_has_the_same_columns() {
 }
 
 #[test]
-fn a_counted_file_is_sealed_by_its_digest_or_with_a_warning() {
+fn convert_of_counted_file_checks_expected_digest_or_warns() {
     let dir = prepared();
     let seal = |args: &[&str]| {
         run_in(
@@ -166,7 +166,7 @@ fn a_counted_file_is_sealed_by_its_digest_or_with_a_warning() {
 }
 
 #[test]
-fn what_was_not_proven_of_a_counted_file_is_said() {
+fn counted_file_is_reported_as_having_no_checksum() {
     let dir = prepared();
     let commands: [&[&str]; 6] = [
         &["verify", "counted.bin"],
@@ -220,7 +220,7 @@ const WRITERS: [&[&str]; 3] = [
 
 #[cfg(feature = "database")]
 #[test]
-fn standard_output_by_another_name_is_standard_output() {
+fn output_path_that_links_to_stdout_is_treated_as_stdout() {
     let dir = prepared();
     checkpoint(dir.path());
     symlink("/proc/self/fd/1", dir.path().join("link")).expect("link");
@@ -266,7 +266,7 @@ fn standard_output_by_another_name_is_standard_output() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_named_pipe_is_written_directly_and_stays() {
+fn output_to_named_pipe_does_not_replace_the_pipe() {
     let dir = prepared();
     checkpoint(dir.path());
     let fifo = dir.path().join("fifo");
@@ -284,7 +284,7 @@ fn a_named_pipe_is_written_directly_and_stays() {
 
 #[cfg(feature = "database")]
 #[test]
-fn what_can_be_read_once_is_read_once_or_refused() {
+fn pipe_input_is_accepted_unless_it_must_be_read_twice() {
     let dir = prepared();
     let fifo = dir.path().join("fifo");
     make_fifo(&fifo);
@@ -324,7 +324,7 @@ fn what_can_be_read_once_is_read_once_or_refused() {
 
 #[cfg(all(feature = "database", feature = "parquet"))]
 #[test]
-fn a_name_that_promises_another_format_is_refused() {
+fn output_with_unsupported_or_conflicting_extension_is_rejected() {
     let dir = prepared();
     checkpoint(dir.path());
     let before = names(dir.path());
@@ -353,7 +353,7 @@ fn a_name_that_promises_another_format_is_refused() {
 
 #[cfg(feature = "database")]
 #[test]
-fn compressed_inputs_are_called_what_they_are() {
+fn unsupported_input_compression_is_named_in_error() {
     let dir = temp_dir();
     let inputs: [(&[u8], &str); 5] = [
         (b"\x1f\x8b\x08\0\0\0\0\0", "gzip"),
@@ -392,7 +392,7 @@ fn compressed_inputs_are_called_what_they_are() {
 
 #[cfg(feature = "database")]
 #[test]
-fn what_a_stream_held_has_no_name_that_could_be_left() {
+fn convert_buffers_stdin_in_anonymous_temporary_file() {
     let dir = temp_dir();
     make_large_database(&dir.path().join("checkpoint_epoch_2"), 20_000);
     let create = ["create", "--db", "checkpoint_epoch_2", "-o", "-"];

@@ -60,7 +60,7 @@ fn terminal_without_size_gets_the_layout_of_a_pipe() {
 }
 
 #[test]
-fn compare_names_the_messages_of_a_terminal_in_a_fingerprint() {
+fn compare_reports_terminal_messages_mixed_into_fingerprint() {
     let dir = temp_dir();
     let dir = dir.path();
     snapshots(dir);

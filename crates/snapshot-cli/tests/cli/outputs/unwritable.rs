@@ -20,7 +20,7 @@ fn create_in(dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn an_existing_output_is_replaced_only_by_force() {
+fn create_replaces_existing_output_only_with_force() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let output = dir.path().join("there.bin");
@@ -37,7 +37,7 @@ fn an_existing_output_is_replaced_only_by_force() {
 }
 
 #[test]
-fn a_missing_directory_of_the_output_is_refused() {
+fn create_fails_if_output_directory_is_missing() {
     let dir = temp_dir();
     checkpoint(dir.path());
     create_in(dir.path(), &["--output", "no/such/o.bin"]).refused(3, &["no/such/o.bin"]);
@@ -45,7 +45,7 @@ fn a_missing_directory_of_the_output_is_refused() {
 }
 
 #[test]
-fn nothing_is_written_into_the_database() {
+fn create_and_bench_reject_output_inside_database() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = names(&db);
@@ -65,7 +65,7 @@ fn nothing_is_written_into_the_database() {
 }
 
 #[test]
-fn a_full_device_or_a_limit_is_refused_and_nothing_is_left() {
+fn create_fails_and_leaves_nothing_on_full_device_or_size_limit() {
     let dir = temp_dir();
     checkpoint(dir.path());
     create_in(dir.path(), &["--output", "/dev/full"]).refused(3, &["/dev/full", "No space left"]);
@@ -84,7 +84,7 @@ fn a_full_device_or_a_limit_is_refused_and_nothing_is_left() {
 }
 
 #[test]
-fn a_full_disk_is_refused_and_nothing_is_left() {
+fn create_fails_and_leaves_nothing_on_full_disk() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     // A file system of 16 KiB that only this process and its children see. Without the right to
@@ -109,7 +109,7 @@ fn a_full_disk_is_refused_and_nothing_is_left() {
 }
 
 #[test]
-fn a_directory_without_permission_is_refused() {
+fn create_fails_without_permission_for_output_or_database() {
     let dir = temp_dir();
     set_mode(dir.path(), 0o755);
     let db = checkpoint(dir.path());
@@ -134,12 +134,13 @@ fn a_directory_without_permission_is_refused() {
     set_mode(&locked, 0o755);
 }
 
-/// The binary run by a user for whom permissions count; root, for whom they do not, becomes nobody.
+/// A command that runs the binary as an unprivileged user. Root bypasses file permissions, so under
+/// root the command runs a copy of the binary in `dir` as the user `nobody`.
 pub(crate) fn as_nobody(dir: &Path) -> Command {
     if !rustix::process::geteuid().is_root() {
         return blob_snapshot();
     }
-    // Where nobody finds it.
+    // The user `nobody` may not have access to the build directory.
     let bin = dir.join("blob-snapshot");
     test_support::copy_program(BIN.as_ref(), &bin);
     let mut command = cleaned(Command::new("setpriv"));
@@ -154,7 +155,7 @@ pub(crate) fn set_mode(path: &Path, mode: u32) {
 }
 
 #[test]
-fn a_snapshot_that_nobody_reads_to_its_end_is_a_failure() {
+fn create_to_stdout_fails_on_broken_pipe() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let (reader, writer) = std::io::pipe().expect("a pipe");

@@ -14,7 +14,7 @@ use crate::support::{
 };
 
 #[test]
-fn an_output_that_may_not_be_so_long_is_refused_and_leaves_nothing() {
+fn create_over_file_size_limit_fails_and_leaves_nothing() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 20_000);
@@ -37,7 +37,7 @@ fn an_output_that_may_not_be_so_long_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn killed_minus_nine_it_leaves_nothing_at_all() {
+fn create_killed_while_writing_leaves_no_partial_file() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 200_000);
@@ -110,7 +110,7 @@ fn interrupted(command: &mut Command, signals: &[&str]) -> (Option<i32>, String)
 }
 
 #[test]
-fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
+fn signal_removes_partial_output_and_second_signal_exits_at_once() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 200_000);
@@ -202,7 +202,7 @@ fn a_signal_removes_what_is_unfinished_and_a_second_one_ends_at_once() {
 }
 
 #[test]
-fn restore_says_if_it_was_interrupted_after_it_had_changed_the_database() {
+fn restore_reports_interruption_after_database_was_changed() {
     if !can_trace_or_skip() {
         return;
     }
@@ -354,7 +354,7 @@ fn assert_signals_end_blocked_command(wrapper: &[&str], lines: &[&str]) {
 }
 
 #[test]
-fn signal_ends_process_1_with_its_exit_code() {
+fn signal_ends_command_running_as_pid_1_with_signal_exit_code() {
     let unshare = [
         "unshare",
         "--map-root-user",

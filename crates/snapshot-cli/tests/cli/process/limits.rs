@@ -21,7 +21,7 @@ fn limited(limit: &str, dir: &Path, args: &[&str]) -> Command {
 }
 
 #[test]
-fn too_few_open_files_are_named_with_their_limit() {
+fn open_file_limit_is_named_in_error() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let db = db.to_str().expect("UTF-8");
@@ -30,7 +30,7 @@ fn too_few_open_files_are_named_with_their_limit() {
 }
 
 #[test]
-fn files_that_may_not_be_long_are_found_before_or_when_they_are_written() {
+fn file_size_limit_fails_restore_preflight_and_create_to_stdout() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let (db, snapshot) = (db.display().to_string(), fixture("sealed.bin"));
@@ -54,7 +54,7 @@ fn files_that_may_not_be_long_are_found_before_or_when_they_are_written() {
 }
 
 #[test]
-fn an_output_that_cannot_be_written_is_named_once() {
+fn output_write_error_is_printed_once() {
     let (dir, elsewhere) = (temp_dir(), temp_dir());
     // Of which no blob ID is computed, in a temporary file that would be too long before the page
     // is.
@@ -76,7 +76,7 @@ fn an_output_that_cannot_be_written_is_named_once() {
 /// Limits on the number of processes hold for other users than root only, whom a test cannot
 /// become. A stack that no address space has room for is the same to whoever begins a thread.
 #[test]
-fn without_threads_a_command_does_it_alone_or_says_why_not() {
+fn thread_spawn_failure_is_tolerated_or_reported_with_ulimit_hint() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let db = db.to_str().expect("UTF-8");

@@ -150,7 +150,7 @@ fn fetch_of_unverified_bytes_never_fills_the_disk() {
 }
 
 #[test]
-fn outputs_of_root_get_owner_of_their_directory() {
+fn outputs_written_by_root_get_owner_of_their_directory() {
     let Some(dir) = home() else { return };
     let script = "umask 077; \"$0\" dump s.bin -o out.csv
         \"$0\" convert s.bin --framing sealed -o out.bin.zst
@@ -280,7 +280,7 @@ fn read_only_hint_distinguishes_sandbox_from_disk() {
 }
 
 #[test]
-fn restore_dry_run_advises_chown_for_a_new_disk_and_for_a_lock_of_root() {
+fn restore_dry_run_advises_chown_for_root_owned_disk_or_lock_file() {
     let Some(dir) = home() else { return };
     let dry_run = "cp \"$0\" bin; setpriv --reuid 65534 --regid 65534 --clear-groups \
                    ./bin restore s.bin --db db --dry-run";

@@ -109,7 +109,7 @@ impl Bucket {
 }
 
 #[test]
-fn google_store_is_published_to_and_fetched_from() {
+fn google_store_works_with_publish_and_fetch() {
     let bucket = Mutex::new(Bucket::default());
     let server = Scripted::start(move |request| bucket.lock().expect("no panic").serve(request));
     let dir = account(&server);

@@ -1,4 +1,7 @@
-//! Nodes around the start of epoch 6, each of which has its rows in every form.
+//! Correct and faulty nodes around the start of epoch 6, as inputs for the comparing commands.
+//!
+//! A node has its rows in several *forms*, such as a database, a checkpoint or a snapshot file. A
+//! form is identified by its path in the node's directory, for example `db` or `counted.zst`.
 
 use std::fs;
 
@@ -9,14 +12,18 @@ use crate::support::databases::{object_id, row};
 use crate::support::real_node::Host;
 pub(super) use crate::support::real_node::{CHECKPOINT, SNAPSHOT as FILE};
 
+/// The state of a node's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
+    /// A correct node at the boundary.
     Right,
+    /// A node at the boundary that has lost one row.
     LostRow,
+    /// Like `LostRow`, but the node has lost a different row.
     OtherLostRow,
-    /// A right node that was stopped in epoch 4.
+    /// A correct node that was stopped in epoch 4.
     Old,
-    /// A right node that was stopped some events after the boundary.
+    /// A correct node that was stopped some events after the boundary.
     Late,
 }
 
@@ -30,7 +37,7 @@ impl State {
     }
 }
 
-/// A host with a directory for each [`State`], from which [`Fleet::add`] copies.
+/// A host with a template directory for each [`State`], from which [`Fleet::add`] copies.
 pub(super) struct Fleet {
     pub(super) host: Host,
 }
@@ -58,6 +65,7 @@ impl Fleet {
         fleet
     }
 
+    /// Creates every form for `state`. `lost_row` is the index of a row to delete first.
     fn create_at_boundary(&self, state: State, lost_row: Option<usize>) {
         let host = &self.host;
         let path = |form: &str| format!("{state:?}/{form}");
@@ -72,6 +80,7 @@ impl Fleet {
         }
 
         let checkpoint = path(CHECKPOINT);
+        // Unlike `checkpoint`, this copy gets no `BOUNDARY` file with the event cursor.
         let plain = path("plain/checkpoint_epoch_6");
         host.copy_database(&path("db"), &checkpoint);
         host.copy_database(&path("db"), &plain);
@@ -90,12 +99,12 @@ impl Fleet {
             host.run(&format!("create {source} -o {} {options}", path(form)))
                 .exits(0);
         }
-        // No command writes into a database's directory.
+        // `FILE` is inside the database directory, where `create` refuses to write.
         fs::rename(host.path(&path("counted")), host.path(&path(FILE))).expect("moved");
     }
 
-    /// Gives `node` the `form` of a node in `state`, and returns its path. For a form that ends in
-    /// `.json`, the node gets that fingerprint and its original.
+    /// Copies `form` from the template for `state` into the directory `node`, and returns its path.
+    /// The form `X.json` is the fingerprint of the form `X`, and the node gets both.
     pub(super) fn add(&self, node: &str, state: State, form: &str) -> String {
         let host = &self.host;
         let original = form.trim_end_matches(".json");
@@ -109,8 +118,10 @@ impl Fleet {
         }
 
         let path = format!("{node}/{form}");
-        if original != form {
-            // Nodes in one state record the same path, as most real nodes do.
+        let is_fingerprint = original != form;
+        if is_fingerprint {
+            // A fingerprint records its input's path. Using the template gives all nodes in
+            // this state the same path, as most real nodes have.
             let fingerprint = host.run(&format!("fingerprint {from}")).exits(0);
             fs::write(host.path(&path), fingerprint.stdout).expect("written");
         }

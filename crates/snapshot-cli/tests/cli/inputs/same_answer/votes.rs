@@ -24,7 +24,7 @@ impl Fleet {
 }
 
 #[test]
-fn vote_keeps_inputs_of_other_events_apart_and_names_them() {
+fn vote_excludes_and_reports_inputs_at_other_events() {
     let fleet = Fleet::new();
     for (case, right, state, form, reason) in [
         (1, "without-cursor", State::Old, "db", "in epoch 4"),
@@ -52,7 +52,7 @@ fn vote_keeps_inputs_of_other_events_apart_and_names_them() {
 }
 
 #[test]
-fn vote_places_a_database_among_snapshots_of_several_epochs() {
+fn vote_compares_database_only_with_snapshots_at_same_event() {
     let fleet = Fleet::new();
     let series = fleet.arguments(&[
         ("old", State::Old, "sealed"),
@@ -79,7 +79,7 @@ fn vote_places_a_database_among_snapshots_of_several_epochs() {
 }
 
 #[test]
-fn report_names_a_database_that_fits_none_of_several_epochs() {
+fn report_warns_of_database_at_other_event_than_all_snapshots() {
     let fleet = Fleet::new();
     let series = fleet.arguments(&[("old", State::Old, "sealed"), ("a", State::Right, FILE)]);
     let warning = "compared only with snapshots of the same event";
@@ -151,7 +151,7 @@ fn vote_of_one_healthy_node_has_no_warning() {
 }
 
 #[test]
-fn vote_needs_a_majority_even_if_two_fingerprints_are_from_one_node() {
+fn vote_has_no_majority_if_two_fingerprints_may_be_from_one_node() {
     let fleet = Fleet::new();
     let inputs = fleet.arguments(&[
         ("a", State::LostRow, &format!("{CHECKPOINT}.json")),
@@ -164,7 +164,7 @@ fn vote_needs_a_majority_even_if_two_fingerprints_are_from_one_node() {
 }
 
 #[test]
-fn vote_of_digest_spans_versions_and_framings() {
+fn digest_counts_votes_across_versions_and_framings() {
     let fleet = Fleet::new();
     for (command, form) in [("digest", "version-2"), ("digest --files", "sealed")] {
         let inputs = fleet.arguments(&[
@@ -182,7 +182,7 @@ fn vote_of_digest_spans_versions_and_framings() {
 }
 
 #[test]
-fn vote_of_digest_warns_of_different_previous_snapshots() {
+fn digest_warns_of_different_previous_snapshot_ids() {
     let fleet = Fleet::new();
     for (name, previous) in [("a", super::LOGGED_BLOB_ID), ("b", crate::certify::BLOB_ID)] {
         let line =

@@ -1,4 +1,7 @@
-//! An operator's session in a terminal, which must run every command that a screen sets apart.
+//! Records an operator's terminal session as a transcript.
+//!
+//! A *screen* is the output of one command. It can suggest further commands, in paragraphs that are
+//! indented by four spaces. A test must run all of them before it records the next screen.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,8 +15,8 @@ use crate::support::{Outcome, TempDir, cleaned, run};
 /// lines break at the same words.
 const HOME: &str = "/opt/walrus";
 
-/// Runs a shell script on a pseudoterminal, masks the figures that differ between runs, and spells
-/// out the styles.
+/// Runs a shell script on a pseudoterminal, masks the numbers that differ between runs, and spells
+/// out the styles as tags such as `<bold>`.
 const TERMINAL: &str = r#"
 import os, re, sys
 pid, terminal = os.forkpty()
@@ -34,8 +37,9 @@ print(text, end="")
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 "#;
 
-/// The test's user plays the node's user, and no node runs.
-const FUNCTIONS: &str = r#"
+/// Shell code that precedes every script. It mocks `sudo` and `systemctl`, because a test has
+/// neither the user `walrus` nor a running node. The ID 65534 is the user `nobody`.
+const PRELUDE: &str = r#"
 blob-snapshot() { $AS_USER "$PROGRAM" "$@"; }
 sudo() { if [ "$1 $2" = "-u walrus" ]; then shift 2; fi; "$@"; }
 systemctl() { [[ $* =~ ^(stop|start)\ walrus-node$ ]]; }
@@ -64,9 +68,12 @@ impl Session {
         fs::write(path.join("node.yaml"), config).expect("written");
         fs::copy(real_fixture("snapshot.bin"), path.join("s.bin")).expect("copied");
 
-        // Root gets other warnings, so it runs the commands as another user.
-        let user = as_nobody(path);
-        let words = [user.get_program()].into_iter().chain(user.get_args());
+        // Root gets other warnings, so it runs the commands as another user. The last word of
+        // `launcher` is the binary, and any earlier words switch the user.
+        let launcher = as_nobody(path);
+        let words = [launcher.get_program()]
+            .into_iter()
+            .chain(launcher.get_args());
         let mut words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
         let variables = vec![
             ("PROGRAM", words.pop().expect("the program").into_owned()),
@@ -94,7 +101,7 @@ impl Session {
     }
 
     fn run(&self, script: &str) -> Outcome {
-        let script = format!("stty cols {} rows 24{FUNCTIONS}{script}", self.width);
+        let script = format!("stty cols {} rows 24{PRELUDE}{script}", self.width);
         let mut python = cleaned(Command::new("python3"));
         python
             .args(["-Sc", TERMINAL, &script])
@@ -123,13 +130,14 @@ impl Session {
         }
     }
 
-    /// Runs the next suggested command with these values in its `blanks`. It must exit with `code`.
+    /// Runs the next suggested command after replacing each placeholder with its value. The command
+    /// must exit with `code`, and its output is not recorded.
     #[track_caller]
-    pub(super) fn follow(&mut self, blanks: &[(&str, &str)], code: i32) {
+    pub(super) fn follow(&mut self, placeholders: &[(&str, &str)], code: i32) {
         let mut command = self.suggested.remove(0);
-        for (blank, value) in blanks {
-            assert!(command.contains(blank), "{command}");
-            command = command.replace(blank, value);
+        for (placeholder, value) in placeholders {
+            assert!(command.contains(placeholder), "{command}");
+            command = command.replace(placeholder, value);
         }
         self.run(&command).exits(code);
     }
