@@ -383,13 +383,15 @@ pub fn join_versioned(
         }
     }
     let header = set.end().map_err(chunk_error(last.path))?;
-    let (mut out, summary) = finish_encoder(encoder, header)?;
 
+    // Check before the checksum is written, which makes the output a valid snapshot.
     for (path, id_before) in files.iter().zip(ids_before) {
         if regular_file_id(path) != id_before {
             return Err(ChunkFileError::Replaced { path: path.clone() });
         }
     }
+
+    let (mut out, summary) = finish_encoder(encoder, header)?;
     out.flush().map_err(OutputError::from)?;
     Ok(summary)
 }

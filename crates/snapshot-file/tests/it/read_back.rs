@@ -3,10 +3,12 @@
 use std::fs;
 use std::io::Write as _;
 
+use snapshot_file::chunks::{ChunkFileError, join_versioned};
 use snapshot_file::compression::OutputFile;
 use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::{
-    Progress, ReadBackError, SnapshotSummary, WriteSink, read_back, verify_file_versioned,
+    Hashing, Progress, ReadBackError, SnapshotSummary, WriteSink, decode_file_versioned,
+    decode_versioned, read_back, verify_file_versioned,
 };
 use snapshot_format::{Encoder, Epoch, FormatVersion, Header, SealedHeader};
 
@@ -82,4 +84,26 @@ fn read_back_reads_by_descriptor_and_io_error_is_not_corruption() {
     let io = std::io::Error::from_raw_os_error(5);
     let error = ReadBackError::from(snapshot_file::ReadError::new(0, io));
     assert!(!error.is_verdict(), "{error}");
+}
+
+#[test]
+fn join_writes_no_valid_snapshot_if_a_chunk_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let (bytes, _) = snapshot(1);
+    let chunk = dir.path().join("a.bin");
+    let replacement = dir.path().join("b.bin");
+    fs::write(&chunk, &bytes).unwrap();
+    fs::write(&replacement, &bytes).unwrap();
+
+    let progress = Progress::new();
+    let mut out = Vec::new();
+    let joined = join_versioned(&[chunk], &mut out, |path, on_item| {
+        let summary = decode_file_versioned(path, Hashing::File, &progress, on_item);
+        fs::rename(&replacement, path).unwrap();
+        summary
+    });
+
+    let error = joined.unwrap_err();
+    assert!(matches!(error, ChunkFileError::Replaced { .. }), "{error}");
+    decode_versioned(&out[..], Hashing::File, &progress, |_| {}).unwrap_err();
 }
