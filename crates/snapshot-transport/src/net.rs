@@ -40,7 +40,7 @@ const MAX_TEXT_SIZE: u64 = 16 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a mirror or bucket may take to start its answer to a read.
-pub(crate) const SILENCE: Duration = Duration::from_secs(20);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause before the first retry. It doubles with each further retry.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
@@ -162,7 +162,7 @@ pub(crate) async fn wait<T, E>(
 }
 
 /// Begins the stage `name` in `progress`, with `total` bytes to process.
-pub(crate) fn enter(progress: &Progress, name: &'static str, total: u64) {
+pub(crate) fn begin_stage(progress: &Progress, name: &'static str, total: u64) {
     let unit = Unit::Bytes;
     progress.enter(Stage { name, unit }, total);
 }

@@ -189,7 +189,7 @@ impl Upload<'_> {
 
     /// Sends the blob once.
     async fn send(&self, client: &Client) -> Result<Reply, PublisherError> {
-        net::enter(self.progress, "sending", self.snapshot.size);
+        net::begin_stage(self.progress, "sending", self.snapshot.size);
         // The body cannot borrow `progress`, so it counts its bytes here.
         let sent = Arc::new(AtomicU64::new(0));
         let report_progress = || self.progress.advance(sent.swap(0, Ordering::Relaxed));

@@ -23,7 +23,7 @@ use crate::input::{
     Basis, Database, HeaderArgs, Input, InputPath, Purpose, Request, read_labels, resolve,
 };
 use crate::output::{
-    Content, Escaped, OUTPUT_DISK, Output, OutputPath, WriteArgs, WrittenReport, seconds,
+    Content, Escaped, FALLBACK_TEMP_DIR, Output, OutputPath, WriteArgs, WrittenReport, seconds,
 };
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -96,7 +96,7 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
         .clone()
         .unwrap_or_else(|| default_output(header.epoch()));
     // The output's directory is the last resort for temporary files.
-    OUTPUT_DISK.get_or_init(|| parent(&output.path).to_path_buf());
+    FALLBACK_TEMP_DIR.get_or_init(|| parent(&output.path).to_path_buf());
 
     let source = InputPath::Database(db.to_path_buf());
     let chunks = args.max_chunk_size.map(|limit| ChunkOutput {

@@ -20,7 +20,7 @@ use super::fetching::{DownloadTarget, FetchingArgs};
 use crate::advice::verbatim::suggested;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
-use crate::input::{Installation, ListReport, Proof, read_list, writing_command_of};
+use crate::input::{Installation, ListReport, Proof, read_list, writing_command_for_other_node};
 use crate::interrupt;
 use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, warn_of};
 use crate::peers::Dispute;
@@ -302,7 +302,7 @@ fn write_list(
             out.warn(format_args!(
                 "{cause}, and a restored node may never become active without it: create it on \
                  a healthy node with {}",
-                suggested(&writing_command_of(epoch))
+                suggested(&writing_command_for_other_node(epoch))
             ));
             return Ok(None);
         }

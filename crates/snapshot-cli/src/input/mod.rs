@@ -46,10 +46,11 @@ pub(crate) use self::pasted_id::{
 };
 pub(crate) use self::snapshot::blob::{Blob, Bytes, blob_id, shards};
 pub(crate) use self::snapshot::expect::{
-    ExpectArgs, LIST_DIGEST, list_for_snapshot, list_mismatch, mismatch, snapshot_for_list,
+    ExpectArgs, LIST_DIGEST, list_instead_of_snapshot, list_mismatch, mismatch,
+    snapshot_instead_of_list,
 };
 pub(crate) use self::snapshot::invalid_blobs::{
-    ListReport, read_if_list, read_list, writing_command, writing_command_of,
+    ListReport, read_if_list, read_list, writing_command, writing_command_for_other_node,
 };
 pub(crate) use self::snapshot::notes::{
     ADVICE_IF_EMPTY, distinct_nodes, note_not_compared, note_unproven, require_whole, warn_of_chunk,

@@ -597,7 +597,7 @@ fn error_messages(error: &(dyn Error + 'static)) -> Vec<String> {
 }
 
 /// The directory of the command's output. It is the last resort for temporary files.
-pub(crate) static OUTPUT_DISK: OnceLock<PathBuf> = OnceLock::new();
+pub(crate) static FALLBACK_TEMP_DIR: OnceLock<PathBuf> = OnceLock::new();
 
 /// Formats an error and its causes as one line. If a message has a list of indented lines, they are
 /// joined with spaces.

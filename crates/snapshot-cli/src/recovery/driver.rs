@@ -33,7 +33,7 @@ use super::{
 use crate::error::{CliError, Result};
 use crate::input::{Blob, InputPath, RequiredBlob, Summary};
 use crate::interrupt;
-use crate::output::{Escaped, OUTPUT_DISK, bytes, one_line};
+use crate::output::{Escaped, FALLBACK_TEMP_DIR, bytes, one_line};
 
 /// Restores a snapshot as `request` says. The node's tables change only at the switch, and only if
 /// every check has passed.
@@ -206,7 +206,7 @@ impl<'a> Recovery<'a> {
         } else {
             filesystem::parent(db)
         };
-        OUTPUT_DISK.get_or_init(|| temporary_dir.to_path_buf());
+        FALLBACK_TEMP_DIR.get_or_init(|| temporary_dir.to_path_buf());
 
         let meter = self.reporter.meter;
         let mut blob = match files {

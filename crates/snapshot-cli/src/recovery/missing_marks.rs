@@ -14,7 +14,7 @@ use super::warning::Warning;
 use super::{Request, RestoreInput};
 use crate::advice::command_line::{has_any, quoted_command};
 use crate::advice::verbatim::suggested;
-use crate::input::writing_command_of;
+use crate::input::writing_command_for_other_node;
 use crate::output::{Escaped, joined};
 
 /// The column family that has the marks.
@@ -38,7 +38,7 @@ pub(super) fn warning(
         let problem = format!(
             "{}: {effect}; a healthy node's operator can write the complete list with {}",
             missing_list.cause,
-            suggested(&writing_command_of(missing_list.epoch))
+            suggested(&writing_command_for_other_node(missing_list.epoch))
         );
         return Some(Warning::with_action(problem, action));
     }
@@ -128,8 +128,12 @@ fn effect_of_missing_list(
 }
 
 fn how_to_add_list(request: &Request<'_>) -> String {
-    let command =
-        |options: &str| quoted_command(&format!("{} --replace-tables{options}", request.again));
+    let command = |options: &str| {
+        quoted_command(&format!(
+            "{} --replace-tables{options}",
+            request.rerun_command
+        ))
+    };
     match request.origin {
         RestoreInput::Mirrors(mirrors) if mirrors.peers().is_empty() => {
             // With `--peer`, the peers choose the snapshot by default. If the chain chose it in

@@ -33,7 +33,7 @@ pub(crate) struct Request<'a> {
     pub(crate) prints_next_steps: bool,
     /// The start of a suggested command that runs the recovery again. It is this command line
     /// without the options about the list of invalid blobs and about an existing database.
-    pub(crate) again: String,
+    pub(crate) rerun_command: String,
 }
 
 /// Where the snapshot comes from, and what proves it.

@@ -118,7 +118,7 @@ impl Connection {
         let time_limit = if has_answered && is_write {
             REQUEST_TIMEOUT
         } else {
-            net::SILENCE
+            net::RESPONSE_TIMEOUT
         };
 
         let Ok(result) = timeout(net::scaled(time_limit), self.client.execute(request)).await

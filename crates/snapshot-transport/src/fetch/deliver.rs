@@ -136,7 +136,7 @@ impl Session<'_> {
 
     /// Decodes all of a verified blob, which shows whether it is a valid snapshot.
     pub(super) fn decode(&self, arrived: Arrived) -> Result<Fetched, FetchError> {
-        self.enter("verifying", arrived.found.size);
+        self.begin_stage("verifying", arrived.found.size);
         let reader = arrived.prefix.reader();
         let decoded = decode_versioned(reader, Hashing::FileAndContent, self.progress, |_| {});
         let summary = match decoded {

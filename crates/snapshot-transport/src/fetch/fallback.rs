@@ -29,7 +29,7 @@ impl Session<'_> {
         deliver: impl Fn(&Candidate) -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
         // Start a stage of the progress display that has no bytes to count.
-        self.enter("asking", 0);
+        self.begin_stage("asking", 0);
         self.require_source()?;
 
         let deliver = |candidate: &Candidate| self.despite_caches(|| deliver(candidate));

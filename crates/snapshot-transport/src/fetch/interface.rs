@@ -329,7 +329,9 @@ fn failed_due_to_wrong_data(sources: &[SourceFailure]) -> bool {
 
 /// Whether all failures are permanent, so that a later run would fail too.
 pub(super) fn are_permanent(sources: &[SourceFailure]) -> bool {
-    !sources.iter().any(|failure| failure.reason.may_pass())
+    !sources
+        .iter()
+        .any(|failure| failure.reason.may_succeed_in_later_run())
 }
 
 /// Formats `parts` as `: a; b; c`. Without parts, the text is empty.

@@ -117,7 +117,7 @@ impl Mirror {
             return NextAttempt::OlderSnapshot;
         }
 
-        let may_be_temporary = reason.may_pass();
+        let may_be_temporary = reason.may_succeed_in_later_run();
         if may_be_temporary && !self.catalog_lacks_blob.get() {
             return NextAttempt::RetryInLaterRun;
         }

@@ -124,7 +124,7 @@ impl Session<'_> {
     ) -> Result<Arrived, FetchError> {
         let size = metadata.length();
         part.prepare(size, (self.options.extra_space)(size))?;
-        self.enter("fetching", size);
+        self.begin_stage("fetching", size);
 
         let verifier = RowVerifier::new(metadata);
         let thread_permits = Semaphore::new(max_verifier_threads(&verifier));

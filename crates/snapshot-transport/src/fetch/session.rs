@@ -208,8 +208,8 @@ impl<'a> Session<'a> {
     }
 
     /// Begins the stage `name` of the progress display, with `total` bytes to process.
-    pub(super) fn enter(&self, name: &'static str, total: u64) {
-        net::enter(self.progress, name, total);
+    pub(super) fn begin_stage(&self, name: &'static str, total: u64) {
+        net::begin_stage(self.progress, name, total);
     }
 
     /// Whether to download the blob in byte ranges. This is false only if no source serves a test
@@ -330,7 +330,7 @@ impl<'a> Session<'a> {
         shards: ShardCount,
         path: &Path,
     ) -> Result<Identity, FetchError> {
-        self.enter("verifying", 0);
+        self.begin_stage("verifying", 0);
         // The prefix records checksums of the file. Create it before the verification, so that its
         // readers detect any later change to the file.
         let prefix = Prefix::of_whole(file)?;

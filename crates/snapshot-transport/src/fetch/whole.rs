@@ -164,7 +164,7 @@ impl Session<'_> {
         min_speed: u64,
     ) -> Result<Arrived, TransferError> {
         loop {
-            self.enter("fetching", offer.size);
+            self.begin_stage("fetching", offer.size);
             let resumed = self.wait_for_result(self.receive_unless_slow(offer, part, min_speed))?;
 
             let shards = candidate.shards;

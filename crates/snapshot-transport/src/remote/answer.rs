@@ -16,7 +16,7 @@ use reqwest::Response;
 use reqwest::header::{CONTENT_ENCODING, HeaderValue};
 
 use super::error::{Asked, SourceError};
-use super::text::words;
+use super::text::web_page_excerpt;
 
 /// How many compressed bytes are decoded at once. This limits memory use, because the output can be
 /// a thousand times as large.
@@ -87,7 +87,7 @@ impl Body {
 
         let first = self.stream.next().await;
         if let Some(Ok(beginning)) = &first
-            && let Some(page_text) = words(beginning)
+            && let Some(page_text) = web_page_excerpt(beginning)
         {
             return Err(SourceError::WebPage {
                 asked: self.asked,

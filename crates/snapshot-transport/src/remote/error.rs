@@ -196,7 +196,7 @@ impl SourceError {
     }
 
     /// Whether the problem may be gone when the command is run again later.
-    pub(crate) const fn may_pass(&self) -> bool {
+    pub(crate) const fn may_succeed_in_later_run(&self) -> bool {
         self.is_transient() || matches!(self, Self::Unreachable(_))
     }
 

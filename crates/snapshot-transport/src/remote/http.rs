@@ -157,7 +157,7 @@ impl Http {
         let idle_timeout = if is_blob(&asked.name) {
             AGGREGATOR_IDLE_TIMEOUT
         } else {
-            net::SILENCE
+            net::RESPONSE_TIMEOUT
         };
         let mut stream = stream_of(response, idle_timeout);
         if let Some(encoding) = encoding {
@@ -357,7 +357,7 @@ impl Http {
         let start_timeout = if is_blob(&asked.name) {
             AGGREGATOR_START_TIMEOUT
         } else {
-            net::SILENCE
+            net::RESPONSE_TIMEOUT
         };
         let Ok(response) = timeout(net::scaled(start_timeout), request.send()).await else {
             return Err(SourceError::Silent(asked.clone()));

@@ -30,7 +30,7 @@ pub use self::error::{Asked, SourceError};
 use self::http::Http;
 pub(crate) use self::role::Role;
 pub(crate) use self::status::code_and_message;
-pub(crate) use self::text::{refuse_text, text_of, words};
+pub(crate) use self::text::{refuse_text, text_of, web_page_excerpt};
 use crate::bucket::{Bucket, is_absent, is_transient};
 use crate::location::{Location, explain_missing_directory};
 use crate::net;

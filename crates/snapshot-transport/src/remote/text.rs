@@ -16,7 +16,7 @@ const PAGE_STARTS: [&str; 6] = ["<!doctype html", "<html", "<head", "<body", "<!
 const JSON_FIELDS: [&str; 2] = ["\"statement\"", "\"format\""];
 
 /// The first words of a web page that starts with `beginning`. `None` if that is not a web page.
-pub(crate) fn words(beginning: &[u8]) -> Option<String> {
+pub(crate) fn web_page_excerpt(beginning: &[u8]) -> Option<String> {
     let text = plain_text(beginning);
     let text = String::from_utf8_lossy(&text);
     let text = text.trim_start();

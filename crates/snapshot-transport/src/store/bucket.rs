@@ -28,7 +28,7 @@ use crate::bucket::{Bucket, is_absent, is_bad_request, is_full, is_unsupported, 
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
 use crate::location::without_secrets;
 use crate::net::{self, runtime};
-use crate::remote::{text_of, words};
+use crate::remote::{text_of, web_page_excerpt};
 
 /// The size of each part of a multipart upload, in bytes. S3 requires at least 5 MiB, and allows
 /// 10,000 parts. That many parts of this size are enough for any blob.
@@ -183,7 +183,7 @@ impl<'a> BucketStore<'a> {
 
             // A wrong endpoint may send a web page instead of the file. An error message will quote
             // that page, so hide any of the request's secrets that it repeats.
-            let is_web_page = words(&bytes).is_some();
+            let is_web_page = web_page_excerpt(&bytes).is_some();
             if is_web_page {
                 bytes = self.bucket.hide(&text_of(&bytes)).into();
             }
@@ -318,7 +318,7 @@ impl Store for BucketStore<'_> {
             store.put_multipart_opts(&path, options.clone()).await
         })?;
 
-        net::enter(self.progress, "sending", snapshot.size);
+        net::begin_stage(self.progress, "sending", snapshot.size);
         let sent = self.run("upload", name, async |_| {
             send_parts(&mut *upload, snapshot, self.progress).await
         });

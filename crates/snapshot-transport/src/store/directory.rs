@@ -84,7 +84,7 @@ impl<'a> DirectoryStore<'a> {
         stage: &'static str,
         snapshot: &Snapshot<'_>,
     ) -> impl Iterator<Item = io::Result<Bytes>> {
-        net::enter(self.progress, stage, snapshot.size);
+        net::begin_stage(self.progress, stage, snapshot.size);
         net::pieces(snapshot.file, 0..snapshot.size, PIECE_SIZE).map(|piece| {
             self.progress.check()?;
             let piece = piece?;

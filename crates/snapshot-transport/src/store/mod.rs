@@ -28,7 +28,7 @@ pub(crate) use self::listing::{
 pub(crate) use self::newer::EpochFile;
 pub use self::newer::{has_newer_file, require_known_files};
 use crate::catalog::{CATALOG, Catalog, MAX_CATALOG};
-use crate::remote::words;
+use crate::remote::web_page_excerpt;
 
 /// A local snapshot file to publish.
 #[derive(Clone, Copy, Debug)]
@@ -207,7 +207,7 @@ fn parse_catalog(
     }
 
     Catalog::from_json(&document).map_err(|error| {
-        let web_page_text = words(&document);
+        let web_page_text = web_page_excerpt(&document);
         let what = match web_page_text {
             Some(words) => {
                 format!("is a web page ({words:?}): check the URL of the store and of its endpoint")

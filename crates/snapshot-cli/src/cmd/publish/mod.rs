@@ -75,7 +75,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     publication.list = list::read(args, &summary, out)?;
     publication.warn_of_foreign_list(out)?;
 
-    publication.introduce(out)?;
+    publication.print_heading(out)?;
     interrupt::clean_up_on_signals();
     let mut locations = Vec::new();
     for location in &args.to {

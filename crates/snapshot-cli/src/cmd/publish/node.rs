@@ -226,7 +226,7 @@ impl<'a> Node<'a> {
             return Err(CliError::unexpected(message)
                 .advise("delete it; the node writes a snapshot at the next epoch boundary"));
         }
-        publication.introduce(out)?;
+        publication.print_heading(out)?;
 
         // The catalog records the origin, so that later runs recognize the file without reading it.
         let origin = Origin {

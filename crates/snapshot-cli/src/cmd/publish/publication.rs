@@ -65,7 +65,7 @@ impl<'a> Publication<'a> {
     }
 
     /// Prints the snapshot's name, epoch and blob ID.
-    pub(super) fn introduce(&self, out: &mut Output) -> Result<()> {
+    pub(super) fn print_heading(&self, out: &mut Output) -> Result<()> {
         let name = Escaped(self.blob.source.name());
         let epoch = self.epoch();
         let blob_id = self.metadata.blob_id();

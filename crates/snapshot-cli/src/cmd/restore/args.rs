@@ -150,7 +150,7 @@ impl RecoveryArgs {
             allow_other_blobs: self.allow_other_blobs,
             dry_run: self.dry_run,
             // Advice that suggests another run starts with this command, and adds its own options.
-            again: command_line::without(&DATABASE_FLAGS, &LIST_OPTIONS),
+            rerun_command: command_line::without(&DATABASE_FLAGS, &LIST_OPTIONS),
         }
     }
 }

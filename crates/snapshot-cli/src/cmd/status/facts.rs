@@ -58,7 +58,7 @@ pub(super) struct Facts {
 pub(super) enum DatabaseState {
     /// No problem is known: the database has reached the snapshot, or it is not checked.
     #[default]
-    Unsuspected,
+    NoKnownProblem,
     /// The database is older than the snapshot, or lost. The text says which.
     Behind(String),
     Unreadable,
@@ -230,7 +230,7 @@ impl Facts {
     }
 
     /// The claims that decide about `epoch`: the chain's if there is one, and otherwise all others.
-    pub(super) fn deciding(&self, epoch: Epoch) -> Vec<&Claim> {
+    pub(super) fn deciding_claims(&self, epoch: Epoch) -> Vec<&Claim> {
         match self.certification(epoch) {
             Some(claim) => vec![claim],
             None => self.claims_about(epoch).collect(),

@@ -87,8 +87,8 @@ pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
         }
     };
 
-    // `at_one_moment` repeats `judge` if the node removes an artifact in the meantime.
-    let (verdict, mut errors) = check.at_one_moment(judge, out)?;
+    // `retry_if_artifact_removed` repeats `judge` if the node removes an artifact in the meantime.
+    let (verdict, mut errors) = check.retry_if_artifact_removed(judge, out)?;
     errors.extend(peers_file_error);
     report_with_node(&mut check, &verdict, errors, textfile.as_ref(), out)
 }
@@ -115,7 +115,7 @@ fn report_with_node(
     if let Readiness::NotRecoverable(warning) = &readiness {
         out.warn(report.absent.omitted_from(warning));
     }
-    let may_read_database = !check.node.database.is_withheld;
+    let may_read_database = !check.node.database.is_access_denied;
     if may_read_database && database::lacks_marks(&check.node.db) {
         explain::warn_of_missing_list(check, verdict, out);
     }

@@ -173,7 +173,7 @@ fn difference_in(facts: &Facts, comparison: Comparison) -> Option<Difference> {
 ///
 /// Cached claims count too, so that the failure of a source changes no result.
 pub(super) fn compare_with_network(facts: &Facts, epoch: Epoch) -> Rows {
-    let claims = facts.deciding(epoch);
+    let claims = facts.deciding_claims(epoch);
     if claims.is_empty() {
         return Rows::Unknown;
     }
@@ -223,7 +223,7 @@ fn is_confirmed(facts: &Facts, own_epoch: Epoch) -> bool {
 
 /// Chooses the snapshot of `epoch` to report the node's difference from, preferably the winner.
 fn difference_in_rows(facts: &Facts, epoch: Epoch) -> Option<Difference> {
-    let mut different = facts.deciding(epoch);
+    let mut different = facts.deciding_claims(epoch);
     different.retain(|claim| claim.is(Rows::Different));
 
     let winner = facts
@@ -321,7 +321,7 @@ fn can_compare_next_answer(facts: &Facts, previous: Epoch) -> bool {
 
     // If the answers about the previous epoch could not be compared, neither can the next ones.
     // That matters only if the remaining answers did not decide that epoch.
-    let claims = facts.deciding(previous);
+    let claims = facts.deciding_claims(previous);
     let had_incomparable_answer = claims.iter().any(|claim| claim.is(Rows::Unknown));
     let stayed_undecided = compare_with_network(facts, previous) == Rows::Unknown;
     let would_stay_undecided = had_incomparable_answer && stayed_undecided;

@@ -29,8 +29,9 @@ pub(super) fn run(
     peers_file_error: Option<CliError>,
     out: &mut Output,
 ) -> Result<()> {
-    // `at_one_moment` repeats `find_errors` if the node removes a listed file in the meantime.
-    let mut errors = check.at_one_moment(find_errors, out)?;
+    // `retry_if_artifact_removed` repeats `find_errors` if the node removes a listed file in the
+    // meantime.
+    let mut errors = check.retry_if_artifact_removed(find_errors, out)?;
     errors.extend(peers_file_error);
     for error in &errors {
         out.error(error);
@@ -52,7 +53,7 @@ fn find_errors(check: &mut Check<'_>, out: &mut Output) -> Result<Vec<CliError>>
     // The script needs access only to the snapshots, so an unreadable database is not an error. A
     // warning about it has already been printed.
     if check.facts.database == DatabaseState::Unreadable {
-        check.facts.database = DatabaseState::Unsuspected;
+        check.facts.database = DatabaseState::NoKnownProblem;
     }
 
     let has_source = !check.facts.claims.is_empty() || check.facts.chain.is_some();
@@ -91,7 +92,7 @@ fn examine(check: &mut Check<'_>, epoch: Epoch, path: &Path, out: &mut Output) -
     let record = &check.node.saved[&epoch].record;
     let content = record.content;
 
-    let claims = check.facts.deciding(epoch);
+    let claims = check.facts.deciding_claims(epoch);
     let ids_with = |rows: Rows| -> Vec<SnapshotId> {
         let matching = claims.iter().filter(|claim| record.rows_of(claim) == rows);
         matching.map(|claim| claim.id).collect()
@@ -146,7 +147,7 @@ fn errors_from_verdict(check: &mut Check<'_>, out: &mut Output) -> Vec<CliError>
 
     if let Some(epoch) = verdict.compared {
         let record = check.node.record(epoch);
-        for claim in check.facts.deciding(epoch) {
+        for claim in check.facts.deciding_claims(epoch) {
             if claim.is(Rows::Different) {
                 let own = record.and_then(|record| record.own_value(claim.id));
                 errors.push(mismatch(format!("epoch {epoch}"), own, claim.id));

@@ -23,7 +23,7 @@ pub(super) enum Due {
 
 /// For example, "agrees with 2 of 3 peers; C has not answered".
 pub(super) fn agrees(facts: &Facts, epoch: Epoch) -> String {
-    let mut claims = facts.deciding(epoch);
+    let mut claims = facts.deciding_claims(epoch);
     // `agrees` rests on the answers of this run, unless the chain has decided.
     claims.retain(|claim| !claim.is_cached || claim.source == Claimant::Chain);
     format!(
@@ -33,7 +33,7 @@ pub(super) fn agrees(facts: &Facts, epoch: Epoch) -> String {
 }
 
 pub(super) fn differs(facts: &Facts, epoch: Epoch) -> String {
-    let claims = facts.deciding(epoch);
+    let claims = facts.deciding_claims(epoch);
     let mut sources = describe_sources(facts, epoch, &claims, Rows::Different);
     if claims
         .iter()

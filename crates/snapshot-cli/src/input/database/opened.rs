@@ -29,7 +29,7 @@ use super::resolve::Resolved;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, Result};
 use crate::interrupt::clean_up_on_signals;
-use crate::output::{Escaped, OUTPUT_DISK, Output, one_line};
+use crate::output::{Escaped, FALLBACK_TEMP_DIR, Output, one_line};
 use crate::source::Summary;
 
 /// The note for a *torn tail*, which is a WAL that ends in the middle of a record.
@@ -94,7 +94,7 @@ pub(crate) fn open_families(
             path,
             column_families,
             with_node_state: true,
-            spare: OUTPUT_DISK.get().map(PathBuf::as_path),
+            spare: FALLBACK_TEMP_DIR.get().map(PathBuf::as_path),
             progress,
         };
         match access {

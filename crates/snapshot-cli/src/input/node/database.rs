@@ -44,7 +44,7 @@ mod with_rocksdb {
     use crate::input::database::opened::{TORN_TAIL_IS_IGNORED, open_running};
     use crate::input::history::describe_unknown_pool;
     use crate::interrupt::clean_up_on_signals;
-    use crate::output::{Escaped, Meter, OUTPUT_DISK, Output, one_line};
+    use crate::output::{Escaped, FALLBACK_TEMP_DIR, Meter, Output, one_line};
 
     impl NodeDatabase {
         /// Opens `db`, and prints any warnings. A damaged WAL is read as far as the node itself
@@ -107,7 +107,7 @@ mod with_rocksdb {
                     path: db,
                     column_families: &families,
                     with_node_state: true,
-                    spare: OUTPUT_DISK.get().map(PathBuf::as_path),
+                    spare: FALLBACK_TEMP_DIR.get().map(PathBuf::as_path),
                     progress,
                 };
                 open_running(&opener, recovery)

@@ -114,7 +114,7 @@ impl ExpectArgs {
         differences.extend(self.content_difference(name, summary));
         let expects_only_list = self.expect_invalid_blobs.is_some() && !self.expects_snapshot();
         if expects_only_list {
-            differences.push(snapshot_for_list(name));
+            differences.push(snapshot_instead_of_list(name));
         }
         differences.extend(self.file_difference(name, summary));
 
@@ -205,7 +205,7 @@ impl ExpectArgs {
         differences.extend(list_mismatch(name, expected, list));
         let expects_only_snapshot = expected.is_none() && self.expects_snapshot();
         if expects_only_snapshot {
-            differences.push(list_for_snapshot(name));
+            differences.push(list_instead_of_snapshot(name));
         }
         differences.extend(mismatch(name, "epoch", self.expect_epoch, list.epoch()));
         differences
@@ -308,7 +308,7 @@ pub(crate) fn list_mismatch(
 }
 
 /// The error for a list of invalid blobs where a snapshot was expected.
-pub(crate) fn list_for_snapshot(name: &str) -> CliError {
+pub(crate) fn list_instead_of_snapshot(name: &str) -> CliError {
     CliError::unexpected(format!(
         "{name} is a list of invalid blobs, not a snapshot: pass its expected digest with \
          --expect-invalid-blobs"
@@ -316,6 +316,6 @@ pub(crate) fn list_for_snapshot(name: &str) -> CliError {
 }
 
 /// The error for a snapshot where a list of invalid blobs was expected.
-pub(crate) fn snapshot_for_list(name: &str) -> CliError {
+pub(crate) fn snapshot_instead_of_list(name: &str) -> CliError {
     CliError::unexpected(format!("{name} is a snapshot, not a list of invalid blobs"))
 }

@@ -58,7 +58,7 @@ pub(crate) fn writing_command(db: &Path, snapshot: &Path, list: &Path) -> String
 
 /// The command that writes the list of `epoch` on another, healthy node. The database's path is a
 /// placeholder. The command names no snapshot, because that node may not have the file.
-pub(crate) fn writing_command_of(epoch: Epoch) -> String {
+pub(crate) fn writing_command_for_other_node(epoch: Epoch) -> String {
     let snapshot = PathBuf::from(format!("snapshot_epoch_{epoch}.bin"));
     let list = quoted_path(&invalid_blobs_path(&snapshot));
     format!("blob-snapshot invalid-blobs /path/to/db --all --epoch {epoch} -o {list}")

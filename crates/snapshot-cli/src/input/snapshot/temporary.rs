@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use snapshot_file::filesystem::in_temporary_dir;
 
 use crate::error::{CliError, FailureKind, Result};
-use crate::output::OUTPUT_DISK;
+use crate::output::FALLBACK_TEMP_DIR;
 
 /// Creates an anonymous temporary file, which the system removes when the process ends. Also
 /// returns the directory in which it was created.
 pub(crate) fn temporary_file() -> Result<(File, PathBuf)> {
-    let fallback_dir = OUTPUT_DISK.get().cloned();
+    let fallback_dir = FALLBACK_TEMP_DIR.get().cloned();
     let created = in_temporary_dir(fallback_dir, |dir| tempfile::tempfile_in(dir));
     let context = "cannot create a temporary file: set TMPDIR to a writable directory";
     created.map_err(|error| CliError::new(FailureKind::Scratch, error).context(context))

@@ -13,7 +13,9 @@ use crate::advice::hint::advice_on_shards;
 use crate::advice::verbatim::suggested;
 use crate::error::{CliError, Result};
 use crate::input::event_window::EventWindow;
-use crate::input::{LIST_DIGEST, Summary, list_for_snapshot, mismatch, snapshot_for_list};
+use crate::input::{
+    LIST_DIGEST, Summary, list_instead_of_snapshot, mismatch, snapshot_instead_of_list,
+};
 use crate::output::joined;
 
 /// The properties that the trusted sources require of a file.
@@ -67,7 +69,7 @@ impl RequiredBlob {
     ) -> Vec<CliError> {
         let mut differences = Vec::new();
         if self.certified_list.is_some() {
-            differences.push(snapshot_for_list(name));
+            differences.push(snapshot_instead_of_list(name));
         }
 
         if let Some(error) = mismatch(name, "blob ID", self.blob_id, metadata.blob_id()) {
@@ -99,7 +101,7 @@ impl RequiredBlob {
     pub(crate) fn list_difference(&self, name: &str, list: &InvalidBlobs) -> Option<CliError> {
         match &self.certified_list {
             Some(certified) => list_mismatch(name, certified, list),
-            None => Some(list_for_snapshot(name)),
+            None => Some(list_instead_of_snapshot(name)),
         }
     }
 }

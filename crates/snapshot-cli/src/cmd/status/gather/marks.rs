@@ -58,7 +58,7 @@ pub(super) fn compare(
         Ok(marks) => saved.marks.insert(marks),
         Err(error) if causing_signal(&error).is_some() => return Err(error),
         // `position::check` reports that this user may not read the database.
-        Err(_) if node.database.is_withheld => return Ok(None),
+        Err(_) if node.database.is_access_denied => return Ok(None),
         Err(_) if !has_database => {
             out.warn(
                 "only the rows are judged, because the marks of invalid blobs are in the \

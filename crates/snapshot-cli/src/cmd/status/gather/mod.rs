@@ -126,7 +126,7 @@ impl<'a> Check<'a> {
 
     /// Runs `judge`, and retries if the node has meanwhile passed a boundary and removed a snapshot
     /// or checkpoint. The result could otherwise mix facts from before and after that boundary.
-    pub(super) fn at_one_moment<T>(
+    pub(super) fn retry_if_artifact_removed<T>(
         &mut self,
         judge: impl Fn(&mut Self, &mut Output) -> Result<T>,
         out: &mut Output,
@@ -149,7 +149,7 @@ impl<'a> Check<'a> {
     pub(super) fn compare(&mut self, out: &mut Output) -> Result<()> {
         for epoch in self.node.epochs().into_iter().rev() {
             let is_newest = Some(epoch) == self.facts.epoch;
-            let has_claims = !self.facts.deciding(epoch).is_empty()
+            let has_claims = !self.facts.deciding_claims(epoch).is_empty()
                 || self.node.has_claims_before_restore(epoch);
             if is_newest || has_claims {
                 self.update(epoch, out)?;
@@ -210,7 +210,7 @@ impl<'a> Check<'a> {
         }
 
         let is_undecided = self.compare_claims(epoch) == Rows::Unknown;
-        let has_claims = !self.facts.deciding(epoch).is_empty();
+        let has_claims = !self.facts.deciding_claims(epoch).is_empty();
         if is_undecided && has_claims && self.node.file(epoch).is_none() {
             out.note(format_args!(
                 "the sources neither confirm nor contradict the restored snapshot of epoch \
@@ -231,7 +231,7 @@ impl<'a> Check<'a> {
     /// sources use.
     pub(super) fn update(&mut self, epoch: Epoch, out: &mut Output) -> Result<()> {
         let mut shard_counts = Vec::new();
-        for claim in self.facts.deciding(epoch) {
+        for claim in self.facts.deciding_claims(epoch) {
             shard_counts.extend(claim.id.blob().map(|(_, n_shards)| n_shards));
         }
         // The blob ID is derived in advance, because an answer can come after the file is gone.
@@ -270,7 +270,7 @@ impl<'a> Check<'a> {
     /// Returns the distinct, downloadable snapshots that the claims about `epoch` name. In a
     /// certified epoch, only the chain's claim counts.
     fn others(&self, epoch: Epoch) -> Vec<OtherSnapshot> {
-        let claims = self.facts.deciding(epoch);
+        let claims = self.facts.deciding_claims(epoch);
         let blobs: BTreeSet<_> = claims.iter().filter_map(|claim| claim.id.blob()).collect();
         blobs
             .into_iter()
@@ -332,7 +332,7 @@ impl<'a> Check<'a> {
         let Some(record) = self.node.record(epoch) else {
             return;
         };
-        for claim in self.facts.deciding(epoch) {
+        for claim in self.facts.deciding_claims(epoch) {
             if !claim.is(Rows::Unknown) {
                 continue;
             }

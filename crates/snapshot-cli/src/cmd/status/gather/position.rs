@@ -23,7 +23,7 @@ use crate::interrupt::causing_signal;
 use crate::output::{Output, one_line};
 
 /// Warns if the database is behind the node's newest snapshot, or is unreadable. Returns
-/// `Unsuspected` if no problem is found, or if only the snapshots can be judged.
+/// `NoKnownProblem` if no problem is found, or if only the snapshots can be judged.
 pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
     let Some(boundary) = node.newest_boundary() else {
         return without_snapshot(args, node, out);
@@ -32,11 +32,11 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return Ok(without_database(args, node, out));
     };
     if !NodeDatabase::IS_SUPPORTED {
-        return Ok(DatabaseState::Unsuspected);
+        return Ok(DatabaseState::NoKnownProblem);
     }
-    if node.database.is_withheld {
+    if node.database.is_access_denied {
         out.note("only the snapshots are judged, because this user may not read the database");
-        return Ok(DatabaseState::Unsuspected);
+        return Ok(DatabaseState::NoKnownProblem);
     }
     // `marks::compare` has already tried to read the database, and has reported the failure.
     if node.database.has_failed {
@@ -61,7 +61,7 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         .as_ref()
         .is_some_and(|saved| saved.reached_in.as_ref() == Some(&run_id) && saved.database == path);
     if is_known_to_have_reached {
-        return Ok(DatabaseState::Unsuspected);
+        return Ok(DatabaseState::NoKnownProblem);
     }
 
     let database = match node.database.open(&node.db, out) {
@@ -90,7 +90,7 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
             saved.reached_in = Some(run_id);
             saved.database = path;
         }
-        return Ok(DatabaseState::Unsuspected);
+        return Ok(DatabaseState::NoKnownProblem);
     }
 
     out.warn(format_args!(
@@ -115,16 +115,16 @@ fn unreadable(error: &CliError, out: &mut Output) -> DatabaseState {
 /// database may show why.
 fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
     if args.as_watch {
-        return Ok(DatabaseState::Unsuspected);
+        return Ok(DatabaseState::NoKnownProblem);
     }
     if let Err(error) = NodeDatabase::require_tables(&node.db) {
         return Ok(unreadable(&error, out));
     }
     match node.database.open(&node.db, out) {
-        Ok(database) => Ok(check_history(database, out).unwrap_or(DatabaseState::Unsuspected)),
+        Ok(database) => Ok(check_history(database, out).unwrap_or(DatabaseState::NoKnownProblem)),
         Err(error) if causing_signal(&error).is_some() => Err(error),
         Err(error) if is_checksum_mismatch(&error) => Ok(unreadable(&error, out)),
-        Err(_) => Ok(DatabaseState::Unsuspected),
+        Err(_) => Ok(DatabaseState::NoKnownProblem),
     }
 }
 
@@ -187,7 +187,7 @@ fn without_database(args: &StatusArgs, node: &Node, out: &mut Output) -> Databas
     if is_path_from_config {
         out.warn("storage_path has no database, so only the snapshots there are judged");
     }
-    DatabaseState::Unsuspected
+    DatabaseState::NoKnownProblem
 }
 
 /// Whether `error` means that the node's disk has neither snapshots nor a database. A storage path

@@ -28,7 +28,7 @@ pub(crate) struct LazyDatabase {
     /// Whether the database could not be opened, or has a corrupt table.
     pub(crate) has_failed: bool,
     /// Whether the database is optional, and this user lacks the permission to read it.
-    pub(crate) is_withheld: bool,
+    pub(crate) is_access_denied: bool,
     opened: Option<NodeDatabase>,
 }
 
@@ -38,7 +38,7 @@ impl LazyDatabase {
         Self {
             run_id: identify_run(db),
             has_failed: false,
-            is_withheld: is_optional && has_database(db) && lacks_read_access(db),
+            is_access_denied: is_optional && has_database(db) && lacks_read_access(db),
             opened: None,
         }
     }

@@ -177,7 +177,7 @@ impl Node {
                 Ok(restore) => restored = restore,
                 // This user may not read the database. The listed snapshots are still usable,
                 // because a restore renames the snapshots of the tables that it replaces.
-                Err(_) if database.is_withheld && !present.is_empty() => {}
+                Err(_) if database.is_access_denied && !present.is_empty() => {}
                 Err(error) => {
                     return Err(
                         error.advise("run as the node's user, or delete the file if it is corrupt")
@@ -353,7 +353,7 @@ impl Node {
     /// different rows, and no restore explains that.
     pub(super) fn warn_of_replaced_snapshot(&self, compared: Option<Epoch>, out: &mut Output) {
         let dir = Path::new(&self.key);
-        let can_read_database = has_database(&self.db) && !self.database.is_withheld;
+        let can_read_database = has_database(&self.db) && !self.database.is_access_denied;
         let epochs: BTreeSet<Epoch> = self.newest_epoch().into_iter().chain(compared).collect();
         for epoch in epochs {
             let saved = self.saved.get(&epoch);
@@ -467,7 +467,7 @@ impl Node {
             Ok(file) => self.restored_file = file,
             Err(error) if causing_signal(&error).is_some() => return Err(error),
             // This user is not expected to have access to the files of a restore.
-            Err(_) if self.database.is_withheld => {}
+            Err(_) if self.database.is_access_denied => {}
             Err(error) => out.warn_once(format!(
                 "only the recorded digests of the restored snapshot are compared: {}",
                 one_line(&error)

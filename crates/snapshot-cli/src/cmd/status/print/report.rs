@@ -332,7 +332,7 @@ fn compare_claims(
 ) -> Vec<Comparison> {
     let mut comparisons = Vec::new();
     let mut has_compared_download = false;
-    for claim in facts.deciding(epoch) {
+    for claim in facts.deciding_claims(epoch) {
         if claim.is(Rows::Unknown) {
             continue;
         }
