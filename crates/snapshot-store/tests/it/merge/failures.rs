@@ -1,13 +1,17 @@
 //! What cannot be merged fails the read, says which row and why, and takes nothing with it.
 
+use std::fs;
+
 use node_tables::merge::{
     ApplyError, BlobInfoOperand, ChangeInfo, ChangeType, CursorOperand, MergeError,
     PerObjectOperand, PooledInfo, PooledOperand, StoragePoolOperand,
 };
 use node_tables::{ColumnFamily, EVENT_CURSOR_KEY};
-use snapshot_format::{Epoch, PerObjectBlobInfo, StoragePoolInfo, StoragePoolInfoV1, ValueError};
-use snapshot_store::Db;
+use snapshot_format::{
+    Epoch, PerObjectBlobInfo, StoragePoolInfo, StoragePoolInfoV1, Table, ValueError,
+};
 use snapshot_store::merge::{MergeFailure, MergeFailures};
+use snapshot_store::{CreateError, Database, Db, OpenOptions, ScanError, row_value};
 use test_support::rows;
 
 use super::support::{
@@ -381,4 +385,32 @@ fn merge_does_not_validate_a_row_without_operands() {
         assert_eq!(read, Ok(Some(value.to_vec())));
     }
     assert_eq!(failures.take(), []);
+}
+
+#[test]
+fn checksum_mismatch_is_reported_after_a_merge_failure() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let family = ColumnFamily::StoragePoolInfo;
+    let db = open_writer(dir.path(), &MergeFailures::new());
+    merge(&db, family, object(1).as_bytes(), &good(family));
+    flush(&db, family);
+    merge(&db, family, object(2).as_bytes(), &good(family)[..3]);
+    let files = db.live_files().expect("the SST files");
+    drop(db);
+
+    // The only SST file starts with the block of row 1. Row 2 is in the WAL.
+    let file = dir.path().join(files[0].name.trim_start_matches('/'));
+    let mut bytes = fs::read(&file).expect("the file is read");
+    bytes[0] ^= 1;
+    fs::write(&file, bytes).expect("the file is written");
+
+    let database = Database::open(dir.path(), &OpenOptions::default()).expect("it opens");
+    let read_error = |n| match row_value(&database, Table::StoragePoolInfo, &object(n)) {
+        Err(CreateError::Scan { source, .. }) => source,
+        other => panic!("not a read error: {other:?}"),
+    };
+    let error = read_error(2);
+    assert!(matches!(error, ScanError::Merge { .. }), "{error:?}");
+    let error = read_error(1);
+    assert!(error.is_checksum_mismatch(), "{error:?}");
 }
