@@ -93,7 +93,9 @@ pub fn hold(db_dir: &Path) -> Result<Result<HeldLock, Option<u32>>, LockError> {
         return Ok(Err(Some(std::process::id())));
     }
 
+    // Opening a FIFO only for writing would block until it has a reader.
     let file = OpenOptions::new()
+        .read(true)
         .write(true)
         .open(&path)
         .map_err(lock_error(&path))?;

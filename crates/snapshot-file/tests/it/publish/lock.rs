@@ -1,12 +1,14 @@
 //! Who holds a database, asked with real processes.
 
-use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{fs, thread};
 
-use snapshot_file::lock::{LockState, holder};
+use snapshot_file::lock::{LockState, hold, holder};
 
 use super::child::{self, Running};
-use super::names;
+use super::{make_fifo, names};
 
 #[test]
 fn lock_holder_distinguishes_absent_and_free_locks() {
@@ -66,4 +68,21 @@ fn lock_holder_detects_our_own_lock_without_releasing_it() {
     assert_eq!(ask(), format!("Ok({own:?})"));
     drop(file);
     assert_eq!(ask(), "Ok(Free)");
+}
+
+#[test]
+fn hold_does_not_block_on_a_fifo() {
+    let dir = tempfile::tempdir().unwrap();
+    let lock = dir.path().join("LOCK");
+    make_fifo(&lock);
+
+    let (sender, receiver) = mpsc::channel();
+    thread::scope(|scope| {
+        scope.spawn(|| sender.send(hold(dir.path())).unwrap());
+        let returned = receiver.recv_timeout(Duration::from_secs(30));
+
+        // A reader releases the thread if it is blocked.
+        let _reader = fs::File::options().read(true).write(true).open(&lock);
+        assert!(returned.is_ok(), "`hold` is blocked");
+    });
 }
