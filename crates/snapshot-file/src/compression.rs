@@ -96,8 +96,8 @@ pub fn open(path: &Path) -> io::Result<Transport<File>> {
 }
 
 impl<R: Read> Transport<R> {
-    /// Reads the first bytes, which show whether the input is compressed. If that fails, the next
-    /// read returns the error.
+    /// Reads the first bytes, which show whether the input is compressed. If that fails, the input
+    /// is treated as uncompressed, and the next read returns the error only if it recurs.
     ///
     /// # Errors
     ///

@@ -68,8 +68,8 @@ impl Labels {
     /// The [`contradiction`](Self::contradiction), if it rules out using the labels.
     ///
     /// One contradiction is tolerated: the database's last garbage collection is one epoch behind
-    /// the labels. Such a checkpoint can still have the right rows, unless it also lacks events
-    /// from before the boundary.
+    /// the labels. Stored checkpoints exist that have this lag and the right rows. So the lag
+    /// deserves only a warning, unless the database also lacks events from before the boundary.
     pub fn refutation(&self, position: &Position) -> Option<String> {
         let lacks_events = self
             .record

@@ -4,8 +4,8 @@
 //! rest is decoded. [`decode_versioned`] accepts any reader. [`read_back`] verifies a newly written
 //! file before it gets its final name.
 //!
-//! Functions whose names end in `_versioned` accept every format version. They pass each decoded
-//! part of the snapshot, such as the header or a row, to a callback as an [`Item`].
+//! Functions whose names end in `_versioned` accept every format version. The `decode` functions
+//! pass each part of the snapshot, such as the header or a row, to a callback as an [`Item`].
 
 use std::cell::Cell;
 use std::fmt;
