@@ -42,7 +42,7 @@ fn ours(db: &Path, path: &Path) -> Versioned<SnapshotSummary> {
 }
 
 #[test]
-fn the_baseline_writes_reads_and_loads_the_same_rows() {
+fn baseline_writes_reads_and_loads_the_same_rows() {
     let dir = tempfile::tempdir().expect("a directory");
     let made = make(&dir.path().join("db"), ROWS);
     let (db, counts) = (made.database, made.tables);
@@ -75,7 +75,7 @@ fn the_baseline_writes_reads_and_loads_the_same_rows() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_by_the_baseline_too() {
+fn baseline_rejects_a_corrupt_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let made = make(&dir.path().join("db"), 100);
     let path = dir.path().join("ours.bin");

@@ -26,7 +26,7 @@ fn make(path: &Path, plan: &BenchPlan) -> (BenchDb, Rows) {
 }
 
 #[test]
-fn all_rows_are_there_certified_and_compacted() {
+fn bench_db_rows_are_all_certified_and_compacted() {
     let dir = dir();
     let (made, rows) = make(dir.path(), &PLAN);
     assert_eq!(rows.len() as u64, PLAN.rows);
@@ -111,7 +111,7 @@ fn bench_db_has_the_requested_shards_and_files() {
 }
 
 #[test]
-fn random_keys_are_spread_evenly() {
+fn bench_db_spreads_its_keys_evenly() {
     let dir = dir();
     let (_, rows) = make(dir.path(), &PLAN);
     let mut by_first_byte = [0_usize; 256];
@@ -126,7 +126,7 @@ fn random_keys_are_spread_evenly() {
 }
 
 #[test]
-fn a_plan_without_sense_is_refused() {
+fn bench_db_rejects_zero_rows_and_a_nonempty_directory() {
     let dir = dir();
     let refused = |rows| {
         let made = make_bench_db(dir.path(), &BenchPlan { rows, ..PLAN });

@@ -11,7 +11,7 @@ use crate::recount::{assert_aggregate_counts_the_objects, assert_nothing_ended};
 use crate::support::{all_tables, dir, handle_all, node, stream, tables};
 
 #[test]
-fn after_each_boundary_nothing_has_ended_and_the_counts_are_right() {
+fn boundary_removes_expired_rows_and_keeps_aggregate_counts_right() {
     let mut recounted = Vec::new();
     let mut collected = Collected::default();
     for seed in 1..=3 {
@@ -43,7 +43,7 @@ fn after_each_boundary_nothing_has_ended_and_the_counts_are_right() {
 }
 
 #[test]
-fn a_checkpoint_has_all_rows_and_changes_none() {
+fn checkpoint_has_all_rows_and_changes_none() {
     let dir = dir();
     let mut node = node(&dir.path().join("db"));
     handle_all(&mut node, &stream(5, 3, 800));
@@ -66,7 +66,7 @@ fn exported(node: &ReferenceNode) -> Option<(String, f64)> {
 }
 
 #[test]
-fn nodes_of_different_modes_that_follow_the_same_events_export_the_same_content_digest() {
+fn content_digest_is_equal_on_nodes_in_different_modes() {
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.enable_time().build().expect("a runtime");
     let dirs = [dir(), dir()];

@@ -51,7 +51,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn a_command_that_keeps_its_promises_passes() {
+fn campaign_passes_the_real_convert_command() {
     let output = campaign(&real(), &["--only", "convert"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = text(&output);
@@ -62,7 +62,7 @@ fn a_command_that_keeps_its_promises_passes() {
 }
 
 #[test]
-fn publishing_leaves_no_file_that_the_next_run_does_not_remove() {
+fn publish_cleans_up_after_read_and_permission_faults() {
     let count = sweep::size("--count=30", "--count=10000");
     let arguments = ["--only", "publish", "--kinds", "read,eacces", count];
     let output = campaign(&real(), &arguments);
@@ -70,7 +70,7 @@ fn publishing_leaves_no_file_that_the_next_run_does_not_remove() {
 }
 
 #[test]
-fn repair_and_a_starting_node_exclude_each_other_with_and_without_a_lock_file() {
+fn repair_and_node_exclude_each_other_even_without_a_lock_file() {
     let count = sweep::size("--count=12", "--count=60");
     let commands = ["--only=restore-replace", "--only=restore-backup"];
     let output = campaign(&real(), &[commands[0], commands[1], "--kinds=node", count]);
@@ -82,7 +82,7 @@ fn repair_and_a_starting_node_exclude_each_other_with_and_without_a_lock_file() 
 }
 
 #[test]
-fn a_file_that_is_written_in_place_is_found_and_shown_alone() {
+fn campaign_detects_and_reproduces_a_non_atomic_write() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), IN_PLACE);
     let output = campaign(&program, &["--only", "convert", "--kinds", "torn,kill"]);
@@ -106,7 +106,7 @@ fn a_file_that_is_written_in_place_is_found_and_shown_alone() {
 }
 
 #[test]
-fn success_without_an_output_is_found() {
+fn campaign_detects_success_without_an_output_file() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), CARELESS);
     let output = campaign(&program, &["--only", "convert", "--kinds", "eio"]);
@@ -116,7 +116,7 @@ fn success_without_an_output_is_found() {
 }
 
 #[test]
-fn sequences_leave_a_node_as_startable_as_it_was() {
+fn sequences_of_real_commands_keep_the_node_startable() {
     let count = sweep::size("--count=12", "--count=100");
     let output = campaign(&real(), &["sequences", count]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));

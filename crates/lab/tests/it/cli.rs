@@ -22,7 +22,7 @@ fn json(output: &Output) -> Value {
 }
 
 #[test]
-fn make_db_prints_what_the_demo_reads() {
+fn make_db_prints_the_json_fields_that_the_demo_reads() {
     let dir = dir();
     let dir = dir.path().join("new");
     let printed = json(&run(
@@ -61,7 +61,7 @@ fn make_db_prints_what_the_demo_reads() {
 }
 
 #[test]
-fn make_db_says_in_words_what_it_did() {
+fn make_db_prints_a_text_summary() {
     let dir = dir();
     let output = run(&["make-db", "--entries", "200"], dir.path());
     assert!(output.status.success(), "{output:?}");
@@ -72,7 +72,7 @@ fn make_db_says_in_words_what_it_did() {
 }
 
 #[test]
-fn bench_db_prints_what_it_made() {
+fn bench_db_prints_its_row_count_and_path() {
     let dir = dir();
     let args = ["bench-db", "--rows", "1000", "--json"];
     let printed = json(&run(&args, dir.path()));
@@ -82,7 +82,7 @@ fn bench_db_prints_what_it_made() {
 }
 
 #[test]
-fn wrong_arguments_are_a_matter_of_usage() {
+fn reference_node_exits_with_2_on_invalid_arguments() {
     let dir = dir();
     assert_eq!(
         run(&["make-db", "--entries", "many"], dir.path())

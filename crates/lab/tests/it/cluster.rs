@@ -26,7 +26,7 @@ fn seeds(first: u64, count: usize, mutation: Option<Mutation>) -> Run {
 }
 
 #[test]
-fn no_seed_breaks_a_promise() {
+fn simulation_finds_no_violation_with_any_seed() {
     let counts = run(&seeds(1, SEEDS, None)).expect("no failure");
     assert_eq!(counts.sum("seeds"), SEEDS);
     // The checks prove something only if these cases occurred.
@@ -71,7 +71,7 @@ fn no_seed_breaks_a_promise() {
 }
 
 #[test]
-fn a_node_restored_from_a_snapshot_is_like_one_that_saw_all_events() {
+fn restored_node_matches_a_node_that_saw_all_events() {
     let restoring = Run {
         restore: true,
         ..seeds(5000, 60, None)
@@ -89,7 +89,7 @@ fn a_node_restored_from_a_snapshot_is_like_one_that_saw_all_events() {
 }
 
 #[test]
-fn a_seed_is_the_same_whenever_it_is_repeated() {
+fn simulation_is_deterministic_with_any_number_of_threads() {
     let counts = |threads| {
         let run_of = Run {
             threads,
@@ -114,7 +114,7 @@ fn crash_at(place: Trigger) -> Statistics {
 }
 
 #[test]
-fn nodes_may_crash_at_every_point_of_their_work() {
+fn cluster_survives_crashes_at_every_point_of_the_node() {
     for &point in Point::value_variants() {
         let counts = crash_at(Trigger::Point(point));
         let crashes = counts.sum(CRASHES);
@@ -123,7 +123,7 @@ fn nodes_may_crash_at_every_point_of_their_work() {
 }
 
 #[test]
-fn nodes_may_crash_at_every_step_of_the_hook() {
+fn cluster_survives_crashes_at_every_step_of_the_hook() {
     let mut where_else = BTreeSet::new();
     for step in Step::ALL {
         let counts = crash_at(Trigger::Step(step));
@@ -202,7 +202,7 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
 }
 
 #[test]
-fn every_deliberate_mistake_is_found() {
+fn simulation_detects_every_deliberate_mistake() {
     for &mutation in Mutation::value_variants() {
         // An early seed finds most mistakes, so more threads would only run needless seeds.
         let search = Run {
@@ -222,7 +222,7 @@ fn every_deliberate_mistake_is_found() {
         let alone: Failure = alone.downcast().expect("a violation");
         assert_eq!((alone.node, alone.epoch), (failure.node, failure.epoch));
 
-        // `no_seed_breaks_a_promise` runs the first seeds without a mistake.
+        // `simulation_finds_no_violation_with_any_seed` runs the first seeds without a mistake.
         if failure.seed > SEEDS as u64 {
             run(&seeds(failure.seed, 1, None)).expect("without the mistake it is sound");
         }

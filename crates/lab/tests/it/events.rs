@@ -114,7 +114,7 @@ fn pooled(epoch: u32) -> BlobObject {
 }
 
 #[test]
-fn an_object_is_registered_certified_extended_and_deleted() {
+fn object_rows_follow_register_certify_extend_and_delete() {
     let mut replay = Replay::new();
     let event = replay.apply_next(EventKind::Object(Register, blob(1, 5, true)));
     let registered = PerObjectBlobInfoV1 {
@@ -173,7 +173,7 @@ fn an_object_is_registered_certified_extended_and_deleted() {
 }
 
 #[test]
-fn a_pool_and_its_object_live_and_end_together() {
+fn pooled_object_expires_with_its_pool() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::Pool(
         POOL,
@@ -228,7 +228,7 @@ fn a_pool_and_its_object_live_and_end_together() {
 }
 
 #[test]
-fn a_pooled_object_is_deleted() {
+fn pooled_object_deletion_removes_its_row_and_keeps_the_pool() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::Pool(
         POOL,
@@ -253,7 +253,7 @@ fn a_pooled_object_is_deleted() {
 }
 
 #[test]
-fn an_invalid_blob_keeps_its_objects_and_its_row() {
+fn invalid_blob_keeps_its_objects_until_expiry_and_its_mark_afterwards() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::Object(Register, blob(1, 2, false)));
     let object = replay.object();
@@ -274,7 +274,7 @@ fn an_invalid_blob_keeps_its_objects_and_its_row() {
 }
 
 #[test]
-fn the_beginning_of_an_epoch_is_not_handled_by_the_tables() {
+fn epoch_change_does_not_set_the_latest_handled_index() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::EpochChangeStart(Epoch(2)));
     assert_eq!(replay.tables.latest_handled_event_index(), None);
@@ -285,7 +285,7 @@ fn the_beginning_of_an_epoch_is_not_handled_by_the_tables() {
 }
 
 #[test]
-fn an_impossible_event_makes_the_row_unreadable_and_names_it() {
+fn scan_names_the_row_that_an_illegal_event_made_unmergeable() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::Object(Certify, blob(1, 5, false)));
     let error = replay

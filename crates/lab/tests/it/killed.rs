@@ -287,27 +287,27 @@ fn killed_at_points_and_lines(kind: ArtifactKind, seed: u64) {
 }
 
 #[test]
-fn a_checkpoint_survives_a_kill_at_each_step() {
+fn checkpoint_survives_a_kill_at_each_step() {
     killed_at_steps(ArtifactKind::Checkpoint, 1, STEPS_OF_CHECKPOINT);
 }
 
 #[test]
-fn a_snapshot_survives_a_kill_at_each_step() {
+fn snapshot_survives_a_kill_at_each_step() {
     killed_at_steps(ArtifactKind::Snapshot, 2, STEPS_OF_SNAPSHOT);
 }
 
 #[test]
-fn a_checkpoint_survives_a_kill_at_any_moment() {
+fn checkpoint_survives_a_kill_at_any_moment() {
     killed_at_points_and_lines(ArtifactKind::Checkpoint, 3);
 }
 
 #[test]
-fn a_snapshot_survives_a_kill_at_any_moment() {
+fn snapshot_survives_a_kill_at_any_moment() {
     killed_at_points_and_lines(ArtifactKind::Snapshot, 4);
 }
 
 #[test]
-fn a_database_that_followed_another_stream_is_refused() {
+fn follow_rejects_a_database_from_another_event_stream() {
     let mut node = KilledNode::new(ArtifactKind::Checkpoint, 5);
     node.run_to_end(&node.storage(), 1);
     node.seed = 6;
@@ -319,7 +319,7 @@ fn a_database_that_followed_another_stream_is_refused() {
 }
 
 #[test]
-fn a_restored_database_follows_the_stream_that_it_comes_from() {
+fn follow_continues_on_a_restored_database() {
     let mut node = KilledNode::new(ArtifactKind::Snapshot, 7);
     let present = node.run_to_end(&node.storage(), 3);
     let snapshot = node.storage().join(node_hook::DIRECTORY);

@@ -1,7 +1,7 @@
-//! Tests the reference node by its public API on real databases, and the three programs as
-//! processes.
+//! Tests the reference node (this crate's model of a storage node) through its public API on real
+//! databases, and runs the crate's three binaries.
 //!
-//! All tests are in one program, since each program has to link RocksDB.
+//! All tests are in one binary, because each binary has to link RocksDB.
 
 mod baseline;
 mod bench_db;

@@ -43,7 +43,7 @@ fn stored(tables: &Tables, table: ColumnFamily, level: &str) -> [u64; 2] {
 }
 
 #[test]
-fn the_database_and_its_checkpoint_have_the_same_rows() {
+fn make_db_gives_database_and_checkpoint_the_same_rows() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
     assert_eq!((made.epoch, made.seed), (Epoch(6), 1));
@@ -69,7 +69,7 @@ fn the_database_and_its_checkpoint_have_the_same_rows() {
 }
 
 #[test]
-fn the_boundary_is_where_the_report_says() {
+fn make_db_reports_the_position_of_its_boundary() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
     let checkpoint = tables(&made.checkpoint);
@@ -92,7 +92,7 @@ fn the_boundary_is_where_the_report_says() {
 }
 
 #[test]
-fn entries_are_compacted_in_level_0_and_in_the_log_as_claimed() {
+fn make_db_leaves_entries_in_the_wal_level_0_and_compacted_files() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
     let entries = fs::read_dir(&made.database).expect("list");
@@ -127,7 +127,7 @@ fn entries_are_compacted_in_level_0_and_in_the_log_as_claimed() {
 }
 
 #[test]
-fn a_seed_decides_the_rows() {
+fn make_db_rows_are_determined_by_the_seed() {
     let (one, two, other) = (dir(), dir(), dir());
     let plan = DemoPlan {
         entries: 300,
@@ -151,7 +151,7 @@ fn a_seed_decides_the_rows() {
 }
 
 #[test]
-fn what_cannot_be_made_is_refused() {
+fn make_db_rejects_a_tiny_plan_and_a_nonempty_directory() {
     let dir = dir();
     fs::write(dir.path().join(".marker"), "").expect("write");
     for (entries, epochs) in [(99, 5), (1500, 2)] {
@@ -174,7 +174,7 @@ fn what_cannot_be_made_is_refused() {
 }
 
 #[test]
-fn the_smallest_database_has_entries_in_every_state() {
+fn make_db_uses_the_wal_and_several_levels_at_its_minimum_size() {
     let dir = dir();
     let made = make(
         dir.path(),

@@ -46,7 +46,7 @@ fn ratio_is_unaffected_by_a_machine_that_slows_down() {
 }
 
 #[test]
-fn verdict_is_missed_however_narrowly() {
+fn verdict_counts_a_narrow_miss_as_missed() {
     use Verdict::{Met, Missed, NoTarget, Stretch};
     let verdicts = |unit, target, stretch, values: [f64; 4]| {
         values.map(|value| {

@@ -1,7 +1,7 @@
 //! Counts objects from their own rows, and compares the aggregate rows with these counts. This
 //! implementation of `docs/tables.md`, "Merge operands", shares nothing with the merge operators.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 use lab::node::tables::Tables;
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, PermanentBlobInfo};
@@ -14,14 +14,14 @@ use crate::support::{aggregate, dump};
 struct Counts {
     deletable_total: u32,
     deletable_certified: u32,
-    /// Count and latest end.
+    /// The number of permanent objects and their latest end epoch, if there are any.
     permanent_total: Option<(u32, Epoch)>,
     permanent_certified: Option<(u32, Epoch)>,
     pooled_total: u32,
     pooled_certified: u32,
 }
 
-/// What a recount found.
+/// The numbers of aggregate rows of each kind, so that a test can assert that it covered them all.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Recounted {
     pub(crate) blobs: usize,
@@ -34,27 +34,27 @@ pub(crate) struct Recounted {
 pub(crate) fn assert_aggregate_counts_the_objects(tables: &Tables) -> Recounted {
     let counted = count(tables);
     let mut found = Recounted::default();
-    let mut seen = BTreeMap::new();
+    let mut seen = BTreeSet::new();
     for (key, info) in aggregate(tables) {
         let blob_id = BlobId::new(key.try_into().expect("32 bytes"));
         found.blobs += 1;
-        let Some((counts, initial)) = counts_of(&info) else {
+        let Some((counts, initial_certified_epoch)) = counts_of(&info) else {
             found.invalid += 1;
-            seen.insert(blob_id, ());
+            seen.insert(blob_id);
             continue;
         };
         assert_eq!(Some(&counts), counted.get(&blob_id), "blob {blob_id}");
-        assert_invariants(&counts, initial);
+        assert_invariants(&counts, initial_certified_epoch);
         found.version_2 += usize::from(matches!(info, BlobInfo::V2(_)));
         let objects = counts.deletable_total
             + counts.permanent_total.map_or(0, |(count, _)| count)
             + counts.pooled_total;
         found.of_several_objects += usize::from(objects > 1);
-        seen.insert(blob_id, ());
+        seen.insert(blob_id);
     }
     for blob_id in counted.keys() {
         assert!(
-            seen.contains_key(blob_id),
+            seen.contains(blob_id),
             "blob {blob_id} has objects and no aggregate row"
         );
     }
@@ -96,9 +96,9 @@ fn count(tables: &Tables) -> HashMap<BlobId, Counts> {
             counts.deletable_total += 1;
             counts.deletable_certified += u32::from(certified);
         } else {
-            add(&mut counts.permanent_total, object.end_epoch);
+            add_permanent(&mut counts.permanent_total, object.end_epoch);
             if certified {
-                add(&mut counts.permanent_certified, object.end_epoch);
+                add_permanent(&mut counts.permanent_certified, object.end_epoch);
             }
         }
     }
@@ -112,12 +112,12 @@ fn count(tables: &Tables) -> HashMap<BlobId, Counts> {
     all
 }
 
-fn add(permanent: &mut Option<(u32, Epoch)>, end_epoch: Epoch) {
+fn add_permanent(permanent: &mut Option<(u32, Epoch)>, end_epoch: Epoch) {
     let (count, latest) = permanent.unwrap_or_default();
     *permanent = Some((count + 1, latest.max(end_epoch)));
 }
 
-/// The counts in an aggregate row, unless it is invalid.
+/// Returns an aggregate row's counts and initial certified epoch, or `None` for an invalid blob.
 fn counts_of(info: &BlobInfo) -> Option<(Counts, Option<Epoch>)> {
     let permanent = |found: Option<PermanentBlobInfo>| {
         found.map(|permanent| (permanent.count.get(), permanent.end_epoch))
@@ -148,8 +148,8 @@ fn counts_of(info: &BlobInfo) -> Option<(Counts, Option<Epoch>)> {
     }
 }
 
-/// Asserts that no row is left that ended with the beginning of `epoch`. Returns the number of
-/// rows.
+/// Asserts that no pool or object is left that had expired by the start of `epoch`. Returns the
+/// number of rows.
 pub(crate) fn assert_nothing_ended(tables: &Tables, epoch: Epoch) -> usize {
     let pools = dump(tables, ColumnFamily::StoragePoolInfo);
     for value in pools.values() {

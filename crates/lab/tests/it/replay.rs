@@ -8,7 +8,7 @@ use crate::support::{
 };
 
 #[test]
-fn handled_events_change_nothing() {
+fn replay_of_handled_events_changes_nothing() {
     let dir = dir();
     let events = stream(2, 3, 700);
     let mut node = node(dir.path());
@@ -19,7 +19,7 @@ fn handled_events_change_nothing() {
 }
 
 #[test]
-fn the_tables_themselves_skip_what_they_have() {
+fn tables_skip_events_that_are_already_applied() {
     let dir = dir();
     let events = stream(2, 1, 300);
     let mut tables = tables(dir.path());
@@ -34,7 +34,7 @@ fn the_tables_themselves_skip_what_they_have() {
 }
 
 #[test]
-fn an_event_left_out_is_an_error() {
+fn node_rejects_an_event_out_of_sequence() {
     let dir = dir();
     let events = stream(2, 1, 20);
     let mut node = node(dir.path());
@@ -69,7 +69,7 @@ fn with_crashes(events: &[Event], crashes: &[usize]) -> (tempfile::TempDir, usiz
 }
 
 #[test]
-fn a_node_that_crashes_and_replays_has_the_same_rows() {
+fn replay_after_crashes_gives_the_same_rows() {
     let events = stream(4, 4, 900);
     let (plain, skipped) = with_crashes(&events, &[]);
     assert_eq!(skipped, 0);
@@ -94,7 +94,7 @@ fn a_node_that_crashes_and_replays_has_the_same_rows() {
 }
 
 #[test]
-fn an_unfinished_boundary_comes_again() {
+fn boundary_is_replayed_if_it_was_interrupted() {
     let dir = dir();
     let events = stream(6, 3, 600);
     let (last, before) = events.split_last().expect("events");
@@ -117,7 +117,7 @@ fn an_unfinished_boundary_comes_again() {
 }
 
 #[test]
-fn a_boundary_that_later_events_have_passed_is_reprocessing() {
+fn boundary_is_flagged_as_reprocessing_after_later_events() {
     let dir = dir();
     let events = stream(6, 2, 600);
     let (before, rest) = events.split_at(600);

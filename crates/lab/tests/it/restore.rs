@@ -12,7 +12,7 @@ fn fixture(name: &str) -> PathBuf {
 /// Closing a file drops all locks that the process has on it, so `restore` must not open and close
 /// a locked one.
 #[test]
-fn the_lock_file_of_a_database_is_not_opened_again_while_it_is_locked() {
+fn restore_does_not_reopen_the_lock_file_while_holding_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let supervisor = Path::new(env!("CARGO_BIN_EXE_fault-injection"));
     let restore = |command: &mut Command, name: &str, more: &[&str]| {

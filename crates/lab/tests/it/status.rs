@@ -53,7 +53,7 @@ fn life(shards: [&[u16]; 4], seen: u32) -> (NodeStatus, NodeStatus, Epoch) {
 }
 
 #[test]
-fn an_epoch_change_does_what_status_and_committee_ask_for() {
+fn epoch_change_sets_the_node_status_from_its_shards_and_lag() {
     let (none, one, two): (&[u16], &[u16], &[u16]) = (&[], &[0], &[0, 1]);
     let recovers = RecoveryInProgress(Epoch(4));
     for (shards, seen, expected) in [
@@ -86,7 +86,7 @@ fn an_epoch_change_does_what_status_and_committee_ask_for() {
 }
 
 #[test]
-fn a_node_without_storage_for_its_shard_attests_and_stops_at_each_start() {
+fn node_without_shard_storage_attests_and_then_fails_at_each_start() {
     let dir = dir();
     let chain = Arc::new(Chain::new(vec![Vec::new(), Vec::new(), vec![0]]));
     let events = stream(3, 2, EVENTS);
@@ -113,7 +113,7 @@ fn stop(point: Point) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_collection_that_has_not_ended_begins_again_before_any_event() {
+fn garbage_collection_resumes_at_startup_if_interrupted() {
     let (stopped, whole) = (dir(), dir());
     let events = stream(3, 1, EVENTS);
     let instruments = Instruments {

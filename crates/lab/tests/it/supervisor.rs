@@ -39,7 +39,7 @@ fn content(path: &Path) -> Option<String> {
 }
 
 #[test]
-fn operations_of_all_processes_are_seen() {
+fn supervisor_sees_the_operations_of_all_child_processes() {
     let dir = tempfile::tempdir().unwrap();
     let (names, ended) = run(dir.path(), &["--kind", "kill"]);
     assert_eq!(names, ["openat", "write", "fsync", "renameat2"]);
@@ -48,7 +48,7 @@ fn operations_of_all_processes_are_seen() {
 }
 
 #[test]
-fn a_kill_comes_before_its_operation() {
+fn kill_fault_ends_the_program_before_the_operation() {
     for (at, a, b) in [
         (1, None, None),
         (2, Some(""), None),
@@ -63,7 +63,7 @@ fn a_kill_comes_before_its_operation() {
 }
 
 #[test]
-fn half_of_a_torn_write_is_there() {
+fn torn_fault_writes_half_of_the_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let (names, ended) = run(dir.path(), &["--kind", "torn", "--at", "1"]);
     assert_eq!(
@@ -74,7 +74,7 @@ fn half_of_a_torn_write_is_there() {
 }
 
 #[test]
-fn an_operation_that_fails_is_not_done() {
+fn eio_fault_prevents_the_operation() {
     let dir = tempfile::tempdir().unwrap();
     let printed = watch(dir.path(), &["--kind", "eio", "--at", "4"], PROGRAM);
     assert!(printed.contains("Input/output error"), "{printed}");
@@ -82,7 +82,7 @@ fn an_operation_that_fails_is_not_done() {
 }
 
 #[test]
-fn a_full_disk_stays_full() {
+fn full_disk_fault_also_fails_later_writes() {
     let dir = tempfile::tempdir().unwrap();
     let program = "printf 12345678 > a; printf 1 > b; rm a; echo done";
     let printed = watch(dir.path(), &["--kind", "full", "--at", "2"], program);
@@ -92,7 +92,7 @@ fn a_full_disk_stays_full() {
 }
 
 #[test]
-fn a_read_can_fail() {
+fn read_fault_fails_opening_a_file() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a"), "text").unwrap();
     let all = watch(dir.path(), &["--kind", "read"], "cat a");

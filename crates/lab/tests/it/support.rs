@@ -1,4 +1,4 @@
-//! What the tests share: streams of events, and reading tables.
+//! Shared helpers that generate events, feed them to a node, and read its tables.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use lab::workload::{Mix, Workload};
 use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily};
 use tempfile::TempDir;
 
-/// The rows of a table, merged.
+/// The keys and values of a table, with all merge operands applied.
 pub(crate) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The tables that a snapshot holds.
@@ -26,7 +26,7 @@ pub(crate) fn dir() -> TempDir {
     tempfile::tempdir().expect("a directory for the test")
 }
 
-/// The events of some whole epochs, each of which ends with the beginning of the next.
+/// Generates `epochs` epochs of events. Each epoch ends with an extra event that starts the next.
 pub(crate) fn stream(seed: u64, epochs: usize, events_per_epoch: usize) -> Vec<Event> {
     let mut workload = Workload::new(seed, Mix::NETWORK);
     let mut events = Vec::new();
@@ -76,8 +76,8 @@ pub(crate) fn all_tables(tables: &Tables) -> [Rows; 6] {
     ColumnFamily::ALL.map(|table| dump(tables, table))
 }
 
-/// The aggregate rows that count objects or are invalid. Each node deletes the other ones at a time
-/// of its own.
+/// Returns the rows of `aggregate_blob_info` that all nodes must agree on. This excludes valid
+/// blobs without objects, because nodes delete those rows at different times.
 pub(crate) fn aggregate(tables: &Tables) -> BTreeMap<Vec<u8>, BlobInfo> {
     dump(tables, ColumnFamily::AggregateBlobInfo)
         .into_iter()
@@ -86,23 +86,22 @@ pub(crate) fn aggregate(tables: &Tables) -> BTreeMap<Vec<u8>, BlobInfo> {
         .collect()
 }
 
+/// Returns whether the row belongs to a valid blob that has no objects.
 pub(crate) fn counts_nothing(info: &BlobInfo) -> bool {
     match info {
         BlobInfo::V1(BlobInfoV1::Valid(row)) => {
-            (row.count_deletable_total, row.permanent_total) == (0, None)
+            row.count_deletable_total == 0 && row.permanent_total.is_none()
         }
         BlobInfo::V2(BlobInfoV2::Valid(row)) => {
-            (
-                row.count_deletable_total,
-                row.permanent_total,
-                row.count_pooled_refs_total,
-            ) == (0, None, 0)
+            row.count_deletable_total == 0
+                && row.permanent_total.is_none()
+                && row.count_pooled_refs_total == 0
         }
         BlobInfo::V1(_) | BlobInfo::V2(_) => false,
     }
 }
 
-/// Copies the files of a database, those of the write-ahead log only if wanted.
+/// Copies the files of a database. Skips the write-ahead log unless `with_wal` is set.
 pub(crate) fn copy_database(from: &Path, to: &Path, with_wal: bool) {
     fs::create_dir_all(to).expect("make the directory");
     for entry in fs::read_dir(from).expect("list the database") {

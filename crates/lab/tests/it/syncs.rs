@@ -80,7 +80,7 @@ fn repair_syncs_the_wal_before_the_switch() {
 }
 
 #[test]
-fn repair_syncs_the_copy_of_a_log_before_the_cut_and_the_cut_before_the_switch() {
+fn repair_syncs_the_wal_backup_then_the_truncated_wal_then_switches() {
     let dir = tempfile::tempdir().unwrap();
     let log = stopped_node(dir.path());
     let file = fs::File::options().append(true).open(dir.path().join(&log));
@@ -133,7 +133,7 @@ fn repair_syncs_its_journal_and_then_its_files_before_the_switch() {
 }
 
 #[test]
-fn restore_switches_by_one_rename_and_syncs_the_directory_directly_afterwards() {
+fn restore_switches_by_one_rename_and_then_syncs_the_directory() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
 
@@ -153,7 +153,7 @@ fn restore_switches_by_one_rename_and_syncs_the_directory_directly_afterwards() 
 }
 
 #[test]
-fn bootstrap_syncs_the_snapshot_that_it_keeps_before_it_renames_it() {
+fn bootstrap_syncs_its_saved_snapshot_before_the_rename() {
     let dir = tempfile::tempdir().unwrap();
     follow(dir.path());
     fs::create_dir(dir.path().join("store")).unwrap();
@@ -174,7 +174,7 @@ fn bootstrap_syncs_the_snapshot_that_it_keeps_before_it_renames_it() {
 }
 
 #[test]
-fn hook_syncs_the_directory_after_it_names_a_snapshot() {
+fn hook_syncs_the_directory_after_renaming_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let calls = follow(dir.path());
     let mut after = after_naming(&calls, SNAPSHOT).iter();
@@ -183,7 +183,7 @@ fn hook_syncs_the_directory_after_it_names_a_snapshot() {
 }
 
 #[test]
-fn hook_syncs_the_directory_before_it_hands_over_the_snapshot_of_a_killed_node() {
+fn hook_syncs_the_directory_when_reusing_a_killed_nodes_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     // The finisher runs only if more events follow the boundary.
     let longer = FOLLOW.replace("--epochs 1", "--epochs 2 --kill-at-point finisher");
@@ -202,7 +202,7 @@ fn hook_syncs_the_directory_before_it_hands_over_the_snapshot_of_a_killed_node()
 }
 
 #[test]
-fn hook_syncs_a_checkpoint_and_its_name_before_it_removes_the_previous_one() {
+fn hook_makes_a_checkpoint_durable_before_removing_the_previous_one() {
     let dir = tempfile::tempdir().unwrap();
     let line = "follow --dir node --mode checkpoint --events-per-epoch 20 --settle --epochs 2";
     let mut calls = calls(dir.path(), NODE.as_ref(), line);
@@ -234,7 +234,7 @@ fn publish_syncs_the_directory_of_an_epoch_before_the_catalog_lists_it() {
 }
 
 #[test]
-fn output_is_synced_before_it_gets_its_name_and_its_directory_afterwards() {
+fn output_is_synced_before_its_rename_and_the_directory_after() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
     fs::create_dir(dir.path().join("out")).unwrap();

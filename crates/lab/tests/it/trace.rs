@@ -21,16 +21,18 @@ impl Call {
         ["write", "pwrite64", "copy_file_range"].contains(&self.name.as_str())
     }
 
-    /// Whether this gives a file the name `path`.
+    /// Returns whether this call renames or links a file to `path`.
     pub(crate) fn names(&self, path: impl AsRef<Path>) -> bool {
         let is_naming = self.name.starts_with("rename") || self.name.starts_with("link");
         is_naming && self.path == path.as_ref()
     }
 }
 
-/// Runs `program` in `dir` with the words of `line`. It must succeed.
+/// Runs `program` in `dir` with the space-separated arguments in `line`, and returns its calls. The
+/// program must succeed.
 pub(crate) fn calls(dir: &Path, program: &Path, line: &str) -> Vec<Call> {
     let dir = dir.canonicalize().unwrap();
+    // Without `--at`, nothing is killed. `--kind` only selects the calls to list.
     let output = Command::new(env!("CARGO_BIN_EXE_fault-injection"))
         .args(["watch", "--below", ".", "--kind", "kill", "--"])
         .arg(program)
@@ -43,21 +45,23 @@ pub(crate) fn calls(dir: &Path, program: &Path, line: &str) -> Vec<Call> {
         .split_once("Code(0)\n")
         .unwrap_or_else(|| panic!("{text}"));
 
-    let call = |line: &str| {
+    // Each line has the call's number, name and path.
+    let parse_call = |line: &str| {
         let words: Vec<&str> = line.splitn(3, ' ').collect();
         Call {
             name: words[1].to_owned(),
             path: Path::new(words[2]).strip_prefix(&dir).unwrap().to_owned(),
         }
     };
-    listed.lines().map(call).collect()
+    listed.lines().map(parse_call).collect()
 }
 
 pub(crate) fn blob_snapshot(dir: &Path, line: &str) -> Vec<Call> {
     calls(dir, &Path::new(NODE).with_file_name("blob-snapshot"), line)
 }
 
-/// The arguments of a node in `node` that passes one boundary, and writes the snapshot of epoch 2.
+/// Arguments for `reference-node`: create a database in the directory `node`, pass one boundary,
+/// and write the snapshot of epoch 2.
 pub(crate) const FOLLOW: &str =
     "follow --dir node --mode live --events-per-epoch 20 --settle --epochs 1";
 

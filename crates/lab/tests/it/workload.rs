@@ -11,7 +11,7 @@ use snapshot_format::{BlobId, Epoch, EventId, ObjectId};
 use crate::support::stream;
 
 #[test]
-fn a_seed_decides_the_stream() {
+fn workload_is_determined_by_the_seed() {
     let events = stream(7, 4, 500);
     assert_eq!(events, stream(7, 4, 500));
     assert_ne!(events, stream(8, 4, 500));
@@ -171,7 +171,7 @@ fn follow(seed: u64, mix: Mix) -> HashSet<String> {
 }
 
 #[test]
-fn every_event_is_legal() {
+fn workload_generates_only_legal_events_of_every_kind() {
     for seed in 0..20 {
         let seen = follow(seed, Mix::NETWORK);
         assert_eq!(seen.len(), 11, "seed {seed} misses a kind of event");
@@ -179,7 +179,7 @@ fn every_event_is_legal() {
 }
 
 #[test]
-fn every_event_of_an_odd_mix_is_legal() {
+fn workload_generates_only_legal_events_with_extreme_mixes() {
     let nothing = Mix {
         register: 0,
         certify: 0,

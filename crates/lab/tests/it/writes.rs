@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::trace::{blob_snapshot, follow};
 
 #[test]
-fn reading_a_database_changes_nothing_in_its_directory() {
+fn read_only_commands_change_nothing_in_the_database_directory() {
     let dir = tempfile::tempdir().unwrap();
     follow(dir.path());
 

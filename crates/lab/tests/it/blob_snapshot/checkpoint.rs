@@ -43,7 +43,7 @@ fn create(db: &Path, args: &[&str]) -> (Vec<u8>, String) {
 }
 
 #[test]
-fn the_file_of_a_checkpoint_is_the_node_s_own() {
+fn create_from_a_checkpoint_matches_the_nodes_snapshot() {
     let (one, other) = (dir(), dir());
     let checkpoint = artifact(one.path(), "checkpoint");
     let own = fs::read(artifact(other.path(), "snapshot")).expect("the node's snapshot");
@@ -72,7 +72,7 @@ fn the_file_of_a_checkpoint_is_the_node_s_own() {
 }
 
 #[test]
-fn a_record_that_is_damaged_is_not_used_in_silence() {
+fn create_warns_about_an_unreadable_boundary_file() {
     let dir = dir();
     let checkpoint = artifact(dir.path(), "checkpoint");
     fs::write(checkpoint.join("BOUNDARY"), "{").expect("written");

@@ -78,7 +78,7 @@ fn only_cause(summary: &Value) -> &Value {
 }
 
 #[test]
-fn nodes_that_did_the_same_agree() {
+fn diff_and_compare_find_correct_nodes_equal() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, _) = sound(one.path(), &events);
@@ -88,7 +88,7 @@ fn nodes_that_did_the_same_agree() {
 }
 
 #[test]
-fn a_node_that_did_not_collect_garbage_is_told() {
+fn diff_diagnoses_a_skipped_garbage_collection() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, epoch) = sound(one.path(), &events);
@@ -102,7 +102,7 @@ fn a_node_that_did_not_collect_garbage_is_told() {
 }
 
 #[test]
-fn a_node_that_never_collects_garbage_is_told_its_setting() {
+fn diff_names_the_setting_if_garbage_is_never_collected() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, epoch) = sound(one.path(), &events);
@@ -128,7 +128,7 @@ fn a_node_that_never_collects_garbage_is_told_its_setting() {
 }
 
 #[test]
-fn a_node_that_began_without_the_first_events_is_told() {
+fn diff_diagnoses_a_node_that_missed_the_first_events() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, epoch) = sound(one.path(), &events);
@@ -196,7 +196,7 @@ fn extended_object(event: &Event) -> Option<ObjectId> {
 }
 
 #[test]
-fn a_node_that_was_taken_after_the_boundary_is_told() {
+fn diff_diagnoses_a_checkpoint_taken_after_the_boundary() {
     let (one, other) = (dir(), dir());
     let (events, behind) = stream();
     let (a, epoch) = sound(one.path(), &events);
@@ -213,7 +213,7 @@ fn a_node_that_was_taken_after_the_boundary_is_told() {
 }
 
 #[test]
-fn a_node_that_lost_its_last_events_is_told() {
+fn diff_diagnoses_a_node_that_lost_its_last_events() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, epoch) = sound(one.path(), &events);

@@ -8,8 +8,8 @@ mod position;
 use std::path::Path;
 use std::process::Command;
 
-/// The program `blob-snapshot`, which a build of the workspace puts beside the programs of this
-/// crate.
+/// Returns a command for `blob-snapshot`, which a workspace build puts next to this crate's
+/// binaries.
 fn blob_snapshot() -> Command {
     Command::new(Path::new(env!("CARGO_BIN_EXE_reference-node")).with_file_name("blob-snapshot"))
 }

@@ -143,7 +143,7 @@ fn assert_has(text: &str, part: &str) {
 }
 
 #[test]
-fn position_keeps_publish_from_changing_the_store_of_a_lost_database() {
+fn publish_leaves_the_store_unchanged_after_a_database_loss() {
     for (runs_to_next_epoch, loses_snapshots) in [(true, false), (false, false), (true, true)] {
         let nodes = Nodes::new();
         nodes.follow("b", "--mode=snapshot --epochs=3");
@@ -175,7 +175,7 @@ fn position_keeps_publish_from_changing_the_store_of_a_lost_database() {
 }
 
 #[test]
-fn publish_withdraws_a_later_epoch_after_going_back() {
+fn publish_withdraws_a_later_epoch_after_a_repair_is_undone() {
     let nodes = Nodes::new();
     nodes.repair_to(7);
     nodes.go_back("a");
@@ -185,7 +185,7 @@ fn publish_withdraws_a_later_epoch_after_going_back() {
 }
 
 #[test]
-fn publish_keeps_a_later_epoch_of_a_lost_database_at_the_same_position() {
+fn publish_keeps_a_later_epoch_if_the_database_was_lost() {
     let nodes = Nodes::new();
     nodes.repair_to(7);
     nodes.lose_database("a");
@@ -204,7 +204,7 @@ fn publish_keeps_a_later_epoch_of_a_lost_database_at_the_same_position() {
 }
 
 #[test]
-fn publish_names_the_snapshot_that_discarded_tables_wrote() {
+fn publish_asks_to_delete_a_snapshot_left_by_an_undone_repair() {
     const FILE: &str = "a/blob_info_snapshots/snapshot_epoch_5.bin";
     let nodes = Nodes::new();
     nodes.repair_to(4);
@@ -227,7 +227,7 @@ fn publish_names_the_snapshot_that_discarded_tables_wrote() {
 }
 
 #[test]
-fn publish_keeps_the_epochs_of_a_repaired_node_that_replays_its_lost_database() {
+fn publish_keeps_all_epochs_when_a_lost_database_is_rebuilt_by_replay() {
     let nodes = Nodes::new();
     nodes.repair_to(4);
     let to_epoch_5 = format!("{VERSION_2} --epochs=4");
@@ -279,7 +279,7 @@ fn status_does_not_pass_if_the_database_is_unreadable_or_missing() {
 }
 
 #[test]
-fn position_is_checked_against_the_header_options() {
+fn header_options_cause_a_warning_if_the_database_contradicts_them() {
     let nodes = Nodes::new();
     nodes.follow("a", "--mode=snapshot --epochs=3");
     nodes.follow("b", "--mode=snapshot --epochs=3");
@@ -308,7 +308,7 @@ fn position_is_checked_against_the_header_options() {
 }
 
 #[test]
-fn position_keeps_diff_from_calling_a_database_late() {
+fn diff_reports_different_events_for_a_database_past_its_snapshot() {
     let nodes = Nodes::new();
     nodes.follow("a", "--mode=snapshot --epochs=3");
     nodes.run("create a --epoch 4 -o without-cursor.bin", 0);
@@ -326,7 +326,7 @@ fn position_keeps_diff_from_calling_a_database_late() {
 }
 
 #[test]
-fn position_makes_status_behind_on_a_new_database() {
+fn status_reports_behind_for_a_recreated_database() {
     // Only in version 1 does `status` read the marks.
     for activation_epoch in [1, 100] {
         let options = format!("--mode=snapshot --epochs=3 --activation-epoch={activation_epoch}");
@@ -353,7 +353,7 @@ fn position_makes_status_behind_on_a_new_database() {
 }
 
 #[test]
-fn position_shows_publish_that_the_node_writes_no_more_files() {
+fn publish_detects_that_the_node_stopped_writing_snapshots() {
     let nodes = Nodes::new();
     nodes.follow("a", "--mode=snapshot --epochs=3");
     nodes.runs_without_warning(PUBLISH);
@@ -371,7 +371,7 @@ fn position_shows_publish_that_the_node_writes_no_more_files() {
 }
 
 #[test]
-fn position_keeps_comparisons_from_blaming_a_node_that_stopped_earlier() {
+fn comparisons_do_not_blame_a_node_that_stopped_earlier() {
     const APART: &str = "the databases are at different events";
     let nodes = Nodes::new();
     nodes.follow("a", "--epochs=3");
@@ -405,7 +405,7 @@ fn position_keeps_comparisons_from_blaming_a_node_that_stopped_earlier() {
 }
 
 #[test]
-fn position_keeps_diff_from_blaming_nodes_on_both_sides_of_garbage_collection() {
+fn diff_reports_different_events_across_a_garbage_collection() {
     let nodes = Nodes::new();
     for (name, point) in [
         ("a", "boundary"),
@@ -430,7 +430,7 @@ fn position_keeps_diff_from_blaming_nodes_on_both_sides_of_garbage_collection() 
 }
 
 #[test]
-fn position_of_restored_tables_outweighs_the_label_of_a_checkpoint() {
+fn create_rejects_a_checkpoint_restored_to_another_epoch() {
     let nodes = Nodes::new();
     let restore = |epoch: u32| {
         let snapshot = format!("b/blob_info_snapshots/snapshot_epoch_{epoch}.bin");
@@ -458,7 +458,7 @@ fn position_of_restored_tables_outweighs_the_label_of_a_checkpoint() {
 }
 
 #[test]
-fn boundary_of_newer_software_is_called_newer_by_every_command() {
+fn commands_reject_a_boundary_file_from_newer_software() {
     let nodes = Nodes::new();
     nodes.follow("a", "--epochs=3");
     let checkpoint = nodes.path("a/blob_info_snapshots/checkpoint_epoch_4");
@@ -547,7 +547,7 @@ fn create_does_not_warn_of_a_checkpoint_or_of_a_node_at_its_boundary() {
 }
 
 #[test]
-fn placeholder_epoch_blames_no_node() {
+fn comparisons_blame_no_node_if_a_file_has_the_placeholder_epoch() {
     const RIGHT: &str = "b/blob_info_snapshots/snapshot_epoch_4.bin";
     let nodes = Nodes::new();
     nodes.follow("b", "--released-writer --epochs=3");
@@ -589,7 +589,7 @@ fn placeholder_epoch_blames_no_node() {
 }
 
 #[test]
-fn empty_databases_are_said_to_have_no_rows() {
+fn comparisons_report_that_empty_databases_have_no_rows() {
     let nodes = Nodes::new();
     for (epochs, is_empty) in [(0, true), (1, false)] {
         nodes.follow("a", &format!("--epochs={epochs}"));
