@@ -69,7 +69,7 @@ fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Picks the database among the `children` of a directory that the user may have meant instead. If
-/// several qualify, picks the last by name.
+/// several qualify, picks the last by name, but orders checkpoints by their epochs.
 fn suggest_database(mut children: Vec<PathBuf>) -> Option<PathBuf> {
     // A directory with a manifest is the intended database, which has only lost `CURRENT`.
     if children
@@ -86,8 +86,16 @@ fn suggest_database(mut children: Vec<PathBuf>) -> Option<PathBuf> {
     children
         .iter()
         .filter(|child| !is_copy(child))
-        .max()
+        .max_by_key(|child| natural_sort_key(child))
         .cloned()
+}
+
+/// Orders paths by name, but compares a trailing number by its value: `epoch_9` is before
+/// `epoch_10`.
+fn natural_sort_key(path: &Path) -> (String, Option<u64>) {
+    let text = path.to_string_lossy();
+    let stem = text.trim_end_matches(|char: char| char.is_ascii_digit());
+    (stem.to_owned(), text[stem.len()..].parse().ok())
 }
 
 /// Whether the name of `path` shows that it is not a node's main database: it is hidden, is one of
@@ -249,4 +257,21 @@ fn unescape(escaped: &str) -> String {
         });
     }
     value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suggest_database_picks_the_newest_checkpoint() {
+        let dir = tempfile::tempdir().unwrap();
+        let checkpoint = |epoch: u32| dir.path().join(format!("checkpoint_epoch_{epoch}"));
+        let checkpoints = [8, 10, 9].map(checkpoint);
+        for path in &checkpoints {
+            fs::create_dir(path).unwrap();
+            fs::write(path.join("CURRENT"), "").unwrap();
+        }
+        assert_eq!(suggest_database(checkpoints.into()), Some(checkpoint(10)));
+    }
 }
