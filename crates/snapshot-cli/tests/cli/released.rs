@@ -1,4 +1,4 @@
-//! What earlier releases stored and printed still holds.
+//! Compatibility with the files that earlier releases stored, and with the JSON that they printed.
 
 #[cfg(all(feature = "database", feature = "parquet"))]
 mod json;

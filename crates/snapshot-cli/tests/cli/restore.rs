@@ -1,4 +1,4 @@
-//! `restore`: snapshots to databases, what is said of it, and what is refused.
+//! `restore`: the databases that it builds, its output, and the inputs that it rejects.
 
 mod checks;
 mod cleanup;
@@ -45,7 +45,7 @@ fn check(db: &Path) -> Outcome {
 }
 
 #[test]
-fn a_restored_database_gives_the_snapshot_again() {
+fn restore_then_create_reproduces_the_snapshot() {
     let dir = temp_dir();
     for name in ["sealed.bin", "counted.bin"] {
         let db = dir.path().join(name);
@@ -72,7 +72,7 @@ fn a_restored_database_gives_the_snapshot_again() {
 }
 
 #[test]
-fn json_tells_all_of_it() {
+fn restore_json_reports_action_row_counts_and_timings() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     let mut command = restore(&fixture("counted.bin"), &db);
@@ -104,7 +104,7 @@ fn json_tells_all_of_it() {
 }
 
 #[test]
-fn another_snapshot_than_expected_is_a_no_and_touches_nothing() {
+fn restore_creates_nothing_from_an_unexpected_or_truncated_snapshot() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     let (sealed, counted) = (sealed_digest(), counted_digest());
@@ -125,7 +125,7 @@ fn another_snapshot_than_expected_is_a_no_and_touches_nothing() {
 }
 
 #[test]
-fn standard_input_is_as_good_as_a_file() {
+fn restore_reads_a_snapshot_from_stdin() {
     let dir = temp_dir();
     let (db, bytes) = (dir.path().join("db"), fixture_bytes("sealed.bin"));
     let mut command = restore(Path::new("-"), &db);
@@ -142,7 +142,7 @@ fn standard_input_is_as_good_as_a_file() {
 }
 
 #[test]
-fn a_dry_run_says_what_stands_in_the_way_and_does_nothing() {
+fn restore_dry_run_reports_preflight_errors_and_creates_nothing() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     let outcome = run(restore(&fixture("counted.bin"), &db).arg("--dry-run")).exits(0);
@@ -179,7 +179,7 @@ fn next_event(db: &Path) -> Value {
 }
 
 #[test]
-fn a_node_never_loses_its_event_cursor_unasked() {
+fn restore_deletes_the_event_cursor_only_on_request() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let before = next_event(&db);
@@ -214,7 +214,7 @@ fn a_node_never_loses_its_event_cursor_unasked() {
 }
 
 #[test]
-fn a_dry_run_warns_of_all_that_the_run_does() {
+fn restore_dry_run_prints_the_same_warnings_as_a_real_run() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_60");
     make_large_database(&db, 100);
@@ -238,7 +238,7 @@ fn a_dry_run_warns_of_all_that_the_run_does() {
 }
 
 #[test]
-fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
+fn restore_and_dry_run_warn_if_the_owner_cannot_be_set() {
     let dir = temp_dir();
     // In a directory of another user, like which a new database should be.
     set_mode(dir.path(), 0o777);
@@ -275,7 +275,7 @@ fn owners_that_cannot_be_given_are_told_by_the_dry_run_too() {
 }
 
 #[test]
-fn what_another_user_owns_is_said_to_be_so() {
+fn restore_suggests_sudo_if_another_user_owns_the_database() {
     let dir = temp_dir();
     if !test_support::is_root_or_skip() {
         return;
@@ -313,7 +313,7 @@ fn what_another_user_owns_is_said_to_be_so() {
 }
 
 #[test]
-fn a_file_system_that_is_mounted_read_only_is_said_to_be_so() {
+fn restore_dry_run_reports_a_read_only_file_system() {
     let dir = temp_dir();
     let disk = dir.path().join("disk");
     fs::create_dir(&disk).expect("mkdir");
@@ -339,7 +339,7 @@ fn a_file_system_that_is_mounted_read_only_is_said_to_be_so() {
 }
 
 #[test]
-fn the_path_of_the_database_is_explained_where_it_cannot_be_used() {
+fn restore_explains_why_a_database_path_is_unusable() {
     let dir = temp_dir();
     let file = fixture("counted.bin");
     let odd = dir.path().join(OsStr::from_bytes(b"x\xff"));
@@ -360,7 +360,7 @@ fn the_path_of_the_database_is_explained_where_it_cannot_be_used() {
 }
 
 #[test]
-fn a_missing_file_of_the_database_is_named_with_what_to_do() {
+fn restore_and_check_report_a_missing_manifest_or_current_file() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let manifest = names(&db)
@@ -390,7 +390,7 @@ fn a_missing_file_of_the_database_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_check_tells_that_a_restore_was_interrupted() {
+fn check_reports_an_interrupted_restore() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     fs::create_dir_all(db.join(".blob-snapshot-restore")).expect("mkdir");
@@ -406,7 +406,7 @@ fn a_check_tells_that_a_restore_was_interrupted() {
 }
 
 #[test]
-fn the_rows_that_are_vouched_for_are_proof() {
+fn restore_verifies_the_expected_content_digest() {
     let dir = temp_dir();
     let mut content = ContentHasher::new();
     let count = |item: Item<'_>| content.item(&item);
@@ -435,7 +435,7 @@ fn the_rows_that_are_vouched_for_are_proof() {
 }
 
 #[test]
-fn a_database_is_never_overwritten_unasked() {
+fn restore_rejects_an_existing_database_without_replace_tables() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = snapshot_of(&db);
@@ -454,7 +454,7 @@ fn a_database_is_never_overwritten_unasked() {
 }
 
 #[test]
-fn what_was_proven_is_said_and_no_more() {
+fn restore_reports_exactly_how_the_snapshot_was_checked() {
     let dir = temp_dir();
     let (sealed, counted) = (sealed_digest(), counted_digest());
     for (name, digest, proven_by, word) in [
@@ -493,7 +493,7 @@ fn what_was_proven_is_said_and_no_more() {
 }
 
 #[test]
-fn the_old_database_can_be_kept() {
+fn restore_keep_old_saves_the_previous_database() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let mut command = restore(&fixture("counted.bin"), &db);
@@ -520,7 +520,7 @@ fn the_old_database_can_be_kept() {
 }
 
 #[test]
-fn no_damaged_table_stops_its_own_replacement() {
+fn restore_replaces_tables_with_a_corrupt_sst_file() {
     let dir = temp_dir();
     let file = fixture("sealed.bin");
     let (mut damaged, mut warned) = (0, 0);
@@ -552,7 +552,7 @@ fn no_damaged_table_stops_its_own_replacement() {
 }
 
 #[test]
-fn tables_of_a_stopped_node_are_replaced() {
+fn restore_replaces_the_tables_of_a_stopped_node() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let large = dir.path().join("checkpoint_epoch_11");
@@ -572,7 +572,7 @@ fn tables_of_a_stopped_node_are_replaced() {
 /// Killed at moments that only the machine knows: the database is the old one or the new one, and
 /// the same command ends with the same database.
 #[test]
-fn killed_minus_nine_and_run_again_it_ends_the_same() {
+fn restore_gives_the_same_database_when_killed_and_rerun() {
     let dir = temp_dir();
     let large = dir.path().join("checkpoint_epoch_11");
     make_large_database(&large, 10_000);
@@ -632,7 +632,7 @@ fn killed_minus_nine_and_run_again_it_ends_the_same() {
 }
 
 #[test]
-fn a_row_that_no_event_leads_to_is_refused_unless_its_digest_is_expected() {
+fn restore_rejects_an_impossible_row_without_an_expected_digest() {
     let dir = temp_dir();
     let mut bytes = fixture_bytes("counted.bin");
     // Magic, version and framing, header, tag and count of the first table, and the key of its
@@ -677,7 +677,7 @@ fn a_row_that_no_event_leads_to_is_refused_unless_its_digest_is_expected() {
 }
 
 #[test]
-fn a_path_that_rocksdb_cannot_take_is_refused_by_the_dry_run_too() {
+fn restore_and_dry_run_reject_a_non_utf8_database_path() {
     let dir = temp_dir();
     let db = dir.path().join(OsStr::from_bytes(b"db\xff"));
     for dry_run in [&["--dry-run"][..], &[]] {

@@ -28,13 +28,16 @@ use crate::support::{
     Outcome, TempDir, cleaned, content_digest, fixture, fixture_bytes, names, run, temp_dir,
 };
 
+/// A content digest that matches no snapshot.
 const WRONG: &str = "abababababababababababababababababababababababababababababababab";
 
-/// A node's storage path `db` and its configuration, and counted files: `10.bin` to `13.bin`, and
-/// `wrong.bin` of epoch 11.
+/// A directory with `node.yaml`, its storage path `db`, and counted snapshots. `10.bin` to `13.bin`
+/// are correct for their epochs, and `wrong.bin` is a snapshot of epoch 11 with a missing row. The
+/// node starts with `11.bin` as its snapshot, and has no database.
 struct Node {
     dir: TempDir,
-    /// Whether `status` is left to assume 1,000 shards without a chain, which is slow.
+    /// Whether to omit `--n-shards 10`. Without a chain, `status` then assumes 1,000 shards, which
+    /// is slow.
     assumes_shards: bool,
 }
 
@@ -49,10 +52,12 @@ impl Node {
         };
         for epoch in 10_u32..14 {
             let mut bytes = fixture_bytes("counted.bin");
+            // These bytes of the header are the epoch.
             bytes[9..13].copy_from_slice(&epoch.to_le_bytes());
             node.write(&format!("{epoch}.bin"), bytes);
         }
-        node.write("sealed.bin", variant(11, Some(100)));
+        let omitted_row = Some(100);
+        node.write("sealed.bin", variant(11, omitted_row));
         let cursor = crate::support::cursor().join(" ");
         node.run(&format!("convert sealed.bin -o wrong.bin {cursor}"))
             .exits(0);
@@ -81,7 +86,7 @@ impl Node {
         fs::read_to_string(self.dir().join(name)).expect("a file")
     }
 
-    /// Replaces the node's snapshot, as a boundary does.
+    /// Makes `file` the node's only snapshot, as if the node had written it in `epoch`.
     fn has(&self, epoch: u32, file: &str) {
         let dir = self.dir().join("db/blob_info_snapshots");
         let _ = fs::remove_dir_all(&dir);
@@ -94,6 +99,7 @@ impl Node {
         command(self.dir(), line.trim_end())
     }
 
+    /// The content digest of `file`.
     fn content(&self, file: &str) -> String {
         self.run(&format!("digest {file}")).text()[..64].to_owned()
     }
@@ -116,6 +122,7 @@ impl Node {
         ))
     }
 
+    /// Runs `status`, asserts the verdict and its exit code, and returns the JSON report.
     #[track_caller]
     fn is(&self, status: &str, options: &str) -> Value {
         let code = match status {
@@ -128,6 +135,7 @@ impl Node {
         report
     }
 
+    /// Runs the script `ops/blob-snapshot-watch` on the snapshots in `dir`.
     fn watch(&self, dir: &str) -> Outcome {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/blob-snapshot-watch");
         run(cleaned(Command::new(script)).current_dir(self.dir()).envs([
@@ -138,7 +146,8 @@ impl Node {
         ]))
     }
 
-    /// A chain of 10 shards in `epoch`, which has certified these files.
+    /// Describes a chain of 10 shards in `epoch`, for [`Self::serve`]. `certified` has the epoch
+    /// and the file name of each certified snapshot.
     fn chain(&self, epoch: u32, certified: &[(u32, &str)]) -> Value {
         let mut chain = json!({ "epoch": epoch, "shards": [10], "certified": [], "blobs": {} });
         for (epoch, file) in certified {
@@ -153,7 +162,7 @@ impl Node {
         chain
     }
 
-    /// Starts the servers, and returns the options that name them.
+    /// Starts a mock full node and aggregator, and returns them with the options that select them.
     fn serve(&self, chain: Value) -> (StandIn, String) {
         let servers = StandIn::start(self.dir(), chain);
         let (rpc, from) = (&servers.url, &servers.aggregator);
@@ -161,6 +170,7 @@ impl Node {
         (servers, options)
     }
 
+    /// Creates the store `peer`, and publishes `file` to it.
     fn publish(&self, file: &str, peer: &str) {
         fs::create_dir(self.dir().join(peer)).expect("created");
         self.run(&format!("publish {file} --to {peer}")).exits(0);
@@ -203,7 +213,7 @@ fn status_agrees_with_certified_snapshot_and_only_reads_the_node() {
 }
 
 #[test]
-fn status_takes_the_number_of_shards_unless_the_chain_has_it() {
+fn status_uses_the_n_shards_option_only_without_a_chain() {
     let node = Node::assuming_shards();
     node.write("reference", format!("11 {}", node.blob_id("11.bin", 10)));
     let text = node.status("--reference reference").exits(1).text();
@@ -265,7 +275,7 @@ fn status_keeps_verdict_if_download_is_wrong() {
 }
 
 #[test]
-fn status_follows_the_epochs_of_the_chain() {
+fn status_verdict_depends_on_the_current_and_certified_epochs() {
     let node = Node::new();
     let (servers, chain) = node.serve(node.chain(11, &[]));
     for (status, epoch, certified) in [
@@ -317,7 +327,7 @@ fn status_tally_distinguishes_no_quorum_from_difference() {
 }
 
 #[test]
-fn status_is_unchecked_if_something_cannot_be_seen() {
+fn status_is_unchecked_if_a_required_input_is_missing_or_unreadable() {
     let node = Node::new();
     node.publish("11.bin", "peer");
     node.write("empty", "");
@@ -482,7 +492,7 @@ fn status_compares_checkpoint_with_certified_snapshot() {
 }
 
 #[test]
-fn status_compares_late_answer_until_epochs_start_again() {
+fn status_compares_a_past_epoch_unless_the_node_has_gone_back() {
     let node = Node::assuming_shards();
     node.write("reference", "");
     node.is("unchecked", "--reference reference");
@@ -559,7 +569,7 @@ fn status_reads_every_column_of_a_reference() {
 }
 
 #[test]
-fn watch_fails_where_it_compared_nothing_or_the_wrong_thing() {
+fn watch_fails_if_the_snapshot_is_missing_wrong_or_behind() {
     const DIR: &str = "db/blob_info_snapshots";
     let node = Node::new();
     let right = format!("11 {}\n", node.content("11.bin"));
@@ -606,7 +616,7 @@ fn status_prints_a_repair_command_that_works() {
 }
 
 #[test]
-fn status_does_not_quote_a_file_that_is_no_reference() {
+fn status_does_not_quote_a_file_that_is_not_a_reference() {
     let node = Node::new();
     node.write(
         "status.env",

@@ -68,7 +68,7 @@ fn record_boundary(dir: &Path, version: FormatVersion) {
 }
 
 #[test]
-fn older_version_for_a_checkpoint_causes_a_warning() {
+fn format_version_option_warns_if_it_drops_a_checkpoints_marks() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);
     for line in [
@@ -85,7 +85,7 @@ fn older_version_for_a_checkpoint_causes_a_warning() {
 }
 
 #[test]
-fn corrupt_boundary_file_causes_a_warning() {
+fn boundary_file_causes_one_warning_if_corrupt() {
     let dir = fixtures();
     fs::write(dir.path().join("checkpoint_epoch_11/BOUNDARY"), "{").expect("written");
     for name in ["check", "create -o out.bin", "digest", "dump"] {
@@ -190,7 +190,7 @@ fn create_writes_version_2_byte_for_byte() {
 }
 
 #[test]
-fn create_takes_the_version_from_boundary_unless_told() {
+fn create_defaults_to_the_version_in_the_boundary_file() {
     let dir = fixtures();
     let create = "create checkpoint_epoch_11 --framing counted";
     record_boundary(dir.path(), FormatVersion::V1);

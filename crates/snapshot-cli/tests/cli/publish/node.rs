@@ -168,7 +168,7 @@ fn publish_config_reads_no_snapshot_unless_the_store_lacks_something() {
 }
 
 #[test]
-fn publish_config_adds_a_failed_list_in_the_next_run() {
+fn publish_config_retries_a_failed_list_in_the_next_run() {
     let node = Node::new();
     node.writes(&right(11));
     let current = fs::read(node.path("db/CURRENT")).expect("a database");
@@ -242,13 +242,13 @@ fn publish_config_rejects_a_store_inside_the_database() {
 }
 
 #[test]
-fn publish_config_says_what_to_do_about_a_missing_store() {
+fn publish_config_suggests_creating_a_missing_store() {
     let outcome = Node::new().run("publish --config node.yaml --to new");
     outcome.refused(3, &["create the directory"]);
 }
 
 #[test]
-fn publish_config_follows_a_boundary_during_the_run() {
+fn publish_config_sends_the_new_snapshot_after_a_concurrent_boundary() {
     let node = Node::new();
     node.writes(&right(11));
     // The command has chosen its snapshot when it opens the catalog, and waits there until this
@@ -284,7 +284,7 @@ fn publish_config_replaces_another_snapshot_of_the_epoch_only_with_force() {
 }
 
 #[test]
-fn publish_config_withdraws_the_snapshots_of_repaired_tables() {
+fn publish_config_withdraws_snapshots_from_before_a_repair() {
     let node = Node::new();
     node.publishes(&wrong(10));
     node.publishes(&wrong(11));
@@ -325,7 +325,7 @@ fn publish_config_sends_no_snapshot_from_before_a_restore() {
 }
 
 #[test]
-fn publish_config_does_not_depend_on_the_clock_of_a_restore() {
+fn publish_config_works_if_the_restore_time_is_in_the_future() {
     let node = Node::new();
     node.restores(&right(11), " --replace-tables");
     let path = node.path("db/TABLES_ORIGIN");
@@ -336,7 +336,7 @@ fn publish_config_does_not_depend_on_the_clock_of_a_restore() {
 }
 
 #[test]
-fn publish_config_withdraws_unnamed_entries_but_not_those_of_another_node() {
+fn publish_config_withdraws_unowned_entries_but_not_another_nodes() {
     let (node, other) = (Node::new(), Node::new());
     other.writes(&right(9));
     let store = node.path("store");
@@ -412,7 +412,7 @@ fn prune_keeps_the_last_list_until_a_snapshot_has_the_marks() {
 }
 
 #[test]
-fn publish_config_has_only_the_restored_snapshot_after_a_lost_disk() {
+fn publish_config_keeps_only_the_restored_snapshot_after_a_lost_disk() {
     let node = Node::new();
     // A wrong row can expire, so a right snapshot says nothing about the earlier ones.
     for snapshot in [wrong(10), right(11), wrong(12)] {
@@ -469,7 +469,7 @@ fn publish_config_uses_the_shards_of_the_network() {
 }
 
 #[test]
-fn publish_config_rejects_what_it_cannot_publish() {
+fn publish_config_rejects_invalid_options_and_snapshots() {
     let node = Node::new();
     for more in [
         "a.bin",
@@ -594,7 +594,7 @@ impl Backup {
 }
 
 #[test]
-fn publish_config_and_status_know_a_restore_after_a_backup_of_its_tables() {
+fn publish_config_and_status_recognize_repaired_tables_from_a_backup() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.writes(&wrong(10));
@@ -616,7 +616,7 @@ fn publish_config_and_status_know_a_restore_after_a_backup_of_its_tables() {
 }
 
 #[test]
-fn publish_config_does_not_take_a_backup_of_a_lost_disk_for_the_restored_tables() {
+fn publish_config_skips_the_restored_snapshot_after_a_rollback_to_a_backup() {
     let node = Node::new();
     let rebuild = |snapshot: &[u8]| {
         fs::remove_dir_all(node.path("db")).expect("removed");
@@ -632,7 +632,7 @@ fn publish_config_does_not_take_a_backup_of_a_lost_disk_for_the_restored_tables(
 }
 
 #[test]
-fn publish_config_rejects_a_kept_snapshot_with_another_cursor() {
+fn publish_config_rejects_a_saved_snapshot_with_another_cursor() {
     let node = Node::new();
     node.restores(&right(11), " --replace-tables");
     let mut other = right(11);

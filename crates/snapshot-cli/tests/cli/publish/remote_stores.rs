@@ -277,7 +277,7 @@ fn errors_hide_secrets_of_mistyped_urls() {
 }
 
 #[test]
-fn bucket_without_bulk_delete_or_usual_conditions_is_pruned() {
+fn prune_works_on_a_bucket_without_bulk_delete_or_standard_if_match() {
     type Quirk = fn(&str) -> Option<Answer>;
     let quirks: [(Quirk, i32); 4] = [
         (|_| Some(answer(501, "")), 0),
@@ -325,7 +325,7 @@ fn bucket_region_header_is_followed() {
 }
 
 #[test]
-fn public_bucket_is_read_unless_the_machine_has_a_role() {
+fn bucket_requests_use_the_instance_role_only_if_it_is_available() {
     let dir = published();
     let role = r#"{"AccessKeyId":"role","SecretAccessKey":"b","Token":"c",
         "Expiration":"2999-01-01T00:00:00Z"}"#;
@@ -448,7 +448,7 @@ fn aws_settings_are_used_or_reported() {
 }
 
 #[test]
-fn aggregator_is_asked_again_after_404() {
+fn fetch_retries_an_aggregator_after_404() {
     let aggregator = Scripted::start(|request| match request.number {
         0..4 => answer(404, ""),
         _ => file(request, &fixture("counted.bin")),
@@ -457,7 +457,7 @@ fn aggregator_is_asked_again_after_404() {
 }
 
 #[test]
-fn silent_mirror_and_bucket_are_given_up_after_two_requests() {
+fn fetch_gives_up_on_a_mirror_or_bucket_after_two_timeouts() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -479,7 +479,7 @@ fn silent_mirror_and_bucket_are_given_up_after_two_requests() {
 }
 
 #[test]
-fn publisher_reports_the_failure_that_spent_a_token() {
+fn publish_reports_the_failure_that_used_up_a_single_use_token() {
     let dir = published();
     let publisher = Scripted::start(|request| match request.number {
         0 => answer(504, "storage nodes are slow"),

@@ -141,7 +141,7 @@ fn assert_page_names_every_member(printed: &BTreeMap<String, Members>) {
 }
 
 #[test]
-fn the_listing_has_every_member_and_exit_code() {
+fn json_fields_and_exit_codes_match_the_listing() {
     let (printed, codes) = &run_all();
     let mut listing = String::new();
     for (section, members) in printed {
@@ -442,7 +442,7 @@ fn unprinted(printed: &Members, documented: &Members) -> Vec<String> {
 }
 
 #[test]
-fn an_error_is_told_on_one_line() {
+fn json_error_message_is_a_single_line() {
     let file = fixture("sealed.bin").display().to_string();
     let below_file = format!("{file}/db");
     for (args, code) in [

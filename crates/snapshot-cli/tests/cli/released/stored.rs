@@ -50,7 +50,7 @@ fn directories<'a>(all: &'a [(String, TempDir)], begin: &str) -> Vec<(&'a str, P
 }
 
 #[test]
-fn snapshot_files_and_chunks() {
+fn stored_snapshots_are_valid_and_their_chunks_can_be_joined() {
     for (commit, dir) in stored() {
         for file in ["sealed.bin", "counted.bin"] {
             let path = dir.path().join(file);
@@ -69,7 +69,7 @@ fn snapshot_files_and_chunks() {
 }
 
 #[test]
-fn checkpoints_of_the_hook_with_the_event_cursor_that_they_record() {
+fn stored_checkpoints_are_read_with_their_event_cursor() {
     // No directory of the hook was recorded for release 0.4.0.
     let mut releases = stored();
     releases.retain(|(commit, _)| commit != "2cb26754");
@@ -90,7 +90,7 @@ fn checkpoints_of_the_hook_with_the_event_cursor_that_they_record() {
 }
 
 #[test]
-fn restored_databases() {
+fn stored_restored_databases_pass_check() {
     for (commit, dir) in directories(&stored(), "restored") {
         let db = dir.join("db");
         run(blob_snapshot()
@@ -103,7 +103,7 @@ fn restored_databases() {
 }
 
 #[test]
-fn no_restore_that_was_interrupted_is_taken_for_whole() {
+fn stored_interrupted_restore_is_reported_as_incomplete() {
     let mut marked = 0;
     for (commit, dir) in directories(&stored(), "interrupted") {
         let db = dir.join("db");
@@ -135,7 +135,7 @@ fn no_restore_that_was_interrupted_is_taken_for_whole() {
 }
 
 #[test]
-fn the_same_restore_finishes_each_that_was_interrupted() {
+fn stored_interrupted_restore_is_finished_by_a_rerun() {
     for (commit, dir) in directories(&stored(), "interrupted") {
         let db = dir.join("db");
         let mut restore = blob_snapshot();
@@ -153,7 +153,7 @@ fn the_same_restore_finishes_each_that_was_interrupted() {
 }
 
 #[test]
-fn a_fetch_that_was_interrupted_goes_on() {
+fn stored_interrupted_fetch_is_resumed() {
     let mut resumed = 0;
     for (commit, dir) in stored() {
         if !dir.path().join("fetched.bin.part").exists() {
@@ -193,7 +193,7 @@ fn stored_by(release: &str) -> TempDir {
 
 /// Since release 0.11.0, a repair records in the manifest that the operator has accepted a gap.
 #[test]
-fn stored_repair_of_a_gap_in_the_wal_lets_the_node_start() {
+fn stored_repair_of_a_wal_gap_passes_check_until_the_wal_changes() {
     let dir = stored_by("6e3fddda");
     command(dir.path(), "check repaired-gap/db --files").exits(0);
 
@@ -346,7 +346,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn stored_store_is_a_peer_with_its_list() {
+    fn stored_store_provides_snapshot_and_list_to_bootstrap() {
         let dir = stored_by(RELEASE);
         command(dir.path(), "bootstrap --peer store --db new").exits(0);
         let v2 = fixture("counted-v2.bin");
@@ -442,7 +442,7 @@ mod since_release_0_4 {
     }
 
     #[test]
-    fn stored_store_is_a_peer_with_its_list() {
+    fn stored_store_provides_snapshot_and_list_to_bootstrap() {
         for dir in RELEASES.map(stored_by) {
             command(dir.path(), "bootstrap --peer store --db new").exits(0);
             let compare = format!("digest new {}", fixture("counted-v2.bin").display());

@@ -205,7 +205,7 @@ impl Site {
 }
 
 #[test]
-fn recovery_runs_every_check_in_both_commands() {
+fn restore_and_bootstrap_run_every_check_before_the_switch() {
     let probe = Command::new("unshare")
         .args([
             "--mount",
@@ -313,7 +313,7 @@ fn bootstrap_rejects_a_relative_storage_path_without_db() {
 }
 
 #[test]
-fn bootstrap_checks_the_age_with_any_proof() {
+fn bootstrap_rejects_an_expired_snapshot_despite_an_expected_blob_id() {
     let site = Site::new(&Situation {
         epochs: [6, 8, 8],
         ..NEW
@@ -418,7 +418,7 @@ fn restore_verifies_chunks_of_version_2() {
 }
 
 #[test]
-fn repair_of_a_wrong_file_over_right_tables_is_recorded() {
+fn repair_invalidates_a_wrong_snapshot_even_if_the_tables_are_correct() {
     let site = Site::new(&NEW);
     let db = site.path().join("db");
     site.run("", &format!("{} --db db", COMMANDS[1])).exits(0);

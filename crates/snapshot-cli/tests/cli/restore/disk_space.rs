@@ -67,7 +67,7 @@ fn dry_run_without_enough_space_does_not_warn_of_marks() {
 }
 
 #[test]
-fn dry_run_under_a_running_node_does_not_warn_of_marks() {
+fn dry_run_on_a_running_node_does_not_warn_of_marks() {
     let host = stopped_node();
     let _node = host.open("db");
 

@@ -197,7 +197,7 @@ fn restore_reports_a_renamed_snapshot() {
 }
 
 #[test]
-fn restore_says_that_a_renamed_checkpoint_takes_disk_space() {
+fn restore_reports_that_a_renamed_checkpoint_takes_disk_space() {
     let dir = snapshots();
     command(dir.path(), "restore v1.bin --db db").exits(0);
     checkpoint(&dir.path().join("db/blob_info_snapshots"));

@@ -25,7 +25,7 @@ fn blob_id(dir: &Path, name: &str) -> String {
 }
 
 #[test]
-fn an_expected_blob_id_is_restored_from_any_source() {
+fn restore_accepts_the_expected_blob_id_for_every_kind_of_input() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
@@ -54,7 +54,7 @@ fn an_expected_blob_id_is_restored_from_any_source() {
 }
 
 #[test]
-fn the_disk_of_the_output_is_taken_if_no_temporary_directory_can_be_written() {
+fn restore_and_create_work_without_a_writable_temporary_directory() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
@@ -79,7 +79,7 @@ fn the_disk_of_the_output_is_taken_if_no_temporary_directory_can_be_written() {
 }
 
 #[test]
-fn nothing_is_made_of_a_snapshot_that_is_not_proven() {
+fn restore_creates_nothing_if_the_blob_id_or_certificate_check_fails() {
     let dir = temp_dir();
     let dir = dir.path();
     attested(dir);
@@ -105,7 +105,7 @@ fn nothing_is_made_of_a_snapshot_that_is_not_proven() {
 }
 
 #[test]
-fn what_shows_no_origin_is_warned_of() {
+fn restore_warns_if_the_snapshot_is_not_authenticated() {
     let dir = temp_dir();
     fs::copy(fixture("counted.bin"), dir.path().join("c.bin")).expect("copied");
     let digest = command(dir.path(), "digest c.bin").exits(0).text();
@@ -135,7 +135,7 @@ fn what_shows_no_origin_is_warned_of() {
 }
 
 #[test]
-fn restore_installs_nothing_of_a_file_that_changes_after_its_proof() {
+fn restore_installs_nothing_if_the_file_changes_after_verification() {
     let dir = temp_dir();
     let dir = dir.path();
     let bytes = test_support::rows::snapshot(Epoch(9), 100);

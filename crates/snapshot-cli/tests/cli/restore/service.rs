@@ -189,7 +189,7 @@ fn bootstrap_keeps_a_leftover_download_only_if_it_is_the_restored_file() {
 }
 
 #[test]
-fn restore_that_changes_nothing_leaves_the_kept_snapshot() {
+fn restore_keeps_the_saved_snapshot_if_no_table_changes() {
     let dir = with_snapshot();
     let read = |name: &str| fs::read(dir.path().join(name)).expect("read");
     let convert = format!(

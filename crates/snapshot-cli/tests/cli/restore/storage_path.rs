@@ -23,7 +23,7 @@ fn last_line(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn storage_path_that_differs_is_named_in_place_of_the_start() {
+fn bootstrap_elsewhere_names_storage_path_and_does_not_suggest_a_start() {
     for exists in [true, false] {
         let host = Host::new(2);
         if exists {

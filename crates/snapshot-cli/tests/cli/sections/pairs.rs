@@ -29,9 +29,9 @@ pub(super) enum Place {
     Variant(usize),
 }
 
-/// A sample with one pair for each field that the product sees changing, or one for each byte of
-/// that field in a full sweep. A change that the product overlooks has no field, and so is in the
-/// sample too.
+/// Returns one pair for each changed field, as the libraries report it. A full sweep, which is the
+/// exhaustive mode of the tests, gets one pair for each byte of that field. Changes that the
+/// libraries overlook form a separate class, so they are sampled too.
 pub(super) fn pairs() -> Vec<Pair> {
     // A full sweep takes minutes, and a build without RocksDB would only repeat it.
     let is_full = sweep::is_full() && cfg!(feature = "database");
@@ -140,17 +140,17 @@ fn with_changed_bytes(vector: &Vector, bytes: &Range<usize>, place: Place) -> Ve
     bytes.clone().enumerate().filter_map(pair).collect()
 }
 
-/// The variant and length of `value`, with as many bytes of `own` as fit. If one variant only
-/// appends fields to the other, all their shared fields are then equal.
-fn overlaid(value: &[u8], own: &[u8]) -> Vec<u8> {
+/// Returns `value` with the bytes after its variant overwritten by `original`, as far as both
+/// reach. If one variant only appends fields to the other, all their shared fields are then equal.
+fn overlaid(value: &[u8], original: &[u8]) -> Vec<u8> {
     let mut value = value.to_vec();
-    let shared = value.len().min(own.len());
-    value[1..shared].copy_from_slice(&own[1..shared]);
+    let shared = value.len().min(original.len());
+    value[1..shared].copy_from_slice(&original[1..shared]);
     value
 }
 
 impl Pair {
-    /// The pairs of one class differ in the same fields, as the libraries see them.
+    /// A key that is equal for pairs that differ in the same fields, as the libraries report them.
     fn class(&self) -> String {
         let (Place::Key(index) | Place::Value(index) | Place::Variant(index)) = self.place else {
             let [a, b] = [&self.a, &self.b].map(|vector| header_of(vector).fields());

@@ -1,4 +1,5 @@
-//! The accepted golden vectors, and their sections.
+//! Loads the valid snapshots in `golden-vectors/v*/accept`, and locates their sections. A section
+//! holds the rows of one table.
 //!
 //! The sections are found by the grammar in `docs/format.md` alone. This module knows neither their
 //! number nor their names, so it cannot overlook the same section as the product.
@@ -52,6 +53,7 @@ impl Vector {
             .expect("a counted vector with rows in every section")
     }
 
+    /// All accepted vectors of `version`, including chunks of split snapshots.
     pub(super) fn with_chunks(version: FormatVersion) -> Vec<Self> {
         let directory = test_support::golden::path(&format!("v{version}/accept"));
         names(&directory)
@@ -104,7 +106,7 @@ impl Vector {
         rows
     }
 
-    /// The first byte of a value is its variant.
+    /// The enum variant of the row's value, which is the value's first byte.
     pub(super) fn variant(&self, row: &VectorRow) -> u8 {
         self.bytes[row.value.start]
     }
@@ -198,6 +200,7 @@ impl Cursor<'_> {
             return (0..self.number(COUNT_LEN)).map(|_| self.row()).collect();
         }
 
+        // In the sealed framing, the byte 1 precedes each row, and the count comes last.
         let mut rows = Vec::new();
         while self.number(1) == 1 {
             rows.push(self.row());

@@ -56,7 +56,7 @@ fn bootstrap(host: &Host, options: &str) -> Outcome {
 }
 
 #[test]
-fn container_guess_refuses_no_healthy_layout() {
+fn container_detection_accepts_every_healthy_layout() {
     let any = &[Disk::Running, Disk::Empty, Disk::Missing][..];
     let layouts = [
         (
@@ -192,7 +192,7 @@ fn container_path_gets_a_warning_until_a_node_starts_there() {
 }
 
 #[test]
-fn container_is_mentioned_without_a_sign_only_for_a_path_that_never_existed() {
+fn container_hint_needs_evidence_unless_the_storage_path_never_existed() {
     let mut host = Host::new(2);
     let config = configure(&host, NODE_FILE, "opt/walrus/config", "db");
     let outcome = status(&host, &config).refused(3, &["in a container"]);

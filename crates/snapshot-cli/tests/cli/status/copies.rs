@@ -48,7 +48,7 @@ fn status_stops_warning_of_a_replaced_snapshot_when_a_later_one_is_compared() {
 }
 
 #[test]
-fn status_takes_a_renamed_snapshot_for_a_restore_if_it_cannot_see_the_database() {
+fn status_infers_a_restore_from_a_renamed_snapshot_without_a_database() {
     let node = differing_node();
     node.has(11, "11.bin");
     node.write(

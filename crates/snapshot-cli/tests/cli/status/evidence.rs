@@ -75,7 +75,7 @@ fn status_follows_the_majority_of_peers() {
 }
 
 #[test]
-fn status_remembers_a_claim_across_a_failed_read_of_its_own_snapshot() {
+fn status_remembers_the_reference_after_a_failed_snapshot_read() {
     let node = Node::new();
     node.write("reference", format!("11 {WRONG}"));
     node.is("differs", "--reference reference");
@@ -103,7 +103,7 @@ fn status_remembers_a_peer_if_its_own_snapshot_is_written_again() {
 }
 
 #[test]
-fn status_names_the_reference_if_the_node_wins_among_its_peers() {
+fn status_differs_from_the_reference_even_if_most_peers_agree() {
     let node = Node::new();
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
         node.publish(file, peer);
@@ -160,7 +160,7 @@ fn status_warns_of_snapshots_whose_database_is_gone() {
 }
 
 #[test]
-fn status_does_not_guess_without_the_header() {
+fn status_is_unchecked_if_a_peers_snapshot_header_is_unavailable() {
     let node = Node::new();
     node.publish("wrong.bin", "peer");
     fs::rename(node.dir().join("peer/11"), node.dir().join("aside")).expect("renamed");
@@ -171,7 +171,7 @@ fn status_does_not_guess_without_the_header() {
 }
 
 #[test]
-fn status_takes_buckets_of_two_services_for_two_peers() {
+fn status_counts_s3_and_gcs_buckets_of_the_same_name_as_two_peers() {
     let node = Node::new();
     let server = Scripted::start(|_| answer(403, ""));
     let key = json!({
@@ -271,7 +271,7 @@ fn status_keeps_differs_while_a_source_fails() {
 }
 
 #[test]
-fn status_neither_agrees_nor_differs_because_a_source_fails() {
+fn status_is_unchecked_if_the_deciding_peer_fails() {
     let node = Node::new();
     node.publish("11.bin", "b");
     node.publish("wrong.bin", "liar");
@@ -313,7 +313,7 @@ fn status_asks_peers_in_parallel_and_names_the_one_that_fails() {
 }
 
 #[test]
-fn status_warns_of_a_peer_over_plain_http_and_prints_no_repair_toward_it() {
+fn status_warns_of_a_plain_http_peer_and_prints_no_repair() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     node.publish("11.bin", "store");
@@ -334,7 +334,7 @@ fn status_warns_of_a_peer_over_plain_http_and_prints_no_repair_toward_it() {
 }
 
 #[test]
-fn status_does_not_differ_by_framing_without_the_rows() {
+fn status_is_unchecked_if_framings_differ_and_rows_are_not_compared() {
     let node = Node::new();
     node.run("convert 11.bin --without-digest -o same-rows.bin")
         .exits(0);
@@ -424,7 +424,7 @@ fn status_ignores_a_peer_with_more_shards_than_the_network() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_does_not_differ_by_a_format_version_that_the_catalog_states() {
+fn status_is_unchecked_if_a_catalog_lists_another_format_version() {
     let (node, peer) = (Node::new(), Node::new());
     let v2 = fs::read(crate::support::fixture("counted-v2.bin")).expect("a fixture");
     fs::write(peer.dir().join("v2.bin"), v2).expect("written");
@@ -465,7 +465,7 @@ fn status_without_a_winner_gives_only_advice_that_applies() {
 }
 
 #[test]
-fn status_forgets_the_format_version_that_a_peer_states_once_the_chain_certifies() {
+fn status_ignores_a_peers_format_version_after_certification() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     fs::create_dir(node.dir().join("liar")).expect("created");
@@ -509,7 +509,7 @@ fn watch_rejects_a_state_directory_in_the_database() {
 }
 
 #[test]
-fn status_prefers_a_trusted_full_node_to_an_earlier_plain_one() {
+fn status_prefers_a_trusted_full_node_to_plain_http() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let (_trusted, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
@@ -522,7 +522,7 @@ fn status_prefers_a_trusted_full_node_to_an_earlier_plain_one() {
 }
 
 #[test]
-fn status_plans_no_recovery_on_a_plain_full_node_if_the_trusted_one_fails() {
+fn status_prints_no_repair_if_only_a_plain_http_full_node_answers() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));

@@ -27,7 +27,7 @@ fn run_on(host_name: &str, node: &Node, line: &str) -> Outcome {
 }
 
 #[test]
-fn installation_has_one_identity_however_it_is_named() {
+fn default_installation_behaves_the_same_with_explicit_options() {
     let probe = Command::new("unshare")
         .args(["-rmu", "test", "-d", "/opt"])
         .status();
@@ -95,7 +95,7 @@ fn installation_has_one_identity_however_it_is_named() {
 }
 
 #[test]
-fn status_judges_the_database_above_linked_snapshots() {
+fn status_finds_the_database_through_a_symlinked_snapshot_directory() {
     for (database, code) in [("healthy", 0), ("behind", 1)] {
         let host = Host::new(2);
         host.unpack(database, "db");

@@ -108,7 +108,7 @@ fn reference_accepts_the_listing_of_a_store() {
 }
 
 #[test]
-fn reference_line_that_was_removed_is_called_remembered_until_it_is_cleared() {
+fn reference_line_is_remembered_after_removal_until_it_is_corrected() {
     let node = Node::new();
     let verdict = || node.status(REFERENCE).exits(1).text();
     node.write("reference", format!("11 {WRONG}"));
@@ -156,7 +156,7 @@ fn reference_accepts_the_sha256_of_the_file_even_after_its_deletion() {
 }
 
 #[test]
-fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_on_them() {
+fn reference_rejects_an_ambiguous_epoch_only_if_it_affects_the_verdict() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (text, verdict) in [
@@ -184,7 +184,7 @@ fn reference_line_with_several_numbers_is_an_error_only_if_the_verdict_depends_o
 }
 
 #[test]
-fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
+fn reference_uses_the_labeled_epoch_or_rejects_the_line() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (text, verdict) in [
@@ -240,7 +240,7 @@ fn reference_line_that_names_its_epoch_is_read_by_it_or_rejected() {
 }
 
 #[test]
-fn reference_line_is_not_filed_under_a_guessed_epoch() {
+fn reference_never_guesses_the_epoch_of_a_line() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (heading, line, verdict) in [
@@ -281,7 +281,7 @@ fn reference_line_is_not_filed_under_a_guessed_epoch() {
 }
 
 #[test]
-fn reference_line_keeps_its_epoch_when_the_node_reaches_its_other_number() {
+fn reference_line_with_two_numbers_keeps_its_epoch_as_the_node_advances() {
     let node = Node::new();
     node.write("reference", format!("11 {} 12 Dec", node.content(OWN)));
     node.is("agrees", REFERENCE);

@@ -77,7 +77,7 @@ fn peers_file_is_replaced_by_the_option_and_named_if_missing() {
 }
 
 #[test]
-fn peers_file_that_cannot_be_trusted_is_refused() {
+fn peers_file_is_rejected_if_invalid_or_world_writable() {
     let node = node_with_peers();
     let path = node.dir().join(FILE);
     node.is("agrees", "--textfile node.prom");
@@ -104,7 +104,7 @@ fn peers_file_that_cannot_be_trusted_is_refused() {
 }
 
 #[test]
-fn peers_file_of_a_stranger_is_refused_only_in_a_public_directory() {
+fn peers_file_of_another_user_is_rejected_in_a_world_writable_directory() {
     let node = node_with_peers();
     set_mode(&node, ".", 0o1777);
     node.is("agrees", "");
@@ -118,7 +118,7 @@ fn peers_file_of_a_stranger_is_refused_only_in_a_public_directory() {
 }
 
 #[test]
-fn peers_file_shortens_advice_unless_it_needs_particular_peers() {
+fn peers_file_lets_advice_omit_peer_options_unless_a_peer_is_unusable() {
     let node = node_with_peers();
     node.has(11, "wrong.bin");
     let repair = node.is("differs", "")["repair"].to_string();
@@ -142,7 +142,7 @@ fn peers_file_shortens_advice_unless_it_needs_particular_peers() {
 }
 
 #[test]
-fn peers_file_is_not_read_before_the_start_of_a_healthy_node() {
+fn peers_file_is_not_read_by_bootstrap_if_absent_on_a_healthy_node() {
     let node = node_with_peers();
     let line = format!("{BOOTSTRAP} --if-absent --json");
     let created = node.run(&line).exits(0).json();
@@ -153,7 +153,7 @@ fn peers_file_is_not_read_before_the_start_of_a_healthy_node() {
 }
 
 #[test]
-fn peers_file_that_is_refused_counts_as_peers_that_fail() {
+fn peers_file_error_is_treated_like_failing_peers() {
     let node = node_with_peers();
     let typo = "b\nc\nd Blue Harbor\n";
     node.write(FILE, typo);
@@ -191,7 +191,7 @@ fn peers_file_that_is_refused_counts_as_peers_that_fail() {
 }
 
 #[test]
-fn peers_file_line_without_scheme_gets_the_hint_and_secrecy_of_the_option() {
+fn peers_file_url_without_scheme_gets_a_hint_that_hides_secrets() {
     let node = node_with_peers();
     for (value, hint) in [
         ("localhost:1", "use http://localhost:1"),

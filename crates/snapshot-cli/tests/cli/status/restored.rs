@@ -105,7 +105,7 @@ fn status_keeps_differs_after_a_wrong_restore_until_a_later_epoch_is_compared() 
 }
 
 #[test]
-fn status_is_pending_after_a_right_restore_in_any_form() {
+fn status_is_pending_after_a_correct_restore_from_any_file_format() {
     for file in [
         "11.bin",
         "other-framing.bin",
@@ -141,7 +141,7 @@ fn status_is_pending_after_a_right_restore_in_any_form() {
 }
 
 #[test]
-fn status_is_pending_after_a_right_restore_through_a_pipe() {
+fn status_is_pending_after_a_correct_restore_through_a_pipe() {
     for file in ["11.bin", "v2.bin"] {
         let node = Node::restored_through_pipe(file);
         node.publish("v2.bin", "newer");
@@ -153,7 +153,7 @@ fn status_is_pending_after_a_right_restore_through_a_pipe() {
 }
 
 #[test]
-fn status_is_pending_after_a_restore_of_an_older_epoch_that_peers_have_or_have_pruned() {
+fn status_is_pending_after_restoring_an_older_epoch_even_if_pruned() {
     let node = Node::before_restore();
     for peer in ["b", "c"] {
         node.run(&format!("publish 12.bin --to {peer}")).exits(0);
@@ -171,7 +171,7 @@ fn status_is_pending_after_a_restore_of_an_older_epoch_that_peers_have_or_have_p
 }
 
 #[test]
-fn status_judges_the_restore_record_of_an_earlier_release_only_with_its_file() {
+fn status_compares_a_legacy_restore_only_if_its_snapshot_was_saved() {
     for (file, verdict) in [
         ("11.bin", "pending"),
         ("v2.bin", "pending"),
@@ -191,7 +191,7 @@ fn status_judges_the_restore_record_of_an_earlier_release_only_with_its_file() {
 }
 
 #[test]
-fn status_does_not_take_another_file_for_the_restored_snapshot() {
+fn status_keeps_its_verdict_if_the_restored_snapshot_is_overwritten() {
     for (restored, other, verdict) in [
         ("11.bin", "wrong.bin", "pending"),
         ("wrong.bin", "11.bin", "differs"),
@@ -222,7 +222,7 @@ fn status_compares_a_restore_through_a_pipe_with_the_content_digest_in_a_catalog
 }
 
 #[test]
-fn status_does_not_take_a_sha256_for_other_rows_after_a_restore_through_a_pipe() {
+fn status_is_pending_with_a_sha256_reference_after_a_piped_restore() {
     let node = Node::restored_through_pipe("11.bin");
     let sha256 = run(Command::new("sha256sum").arg(node.dir().join("11.bin"))).text();
     node.write("reference", format!("11 {}", &sha256[..64]));

@@ -17,7 +17,7 @@ fn verdict(metrics: &str) -> &str {
 }
 
 #[test]
-fn textfile_has_no_old_success_during_a_run_and_the_verdict_before_the_download() {
+fn textfile_clears_old_success_and_is_updated_before_the_download() {
     let node = Node::new();
     node.publish("11.bin", "store");
     node.is("agrees", "--peer store --textfile node.prom");
@@ -44,7 +44,7 @@ fn textfile_has_no_old_success_during_a_run_and_the_verdict_before_the_download(
 }
 
 #[test]
-fn textfile_loses_its_success_after_an_invalid_command_line() {
+fn textfile_reports_unchecked_after_an_invalid_command_line() {
     let node = Node::new();
     node.publish("11.bin", "store");
     for invalid in [
@@ -113,7 +113,7 @@ fn textfiles_of_two_nodes_have_distinct_series() {
 }
 
 #[test]
-fn textfile_says_whether_a_lost_disk_could_be_recovered() {
+fn textfile_reports_whether_a_lost_disk_could_be_recovered() {
     let node = node_of_version_2();
     node.has(12, "12.bin");
     for (file, peer) in [("12.bin", "b"), ("12.bin", "c"), ("10.bin", "retired")] {

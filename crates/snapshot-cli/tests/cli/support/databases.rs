@@ -1,4 +1,4 @@
-//! Databases that tests make.
+//! Helpers that create and open RocksDB databases for tests.
 
 use std::path::{Path, PathBuf};
 
@@ -13,12 +13,13 @@ use snapshot_store::{Db, options};
 
 use crate::support::unpack;
 
-/// Makes an empty database with the column families of `families`.
+/// Like [`try_database`], but panics on failure.
 pub(crate) fn make_database(path: &Path, families: &[ColumnFamily]) -> Db {
     try_database(path, families).expect("a database")
 }
 
-/// Opens all column families for writing as a node does, and creates those of `families`.
+/// Opens a database for writing, as a node does. Creates the database and any of `families` that
+/// are missing.
 pub(crate) fn try_database(path: &Path, families: &[ColumnFamily]) -> Result<Db, String> {
     let failures = MergeFailures::new();
     let mut options = db_options();
@@ -27,13 +28,16 @@ pub(crate) fn try_database(path: &Path, families: &[ColumnFamily]) -> Result<Db,
     let descriptors = families.iter().map(|family| {
         ColumnFamilyDescriptor::new(family.name(), options::writer_options(*family, &failures))
     });
-    let others = Db::list_cf(&Options::default(), path).unwrap_or_default();
-    let others = others.into_iter().filter(|name| {
+
+    // RocksDB requires a writer to open every existing column family.
+    let existing = Db::list_cf(&Options::default(), path).unwrap_or_default();
+    let other_names = existing.into_iter().filter(|name| {
         let is_wanted = |family: &ColumnFamily| family.name() == name;
         name != "default" && !families.iter().any(is_wanted)
     });
-    let others = others.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-    let descriptors = descriptors.chain(others);
+    let other_descriptors =
+        other_names.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
+    let descriptors = descriptors.chain(other_descriptors);
     Ok(Db::open_cf_descriptors(&options, path, descriptors)?)
 }
 
@@ -42,7 +46,7 @@ pub(crate) fn tables() -> [ColumnFamily; 3] {
     Table::ALL.map(ColumnFamily::from)
 }
 
-/// Makes a database with `rows` rows in `per_object_blob_info`, closed and in SST files.
+/// Creates a database with `rows` rows in `per_object_blob_info`, flushes it and closes it.
 pub(crate) fn make_large_database(path: &Path, rows: u64) {
     let db = make_database(path, &tables());
     let family = db

@@ -1,4 +1,5 @@
-//! A host with the databases that a real node wrote at the start of epoch 6, and with one peer.
+//! A temporary directory that simulates a node's host, with one peer. Its databases and snapshots
+//! come from the fixtures of a real Walrus node, around the boundary of epoch 6.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -21,16 +22,18 @@ use crate::outputs::unwritable::{as_nobody, set_mode};
 pub(crate) const CHECKPOINT: &str = "db/blob_info_snapshots/checkpoint_epoch_6";
 pub(crate) const SNAPSHOT: &str = "db/blob_info_snapshots/snapshot_epoch_6.bin";
 
-/// A directory with `node.yaml`, whose storage path is `db`. The peer's snapshot is in `peer.bin`,
-/// in the store `peer`, and in the file `reference`.
+/// A directory with `node.yaml`, whose storage path is `db`, and an empty `store`. Paths in fields
+/// and arguments are relative to this directory.
 pub(crate) struct Host {
     /// The format version that the network writes.
     pub(crate) version: u32,
     /// The database or checkpoint to read.
     pub(crate) database: &'static str,
+    /// The directory with the node's snapshots.
     pub(crate) snapshots: &'static str,
-    /// The database of the node, while it runs.
+    /// Holds the database open, to simulate a running node.
     pub(crate) running: Option<Db>,
+    /// Whether [`Self::deny_access_to_database`] was called.
     is_denied: bool,
     dir: TempDir,
 }
@@ -40,6 +43,8 @@ pub(crate) fn real_fixture(name: &str) -> PathBuf {
 }
 
 impl Host {
+    /// Creates a host with a peer, but no database yet. The peer's snapshot is in `peer.bin` and in
+    /// the store `peer`, and its digests are in the file `reference`.
     pub(crate) fn new(version: u32) -> Self {
         let host = Self::without_peer(version);
         host.copy_snapshot_to("peer.bin");
@@ -99,6 +104,7 @@ impl Host {
             .args(words(&with_ten_shards(line))))
     }
 
+    /// Unpacks the database in the fixture `<name>.tar.zst` as the directory `to`.
     pub(crate) fn unpack(&self, name: &str, to: &str) {
         let unpacked = temp_dir();
         test_support::unpack(&real_fixture(&format!("{name}.tar.zst")), unpacked.path());
@@ -110,6 +116,7 @@ impl Host {
         copy_files(&self.path(from), &self.path(to));
     }
 
+    /// Copies the correct snapshot of epoch 6, in the network's format version.
     pub(crate) fn copy_snapshot_to(&self, to: &str) {
         let name = if self.version == 1 {
             "snapshot.bin"
@@ -119,6 +126,7 @@ impl Host {
         fs::copy(real_fixture(name), self.new_path(to)).expect("copied");
     }
 
+    /// Like [`Self::path`], but creates the parent directories.
     fn new_path(&self, name: &str) -> PathBuf {
         let path = self.path(name);
         fs::create_dir_all(path.parent().expect("the host")).expect("created");
@@ -143,6 +151,7 @@ impl Host {
             .expect("taken");
     }
 
+    /// Writes the `BOUNDARY` file, which records a checkpoint's epoch, event and format version.
     pub(crate) fn write_boundary(&self, checkpoint: &str, version: u32) {
         let snapshot = SnapshotReader::open(&real_fixture("snapshot.bin")).expect("a snapshot");
         let cursor = snapshot.header().event_cursor();
@@ -161,7 +170,8 @@ impl Host {
         names.rfind(|name| name.ends_with(".log")).expect("a log")
     }
 
-    /// Appends the header of a record of 100 bytes, and only three of those bytes.
+    /// Simulates a torn write: appends a WAL record header that announces 100 bytes, followed by
+    /// only 3 bytes.
     pub(crate) fn tear_wal(&self, db: &str) {
         let path = self.path(db).join(self.newest_log());
         let log = File::options().create(true).append(true).open(path);
@@ -199,7 +209,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        // The directory must be listed to be removed.
+        // Removing the directory requires permission to list it.
         if self.is_denied {
             set_mode(&self.path("db"), 0o755);
         }

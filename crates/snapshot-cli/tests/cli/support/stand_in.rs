@@ -1,4 +1,7 @@
-//! Runs `tools/stand_in.py`: a Sui full node and a Walrus aggregator on loopback.
+//! Runs `tools/stand_in.py`, which mocks a Sui full node and a Walrus aggregator on loopback.
+//!
+//! A JSON *description* specifies the state of the chain and the blobs to serve. The script
+//! documents its fields.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -7,20 +10,25 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
+/// The two mock servers, which stop when this value is dropped.
 pub(crate) struct StandIn {
+    /// The URL of the full node.
     pub(crate) url: String,
+    /// The URL of the aggregator.
     pub(crate) aggregator: String,
-    description: PathBuf,
+    /// The servers read this file again for each request.
+    description_file: PathBuf,
     child: Child,
 }
 
 impl StandIn {
-    /// Starts the servers in `dir`, which the paths of blobs are relative to.
+    /// Starts the servers. The paths of blobs in `description` are relative to `dir`.
     #[expect(clippy::needless_pass_by_value, reason = "callers pass `json!`")]
     pub(crate) fn start(dir: &Path, description: Value) -> Self {
         let file = tempfile::NamedTempFile::with_prefix_in("chain", dir).expect("a file");
         let (_, path) = file.keep().expect("kept");
         fs::write(&path, description.to_string()).expect("written");
+
         let mut child = Command::new("python3")
             .arg("-B")
             .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/stand_in.py"))
@@ -30,6 +38,7 @@ impl StandIn {
             .stdout(Stdio::piped())
             .spawn()
             .expect("python3 is installed");
+
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped"))
             .read_line(&mut line)
@@ -38,7 +47,7 @@ impl StandIn {
         Self {
             url: url.to_owned(),
             aggregator: aggregator.to_owned(),
-            description: path,
+            description_file: path,
             child,
         }
     }
@@ -46,7 +55,7 @@ impl StandIn {
     /// Replaces the state of the chain.
     #[expect(clippy::needless_pass_by_value, reason = "callers pass `json!`")]
     pub(crate) fn describe(&self, description: Value) {
-        fs::write(&self.description, description.to_string()).expect("written");
+        fs::write(&self.description_file, description.to_string()).expect("written");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Stores with one certified snapshot, which the binary publishes.
+//! Builds stores with one certified snapshot, by running `attest`, `certify` and `publish`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,7 +11,7 @@ use test_support::server::Files;
 
 use crate::support::{command, names, temp_dir};
 
-/// A snapshot for 100 shards, and its proofs.
+/// A generated snapshot, with its blob ID for 100 shards and the committee that certified it.
 pub(crate) struct Made {
     pub(crate) bytes: Vec<u8>,
     pub(crate) blob_id: BlobId,
@@ -20,12 +20,13 @@ pub(crate) struct Made {
     pub(crate) files: Files,
 }
 
-/// A snapshot of several pieces.
+/// A snapshot that is large enough to be downloaded in several pieces. It is built only once.
 pub(crate) fn made() -> &'static Made {
     static MADE: OnceLock<Made> = OnceLock::new();
     MADE.get_or_init(|| make(9, 90_000))
 }
 
+/// Generates a snapshot, certifies it with a committee of one member, and publishes it.
 pub(crate) fn make(epoch: u32, rows: u32) -> Made {
     let dir = temp_dir();
     let path = |name: &str| dir.path().join(name);

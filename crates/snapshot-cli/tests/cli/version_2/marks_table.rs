@@ -216,7 +216,7 @@ fn dump_filters_marks() {
 }
 
 #[test]
-fn marks_of_a_version_1_file_are_an_error() {
+fn table_option_rejects_invalid_blobs_for_a_version_1_file() {
     let (dir, _) = prepared();
     let get = format!("get v1.bin --blob-id {EXTRA}");
     for line in [
@@ -308,7 +308,7 @@ fn database_is_compared_in_version_2_without_an_option() {
 }
 
 #[test]
-fn different_versions_are_not_reported_as_different_rows() {
+fn comparisons_do_not_report_different_versions_as_different_rows() {
     let (dir, _) = prepared();
     fs::copy(dir.path().join("v2.bin"), dir.path().join("copy.bin")).expect("copied");
     let versions = "the format versions differ (version 1: v1.bin; version 2: v2.bin, copy.bin)";
@@ -336,7 +336,7 @@ fn different_versions_are_not_reported_as_different_rows() {
 }
 
 #[test]
-fn majority_identifies_wrong_marks() {
+fn compare_and_report_identify_wrong_marks_by_majority() {
     let (dir, _) = prepared();
     let wrong = "extra.bin has 1 mark that the majority does not have";
     let row = format!("+ invalid_blobs {EXTRA}  start_epoch 10");
