@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 
 use crate::bytes::{PublicKey, Signature, Signer};
 
-/// The domain separation tag of the basic scheme, which is hashed with every message.
+/// The domain separation tag of the basic scheme, which is hashed with every message. Ethereum's
+/// tag looks alike, but ends with `_POP_`.
 const DST: &[u8] = b"BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_";
 
 /// Makes `blst` map messages to points with `hash_to_curve` rather than `encode_to_curve`, as the

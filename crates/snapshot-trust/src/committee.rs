@@ -1,7 +1,7 @@
 //! Defines whose signatures on a snapshot count, and how many are needed.
 //!
 //! A [`Committee`] lists public keys, each with a *weight*: the number of shards that its node
-//! holds. A signed statement about a snapshot is proven if the weights of its signers reach a
+//! holds. A signed statement about a snapshot is proven only if the weights of its signers reach a
 //! [`Threshold`]. No committee is built in; the operator supplies one.
 
 use std::collections::BTreeSet;

@@ -139,7 +139,7 @@ mod tests {
 
     /// No value is longer than 127 bytes yet, so encoding a snapshot does not cover this case.
     #[test]
-    fn uleb128_uses_several_bytes_above_127() {
+    fn numbers_above_127_take_more_than_a_byte() {
         for (number, expected) in [
             (0, &b"\x00"[..]),
             (127, b"\x7f"),
