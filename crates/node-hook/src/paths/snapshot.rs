@@ -1,9 +1,9 @@
 //! Mode `snapshot`: takes a checkpoint, writes the file from it, and removes the checkpoint.
 //!
 //! A *worker* thread takes the checkpoint while the node's event *handler* waits, as in mode
-//! [`checkpoint`](super::checkpoint). A background job then writes the file atomically, as in mode
-//! [`live`](super::live). After a failure or a crash, the checkpoint stays while the disk has room,
-//! so that the next startup can write the file.
+//! [`checkpoint`](super::checkpoint). A background job then writes the file, under rules 2 and 3 of
+//! [`live`](super::live): the file is complete, and it stays. After a failure or a crash, the
+//! checkpoint stays while the disk has room, so that the next startup can write the file.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -80,7 +80,7 @@ pub(crate) struct Pipeline {
     /// Held while a snapshot or attestation is written, and while the files that it replaces are
     /// removed.
     pub(crate) writing: Mutex<()>,
-    /// The epoch of the latest boundary that has set the metrics. In mode `live`, a boundary can
+    /// The epoch for which a job last set or cleared the metrics. In mode `live`, a boundary can
     /// finish before startup, which must then not overwrite the metrics with an older snapshot.
     pub(crate) exported: Mutex<Option<Epoch>>,
     pub(crate) has_reported_other_writer: AtomicBool,
@@ -458,7 +458,7 @@ impl Pipeline {
         }
     }
 
-    /// Reports a valid artifact that may belong to another node.
+    /// Reports an artifact that may belong to another node, or remain from before a rollback.
     pub(crate) fn report_suspect(&self, stage: Stage, name: ArtifactName, doubt: Doubt) {
         let path = self.artifacts.path_of(name);
         self.report.failed(stage, &HookError::Suspect(path, doubt));
