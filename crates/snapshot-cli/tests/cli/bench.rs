@@ -20,7 +20,7 @@ fn bench_in(dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn it_measures_every_step_and_leaves_nothing() {
+fn bench_measures_every_step_and_leaves_no_files() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let outcome = bench_in(dir.path(), &[]).exits(0);
@@ -43,7 +43,7 @@ fn it_measures_every_step_and_leaves_nothing() {
 }
 
 #[test]
-fn json_has_figures_of_every_step() {
+fn bench_json_has_measurements_for_every_step() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let args = ["--output", "o.bin", "--zstd-levels", "1,19", "--json"];
@@ -80,7 +80,7 @@ fn json_has_figures_of_every_step() {
 }
 
 #[test]
-fn steps_can_be_skipped() {
+fn bench_can_skip_bulk_load_and_compression() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let args = ["--skip-bulk-load", "--zstd-levels", "none", "--json"];
@@ -93,7 +93,7 @@ fn steps_can_be_skipped() {
 }
 
 #[test]
-fn nothing_is_left_after_an_error() {
+fn bench_keeps_an_existing_output_and_leaves_no_files() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::write(dir.path().join("there.bin"), "precious").expect("write");
@@ -106,7 +106,7 @@ fn nothing_is_left_after_an_error() {
 }
 
 #[test]
-fn the_scratch_directory_can_be_chosen_and_must_be_usable() {
+fn bench_uses_scratch_dir_and_fails_if_it_is_missing() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::create_dir(dir.path().join("scratch")).expect("mkdir");
@@ -123,7 +123,7 @@ fn the_scratch_directory_can_be_chosen_and_must_be_usable() {
 }
 
 #[test]
-fn what_a_killed_run_left_is_deleted_and_what_others_use_is_not() {
+fn bench_deletes_only_the_scratch_directories_of_killed_runs() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let left = dir.path().join(".blob-snapshot-bench-killed");

@@ -26,7 +26,7 @@ fn for_ten(name: &str, dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn files_and_standard_input_have_the_ids_of_walrus() {
+fn blob_id_matches_walrus_for_files_and_stdin() {
     let dir = temp_dir();
     fs::write(dir.path().join("empty"), "").expect("written");
     fs::write(dir.path().join("text"), "some other string").expect("written");
@@ -53,7 +53,7 @@ fn files_and_standard_input_have_the_ids_of_walrus() {
 }
 
 #[test]
-fn the_number_of_shards_decides_and_impossible_ones_are_refused() {
+fn blob_id_depends_on_shard_count_and_rejects_invalid_counts() {
     for (count, expected) in [
         ("4", "I0iosHfdoV2z4PjhMYP4ajp00QfIN5ozN8v_dNr7_FA"),
         ("10", "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U"),
@@ -70,7 +70,7 @@ fn the_number_of_shards_decides_and_impossible_ones_are_refused() {
 }
 
 #[test]
-fn a_compressed_snapshot_has_the_id_that_nodes_give_it() {
+fn blob_id_decompresses_a_snapshot_by_default() {
     let dir = temp_dir();
     let compressed = zstd::encode_all(fixture_bytes("counted.bin").as_slice(), 3).expect("zstd");
     fs::write(dir.path().join("c.bin.zst"), &compressed).expect("written");
@@ -99,7 +99,7 @@ fn a_compressed_snapshot_has_the_id_that_nodes_give_it() {
 }
 
 #[test]
-fn metadata_is_what_storage_nodes_serve() {
+fn blob_id_writes_valid_blob_metadata() {
     let dir = temp_dir();
     let file = fixture("counted.bin").display().to_string();
     command("blob-id", dir.path(), &[&file, "--metadata", "m.bcs"]).exits(0);
@@ -116,14 +116,14 @@ fn metadata_is_what_storage_nodes_serve() {
 }
 
 #[test]
-fn one_file_that_cannot_be_read_does_not_hide_the_others() {
+fn blob_id_continues_after_an_unreadable_file() {
     let outcome = for_ten("blob-id", &fixture(""), &["missing", ".", "counted.bin"]);
     let outcome = outcome.refused(3, &["missing", "is a directory"]);
     assert_eq!(outcome.text(), format!("{COUNTED_FOR_TEN}  counted.bin\n"));
 }
 
 #[test]
-fn a_file_that_grows_while_it_is_read_has_no_id() {
+fn blob_id_fails_if_the_file_grows_while_it_is_read() {
     let dir = temp_dir();
     let path = dir.path().join("growing");
     let mut file = File::create(&path).expect("made");
@@ -145,7 +145,7 @@ fn a_file_that_grows_while_it_is_read_has_no_id() {
 }
 
 #[test]
-fn the_largest_blob_has_an_id_and_a_larger_one_is_refused_at_once() {
+fn blob_id_accepts_the_maximum_size_and_rejects_larger_files() {
     let dir = temp_dir();
     let sparse = |name: &str, length: u64| {
         let file = File::create(dir.path().join(name)).expect("made");
@@ -167,7 +167,7 @@ fn the_largest_blob_has_an_id_and_a_larger_one_is_refused_at_once() {
 }
 
 #[test]
-fn an_expected_blob_id_proves_the_whole_file() {
+fn verify_checks_the_expected_blob_id() {
     let verify = |args: &[&str]| command("verify", &fixture(""), args);
     let outcome = verify(&["counted.bin", "--expect-blob-id", COUNTED]).exits(0);
     assert!(
@@ -206,7 +206,7 @@ fn an_expected_blob_id_proves_the_whole_file() {
 }
 
 #[test]
-fn a_blob_id_is_read_as_programs_change_it_and_a_lost_hyphen_is_named() {
+fn blob_id_option_accepts_pasted_forms_and_hints_at_a_lost_hyphen() {
     let verify = |id: &str| {
         for_ten(
             "verify",
@@ -225,7 +225,7 @@ fn a_blob_id_is_read_as_programs_change_it_and_a_lost_hyphen_is_named() {
 }
 
 #[test]
-fn blob_id_says_if_no_node_votes_for_such_a_file() {
+fn blob_id_prints_a_note_for_sealed_tar_and_gzip_files() {
     let gzip = std::process::Command::new("gzip")
         .arg("-c")
         .arg(fixture("counted.bin"))

@@ -66,7 +66,7 @@ fn snapshot_of(db: &Path) -> Vec<u8> {
 }
 
 #[test]
-fn an_empty_machine_gets_the_database_of_the_snapshot() {
+fn bootstrap_creates_a_database_from_a_mirror() {
     let dir = mirror();
     let plan = run(bootstrap(dir.path(), NEXT).arg("--dry-run")).exits(0);
     assert!(
@@ -137,7 +137,7 @@ fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
 }
 
 #[test]
-fn what_will_not_do_leaves_nothing() {
+fn bootstrap_leaves_nothing_if_the_snapshot_is_too_old_or_missing() {
     let dir = mirror();
     run(&mut bootstrap(dir.path(), NEXT + 1)).refused(1, &["35939"]);
     assert_eq!(names(dir.path()), ["mirror"]);
@@ -147,7 +147,7 @@ fn what_will_not_do_leaves_nothing() {
 }
 
 #[test]
-fn an_empty_directory_can_be_the_current_one() {
+fn bootstrap_restores_into_an_empty_current_directory() {
     let dir = mirror();
     let db = dir.path().join("db");
     fs::create_dir(&db).expect("made");
@@ -161,7 +161,7 @@ fn an_empty_directory_can_be_the_current_one() {
 }
 
 #[test]
-fn the_advice_about_an_unproven_list_can_be_followed() {
+fn bootstrap_suggests_an_expected_digest_for_an_unverified_list() {
     let dir = temp_dir();
     let blob = InvalidBlob {
         // That of an object in the snapshot: other blobs are not in the list of a restored
@@ -199,7 +199,7 @@ fn the_advice_about_an_unproven_list_can_be_followed() {
 }
 
 #[test]
-fn all_is_kept_on_the_disk_behind_a_link() {
+fn bootstrap_downloads_next_to_the_target_of_a_symlinked_database() {
     let (made, dir) = (made(), temp_dir());
     let (disk, root) = (dir.path().join("disk"), dir.path().join("root"));
     fs::create_dir_all(disk.join("db")).expect("made");
@@ -234,7 +234,7 @@ fn all_is_kept_on_the_disk_behind_a_link() {
 }
 
 #[test]
-fn an_older_snapshot_is_restored_when_the_newest_is_damaged() {
+fn bootstrap_restores_an_older_snapshot_if_the_newest_is_truncated() {
     let (old, new, dir) = (make(7, 90_000), make(8, 90_000), temp_dir());
     let mut files = old.files.clone();
     files.extend(new.files.clone());
@@ -261,7 +261,7 @@ fn an_older_snapshot_is_restored_when_the_newest_is_damaged() {
 }
 
 #[test]
-fn a_run_that_is_killed_anywhere_is_continued() {
+fn bootstrap_resumes_its_download_after_being_killed() {
     let (made, dir) = (made(), temp_dir());
     let slow = Server::start(made.files.clone(), |request: &Request| {
         match request.path.ends_with(".bin") {

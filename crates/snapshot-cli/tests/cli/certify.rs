@@ -15,8 +15,8 @@ use crate::support::{
 /// The blob ID of the counted fixture for 10 shards.
 pub(crate) const BLOB_ID: &str = "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U";
 
-/// Key files, and the shards of their owners: the first two have a quorum of 10, the others
-/// together lack one.
+/// The private key and the number of shards of each committee member. A quorum is 7 of the 10
+/// shards: the first two members reach it, and the last three are one shard short.
 const MEMBERS: [(&str, u16); 4] = [
     ("BACsXeIZ7a5i+f3uoPw/OvSP2DLyL6xQggrBEXTW4Gi9", 4),
     ("BAB7pfLGyRCf5cRKBpbzkzeWB0k6N39SLuJ9mnrjIn2J", 3),
@@ -33,9 +33,14 @@ fn write(dir: &Path, name: &str, document: &Value) {
     fs::write(dir.join(name), document.to_string()).expect("written");
 }
 
-/// Writes the keys `k0` to `k3`, what they say of `c.bin` to `a0.json` to `a3.json`, and their
-/// `committee.json`; in `other.json`, what the last says of another snapshot, in `forged.json` what
-/// the second did not sign, and in `strangers.json` a committee without the third.
+/// Writes a committee of four members and their attestations (signed statements) into `dir`:
+/// - `c.bin`: the counted fixture.
+/// - `k0` to `k3`: the members' private keys.
+/// - `a0.json` to `a3.json`: each member's attestation of `c.bin`.
+/// - `committee.json`: the committee.
+/// - `other.json`: member 3's attestation of a different snapshot, `other.bin`.
+/// - `forged.json`: member 1's attestation with member 0's signature.
+/// - `strangers.json`: a committee without member 2's key.
 pub(crate) fn attested(dir: &Path) {
     fs::copy(fixture("counted.bin"), dir.join("c.bin")).expect("copied");
     let mut members = Vec::new();
@@ -55,9 +60,11 @@ pub(crate) fn attested(dir: &Path) {
     other[4 + 4 + 1 + 54 + 1 + 8 + 1 + 32 + 1 + 1 + 32] ^= 1;
     fs::write(dir.join("other.bin"), other).expect("written");
     attest(dir, "other.bin", 3, "other.json");
+
     let mut forged = read(dir, "a1.json");
     forged["signature"] = read(dir, "a0.json")["signature"].take();
     write(dir, "forged.json", &forged);
+
     let mut strangers = committee;
     strangers["members"][2]["public_key"] = strangers["members"][3]["public_key"].take();
     strangers["members"][2]["weight"] = 3.into();
@@ -77,7 +84,7 @@ fn prepared() -> TempDir {
 }
 
 #[test]
-fn a_quorum_certifies_a_file_and_less_does_not() {
+fn certify_and_verify_require_a_quorum() {
     let dir = prepared();
     let dir = dir.path();
     let outcome = command(
@@ -162,7 +169,7 @@ fn a_quorum_certifies_a_file_and_less_does_not() {
 }
 
 #[test]
-fn what_is_signed_of_the_sealed_file_does_not_prove_the_counted_one() {
+fn certificate_of_a_sealed_file_does_not_verify_the_counted_file() {
     let dir = prepared();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
@@ -196,7 +203,7 @@ fn what_is_signed_of_the_sealed_file_does_not_prove_the_counted_one() {
 }
 
 #[test]
-fn a_document_goes_to_standard_output_and_the_result_beside_it() {
+fn certify_prints_certificate_to_stdout_and_summary_to_stderr() {
     let dir = prepared();
     let line = "certify a0.json a1.json --committee committee.json";
     let outcome = command(dir.path(), line).exits(0);
@@ -206,7 +213,7 @@ fn a_document_goes_to_standard_output_and_the_result_beside_it() {
 }
 
 #[test]
-fn different_statements_are_an_alarm_and_no_majority_settles_it() {
+fn certify_rejects_conflicting_statements_despite_a_quorum() {
     let dir = prepared();
     let dir = dir.path();
     let line = "certify a0.json a1.json a2.json other.json --committee committee.json -o no.json";
@@ -232,7 +239,7 @@ fn different_statements_are_an_alarm_and_no_majority_settles_it() {
 }
 
 #[test]
-fn friends_are_told_of_the_threshold_and_of_another_number_of_shards() {
+fn certify_explains_a_shard_count_mismatch() {
     let dir = prepared();
     let dir = dir.path();
     let line = "attest c.bin --key k0 --network testnet -o a1000.json";
@@ -254,7 +261,7 @@ fn friends_are_told_of_the_threshold_and_of_another_number_of_shards() {
 }
 
 #[test]
-fn who_attests_a_file_without_event_cursor_is_warned() {
+fn attest_warns_if_the_snapshot_has_no_event_cursor() {
     let dir = prepared();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
@@ -266,7 +273,7 @@ fn who_attests_a_file_without_event_cursor_is_warned() {
 }
 
 #[test]
-fn no_document_that_is_cut_or_changed_proves_anything() {
+fn verify_rejects_a_truncated_or_altered_certificate_or_committee() {
     let dir = prepared();
     let dir = dir.path();
     command(
@@ -321,7 +328,7 @@ fn no_document_that_is_cut_or_changed_proves_anything() {
 }
 
 #[test]
-fn a_committee_counts_each_key_once_and_no_stranger() {
+fn committee_is_validated_and_only_its_members_count() {
     let dir = prepared();
     let dir = dir.path();
     command(
@@ -365,7 +372,7 @@ fn a_committee_counts_each_key_once_and_no_stranger() {
 }
 
 #[test]
-fn a_committee_as_walrus_prints_it_lacks_network_and_epoch() {
+fn certify_rejects_a_walrus_committee_without_network_and_epoch() {
     let dir = prepared();
     let dir = dir.path();
     let committee = read(dir, "committee.json");
@@ -385,7 +392,7 @@ fn a_committee_as_walrus_prints_it_lacks_network_and_epoch() {
 }
 
 #[test]
-fn a_wrong_signature_is_named_with_its_file() {
+fn certify_names_the_file_with_an_invalid_signature() {
     let dir = prepared();
     let dir = dir.path();
     let line = "certify a0.json forged.json a2.json a3.json --committee committee.json";
@@ -393,7 +400,7 @@ fn a_wrong_signature_is_named_with_its_file() {
 }
 
 #[test]
-fn a_key_whose_mode_cannot_be_changed_signs_with_a_warning() {
+fn attest_only_warns_of_a_world_readable_key_on_a_read_only_mount() {
     let dir = prepared();
     fs::set_permissions(dir.path().join("k0"), Permissions::from_mode(0o644)).expect("opened");
     let script = "mount --bind . . && mount -o remount,bind,ro . && cd \"$PWD\" || exit 77; \
@@ -421,7 +428,7 @@ fn a_key_whose_mode_cannot_be_changed_signs_with_a_warning() {
 }
 
 #[test]
-fn a_key_as_the_setup_of_a_node_writes_it_signs_with_a_warning() {
+fn attest_only_warns_of_a_world_readable_protocol_key() {
     let dir = prepared();
     // `walrus-node setup` calls it like that.
     let key = dir.path().join("protocol.key");
@@ -440,7 +447,7 @@ fn a_key_as_the_setup_of_a_node_writes_it_signs_with_a_warning() {
 }
 
 #[test]
-fn only_a_key_that_others_cannot_read_signs_and_only_a_sound_file() {
+fn attest_rejects_exposed_or_invalid_keys_and_invalid_input() {
     let dir = prepared();
     let dir = dir.path();
     let attest = |file: &str, key: &str, more: &str| {

@@ -18,6 +18,7 @@ use crate::support::{
     Outcome, TempDir, blob_snapshot, command, fixture_bytes, run, run_with_input, temp_dir,
 };
 
+/// The ID of Testnet's system object, which identifies the network.
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
 
 /// A network of 10 shards in epoch 11, which has certified `older.bin` and `good.bin`, but not
@@ -25,7 +26,9 @@ const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612b
 struct Network {
     dir: TempDir,
     servers: StandIn,
+    /// The blob ID of `good.bin`, the snapshot of epoch 11.
     good: String,
+    /// The blob ID of `older.bin`, the snapshot of epoch 10.
     older: String,
 }
 
@@ -33,7 +36,8 @@ impl Network {
     fn new() -> Self {
         let dir = temp_dir();
         let good = fixture_bytes("counted-v2.bin");
-        let (mut older, mut wrong) = (good.clone(), good.clone());
+        let mut older = good.clone();
+        let mut wrong = good.clone();
         // The epoch is the first field of the header, and the file ends with the event number of a
         // mark.
         older[9] = 10;
@@ -51,7 +55,8 @@ impl Network {
                 .text()[..43]
                 .to_owned()
         };
-        let (good, older) = (blob_id("good.bin"), blob_id("older.bin"));
+        let good = blob_id("good.bin");
+        let older = blob_id("older.bin");
         let servers = StandIn::start(dir.path(), json!({}));
         let network = Self {
             dir,
@@ -68,6 +73,7 @@ impl Network {
         self.dir.path()
     }
 
+    /// Resets the state that the servers report, and overrides its top-level keys with `changes`.
     fn describe(&self, changes: &Value) {
         let mut chain = json!({
             "epoch": 11,
@@ -84,6 +90,7 @@ impl Network {
         self.servers.describe(chain);
     }
 
+    /// Writes `node.yaml` with `db` as the storage path, and appends the text `more`.
     fn configure(&self, db: &str, more: &str) {
         let rpc = &self.servers.url;
         let db = match db.starts_with('~') {
@@ -97,6 +104,7 @@ impl Network {
         fs::write(self.path().join("node.yaml"), text).expect("written");
     }
 
+    /// Runs the command `line` with `node.yaml`, and asserts that stderr does not leak its key.
     #[track_caller]
     fn run(&self, line: &str) -> Outcome {
         let outcome = command(self.path(), &format!("{line} --config node.yaml"));
@@ -104,6 +112,7 @@ impl Network {
         outcome
     }
 
+    /// Like `run`, but downloads from the stand-in aggregator.
     #[track_caller]
     fn fetching(&self, line: &str) -> Outcome {
         self.run(&format!("{line} --from {}", self.servers.aggregator))
@@ -187,7 +196,7 @@ fn chain_calls_are_retried_after_temporary_failures() {
 }
 
 #[test]
-fn chain_repeats_stale_answers_behind_a_load_balancer() {
+fn chain_calls_are_retried_after_stale_answers_from_a_load_balancer() {
     for stale in [
         json!({ "age_seconds": 259_200, "epoch": 8, "certified": [] }),
         json!({ "age_seconds": 259_200, "missing": ["system", "package", "snapshots", "inner"] }),
@@ -300,7 +309,7 @@ fn verify_certified_names_other_proofs_if_nothing_is_certified() {
 }
 
 #[test]
-fn node_config_is_read_as_editors_save_it() {
+fn node_config_accepts_utf16_bom_crlf_and_quotes() {
     let network = Network::new();
     let path = network.path().join("node.yaml");
     let text = fs::read_to_string(&path).expect("written");
@@ -317,7 +326,7 @@ fn node_config_is_read_as_editors_save_it() {
 }
 
 #[test]
-fn node_config_is_usable_if_the_node_runs_with_it() {
+fn node_config_accepts_unusual_yaml_that_the_node_accepts() {
     let network = Network::new();
     let (rpc, id) = (&network.servers.url, TESTNET);
     let sui = format!("sui:\n  system_object: {id}\n  rpc: {rpc}\n");
@@ -391,7 +400,7 @@ fn node_config_with_relative_storage_path_needs_the_directory() {
 }
 
 #[test]
-fn missing_node_config_gets_no_advice_about_users() {
+fn node_config_hint_names_the_option_if_the_file_is_missing() {
     let network = Network::new();
     let line = "verify good.bin --certified --config missing.yaml";
     let hint = "hint: pass the node's walrus-node.yaml with --config";

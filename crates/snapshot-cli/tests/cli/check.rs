@@ -37,7 +37,7 @@ fn open(db: &Path) -> Db {
 }
 
 #[test]
-fn a_node_s_database_is_in_order_and_stays_as_it_is() {
+fn check_accepts_a_valid_database_and_adds_no_files() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = names(&db);
@@ -91,7 +91,7 @@ fn assumed_format_version_is_noted_once() {
 }
 
 #[test]
-fn whether_a_node_can_start_is_told_without_opening_the_database() {
+fn check_files_reports_a_complete_absent_or_corrupt_database() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = names(&db);
@@ -110,7 +110,7 @@ fn whether_a_node_can_start_is_told_without_opening_the_database() {
 }
 
 #[test]
-fn a_table_that_this_user_may_not_read_is_named() {
+fn check_files_names_an_sst_file_without_read_permission() {
     let dir = temp_dir();
     set_mode(dir.path(), 0o755);
     let db = checkpoint(dir.path());
@@ -125,7 +125,7 @@ fn a_table_that_this_user_may_not_read_is_named() {
 }
 
 #[test]
-fn each_violation_has_a_line_with_its_key() {
+fn check_prints_each_violation_with_its_key() {
     let dir = temp_dir();
     let db = restored(dir.path());
     {
@@ -158,7 +158,7 @@ fn each_violation_has_a_line_with_its_key() {
 }
 
 #[test]
-fn pools_that_garbage_collection_removed_are_no_lasting_violation() {
+fn check_notes_interrupted_garbage_collection_if_pools_are_missing() {
     let dir = temp_dir();
     let db = restored(dir.path());
     let node = open(&db);
@@ -180,7 +180,7 @@ fn pools_that_garbage_collection_removed_are_no_lasting_violation() {
 }
 
 #[test]
-fn what_cannot_be_checked_is_refused() {
+fn check_rejects_an_unusable_database_or_scratch_directory() {
     let dir = temp_dir();
     check(dir.path(), &[]).refused(3, &["is not a RocksDB database"]);
     let db = dir.path().join("db");

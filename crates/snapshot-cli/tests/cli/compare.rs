@@ -26,7 +26,7 @@ pub(crate) fn fingerprint(dir: &Path, input: &str, output: &str) {
 }
 
 #[test]
-fn the_odd_one_out_is_named() {
+fn compare_names_the_input_that_differs_from_the_majority() {
     let dir = temp_dir();
     snapshots(dir.path());
     let outcome = compare_in(dir.path(), &["bad.bin", "s.bin", "c.bin"]).exits(1);
@@ -51,7 +51,7 @@ fn the_odd_one_out_is_named() {
 }
 
 #[test]
-fn the_commands_it_prints_lead_to_the_field() {
+fn compare_json_suggests_commands_that_find_the_differing_field() {
     let dir = temp_dir();
     snapshots(dir.path());
     fingerprint(dir.path(), "s.bin", "0.json");
@@ -87,7 +87,7 @@ fn the_commands_it_prints_lead_to_the_field() {
 }
 
 #[test]
-fn what_it_says_can_be_pasted_until_the_field_is_named() {
+fn compare_text_suggests_commands_that_find_the_differing_field() {
     let dir = temp_dir();
     snapshots(dir.path());
     fs::create_dir(dir.path().join("b")).expect("made");
@@ -122,7 +122,7 @@ fn what_it_says_can_be_pasted_until_the_field_is_named() {
 }
 
 #[test]
-fn snapshots_are_looked_at_where_fingerprints_look() {
+fn compare_reads_a_snapshot_at_the_key_range_of_a_fingerprint() {
     let dir = temp_dir();
     snapshots(dir.path());
     let args = ["fingerprint", "s.bin", "--table", "per_object_blob_info"];
@@ -136,7 +136,7 @@ fn snapshots_are_looked_at_where_fingerprints_look() {
 }
 
 #[test]
-fn headers_that_differ_are_named() {
+fn compare_names_differing_header_fields() {
     let dir = temp_dir();
     snapshots(dir.path());
     let mut bytes = fixture_bytes("counted.bin");
@@ -151,7 +151,7 @@ fn headers_that_differ_are_named() {
 }
 
 #[test]
-fn what_cannot_be_used_is_refused_and_the_rest_compared() {
+fn compare_reports_unusable_inputs_and_compares_the_rest() {
     let dir = temp_dir();
     snapshots(dir.path());
     let cases = [
@@ -188,7 +188,7 @@ fn what_cannot_be_used_is_refused_and_the_rest_compared() {
 
 #[cfg(feature = "database")]
 #[test]
-fn any_mix_that_agrees_agrees() {
+fn compare_accepts_a_mix_of_snapshots_databases_and_fingerprints() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());
@@ -231,7 +231,7 @@ fn any_mix_that_agrees_agrees() {
 
 #[cfg(feature = "database")]
 #[test]
-fn what_a_snapshot_made_offline_does_not_know_is_no_difference() {
+fn compare_and_diff_ignore_an_event_cursor_that_one_input_lacks() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());
@@ -252,7 +252,7 @@ fn what_a_snapshot_made_offline_does_not_know_is_no_difference() {
 
 #[cfg(feature = "database")]
 #[test]
-fn other_epochs_are_said_first() {
+fn compare_reports_different_epochs_first() {
     let dir = temp_dir();
     snapshots(dir.path());
     make_large_database(&dir.path().join("checkpoint_epoch_12"), 3);

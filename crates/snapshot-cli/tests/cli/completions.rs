@@ -62,7 +62,7 @@ fn assert_completed(dir: &Path) {
 }
 
 #[test]
-fn bash_completes() {
+fn completions_work_in_bash() {
     let dir = completed("bash", "completions.bash");
     let mut bash = shell("bash", dir.path()).expect("bash is always there");
     bash.args(["--norc", "--noprofile", "-i"]);
@@ -72,7 +72,7 @@ fn bash_completes() {
 }
 
 #[test]
-fn zsh_completes() {
+fn completions_work_in_zsh() {
     let dir = completed("zsh", "_blob-snapshot");
     let Some(mut zsh) = shell("zsh", dir.path()) else {
         return;
@@ -89,7 +89,7 @@ fn zsh_completes() {
 }
 
 #[test]
-fn fish_completes() {
+fn completions_work_in_fish() {
     let dir = completed("fish", "completions.fish");
     let Some(mut fish) = shell("fish", dir.path()) else {
         return;
@@ -108,7 +108,7 @@ fn fish_completes() {
 }
 
 #[test]
-fn other_shells_have_completions_too() {
+fn completions_are_generated_for_elvish_and_powershell() {
     for shell in ["elvish", "powershell"] {
         let script = run(blob_snapshot().args(["completions", shell]))
             .exits(0)
@@ -121,7 +121,7 @@ fn other_shells_have_completions_too() {
 }
 
 #[test]
-fn there_is_a_manual_page_for_each_command() {
+fn man_writes_reproducible_manual_pages_for_commands() {
     let dir = temp_dir();
     let man = || run(blob_snapshot().arg("man").arg("--out").arg(dir.path())).exits(0);
     man();

@@ -20,7 +20,7 @@ pub(crate) fn prepared() -> tempfile::TempDir {
 }
 
 #[test]
-fn convert_refuses_what_it_cannot_know_and_what_contradicts() {
+fn convert_rejects_bad_options_or_input_and_writes_nothing() {
     let dir = prepared();
     let before = names(dir.path());
     let refused = |args: &[&str], code, words: &[&str]| {

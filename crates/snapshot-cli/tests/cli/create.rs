@@ -15,7 +15,7 @@ fn create_in(dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn both_framings_come_out_byte_for_byte_from_a_checkpoint_and_from_a_wal() {
+fn create_writes_exact_bytes_in_both_framings_from_checkpoint_or_wal() {
     let dir = temp_dir();
     checkpoint(dir.path());
     database_with_wal(dir.path());
@@ -60,7 +60,7 @@ fn both_framings_come_out_byte_for_byte_from_a_checkpoint_and_from_a_wal() {
 }
 
 #[test]
-fn the_database_is_left_as_it_is() {
+fn create_leaves_the_database_unchanged() {
     let dir = temp_dir();
     for db in [checkpoint(dir.path()), database_with_wal(dir.path())] {
         let before = contents(&db);
@@ -80,7 +80,7 @@ fn the_database_is_left_as_it_is() {
 }
 
 #[test]
-fn the_result_begins_with_the_line_to_compare() {
+fn create_prints_the_content_digest_first() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let outcome = create_in(dir.path(), &["--db", "checkpoint_epoch_11"]).exits(0);
@@ -110,7 +110,7 @@ fn the_result_begins_with_the_line_to_compare() {
 }
 
 #[test]
-fn json_says_the_same_in_one_object() {
+fn create_json_reports_the_result_in_one_object() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let args = ["--db", "checkpoint_epoch_11", "--output", "o.bin", "--json"];
@@ -148,7 +148,7 @@ fn json_says_the_same_in_one_object() {
 }
 
 #[test]
-fn a_file_is_read_back_unless_told_otherwise_or_special() {
+fn create_skips_verification_with_no_verify_or_a_special_file() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let args = ["--db", "checkpoint_epoch_11", "--no-verify"];
@@ -168,7 +168,7 @@ fn a_file_is_read_back_unless_told_otherwise_or_special() {
 }
 
 #[test]
-fn the_epoch_comes_from_the_option_the_name_or_the_link_s_target() {
+fn create_takes_epoch_from_option_directory_name_or_symlink_target() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     symlink(&db, dir.path().join("link")).expect("symlink");
@@ -233,7 +233,7 @@ fn the_epoch_comes_from_the_option_the_name_or_the_link_s_target() {
 }
 
 #[test]
-fn what_is_not_there_is_one_error_and_no_warning() {
+fn create_and_digest_report_a_missing_database_without_warnings() {
     let dir = temp_dir();
     let args: [&[&str]; 2] = [
         &["create", "--db", "none"],
@@ -247,7 +247,7 @@ fn what_is_not_there_is_one_error_and_no_warning() {
 }
 
 #[test]
-fn the_header_s_options_must_fit_together() {
+fn create_rejects_invalid_or_inconsistent_header_options() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let [tx, digest, seq, number, index, next] = cursor();
@@ -282,7 +282,7 @@ fn the_header_s_options_must_fit_together() {
 }
 
 #[test]
-fn the_sealed_header_holds_what_the_options_say() {
+fn create_fills_the_sealed_header_from_options() {
     let dir = temp_dir();
     checkpoint(dir.path());
     // URL-safe base64 may look like an option.
@@ -313,7 +313,7 @@ fn the_sealed_header_holds_what_the_options_say() {
 }
 
 #[test]
-fn the_bytes_do_not_depend_on_the_threads() {
+fn create_gives_the_same_content_digest_for_any_thread_count() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_3");
     make_large_database(&db, 100_000);

@@ -15,11 +15,11 @@ use crate::support::{
 };
 use crate::verify::write_chunk;
 
-/// Where the first row of the counted fixture has its `registered_epoch`.
+/// The offset of the first row's `registered_epoch` in the counted fixture.
 pub(crate) const REGISTERED_EPOCH: usize = 4 + 4 + 1 + 54 + 1 + 8 + 1 + 32 + 1 + 1 + 32;
 
-/// `s.bin`, `c.bin`, and `bad.bin`: `c.bin` with one bit of its first row's `registered_epoch`
-/// flipped.
+/// Writes the sealed fixture to `s.bin` and the counted fixture to `c.bin`. Also writes `bad.bin`,
+/// which is `c.bin` with one bit flipped in the first row's `registered_epoch`.
 pub(crate) fn snapshots(dir: &Path) {
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copy");
     fs::copy(fixture("counted.bin"), dir.join("c.bin")).expect("copy");
@@ -32,6 +32,7 @@ pub(crate) fn diff_in(dir: &Path, args: &[&str]) -> Outcome {
     run(blob_snapshot().current_dir(dir).arg("diff").args(args))
 }
 
+/// Parses each line of standard output as JSON.
 pub(crate) fn lines(outcome: &Outcome) -> Vec<Value> {
     let text = outcome.text();
     let lines = text.lines();
@@ -41,7 +42,7 @@ pub(crate) fn lines(outcome: &Outcome) -> Vec<Value> {
 }
 
 #[test]
-fn json_is_an_object_for_each_row_and_a_summary() {
+fn diff_json_has_an_object_per_difference_and_a_summary() {
     let dir = temp_dir();
     snapshots(dir.path());
     let outcome = diff_in(dir.path(), &["c.bin", "bad.bin", "--json"]).exits(1);
@@ -74,7 +75,7 @@ fn json_is_an_object_for_each_row_and_a_summary() {
 }
 
 #[test]
-fn what_cannot_be_used_is_refused() {
+fn diff_rejects_unusable_inputs_and_invalid_options() {
     let dir = temp_dir();
     snapshots(dir.path());
     let sealed = fixture_bytes("sealed.bin");
@@ -138,7 +139,7 @@ fn diff_names_likely_causes_of_a_missing_row() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_same_rows_are_the_same_wherever_they_are() {
+fn diff_finds_equal_rows_across_framings_and_databases() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());
@@ -164,7 +165,7 @@ fn the_same_rows_are_the_same_wherever_they_are() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_flipped_bit_is_named_with_its_field() {
+fn diff_names_the_field_with_a_flipped_bit() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());
@@ -188,7 +189,7 @@ fn a_flipped_bit_is_named_with_its_field() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_limit_is_for_rows_and_never_for_the_summary() {
+fn diff_limit_applies_to_rows_but_not_to_the_summary() {
     let dir = temp_dir();
     snapshots(dir.path());
     make_large_database(&dir.path().join("checkpoint_epoch_11"), 200);
@@ -231,7 +232,7 @@ fn the_limit_is_for_rows_and_never_for_the_summary() {
 
 #[cfg(feature = "database")]
 #[test]
-fn other_epochs_are_said_before_any_row() {
+fn diff_reports_different_epochs_before_any_row() {
     let dir = temp_dir();
     snapshots(dir.path());
     make_large_database(&dir.path().join("checkpoint_epoch_12"), 3);
@@ -247,7 +248,7 @@ fn other_epochs_are_said_before_any_row() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_healthy_node_is_not_blamed_for_a_wrong_epoch() {
+fn diff_recognizes_a_wrong_epoch_instead_of_blaming_the_node() {
     let dir = temp_dir();
     unpack("../real-node/behind", dir.path());
     let snapshot = fixture("../real-node/snapshot.bin").display().to_string();
@@ -263,7 +264,7 @@ fn a_healthy_node_is_not_blamed_for_a_wrong_epoch() {
 
 #[cfg(feature = "database")]
 #[test]
-fn standard_input_is_one_of_the_two_in_any_framing() {
+fn diff_reads_either_input_from_stdin_in_both_framings() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());

@@ -15,7 +15,7 @@ pub(crate) fn digest_in(dir: &std::path::Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn rows_that_differ_in_a_value_only_are_told_apart() {
+fn digest_detects_rows_that_differ_only_in_a_value() {
     let dir = temp_dir();
     let mut bytes = fixture_bytes("counted.bin");
     // The first byte of the first object's blob ID.
@@ -31,7 +31,7 @@ fn rows_that_differ_in_a_value_only_are_told_apart() {
 }
 
 #[test]
-fn what_cannot_be_used_does_not_keep_the_others_from_being_printed() {
+fn digest_continues_after_unusable_inputs() {
     let dir = temp_dir();
     fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copy");
     fs::write(
@@ -46,7 +46,7 @@ fn what_cannot_be_used_does_not_keep_the_others_from_being_printed() {
 }
 
 #[test]
-fn standard_input_is_an_input() {
+fn digest_reads_stdin() {
     let bytes = fixture_bytes("counted.bin");
     let outcome = run_with_input(blob_snapshot().args(["digest", "-"]), bytes).exits(0);
     let expected = format!("{}  {}  11  -\n", content_digest(), counted_digest());
@@ -54,7 +54,7 @@ fn standard_input_is_an_input() {
 }
 
 #[test]
-fn a_chunk_has_the_digest_of_its_own_rows_and_is_compared_with_its_like() {
+fn digest_compares_only_chunks_at_the_same_position() {
     let dir = temp_dir();
     write_chunk(&dir.path().join("chunk.bin"));
     digest_in(dir.path(), &["chunk.bin"]).refused(3, &["chunk 1 of 3"]);
@@ -80,7 +80,7 @@ fn a_chunk_has_the_digest_of_its_own_rows_and_is_compared_with_its_like() {
 }
 
 #[test]
-fn options_that_change_nothing_are_pointed_out() {
+fn digest_warns_of_header_options_that_have_no_effect() {
     let dir = temp_dir();
     fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copy");
     let outcome = digest_in(dir.path(), &["s.bin", "--epoch", "12"]).exits(0);
@@ -92,7 +92,7 @@ fn options_that_change_nothing_are_pointed_out() {
 }
 
 #[test]
-fn a_name_can_neither_break_a_line_nor_steer_a_terminal() {
+fn digest_escapes_control_characters_in_file_names() {
     let dir = temp_dir();
     let name = "a\nb\u{1b}[31m.bin";
     fs::copy(fixture("sealed.bin"), dir.path().join(name)).expect("copy");
@@ -109,7 +109,7 @@ fn a_name_can_neither_break_a_line_nor_steer_a_terminal() {
 
 #[cfg(feature = "database")]
 #[test]
-fn whatever_holds_the_same_rows_has_one_content_digest() {
+fn digest_of_content_is_equal_across_framings_and_databases() {
     let dir = temp_dir();
     checkpoint(dir.path());
     database_with_wal(dir.path());
@@ -132,7 +132,7 @@ fn whatever_holds_the_same_rows_has_one_content_digest() {
 
 #[cfg(feature = "database")]
 #[test]
-fn files_are_compared_where_it_is_asked_for() {
+fn digest_files_option_compares_file_digests() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copy");
@@ -168,7 +168,7 @@ fn files_are_compared_where_it_is_asked_for() {
 
 #[cfg(feature = "database")]
 #[test]
-fn json_has_all_inputs_and_the_answer() {
+fn digest_json_lists_all_inputs_and_whether_they_agree() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let json = digest_in(dir.path(), &["checkpoint_epoch_11", "none", "--json"])
@@ -190,7 +190,7 @@ fn json_has_all_inputs_and_the_answer() {
 
 #[cfg(feature = "database")]
 #[test]
-fn inputs_that_differ_are_told_apart() {
+fn digest_reports_differing_rows_or_epochs() {
     let dir = temp_dir();
     checkpoint(dir.path());
     make_large_database(&dir.path().join("other"), 3);
@@ -222,7 +222,7 @@ fn inputs_that_differ_are_told_apart() {
 
 #[cfg(feature = "database")]
 #[test]
-fn expected_digests_are_checked() {
+fn digest_checks_expected_digests() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let (content, sealed, counted) = (content_digest(), sealed_digest(), counted_digest());

@@ -12,7 +12,7 @@ use crate::convert::prepared;
 use crate::support::{Outcome, checkpoint, fixture_bytes, run_in};
 
 #[test]
-fn a_dump_of_what_is_not_sound_leaves_no_file() {
+fn dump_of_a_corrupt_snapshot_leaves_no_file() {
     let dir = prepared();
     let mut damaged = fixture_bytes("sealed.bin");
     let last = damaged.len() - 1;
@@ -30,7 +30,7 @@ fn a_dump_of_what_is_not_sound_leaves_no_file() {
 
 #[cfg(feature = "database")]
 #[test]
-fn dump_has_every_row_once_and_filters_hold() {
+fn dump_prints_every_row_once_and_applies_filters() {
     let dir = prepared();
     checkpoint(dir.path());
     let dump = |args: &[&str]| {
@@ -85,7 +85,7 @@ fn dump_has_every_row_once_and_filters_hold() {
 
 #[cfg(all(feature = "database", feature = "parquet"))]
 #[test]
-fn csv_and_parquet_say_what_json_says() {
+fn dump_writes_the_same_values_as_csv_parquet_and_json() {
     let dir = prepared();
     for name in ["x.csv", "x.csv.zst", "x.parquet", "x.jsonl.zst"] {
         let args = ["dump", "counted.bin.zst", "-o", name];
@@ -142,7 +142,7 @@ fn values(row: &Row) -> Value {
 
 #[cfg(all(feature = "database", feature = "parquet"))]
 #[test]
-fn a_parquet_file_appears_whole_or_not_at_all() {
+fn dump_writes_a_parquet_file_only_for_a_valid_snapshot() {
     let dir = prepared();
     run_in(dir.path(), &["dump", "sealed.bin", "-o", "R.PARQUET"]).exits(0);
     let written = fs::read(dir.path().join("R.PARQUET")).expect("read");

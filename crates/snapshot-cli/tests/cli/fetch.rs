@@ -33,7 +33,7 @@ fn fetch(from: &[&Server], made: &Made, output: &Path) -> Command {
 }
 
 #[test]
-fn a_snapshot_is_fetched_past_a_liar_who_is_named() {
+fn fetch_skips_a_mirror_with_wrong_bytes_or_fails_and_names_it() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let liar = Server::start(made.files.clone(), |request: &Request| {
@@ -62,7 +62,7 @@ fn a_snapshot_is_fetched_past_a_liar_who_is_named() {
 }
 
 #[test]
-fn friends_are_told_of_the_threshold() {
+fn fetch_suggests_threshold_if_the_committee_has_fewer_shards() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let mut friends: serde_json::Value = serde_json::from_str(&committee(made)).expect("JSON");
@@ -77,7 +77,7 @@ fn friends_are_told_of_the_threshold() {
     run(command.args(["--threshold", "1"])).exits(0);
 }
 
-/// The document of a committee.
+/// Returns the JSON for `--committee` that describes the committee of the test snapshot `made`.
 pub(crate) fn committee(made: &Made) -> String {
     let members = made.committee.members().iter().map(|member| {
         json!({
@@ -96,7 +96,7 @@ pub(crate) fn committee(made: &Made) -> String {
 }
 
 #[test]
-fn values_are_taken_as_people_have_them() {
+fn fetch_accepts_pasted_blob_ids_and_non_utf8_paths() {
     let (made, dir) = (made(), temp_dir());
     // A path that is no text.
     let mirror = dir.path().join(OsStr::from_bytes(b"m\xfcnchen"));
@@ -134,7 +134,7 @@ fn values_are_taken_as_people_have_them() {
 }
 
 #[test]
-fn a_hint_fits_what_went_wrong_on_the_way_to_a_certificate() {
+fn fetch_hint_matches_the_cause_of_a_failed_certificate_download() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -209,7 +209,7 @@ fn a_hint_fits_what_went_wrong_on_the_way_to_a_certificate() {
 }
 
 #[test]
-fn an_encrypted_server_that_is_asked_without_encryption_is_told_as_that() {
+fn fetch_suggests_https_after_plain_http_to_a_tls_port() {
     let (made, dir) = (made(), temp_dir());
     let page = "<center>The plain HTTP request was sent to HTTPS port</center>";
     let encrypted = Server::start(BTreeMap::new(), move |_| {
@@ -221,7 +221,7 @@ fn an_encrypted_server_that_is_asked_without_encryption_is_told_as_that() {
 }
 
 #[test]
-fn a_half_copied_snapshot_is_told_as_that() {
+fn fetch_reports_a_truncated_snapshot_as_an_incomplete_copy() {
     let (made, dir) = (made(), temp_dir());
     fs::write(dir.path().join("committee.json"), committee(made)).expect("written");
     let mut files = made.files.clone();
@@ -238,7 +238,7 @@ fn a_half_copied_snapshot_is_told_as_that() {
 }
 
 #[test]
-fn a_committee_of_another_epoch_than_the_wanted_one_is_named() {
+fn fetch_reports_a_committee_older_than_the_requested_epoch() {
     let (made, dir) = (made(), temp_dir());
     fs::write(dir.path().join("committee.json"), committee(made)).expect("written");
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
@@ -254,7 +254,7 @@ fn a_committee_of_another_epoch_than_the_wanted_one_is_named() {
 }
 
 #[test]
-fn a_proxy_that_is_down_is_named_with_its_variable() {
+fn fetch_names_an_unreachable_proxy_and_its_environment_variable() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let mut command = fetch(&[&good], made, &dir.path().join("a.bin"));
@@ -269,7 +269,7 @@ fn a_proxy_that_is_down_is_named_with_its_variable() {
 }
 
 #[test]
-fn a_proxy_may_speak_socks_or_want_a_password() {
+fn fetch_supports_socks_and_explains_proxy_authentication() {
     let (made, dir) = (made(), temp_dir());
     let proxy = Server::start(made.files.clone(), |_| Fault::Nothing);
     let strict = Server::start(BTreeMap::new(), |_| {
@@ -317,7 +317,7 @@ fn a_proxy_may_speak_socks_or_want_a_password() {
 }
 
 #[test]
-fn an_address_that_cannot_be_read_is_shown_without_its_secrets() {
+fn fetch_redacts_secrets_in_an_invalid_url() {
     let fetching = |from: &str| {
         let mut command = blob_snapshot();
         run(command.args(["fetch", "-o", "a.bin", "--from", from])).refused(2, &["--from"])
@@ -332,7 +332,7 @@ fn an_address_that_cannot_be_read_is_shown_without_its_secrets() {
 }
 
 #[test]
-fn an_address_that_is_that_of_no_store_is_told_as_what_it_is() {
+fn fetch_explains_that_a_file_or_node_directory_is_not_a_store() {
     let (made, dir) = (made(), temp_dir());
     let own = dir.path().join("blob_info_snapshots");
     fs::create_dir(&own).expect("created");
@@ -383,7 +383,7 @@ fn an_address_that_is_that_of_no_store_is_told_as_what_it_is() {
 }
 
 #[test]
-fn a_mirror_that_wants_a_password_is_told_with_where_to_write_it() {
+fn fetch_shows_how_to_pass_a_password_after_http_401() {
     let (made, dir) = (made(), temp_dir());
     let closed = Server::start(BTreeMap::new(), |_| Fault::Says("401 Unauthorized", ""));
     let expected = format!("`http://USER:PASSWORD@{}/a`", closed.address);
@@ -399,7 +399,7 @@ fn a_mirror_that_wants_a_password_is_told_with_where_to_write_it() {
 }
 
 #[test]
-fn a_wrong_number_of_shards_is_not_blamed_on_the_mirror() {
+fn fetch_does_not_blame_the_mirror_for_a_wrong_shard_count() {
     let (made, dir) = (made(), temp_dir());
     let mut files = made.files.clone();
     // With the metadata, the number is not needed.
@@ -415,7 +415,7 @@ fn a_wrong_number_of_shards_is_not_blamed_on_the_mirror() {
 }
 
 #[test]
-fn a_mirror_that_fails_is_named_once_for_snapshot_and_list() {
+fn fetch_reports_a_failing_mirror_once_for_snapshot_and_list() {
     let (made, dir) = (made(), temp_dir());
     let busy = Server::start(made.files.clone(), |request: &Request| {
         match request.before {
@@ -433,7 +433,7 @@ fn a_mirror_that_fails_is_named_once_for_snapshot_and_list() {
 }
 
 #[test]
-fn a_committee_of_another_network_is_told_from_a_bad_mirror() {
+fn fetch_does_not_blame_the_mirror_for_a_committee_of_another_network() {
     let (made, dir) = (made(), temp_dir());
     let mut other: serde_json::Value = serde_json::from_str(&committee(made)).expect("JSON");
     let own = made.committee.network().to_string();
@@ -458,7 +458,7 @@ fn a_committee_of_another_network_is_told_from_a_bad_mirror() {
 }
 
 #[test]
-fn a_cause_is_printed_once_however_many_epochs_it_stands_in_the_way_of() {
+fn fetch_groups_epochs_that_fail_for_the_same_reason() {
     let (made, dir) = (made(), temp_dir());
     let forbidden = Server::start(made.files.clone(), |_| Fault::Busy(403));
     let mut command = blob_snapshot();
@@ -479,7 +479,7 @@ fn a_cause_is_printed_once_however_many_epochs_it_stands_in_the_way_of() {
 }
 
 #[test]
-fn a_dry_run_writes_nothing_and_a_certificate_is_proof() {
+fn fetch_dry_run_accepts_a_certificate_and_writes_nothing() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     // As an editor on Windows saves it.
@@ -502,7 +502,7 @@ fn a_dry_run_writes_nothing_and_a_certificate_is_proof() {
 }
 
 #[test]
-fn what_is_written_in_place_goes_to_a_plain_file() {
+fn fetch_rejects_stdout_devices_and_compressed_files_as_output() {
     for output in ["-", "/dev/null", "a.bin.zst"] {
         let mut command = blob_snapshot();
         command.args([
@@ -518,7 +518,7 @@ fn what_is_written_in_place_goes_to_a_plain_file() {
 }
 
 #[test]
-fn progress_is_json_lines_if_asked_for() {
+fn fetch_prints_progress_as_json_lines_on_request() {
     let (made, dir) = (made(), temp_dir());
     let slow = Server::start(made.files.clone(), |request: &Request| {
         match request.path.ends_with(".bin") {
@@ -646,7 +646,7 @@ fn campaign(seed: u64) -> String {
 }
 
 #[test]
-fn killed_at_any_moment_it_goes_on_and_ends_with_the_right_file_or_the_right_refusal() {
+fn fetch_never_leaves_a_wrong_output_when_killed_and_rerun() {
     let seeds =
         std::env::var(SEEDS_VARIABLE).map_or(SEEDS, |seeds| seeds.parse().expect("a number"));
     let (next, outcomes) = (

@@ -3,7 +3,7 @@
 use crate::support::{blob_snapshot, fixture, run, temp_dir};
 
 #[test]
-fn what_is_missing_is_refused_with_how_to_get_it() {
+fn files_only_build_explains_how_to_install_missing_features() {
     let dir = temp_dir();
     let install = ["cargo install --path crates/snapshot-cli"];
     for args in [

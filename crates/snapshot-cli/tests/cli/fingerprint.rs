@@ -21,7 +21,7 @@ pub(crate) fn fingerprint_in(dir: &std::path::Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn a_range_a_key_and_nothing_can_be_looked_at() {
+fn fingerprint_narrows_to_a_table_a_key_prefix_or_one_key() {
     let dir = temp_dir();
     snapshots(dir.path());
     let range = |args: &[&str]| {
@@ -65,7 +65,7 @@ fn a_range_a_key_and_nothing_can_be_looked_at() {
 }
 
 #[test]
-fn what_cannot_be_used_is_refused() {
+fn fingerprint_rejects_unusable_inputs_and_invalid_options() {
     let dir = temp_dir();
     snapshots(dir.path());
     write_chunk(&dir.path().join("chunk.bin"));
@@ -108,7 +108,7 @@ fn what_cannot_be_used_is_refused() {
 
 #[cfg(feature = "database")]
 #[test]
-fn rows_have_one_fingerprint_wherever_they_are() {
+fn fingerprint_is_equal_across_framings_and_databases() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());
@@ -140,7 +140,7 @@ fn rows_have_one_fingerprint_wherever_they_are() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_digests_are_those_of_both_framings() {
+fn fingerprint_has_the_file_digests_of_both_framings() {
     let dir = temp_dir();
     snapshots(dir.path());
     let db = checkpoint(dir.path());

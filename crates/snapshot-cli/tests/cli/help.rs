@@ -35,7 +35,7 @@ pub(crate) const COMMANDS: [&str; 27] = [
 ];
 
 #[test]
-fn help_is_as_it_was_reviewed() {
+fn help_matches_the_reviewed_text() {
     insta::assert_snapshot!("help", run(blob_snapshot().arg("--help")).exits(0).text());
     for command in COMMANDS {
         let text = run(blob_snapshot().args([command, "--help"]))
@@ -46,7 +46,7 @@ fn help_is_as_it_was_reviewed() {
 }
 
 #[test]
-fn every_command_s_help_has_examples_and_exit_codes() {
+fn help_of_every_command_has_examples_and_exit_codes() {
     for command in COMMANDS {
         let text = run(blob_snapshot().args([command, "--help"]))
             .exits(0)
@@ -80,7 +80,7 @@ fn short_help_has_one_line_for_each_common_option() {
 }
 
 #[test]
-fn a_version_is_printed() {
+fn version_option_prints_the_package_version() {
     let text = run(blob_snapshot().arg("--version")).exits(0).text();
     assert_eq!(
         text,
@@ -89,7 +89,7 @@ fn a_version_is_printed() {
 }
 
 #[test]
-fn nonsense_is_a_usage_error_with_a_suggestion() {
+fn usage_errors_suggest_a_spelling_or_name_the_missing_argument() {
     run(blob_snapshot().arg("verfy")).refused(2, &["verify"]);
     run(blob_snapshot().args(["create", "--forse", "x"])).refused(2, &["--force"]);
     run(blob_snapshot().arg("create")).refused(2, &["<DB>"]);
@@ -116,7 +116,7 @@ fn usage_errors_are_json_if_asked_for() {
 }
 
 #[test]
-fn earlier_spellings_still_work_and_help_does_not_show_them() {
+fn legacy_aliases_work_but_are_hidden_from_help() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let db = db.to_str().expect("UTF-8");
@@ -152,7 +152,7 @@ fn earlier_spellings_still_work_and_help_does_not_show_them() {
 }
 
 #[test]
-fn colors_are_used_when_asked_for_only() {
+fn color_is_used_in_a_pipe_only_on_request() {
     let colored = |args: &[&str], no_color: bool| {
         let mut command = blob_snapshot();
         command.args(["verify", "/none"]).args(args);

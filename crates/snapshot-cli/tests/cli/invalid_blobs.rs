@@ -44,7 +44,7 @@ fn prepared() -> TempDir {
 }
 
 #[test]
-fn a_list_is_told_from_a_snapshot_by_its_first_bytes() {
+fn invalid_blobs_list_is_not_mistaken_for_a_snapshot() {
     let dir = prepared();
     let dir = dir.path();
     let digest = list(11).digest().to_string();
@@ -75,7 +75,7 @@ fn a_list_is_told_from_a_snapshot_by_its_first_bytes() {
 }
 
 #[test]
-fn damaged_and_unexpected_lists_are_refused() {
+fn verify_rejects_corrupt_and_unexpected_lists() {
     let dir = prepared();
     let dir = dir.path();
     let digest = list(11).digest().to_string();
@@ -107,7 +107,7 @@ fn damaged_and_unexpected_lists_are_refused() {
 }
 
 #[test]
-fn lists_of_one_epoch_are_compared() {
+fn digest_compares_only_lists_of_the_same_epoch() {
     let dir = prepared();
     let dir = dir.path();
     fs::copy(dir.join("list"), dir.join("same")).expect("copied");
@@ -118,7 +118,7 @@ fn lists_of_one_epoch_are_compared() {
 }
 
 #[test]
-fn a_quorum_certifies_a_list_and_neither_kind_passes_for_the_other() {
+fn certificates_of_lists_and_snapshots_are_not_interchangeable() {
     let dir = prepared();
     let dir = dir.path();
     for key in 0..2 {
@@ -161,7 +161,7 @@ fn a_quorum_certifies_a_list_and_neither_kind_passes_for_the_other() {
 }
 
 #[test]
-fn a_list_is_published_and_fetched_with_its_snapshot() {
+fn publish_and_fetch_transfer_the_list_with_its_snapshot() {
     let dir = prepared();
     let dir = dir.path();
     fs::create_dir(dir.join("store")).expect("created");
@@ -267,7 +267,7 @@ fn with_databases() -> TempDir {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_healthy_node_gives_the_list_by_itself_and_for_a_snapshot() {
+fn invalid_blobs_writes_the_same_list_with_or_without_a_snapshot() {
     let dir = with_databases();
     let dir = dir.path();
     let text = command(dir, "invalid-blobs healthy -o own").exits(0).text();
@@ -307,7 +307,7 @@ fn a_healthy_node_gives_the_list_by_itself_and_for_a_snapshot() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_epoch_is_that_of_the_checkpoint_or_has_to_be_told() {
+fn invalid_blobs_takes_the_epoch_from_the_checkpoint_or_an_option() {
     let dir = temp_dir();
     let dir = dir.path();
     checkpoint(dir);
@@ -323,7 +323,7 @@ fn the_epoch_is_that_of_the_checkpoint_or_has_to_be_told() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_restored_database_knows_the_blobs_of_the_list() {
+fn restore_marks_the_listed_blobs_as_invalid() {
     let dir = with_databases();
     let dir = dir.path();
     command(dir, "invalid-blobs healthy -o list").exits(0);
@@ -342,7 +342,7 @@ fn a_restored_database_knows_the_blobs_of_the_list() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_proven_snapshot_takes_a_proven_list_only() {
+fn restore_of_a_verified_snapshot_requires_a_verified_list() {
     let dir = temp_dir();
     attested(dir.path());
     let dir = dir.path();
@@ -446,7 +446,7 @@ fn invalid_blobs_warns_of_incomplete_event_history() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_command_that_a_restore_without_a_list_advises_writes_the_list() {
+fn restore_without_a_list_suggests_a_command_that_writes_the_list() {
     let dir = with_databases();
     let dir = dir.path();
     let told = command(dir, "restore snapshot.bin --db db").exits(0).stderr;
@@ -468,7 +468,7 @@ fn the_command_that_a_restore_without_a_list_advises_writes_the_list() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
+fn invalid_blobs_warns_of_a_snapshot_from_another_network() {
     let dir = with_databases();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("other.bin")).expect("copied");
@@ -485,7 +485,7 @@ fn a_snapshot_of_another_network_gives_its_empty_list_with_a_warning() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_snapshot_that_is_older_than_the_database_is_restored_with_a_warning() {
+fn restore_warns_if_the_snapshot_is_older_than_the_database() {
     let dir = with_databases();
     let dir = dir.path();
     let warning = "the node was in epoch 7: the node goes back by 1 epoch";

@@ -1,8 +1,9 @@
-//! The real binary over real files and databases: what it prints, what it writes, how it ends.
+//! Runs `blob-snapshot` on real files and databases, and checks its output, files and exit code.
 //!
-//! Each command has a module with its name; `attest` is in `certify`, `join` in `split`, and `man`
-//! in `completions`. The other modules test what several commands share, and `support` runs the
-//! binary. They are one test program, because each program would link RocksDB again.
+//! Each command has a module with its name, except that `attest` is in `certify`, `join` in
+//! `split`, and `man` in `completions`. The other modules test behavior that several commands
+//! share, and `support` has the helpers. All modules form one test binary, because each additional
+//! binary would link RocksDB again.
 
 #![cfg_attr(
     not(all(feature = "database", feature = "parquet")),

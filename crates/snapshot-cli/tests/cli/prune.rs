@@ -139,7 +139,7 @@ fn prune_does_not_trust_a_weak_certificate() {
 }
 
 #[test]
-fn prune_replaces_a_certified_snapshot_only_by_one_with_all_its_signers() {
+fn prune_keeps_a_certified_snapshot_until_its_signers_sign_a_newer_one() {
     for (network, signers, kept) in [
         ("testnet", &[2, 3][..], json!([11, 12, 13])),
         ("testnet", &[1, 2, 3], json!([11, 12, 13])),
@@ -368,7 +368,7 @@ fn publish_prints_a_list_command_that_works_inside_a_database() {
 }
 
 #[test]
-fn publish_of_standard_input_advises_the_option_for_the_list() {
+fn publish_from_stdin_suggests_the_invalid_blobs_option() {
     let dir = with_store(&[]);
     of_epoch(dir.path(), 11);
     let outcome = script(
@@ -382,7 +382,7 @@ fn publish_of_standard_input_advises_the_option_for_the_list() {
 }
 
 #[test]
-fn files_of_root_do_not_block_the_owner_of_a_store() {
+fn store_commands_suggest_chown_for_files_owned_by_root() {
     let dir = with_store(&[]);
     let dir = dir.path();
     if !test_support::is_root_or_skip() {

@@ -19,7 +19,8 @@ use crate::support::{
 };
 use crate::verify::write_chunk;
 
-/// The sealed fixture as of `epoch`, with what `change` makes of each row.
+/// Encodes the sealed fixture with `epoch` in its header. `change` gets each row with its index,
+/// and returns the row to write, or `None` to omit it.
 pub(crate) fn altered(
     epoch: u32,
     mut change: impl FnMut(usize, &Record) -> Option<Record>,
@@ -50,13 +51,12 @@ pub(crate) fn rows() -> Vec<(ObjectId, Record)> {
     rows
 }
 
-/// The sealed fixture as of `epoch`, without the row at `dropped`.
+/// Encodes the sealed fixture with `epoch` in its header, without the row at index `dropped`.
 pub(crate) fn variant(epoch: u32, dropped: Option<usize>) -> Vec<u8> {
     altered(epoch, |index, row| (Some(index) != dropped).then_some(*row))
 }
 
-/// What is left of the fixture by `epoch`, if nothing happens but garbage collection; with what
-/// `change` makes of each row.
+/// Like [`altered`], but omits the rows that have expired by `epoch`, as garbage collection does.
 pub(crate) fn later(
     epoch: u32,
     mut change: impl FnMut(usize, &Record) -> Option<Record>,
@@ -75,21 +75,25 @@ pub(crate) fn later(
             }
             Record::StoragePoolInfo(StoragePoolInfo::V1(row)) => row.end_epoch,
         };
-        (end > Epoch(epoch)).then(|| change(index, row)).flatten()
+        if end <= Epoch(epoch) {
+            return None;
+        }
+        change(index, row)
     })
 }
 
+/// Runs `report` with a fixed date, and writes the page to `page.html`.
 pub(crate) fn report(dir: &Path, args: &[&str]) -> Outcome {
-    let mut page = vec!["--output", "page.html"];
+    let mut default_args = vec!["--output", "page.html"];
     if !args.contains(&"--n-shards") {
-        page.push("--n-shards=10");
+        default_args.push("--n-shards=10");
     }
     run(blob_snapshot()
         .env("SOURCE_DATE_EPOCH", "1800000000")
         .current_dir(dir)
         .arg("report")
         .args(args)
-        .args(page))
+        .args(default_args))
 }
 
 /// A directory with the sealed fixture.
@@ -162,7 +166,7 @@ fn report_of_one_snapshot_does_not_call_it_healthy() {
 }
 
 #[test]
-fn the_page_has_the_blob_id() {
+fn report_shows_the_blob_id() {
     let dir = with_fixture();
     for (shards, blob_id) in [
         ("1000", "G79Tew1cQEL2Sumpg11eM-zaZvKMEBjsJjLHHgzuTqs"),
@@ -191,7 +195,7 @@ fn the_page_has_the_blob_id() {
 }
 
 #[test]
-fn many_rows_are_cut_off_with_the_command_for_the_rest() {
+fn report_truncates_many_differences_and_suggests_diff() {
     let dir = with_fixture();
     let half = altered(11, |index, row| (index % 2 == 0).then_some(*row));
     fs::write(dir.path().join("half of it.bin"), half).expect("written");
@@ -233,7 +237,7 @@ fn report_suggests_a_diff_that_reads_databases_in_the_same_way() {
 }
 
 #[test]
-fn nobody_is_called_wrong_without_a_majority() {
+fn report_blames_no_input_without_a_majority() {
     let dir = with_fixture();
     fs::write(dir.path().join("less.bin"), variant(11, Some(100))).expect("written");
     for (name, copy) in [("sealed.bin", "sealed.2"), ("less.bin", "less.2")] {
@@ -257,7 +261,7 @@ fn nobody_is_called_wrong_without_a_majority() {
 }
 
 #[test]
-fn epochs_are_a_series_and_a_gap_is_named() {
+fn report_sorts_epochs_and_names_a_missing_epoch() {
     let dir = temp_dir();
     for epoch in [11, 12, 14] {
         let file = later(epoch, |_, row| Some(*row));
@@ -286,7 +290,7 @@ fn epochs_are_a_series_and_a_gap_is_named() {
 }
 
 #[test]
-fn what_cannot_happen_between_epochs_is_a_problem() {
+fn report_flags_impossible_changes_between_epochs() {
     let dir = with_fixture();
     let is_permanent = |row: &Record| {
         matches!(
@@ -339,7 +343,7 @@ fn what_cannot_happen_between_epochs_is_a_problem() {
 }
 
 #[test]
-fn an_input_that_cannot_be_read_is_on_the_page_and_names_are_escaped() {
+fn report_lists_an_unreadable_input_and_escapes_its_name() {
     let dir = with_fixture();
     fs::write(dir.path().join("<b>&.bin"), b"no snapshot").expect("written");
     fs::copy(fixture("sealed.bin"), dir.path().join("copy.bin")).expect("copied");
@@ -368,7 +372,7 @@ fn an_input_that_cannot_be_read_is_on_the_page_and_names_are_escaped() {
 }
 
 #[test]
-fn a_page_is_not_replaced_unless_asked_and_can_go_to_a_pipe() {
+fn report_keeps_an_existing_page_and_can_write_to_stdout() {
     let dir = with_fixture();
     report(dir.path(), &["sealed.bin"]).exits(0);
     report(dir.path(), &["sealed.bin"]).refused(3, &["page.html already exists", "--force"]);
@@ -387,7 +391,7 @@ fn a_page_is_not_replaced_unless_asked_and_can_go_to_a_pipe() {
 }
 
 #[test]
-fn a_browser_shows_it() {
+fn report_renders_in_a_browser_in_light_and_dark_mode() {
     let dir = with_fixture();
     report(dir.path(), &["sealed.bin"]).exits(0);
     let Some(browser) = browser() else {
@@ -417,7 +421,7 @@ fn a_browser_shows_it() {
 }
 
 #[test]
-fn it_fits_a_narrow_window() {
+fn report_fits_a_narrow_window() {
     let dir = with_fixture();
     fs::write(dir.path().join("less.bin"), variant(11, Some(100))).expect("written");
     let other = altered(11, |index, row| (index % 2 == 0).then_some(*row));
@@ -510,7 +514,7 @@ impl Outcome {
 }
 
 #[test]
-fn json_says_what_the_page_says() {
+fn report_json_has_the_verdict_and_the_checks() {
     let dir = with_fixture();
     let json: Value = report(dir.path(), &["sealed.bin", "--json"])
         .exits(0)
@@ -527,7 +531,7 @@ fn json_says_what_the_page_says() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_checkpoint_s_page_has_the_numbers_of_its_snapshot_s() {
+fn report_overview_is_equal_for_a_checkpoint_and_its_snapshot() {
     let dir = with_fixture();
     let db = checkpoint(dir.path());
     let data = |path: &str| {
@@ -546,7 +550,7 @@ fn a_checkpoint_s_page_has_the_numbers_of_its_snapshot_s() {
 
 #[cfg(feature = "database")]
 #[test]
-fn who_differs_is_named_with_the_rows_and_the_cause() {
+fn report_names_the_minority_input_and_its_differing_rows() {
     let dir = with_fixture();
     fs::write(dir.path().join("less.bin"), variant(11, Some(100))).expect("written");
     fs::copy(dir.path().join("sealed.bin"), dir.path().join("copy.bin")).expect("copied");
@@ -593,7 +597,7 @@ fn who_differs_is_named_with_the_rows_and_the_cause() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_same_rows_agree_whatever_the_file() {
+fn report_finds_equal_rows_across_framings_and_databases() {
     let dir = with_fixture();
     fs::copy(fixture("counted.bin"), dir.path().join("counted.bin")).expect("copied");
     let db = checkpoint(dir.path());
@@ -607,7 +611,7 @@ fn the_same_rows_agree_whatever_the_file() {
 
 #[cfg(feature = "database")]
 #[test]
-fn what_a_sound_node_does_not_have_is_bad() {
+fn report_flags_chunks_and_expired_future_or_orphaned_rows() {
     let dir = temp_dir();
     let expired = dir.path().join("checkpoint_epoch_60");
     make_large_database(&expired, 5);
@@ -691,7 +695,7 @@ fn report_never_advises_copying_a_minority() {
 }
 
 #[test]
-fn report_shows_code_as_code_and_keeps_backticks_in_a_path() {
+fn report_marks_up_code_and_keeps_backticks_in_a_path() {
     let dir = temp_dir();
     fs::write(dir.path().join("a`b"), with_blob_registered_in(5)).expect("written");
     fs::write(dir.path().join("c"), with_blob_registered_in(3)).expect("written");
@@ -703,7 +707,7 @@ fn report_shows_code_as_code_and_keeps_backticks_in_a_path() {
 }
 
 #[test]
-fn report_names_framings_and_counts_one_in_the_singular() {
+fn report_names_framings_and_uses_the_singular_for_one_item() {
     let dir = temp_dir();
     let last = rows().len() - 1;
     let two_rows = altered(11, |index, row| [0, last].contains(&index).then_some(*row));

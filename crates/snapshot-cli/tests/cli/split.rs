@@ -13,7 +13,7 @@ pub(crate) fn chunks(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn sets_that_are_not_whole_are_refused_and_nothing_appears() {
+fn split_and_join_reject_invalid_input_and_write_nothing() {
     let dir = prepared();
     run_in(
         dir.path(),
@@ -53,7 +53,7 @@ fn sets_that_are_not_whole_are_refused_and_nothing_appears() {
 
 #[cfg(feature = "database")]
 #[test]
-fn chunks_are_as_large_as_they_may_be_and_join_to_the_same_bytes() {
+fn split_fills_chunks_to_the_limit_and_join_restores_the_bytes() {
     let dir = prepared();
     checkpoint(dir.path());
     for limit in ["300", "5000", "10KiB", "41206"] {
@@ -122,7 +122,7 @@ fn chunks_are_as_large_as_they_may_be_and_join_to_the_same_bytes() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_snapshot_that_is_small_enough_stays_one_file_and_names_sort() {
+fn split_keeps_a_small_snapshot_in_one_file_and_pads_chunk_numbers() {
     let dir = prepared();
     let split = |limit: &str, output: &str| {
         let args = [

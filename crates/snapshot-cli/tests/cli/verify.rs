@@ -16,7 +16,7 @@ fn verify(args: &[&str]) -> Outcome {
         .args(args))
 }
 
-/// A sound file that is chunk 1 of 3.
+/// Writes a valid chunk without rows, whose header calls it chunk 1 of 3.
 pub(crate) fn write_chunk(path: &Path) {
     let header = SealedHeader {
         chunk: ChunkPosition { index: 1, count: 3 },
@@ -29,7 +29,7 @@ pub(crate) fn write_chunk(path: &Path) {
 }
 
 #[test]
-fn sound_files_get_one_line_each() {
+fn verify_prints_one_line_per_valid_file() {
     let outcome = verify(&["sealed.bin", "counted.bin"]).exits(0);
     let (sealed, counted) = (sealed_digest(), counted_digest());
     let content = format!("content digest {} (epoch 11, 318 rows)", content_digest());
@@ -51,7 +51,7 @@ fn sound_files_get_one_line_each() {
 }
 
 #[test]
-fn json_has_an_object_for_each_file() {
+fn verify_json_has_an_object_per_file() {
     let json = verify(&["sealed.bin", "info.txt", "nothing", "--json"])
         .exits(3)
         .json();
@@ -78,7 +78,7 @@ fn json_has_an_object_for_each_file() {
 }
 
 #[test]
-fn standard_input_is_a_file_too() {
+fn verify_reads_stdin() {
     let mut command = blob_snapshot();
     let outcome = run_with_input(command.args(["verify", "-"]), fixture_bytes("sealed.bin"));
     assert!(
@@ -96,7 +96,7 @@ fn standard_input_is_a_file_too() {
 }
 
 #[test]
-fn expectations_are_checked() {
+fn verify_checks_expected_digest_epoch_and_framing() {
     let (sealed, counted) = (sealed_digest(), counted_digest());
     let args = [
         "sealed.bin",
@@ -126,7 +126,7 @@ fn expectations_are_checked() {
 }
 
 #[test]
-fn an_expected_content_proves_the_rows_of_either_framing() {
+fn verify_checks_the_expected_content_digest_in_both_framings() {
     let content = content_digest();
     let args = ["sealed.bin", "counted.bin", "--expect-content", &content];
     let outcome = verify(&args).exits(0);
@@ -157,14 +157,14 @@ fn an_expected_content_proves_the_rows_of_either_framing() {
 }
 
 #[test]
-fn one_bad_file_among_good_ones_decides_and_the_others_are_still_judged() {
+fn verify_fails_for_one_bad_file_but_checks_the_others() {
     let outcome = verify(&["sealed.bin", "info.txt", "counted.bin"]).refused(1, &["info.txt"]);
     assert_eq!(outcome.text().lines().count(), 2);
     verify(&["nothing", "info.txt", "sealed.bin"]).refused(3, &["nothing", "info.txt"]);
 }
 
 #[test]
-fn a_chunk_is_no_whole_snapshot() {
+fn verify_accepts_a_chunk_only_with_the_chunk_option() {
     let dir = temp_dir();
     let path = dir.path().join("chunk.bin");
     write_chunk(&path);
@@ -179,7 +179,7 @@ fn a_chunk_is_no_whole_snapshot() {
 }
 
 #[test]
-fn a_directory_is_no_file() {
+fn verify_rejects_a_database_directory() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     verify(&[db.to_str().expect("UTF-8")]).refused(3, &["is a database directory", "digest"]);

@@ -118,7 +118,7 @@ fn bootstrap_recovers_from_a_node_that_started_after_an_interruption() {
 }
 
 #[test]
-fn bootstrap_ignores_the_files_of_a_node_that_was_killed_before_it_had_a_database() {
+fn bootstrap_ignores_files_of_a_node_killed_before_it_had_a_database() {
     let dir = with_store();
     let db = dir.path().join("db");
     fs::create_dir(&db).expect("created");

@@ -114,7 +114,7 @@ impl Fleet {
 }
 
 #[test]
-fn bootstrap_installs_each_mark_that_wins_and_offers_the_others() {
+fn bootstrap_installs_winning_marks_and_reports_disputed_marks() {
     let fleet = Fleet::new();
     fleet.peer("old", &[0, 1]);
     fleet.peer("late", &[1]);
@@ -136,7 +136,7 @@ fn bootstrap_installs_each_mark_that_wins_and_offers_the_others() {
 }
 
 #[test]
-fn status_differs_without_a_mark_that_wins_and_its_repair_removes_no_mark() {
+fn status_detects_a_missing_mark_and_its_repair_removes_no_marks() {
     let fleet = Fleet::new();
     fleet.node(&[1, 2]);
     fleet.peer("b", &[0, 1]);
@@ -188,7 +188,7 @@ fn status_repairs_marks_if_the_rows_win_only_with_its_own_vote() {
 }
 
 #[test]
-fn status_does_not_call_its_snapshot_unlisted_if_the_download_fails() {
+fn status_says_that_a_repair_would_fail_if_the_download_fails() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     for peer in ["b", "c"] {
@@ -201,7 +201,7 @@ fn status_does_not_call_its_snapshot_unlisted_if_the_download_fails() {
 }
 
 #[test]
-fn status_does_not_call_its_snapshot_unlisted_if_the_epoch_is_too_old() {
+fn status_advises_waiting_if_the_snapshot_is_too_old_for_a_repair() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -294,7 +294,7 @@ fn status_says_if_its_repair_alone_adds_no_list() {
 }
 
 #[test]
-fn status_prints_no_repair_that_cannot_lead_to_a_list() {
+fn status_suggests_no_repair_if_the_lists_of_peers_conflict() {
     let mut fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     // Two lists that contradict each other cannot be offered.
@@ -310,7 +310,7 @@ fn status_prints_no_repair_that_cannot_lead_to_a_list() {
 }
 
 #[test]
-fn status_leads_to_a_list_although_the_node_has_a_mark_with_another_event() {
+fn status_advice_installs_a_list_despite_a_conflicting_local_mark() {
     let fleet = Fleet::new();
     let mut own = fleet.marks[0];
     fleet.peer("b", &[0, 1]);
@@ -399,7 +399,7 @@ fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
 }
 
 #[test]
-fn status_is_ready_exactly_if_bootstrap_gets_the_marks() {
+fn status_reports_recoverable_exactly_if_bootstrap_gets_the_marks() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     for peer in ["b", "c", "lost"] {
@@ -523,7 +523,7 @@ fn bootstrap_names_every_disputed_mark_in_json() {
 }
 
 #[test]
-fn bootstrap_with_a_false_mark_and_an_absent_peer_leaves_a_node_that_publishes() {
+fn bootstrap_leaves_a_publishable_list_despite_wrong_and_absent_peers() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer("liar", &[0, 1, 2]);
@@ -542,7 +542,7 @@ fn bootstrap_with_a_false_mark_and_an_absent_peer_leaves_a_node_that_publishes()
 }
 
 #[test]
-fn bootstrap_offers_a_mark_that_an_absent_peer_would_decide() {
+fn bootstrap_suggests_a_mark_that_an_absent_peer_would_decide() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer("late", &[1]);
@@ -643,7 +643,7 @@ fn status_repairs_the_event_of_a_mark_only_if_another_event_wins() {
 }
 
 #[test]
-fn bootstrap_offers_no_list_with_another_event_for_a_marked_blob() {
+fn bootstrap_suggests_no_list_if_peers_disagree_on_the_event_of_a_mark() {
     let mut fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -688,7 +688,7 @@ fn bootstrap_warns_of_a_disputed_mark_in_incomplete_lists() {
 }
 
 #[test]
-fn status_is_ready_only_if_a_peer_delivers_the_snapshot() {
+fn status_reports_recoverable_only_if_a_peer_delivers_the_snapshot() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -725,7 +725,7 @@ fn status_disputes_a_mark_of_the_node_only_if_a_readable_list_lacks_it() {
 }
 
 #[test]
-fn newer_lists_of_peers_call_for_an_upgrade() {
+fn bootstrap_and_status_advise_an_upgrade_for_a_newer_list_format() {
     const UPGRADE: &str = "hint: upgrade blob-snapshot";
     let fleet = Fleet::new();
     fleet.node(&[0]);

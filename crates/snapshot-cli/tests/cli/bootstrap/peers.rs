@@ -147,7 +147,7 @@ pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
 }
 
 #[test]
-fn peers_without_a_majority_are_awaited_only_if_an_answer_is_due() {
+fn bootstrap_without_a_majority_advises_waiting_only_for_missing_votes() {
     let dir = &stores();
     bootstrap(dir.path(), "ahead b", " --min-epoch 7")
         .refused(1, &["not published yet by b", "two hours"]);
@@ -371,7 +371,7 @@ fn peers_on_loopback_are_not_asked_through_a_proxy() {
 }
 
 #[test]
-fn peers_that_leave_a_newer_epoch_without_a_winner_are_named() {
+fn bootstrap_names_lagging_peers_if_a_newer_epoch_has_no_winner() {
     let dir = &stores();
     let mut newest = fs::read(dir.path().join("good.bin")).expect("read");
     newest[9] = 8;
@@ -387,7 +387,7 @@ fn peers_that_leave_a_newer_epoch_without_a_winner_are_named() {
 }
 
 #[test]
-fn peers_that_remain_are_not_only_the_one_that_publishes_first() {
+fn bootstrap_suggests_the_agreeing_peers_over_a_peer_that_is_ahead() {
     let dir = &stores();
     command(dir.path(), "publish later.bin --n-shards 10 --to liar").exits(0);
     let outcome = bootstrap(dir.path(), "liar b c gone gone-2 gone-3", "")
@@ -396,7 +396,7 @@ fn peers_that_remain_are_not_only_the_one_that_publishes_first() {
 }
 
 #[test]
-fn peers_with_a_secret_are_left_to_fill_in_with_their_source() {
+fn bootstrap_advice_has_placeholders_for_secrets_in_peer_urls() {
     let dir = &stores();
     let store = dir.path().join("b");
     let server = Scripted::start(move |request| file(request, &store.join(&request.path)));
@@ -435,7 +435,7 @@ fn bootstrap_compares_the_first_available_event_with_a_given_cursor() {
 }
 
 #[test]
-fn own_store_is_a_mirror_for_proven_bytes() {
+fn fetch_uses_the_own_store_only_for_files_that_it_can_verify() {
     let host = Host::new(1);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);
@@ -474,7 +474,7 @@ fn own_store_is_a_mirror_for_proven_bytes() {
 }
 
 #[test]
-fn repeated_command_has_sudo_only_if_this_one_had() {
+fn bootstrap_suggests_sudo_only_if_it_was_started_with_sudo() {
     let host = Host::new(2);
     let dir = &host.path("");
     set_mode(dir, 0o777);

@@ -49,7 +49,7 @@ fn fetch_from(mirror: &str) -> Outcome {
 }
 
 #[test]
-fn recorded_aggregator_errors_give_their_reason_and_hint() {
+fn fetch_gives_reason_and_hint_for_recorded_aggregator_failures() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -84,7 +84,7 @@ fn recorded_aggregator_errors_give_their_reason_and_hint() {
 }
 
 #[test]
-fn recorded_publisher_error_and_an_aggregator_are_named() {
+fn publish_quotes_a_recorded_error_and_rejects_an_aggregator() {
     let network = Network::new();
     let publisher = format!("walrus+{}", failing_with("INTERNAL_ERROR").url());
     for (target, words) in [
@@ -97,7 +97,7 @@ fn recorded_publisher_error_and_an_aggregator_are_named() {
 }
 
 #[test]
-fn recorded_aggregator_and_the_stand_in_answer_alike() {
+fn stand_in_aggregator_matches_recorded_responses() {
     let dir = temp_dir();
     fs::write(dir.path().join("blob"), [0; 3397]).expect("written");
     let servers = StandIn::start(dir.path(), json!({}));
@@ -141,7 +141,7 @@ fn recorded_aggregator_and_the_stand_in_answer_alike() {
 }
 
 #[test]
-fn fetch_quotes_a_reason_as_text_without_secrets() {
+fn fetch_escapes_and_redacts_the_error_message_of_a_server() {
     for body in [
         r#"{"error": {"message": "over quota\n\u001b[2J SECRET"}}"#,
         "<?xml?><Error><Code>No</Code><Message>over quota\n\x1b[2J SECRET</Message></Error>",

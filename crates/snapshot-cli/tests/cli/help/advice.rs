@@ -51,7 +51,7 @@ fn check(dir: &Path, commands: &[&[&str]]) -> usize {
 }
 
 #[test]
-fn every_option_that_is_named_is_one_of_the_command() {
+fn error_messages_name_only_options_that_the_command_has() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     fs::rename(&db, dir.path().join("db")).expect("renamed");

@@ -28,7 +28,7 @@ fn fixtures(dir: &Path) {
 }
 
 #[test]
-fn every_command_reads_compressed_files_as_plain_ones() {
+fn zstd_files_give_the_same_results_as_uncompressed_files() {
     let dir = temp_dir();
     fixtures(dir.path());
     // The name does not matter.
@@ -72,7 +72,7 @@ fn every_command_reads_compressed_files_as_plain_ones() {
 }
 
 #[test]
-fn standard_input_may_be_compressed() {
+fn zstd_input_is_read_from_stdin() {
     for name in ["sealed.bin", "counted.bin"] {
         let input = compressed(&fixture_bytes(name));
         let plain = run(blob_snapshot().args(["digest"]).arg(fixture(name))).exits(0);
@@ -87,7 +87,7 @@ fn standard_input_may_be_compressed() {
 }
 
 #[test]
-fn several_frames_are_one_file_and_frames_of_other_tools_are_skipped() {
+fn zstd_frames_are_concatenated_and_skippable_frames_ignored() {
     let dir = temp_dir();
     let bytes = fixture_bytes("sealed.bin");
     let (begin, end) = bytes.split_at(1000);
@@ -105,7 +105,7 @@ fn several_frames_are_one_file_and_frames_of_other_tools_are_skipped() {
 }
 
 #[test]
-fn damage_is_named_and_never_a_shorter_snapshot() {
+fn zstd_input_is_rejected_if_truncated_or_corrupt() {
     let dir = temp_dir();
     let path = dir.path().join("x.bin.zst");
     let whole = compressed(&fixture_bytes("counted.bin"));
@@ -137,7 +137,7 @@ fn damage_is_named_and_never_a_shorter_snapshot() {
 }
 
 #[test]
-fn a_window_that_takes_much_memory_is_refused_with_a_way_out() {
+fn zstd_input_with_a_large_window_is_rejected_with_a_workaround() {
     let dir = temp_dir();
     let path = dir.path().join("long.bin.zst");
     let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 3).expect("an encoder");
@@ -151,7 +151,7 @@ fn a_window_that_takes_much_memory_is_refused_with_a_way_out() {
 }
 
 #[test]
-fn a_bomb_is_refused_at_its_first_bytes() {
+fn zstd_bomb_is_rejected_at_its_first_bytes() {
     let dir = temp_dir();
     let path = dir.path().join("bomb.zst");
     // 64 frames of 16 MiB make 1 GiB.
@@ -163,7 +163,7 @@ fn a_bomb_is_refused_at_its_first_bytes() {
 
 #[cfg(feature = "database")]
 #[test]
-fn the_size_that_is_told_is_that_of_the_file() {
+fn zstd_output_is_reported_with_compressed_and_uncompressed_size() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let snapshot = fixture("sealed.bin");
@@ -200,7 +200,7 @@ fn the_size_that_is_told_is_that_of_the_file() {
 
 #[cfg(feature = "database")]
 #[test]
-fn create_compresses_what_is_named_so() {
+fn create_compresses_an_output_with_a_zst_suffix() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let cursor = cursor();
@@ -240,7 +240,7 @@ fn create_compresses_what_is_named_so() {
 
 #[cfg(feature = "database")]
 #[test]
-fn a_restore_reads_compressed_files() {
+fn restore_reads_compressed_files() {
     let dir = temp_dir();
     make_large_database(&dir.path().join("checkpoint_epoch_7"), 60_000);
     let in_dir = |args: &[&str]| run(blob_snapshot().current_dir(dir.path()).args(args));
