@@ -44,7 +44,7 @@ pub enum CommitteeError {
     Document(#[from] DocumentError),
     #[error("the `weight` of `{}` is 0, expected at least 1", name.escape_debug())]
     Weightless { name: String },
-    #[error("the weights of the members add up to {got}, but `n_shards` is {expected}")]
+    #[error("{}", describe_wrong_sum(*expected, *got))]
     Sum { expected: u16, got: u64 },
     /// Never returned, because [`Committee::new`] merges members that share a key.
     #[error(
@@ -69,6 +69,13 @@ pub enum CommitteeError {
     Shard { name: String, shard: u16 },
 }
 
+fn describe_wrong_sum(expected: u16, got: u64) -> String {
+    if got == 0 {
+        return "the committee has no members".to_owned();
+    }
+    format!("the weights of the members add up to {got}, but `n_shards` is {expected}")
+}
+
 impl Committee {
     /// Creates a committee. The `members` may be in any order, and their weights must add up to
     /// `n_shards`. Members that share a key become one member with the sum of their weights.
@@ -77,7 +84,7 @@ impl Committee {
     ///
     /// # Errors
     ///
-    /// If the weights do not add up or one is 0, or a key is invalid.
+    /// If there are no members, the weights do not add up or one is 0, or a key is invalid.
     pub fn new(
         network: Network,
         epoch: Epoch,

@@ -22,6 +22,14 @@ fn committee_finds_members_by_key() {
 }
 
 #[test]
+fn committee_error_says_that_there_are_no_members() {
+    for n_shards in [0, 10] {
+        let error = refused(n_shards, Vec::new());
+        assert_eq!(error.to_string(), "the committee has no members");
+    }
+}
+
+#[test]
 fn committee_weights_must_be_positive_and_sum_to_shard_count() {
     assert!(matches!(
         refused(1000, members(&[400, 599])),
