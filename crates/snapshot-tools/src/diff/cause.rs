@@ -526,12 +526,12 @@ impl VersionedSummary {
     fn causes_between_epochs(&self, succession: &Succession) -> Vec<Cause> {
         let irregular = &self.base.irregular;
         let differing_rows = self.differences();
-        let common_rows = self.base.kept();
-        if irregular.rows() >= MIN_EVIDENCE_ROWS && irregular.rows() > common_rows {
+        let kept_rows = self.base.kept();
+        if irregular.rows() >= MIN_EVIDENCE_ROWS && irregular.rows() > kept_rows {
             return vec![Cause::Unrelated {
                 rows: differing_rows,
                 irregular: irregular.rows(),
-                kept: common_rows,
+                kept: kept_rows,
             }];
         }
 

@@ -1,7 +1,7 @@
 //! Counts the blob objects in each storage pool, in bounded memory.
 //!
 //! The counts are exact for up to [`MOST_POOLS`] pools. Beyond that, the smaller pools are dropped
-//! from memory, and a count may be too low by at most [`Pools::error`].
+//! from memory, and the count of each pool may be too low by at most [`Pools::error`].
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,8 @@ pub struct PoolUse {
     pub pool: ObjectId,
     pub blobs: u64,
     pub certified: u64,
-    /// The end epoch of the pool; `None` if `storage_pool_info` lacks it.
+    /// The end epoch of the pool; `None` if `storage_pool_info` lacks it. With more than
+    /// [`MOST_POOLS`] pools, it may also be `None` because the pool was dropped from memory.
     pub end_epoch: Option<Epoch>,
 }
 
@@ -68,7 +69,7 @@ impl PoolTally {
         self.entry(pool).end_epoch = Some(end);
     }
 
-    /// The end epoch and number of objects of each pool that was counted.
+    /// The end epoch and number of objects of each pool that was counted and is still in memory.
     pub(super) fn ends(&self) -> impl Iterator<Item = (Epoch, u64)> {
         let pools = self.by_pool.values();
         pools.filter_map(|pool| Some((pool.end_epoch?, pool.blobs)))
