@@ -69,16 +69,22 @@ pub fn worst<'a>(all: impl IntoIterator<Item = &'a Check>) -> Level {
 
 /// Checks the header and the three tables.
 pub(crate) fn check_tables(overview: &Overview) -> Vec<Check> {
-    vec![
+    let mut checks = vec![
         check_completeness(overview),
         check_epoch(overview),
         check_row_count(overview),
         check_garbage_collection(overview),
-        check_rows_after_boundary(&overview.suspects.later),
+    ];
+    // Without an epoch, no row was compared with the boundary. `check_epoch` reports that case.
+    if overview.epoch().is_some() {
+        checks.push(check_rows_after_boundary(&overview.suspects.later));
+    }
+    checks.extend([
         check_pools(&overview.pools),
         check_certified_share(overview),
         check_impossible_rows(&overview.suspects),
-    ]
+    ]);
+    checks
 }
 
 /// Checks a snapshot that was decoded without an error, including the marks of format version 2.

@@ -96,6 +96,18 @@ fn overview_finds_the_largest_pool_beyond_the_pool_limit() {
 }
 
 #[test]
+fn checks_omit_the_boundary_check_if_the_epoch_is_unknown() {
+    let passes_boundary_check = |epoch| {
+        checks_versioned(&overview(epoch, &[0], 0..1))
+            .iter()
+            .any(|check| check.text == "no rows from after the epoch boundary")
+    };
+    let unknown_epoch = 0;
+    assert!(passes_boundary_check(7));
+    assert!(!passes_boundary_check(unknown_epoch));
+}
+
+#[test]
 fn divergence_groups_equal_snapshots_and_finds_the_differing_range() {
     let (a, b) = (overview(7, &[0, 1], 0..3), overview(7, &[0, 2], 0..3));
     let found = divergence_of(&[&b, &a, &a]);
