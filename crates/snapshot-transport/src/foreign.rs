@@ -9,9 +9,12 @@ use snapshot_format::{BlobId, CommonFields, InvalidBlobs};
 
 /// Returns the blobs in `list` that have no certified object in the snapshot in `file`.
 ///
-/// A *partial* list has only those invalid blobs that have a certified object in its snapshot
-/// (SF-110 in `docs/format.md`). Any other blob suggests that the list is from another network. A
-/// *complete* list has all invalid blobs, with or without an object, so it cannot be checked, and
+/// A *partial* list normally has only those invalid blobs that have a certified object in its
+/// snapshot (SF-110 in `docs/format.md`). Any other blob suggests that the list is from another
+/// network. This is not proof, because a node that may lack marks writes all the marks that it has
+/// as a partial list (SF-119).
+///
+/// A *complete* list has all invalid blobs, with or without an object, so it cannot be checked, and
 /// the result is empty.
 ///
 /// # Errors

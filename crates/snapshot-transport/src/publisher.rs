@@ -325,7 +325,7 @@ impl Upload<'_> {
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
                 PublisherError::Refused(format!(
                     "{message}: it is not a Walrus publisher, and may be an aggregator, which only \
-                 serves blobs; use a publisher's URL"
+                     serves blobs; use a publisher's URL"
                 ))
             }
             StatusCode::TOO_MANY_REQUESTS

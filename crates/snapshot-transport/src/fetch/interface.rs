@@ -119,8 +119,8 @@ pub enum Event<'a> {
     Refused { epoch: Epoch, reason: &'a Refusal },
     /// A source does not answer, and is asked again.
     Delayed(&'a SourceFailure),
-    /// An aggregator has been silent for some seconds. If the blob is not in its cache, the answer
-    /// can take minutes.
+    /// An aggregator has not started its answer after some seconds. If the blob is not in its
+    /// cache, the answer can take minutes.
     Waiting { source_name: &'a str },
     /// A source has failed, and is no longer used for this snapshot.
     Lost(&'a SourceFailure),
