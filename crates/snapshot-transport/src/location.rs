@@ -83,8 +83,12 @@ impl FromStr for Location {
             return Err(ParseLocationError(reason.to_owned()));
         }
         if !text.contains("://") {
-            let root = strip_store_file(text).unwrap_or(text);
-            let root = if root.is_empty() { "." } else { root };
+            let root = match strip_store_file(text) {
+                Some("") if text.starts_with('/') => "/",
+                Some("") => ".",
+                Some(root) => root,
+                None => text,
+            };
             return Ok(Self::Directory(PathBuf::from(root)));
         }
         // Mail programs put brackets around addresses.

@@ -51,6 +51,14 @@ fn location_parses_every_kind_and_displays_no_credentials() {
 }
 
 #[test]
+fn location_of_a_file_in_the_root_directory_stays_absolute() {
+    for text in ["/catalog.json", "/11/snapshot_epoch_11.bin"] {
+        let location: Location = text.parse().expect("a location");
+        assert_eq!(location, Location::Directory("/".into()), "{text}");
+    }
+}
+
+#[test]
 fn location_rejects_invalid_input_with_a_reason() {
     for (text, reason) in [
         ("", "expected a directory or a URL"),
