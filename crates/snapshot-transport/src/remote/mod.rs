@@ -143,8 +143,8 @@ impl Remote {
         match self {
             Self::Http(http) | Self::Walrus(http) => {
                 let body = http.get(asked).await?;
-                // The error quotes the page unchanged. `Mirrors::named` removes the URL's secrets
-                // before the error is shown.
+                // The error quotes the page unchanged. `Mirrors::source_failure` removes the URL's
+                // secrets before the error is shown.
                 body.refuse_page(|words| words).await
             }
             Self::Directory(root) => get_from_directory(root, asked),

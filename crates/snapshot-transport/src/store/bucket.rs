@@ -73,7 +73,8 @@ pub struct BucketStore<'a> {
 impl<'a> BucketStore<'a> {
     /// Opens the store at an address that begins with `s3://`, `gs://` or `az://`. Credentials and
     /// settings come from the environment, under the names that each provider's own tools use.
-    /// `on_delay` is called at most once, with the reason for the first retry of a request.
+    /// `on_delay` is called at most once, with the reason for the first retry of a request, or with
+    /// a warning that the store does not support conditional writes.
     ///
     /// # Errors
     ///

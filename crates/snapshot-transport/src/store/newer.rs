@@ -1,7 +1,7 @@
 //! Recognizes the files in a store that newer software wrote. They are never replaced or removed.
 //!
 //! A binary file is newer if it has a later version than this release knows, and a JSON file is
-//! newer if it has an unknown field. The rows of a snapshot are not read.
+//! newer if it has an unknown field or enum variant. The rows of a snapshot are not read.
 
 use snapshot_file::with_causes;
 use snapshot_format::{BlobId, Epoch, InvalidBlobs, InvalidBlobsDecodeError, VersionedDecoder};
@@ -149,7 +149,7 @@ fn newer_list_version(beginning: &[u8]) -> Option<String> {
     }
 }
 
-/// Describes the unknown field, if such a field is why a certificate could not be parsed.
+/// Describes the unknown field or enum variant, if that is why a certificate could not be parsed.
 fn unknown_field<T>(parsed: Result<T, CertificateError>) -> Option<String> {
     let error = parsed.err()?;
     if !error.is_newer() {
