@@ -410,13 +410,20 @@ fn is_usable(name: &str, value: &str) -> bool {
         return true;
     }
 
-    let is_path = name.ends_with("file");
+    let is_path = name.ends_with("file") || GOOGLE_KEY_FILES.contains(&name);
     !value.contains(char::is_control) && (is_path || value.is_ascii())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn path_of_a_google_key_file_need_not_be_ascii() {
+        for name in GOOGLE_KEY_FILES {
+            assert!(is_usable(name, "/home/zo\u{eb}/key.json"), "{name}");
+        }
+    }
 
     #[test]
     fn settings_that_would_panic_are_rejected() {
