@@ -302,6 +302,8 @@ impl Mirrors<'_> {
         }
 
         let Some((first, weight)) = valid.first() else {
+            // An unreachable or silent source has no answer, only a recorded failure.
+            failures.extend(self.failures());
             return Err(Refusal::Certificate(failures));
         };
         let statement = *first.statement();

@@ -178,3 +178,21 @@ fn fetch_takes_the_epoch_from_the_header_and_not_from_the_catalog() {
         }
     }
 }
+
+#[test]
+fn find_reports_a_mirror_that_becomes_unreachable_after_its_catalog() {
+    let made = make(9, 10);
+    let unreachable = Server::start(made.files.clone(), |request| match request.path.as_str() {
+        CATALOG => Fault::Nothing,
+        _ => Fault::Says("407 Proxy Authentication Required", ""),
+    });
+    let corrupt = Server::start(made.files.clone(), |request| match request.path.as_str() {
+        CATALOG => Fault::Nothing,
+        _ => Fault::Replaced,
+    });
+
+    let options = options(&[unreachable.url(), corrupt.url()], made.certified());
+    let error = find(&options, &Progress::new(), &|_| {}).expect_err("no valid certificate");
+    assert!(error.to_string().contains(&unreachable.address), "{error}");
+    assert!(!error.is_verdict(), "{error}");
+}
