@@ -73,13 +73,17 @@ pub(crate) fn read_lacks_marks(db: &Path) -> io::Result<bool> {
 }
 
 /// Whether the tables in `checkpoint` were restored without all marks. A checkpoint is in the same
-/// directory as the copy of its node's record, and has the same column family IDs as its node.
+/// directory as its node's copy and marker, and has the same column family IDs as its node.
 fn checkpoint_lacks_marks(checkpoint: &Path) -> io::Result<bool> {
     let real_path = fs::canonicalize(checkpoint)?;
     let manifest = read_live_manifest(checkpoint)?;
-    let copy = filesystem::parent(&real_path).join(copy_name(&manifest));
-    let record = RestoreRecord::read_copy(&copy).map_err(with_path(&copy))?;
-    Ok(record.is_some_and(|record| record.lacks_marks))
+    let snapshot_dir = filesystem::parent(&real_path);
+
+    let copy = snapshot_dir.join(copy_name(&manifest));
+    match RestoreRecord::read_copy(&copy).map_err(with_path(&copy))? {
+        Some(record) => Ok(record.lacks_marks),
+        None => exists(&snapshot_dir.join(marker_name(&manifest))),
+    }
 }
 
 fn is_database(dir: &Path) -> io::Result<bool> {
@@ -136,8 +140,12 @@ fn identifying_families() -> Vec<&'static str> {
 
 /// The path of the `MARKS_MISSING` marker for the tables in `manifest`.
 pub(crate) fn marker_path(db: &Path, manifest: &Manifest) -> PathBuf {
+    db.join(DIRECTORY).join(marker_name(manifest))
+}
+
+fn marker_name(manifest: &Manifest) -> String {
     let id = id_of(ColumnFamily::AggregateBlobInfo.name(), manifest);
-    db.join(DIRECTORY).join(format!("{MARKS_MISSING}-{id}"))
+    format!("{MARKS_MISSING}-{id}")
 }
 
 /// The ID of the column family `name`; 0 if it does not exist.

@@ -12,14 +12,14 @@ use snapshot_format::{
 use snapshot_store::check::{CheckOptions, check_versioned};
 use snapshot_store::load::bulk_load;
 use snapshot_store::restore::{
-    Action, Plan, RestoreError, RestoreOptions, RestoreReport, RestoreWarning, Source,
+    Action, Plan, RestoreError, RestoreOptions, RestoreReport, RestoreWarning, Source, lacks_marks,
 };
 use snapshot_store::{Database, OpenOptions};
 use test_support::rows::counts_in;
 
 use super::model::{self, Numbers};
 use super::replace::{options, snapshot};
-use super::support::{event, restored, rows};
+use super::support::{event, names, restored, rows};
 use crate::common::create_database;
 
 const EPOCH: Epoch = Epoch(5);
@@ -355,4 +355,31 @@ fn check_v2_digest_covers_the_marks_and_needs_every_aggregate_row() {
     drop(writer);
     assert_eq!(checked(FormatVersion::V1), content(&v1));
     assert_eq!(checked(FormatVersion::V2), None);
+}
+
+#[test]
+fn checkpoint_lacks_marks_if_its_node_has_only_the_marker() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    restored(&snapshot(dir.path()), &db, &options(false)).unwrap();
+
+    // Only the checkpoint's manifest is read.
+    let snapshot_dir = db.join("blob_info_snapshots");
+    let checkpoint = snapshot_dir.join("checkpoint_epoch_6");
+    fs::create_dir(&checkpoint).unwrap();
+    for name in names(&db) {
+        if name == "CURRENT" || name.starts_with("MANIFEST-") {
+            fs::copy(db.join(&name), checkpoint.join(&name)).unwrap();
+        }
+    }
+    let remove = |prefix: &str| {
+        let files = names(&snapshot_dir);
+        let name = files.iter().find(|name| name.starts_with(prefix)).unwrap();
+        fs::remove_file(snapshot_dir.join(name)).unwrap();
+    };
+
+    remove("TABLES_ORIGIN-");
+    assert!(lacks_marks(&checkpoint));
+    remove("MARKS_MISSING-");
+    assert!(!lacks_marks(&checkpoint));
 }
