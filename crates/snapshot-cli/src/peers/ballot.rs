@@ -101,7 +101,8 @@ impl Ballot {
         self.lists.retain(|epoch, _| keep(*epoch));
     }
 
-    /// Whether `node` is the store's only publisher.
+    /// Whether `node` is the store's only publisher. A copy of a store belongs to the node that has
+    /// published the newest snapshot in that copy.
     pub(super) fn belongs_to(&self, node: &NodeId) -> bool {
         !self.publishers.is_empty() && self.publishers.iter().all(|id| id.is_same_node(node))
     }

@@ -3,7 +3,8 @@
 //! Each peer publishes a list of its marks, and names the list's digest in its catalog, the index
 //! of its store. Honest lists can differ, because a node that joined late never saw the oldest
 //! events. So each mark is counted separately, and *wins* if more than half of the voters have it.
-//! A mark that does not win is *disputed*: a repair neither adds nor removes it.
+//! If no mark of a blob wins, its marks are *disputed*. By default, a repair neither adds nor
+//! removes them.
 
 use std::collections::BTreeMap;
 

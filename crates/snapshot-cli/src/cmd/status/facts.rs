@@ -286,7 +286,8 @@ impl ChainFacts {
     }
 
     /// Whether more than a third of the shards have voted, which suggests that the network
-    /// certifies snapshots. Fewer votes may come from operators who have opted in on their own.
+    /// certifies snapshots. Fewer votes may come from operators who have opted in on their own,
+    /// because the remaining shards could form a quorum without any of them.
     pub(super) fn has_broad_vote(&self) -> bool {
         let voted: u32 = self.weights().map(u32::from).sum();
         voted > u32::from(self.n_shards) / 3

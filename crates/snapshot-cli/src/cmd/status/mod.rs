@@ -15,9 +15,8 @@
 //!
 //! A run, which is a [`Check`], has these stages:
 //!
-//! 1. `node` lists the node's artifacts, and loads their saved records.
-//! 2. `gather` reads the sources, and compares their claims with the records. The result is the
-//!    plain data in `facts`.
+//! 1. `gather` reads the sources. Then `node` lists the artifacts, and loads their saved records.
+//! 2. `gather` compares the claims with the records. The result is the plain data in `facts`.
 //! 3. `verdict` decides, as a pure function of the facts. `wording` phrases the reason.
 //! 4. `planning` checks whether the node could recover from a lost disk.
 //! 5. `print` writes the metrics and the verdict. If the node differs, it then shows the

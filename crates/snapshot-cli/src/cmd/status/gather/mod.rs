@@ -7,8 +7,9 @@
 //! from which a snapshot can be downloaded.
 //!
 //! The cheapest evidence comes first. Most claims have the node's own blob ID. A different blob ID
-//! means different rows if that snapshot has the same format version and framing, which its header
-//! shows. Otherwise the IDs are *incomparable*, and the snapshot is downloaded to compare the rows.
+//! means different rows if that snapshot has the same format version and the counted framing, which
+//! its header shows. Otherwise the IDs are *incomparable*, and the snapshot is downloaded to
+//! compare the rows.
 //!
 //! | modules | job |
 //! | --- | --- |
@@ -451,8 +452,8 @@ impl Lookups for Check<'_> {
             return Delivery::Failed(failure.cause.clone());
         }
 
-        // Walrus stores every certified snapshot, so assume that an aggregator can deliver it. A
-        // test request could take minutes.
+        // If the chain shows that Walrus stores the snapshot, assume that an aggregator can deliver
+        // it. A test request could take minutes.
         let has_aggregator = match from {
             [] => self.aggregator().is_some(),
             _ => from

@@ -1,9 +1,10 @@
 //! Compares another node's snapshot with this node's, when their blob IDs differ.
 //!
-//! Different blob IDs mean different rows only if both files have the same format version and
-//! framing. The snapshot's header shows that, and often so does a peer's *catalog*, the index of
-//! its store. Otherwise, or to show which rows differ, the snapshot is downloaded. The results are
-//! saved in the node's [`DigestRecord`] of that epoch, so that later runs need not repeat the work.
+//! Different blob IDs mean different rows only if that snapshot has the node's format version and
+//! the counted framing, which nodes write. Its header shows that. A peer's *catalog*, the index of
+//! its store, often makes the header unnecessary. If neither decides, or to show which rows differ,
+//! the snapshot is downloaded. The results are saved in the node's [`DigestRecord`] of that epoch,
+//! so that later runs need not repeat the work.
 
 use std::collections::BTreeSet;
 use std::path::Path;
