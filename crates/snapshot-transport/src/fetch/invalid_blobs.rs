@@ -41,7 +41,7 @@ pub fn fetch_invalid_blobs(
         Some(expected) => found.list.digest() == expected,
         None => found.signed.is_some(),
     };
-    let ask_all = || ask_for_lists(&session, epoch, is_proven);
+    let ask_all = || ask_for_lists(&session, epoch, expected, is_proven);
 
     let mut lists = ask_all()?;
     // A node may publish a new list after a repair, while an HTTP cache still serves the old list.
@@ -65,9 +65,10 @@ pub fn fetch_invalid_blobs(
 fn ask_for_lists(
     session: &Session<'_>,
     epoch: Epoch,
+    expected: Option<InvalidBlobsDigest>,
     is_proven: impl Fn(&FetchedInvalidBlobs) -> bool,
 ) -> Result<Vec<FetchedInvalidBlobs>, FetchError> {
-    let ask = async |_, remote: &Remote| read_list(remote, epoch, session.options).await;
+    let ask = async |_, remote: &Remote| read_list(remote, epoch, expected, session.options).await;
     let is_enough = |found: &Option<_>| found.as_ref().is_some_and(&is_proven);
     let answers = session.wait(session.mirrors.ask_all(ask, is_enough))?;
 
@@ -91,6 +92,7 @@ fn ask_for_lists(
 async fn read_list(
     remote: &Remote,
     epoch: Epoch,
+    expected: Option<InvalidBlobsDigest>,
     options: &FetchOptions,
 ) -> Result<Option<FetchedInvalidBlobs>, SourceError> {
     if remote.has_only_blobs() {
@@ -108,7 +110,13 @@ async fn read_list(
         return Err(SourceError::Wrong(error));
     }
 
-    let certificate = read_if_present(remote, &names.list_certificate, MAX_CERTIFICATE).await?;
+    let certificate = match read_if_present(remote, &names.list_certificate, MAX_CERTIFICATE).await
+    {
+        Ok(certificate) => certificate,
+        // The expected digest proves the list without a certificate.
+        Err(_) if expected == Some(list.digest()) => None,
+        Err(error) => return Err(error),
+    };
     let signed = certificate.and_then(|certificate| signed_shards(options, &list, &certificate));
     Ok(Some(FetchedInvalidBlobs { list, signed }))
 }

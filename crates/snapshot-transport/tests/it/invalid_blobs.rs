@@ -119,6 +119,24 @@ fn fetch_invalid_blobs_treats_access_denied_as_a_missing_list() {
 }
 
 #[test]
+fn fetch_invalid_blobs_accepts_the_expected_list_if_its_certificate_is_unreadable() {
+    let list = list(1);
+    let files = Files::from([(Names::of(EPOCH).list, list.encode())]);
+    let server = Server::start(files, |request| {
+        if request.path == Names::of(EPOCH).list_certificate {
+            return Fault::Says("500 Internal Server Error", "");
+        }
+        Fault::Nothing
+    });
+
+    for proof in [made().pinned(), made().certified()] {
+        let found = fetch(&[&server], proof, Some(list.digest()));
+        let found = found.expect("fetched").expect("a list");
+        assert_eq!((&found.list, found.signed), (&list, None));
+    }
+}
+
+#[test]
 fn foreign_blobs_finds_marks_without_a_certified_object() {
     let mut counts = PerTable::default();
     counts[Table::PerObjectBlobInfo] = 2;
