@@ -314,7 +314,7 @@ impl Http {
         url.set_query(self.base.query());
         freshness.add_bypass_query(&mut url);
 
-        for redirects in 0..MAX_REDIRECTS {
+        for redirects in 0..=MAX_REDIRECTS {
             let response = self.send_once(&url, freshness, asked, wanted).await?;
             let Some(next) = self.redirect_target(&url, &response) else {
                 if asked.name == CATALOG {

@@ -173,3 +173,20 @@ fn read_catalog_and_location_names_the_store_that_answered() {
         assert_eq!(answered, location(expected), "{asked}");
     }
 }
+
+#[test]
+fn read_catalog_follows_at_most_ten_redirects() {
+    let read_after = |redirects: usize| {
+        let server = Scripted::start(move |request| {
+            if request.number < redirects {
+                return with_header(302, "Location: /catalog.json");
+            }
+            Answer(200, String::new(), Catalog::default().to_json())
+        });
+        read_catalog(&server.url().parse().expect("a URL"), &Progress::new())
+    };
+
+    read_after(10).expect("followed");
+    let error = read_after(11).expect_err("not followed").to_string();
+    assert!(error.contains("more than 10 redirects"), "{error}");
+}
