@@ -110,13 +110,13 @@ async fn read_list(
         return Err(SourceError::Wrong(error));
     }
 
-    let certificate = match read_if_present(remote, &names.list_certificate, MAX_CERTIFICATE).await
-    {
-        Ok(certificate) => certificate,
-        // The expected digest proves the list without a certificate.
-        Err(_) if expected == Some(list.digest()) => None,
-        Err(error) => return Err(error),
-    };
+    // The expected digest proves the list, and a certificate adds nothing without a committee.
+    let has_committees = matches!(options.proof, Proof::Certificate { .. });
+    if !has_committees && expected == Some(list.digest()) {
+        return Ok(Some(FetchedInvalidBlobs { list, signed: None }));
+    }
+
+    let certificate = read_if_present(remote, &names.list_certificate, MAX_CERTIFICATE).await?;
     let signed = certificate.and_then(|certificate| signed_shards(options, &list, &certificate));
     Ok(Some(FetchedInvalidBlobs { list, signed }))
 }

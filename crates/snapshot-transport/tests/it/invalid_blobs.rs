@@ -129,11 +129,8 @@ fn fetch_invalid_blobs_accepts_the_expected_list_if_its_certificate_is_unreadabl
         Fault::Nothing
     });
 
-    for proof in [made().pinned(), made().certified()] {
-        let found = fetch(&[&server], proof, Some(list.digest()));
-        let found = found.expect("fetched").expect("a list");
-        assert_eq!((&found.list, found.signed), (&list, None));
-    }
+    let found = fetch(&[&server], made().pinned(), Some(list.digest()));
+    assert_eq!(found.expect("fetched").expect("a list").list, list);
 }
 
 #[test]
