@@ -4,8 +4,8 @@
 //! wherever they occur in printed text. That also covers a URL that did not parse, or was mistaken
 //! for a path.
 
-use std::cmp::Reverse;
 use std::env;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{LazyLock, PoisonError, RwLock};
 
@@ -19,8 +19,32 @@ static SECRETS: LazyLock<RwLock<Vec<Secret>>> =
 struct Secret {
     /// The secret with its delimiter, such as `user:password@` or `?token=1`.
     text: String,
-    /// The text that replaces it.
-    mask: &'static str,
+    kind: SecretKind,
+}
+
+#[derive(Clone, Copy)]
+enum SecretKind {
+    Credentials,
+    Query,
+}
+
+impl Secret {
+    /// Finds all occurrences in `text`, even if they overlap. The ranges exclude the delimiter.
+    fn ranges_in(&self, text: &str) -> Vec<Range<usize>> {
+        let first_char_len = self.text.chars().next().map_or(1, char::len_utf8);
+        let mut ranges = Vec::new();
+        let mut position = 0;
+        while let Some(offset) = text[position..].find(&self.text) {
+            let start = position + offset;
+            let end = start + self.text.len();
+            ranges.push(match self.kind {
+                SecretKind::Credentials => start..end - "@".len(),
+                SecretKind::Query => start + "?".len()..end,
+            });
+            position = start + first_char_len;
+        }
+        ranges
+    }
 }
 
 /// Registers the secrets in `value`, which was read from a file in `directory`, so that later
@@ -32,17 +56,31 @@ pub(crate) fn hide_secrets_of(value: &str, directory: &Path) {
 }
 
 /// Masks all known secrets in `text`.
-pub(crate) fn without_secrets(mut text: String) -> String {
+pub(crate) fn without_secrets(text: String) -> String {
     let secrets = SECRETS.read().unwrap_or_else(PoisonError::into_inner);
-    let mut found: Vec<&Secret> = secrets
+    mask(text, &secrets)
+}
+
+/// Replaces `secrets` in `text` with `***`. Secrets that overlap share one mask.
+fn mask(mut text: String, secrets: &[Secret]) -> String {
+    // Find all secrets before replacing any, because a partly masked secret no longer matches.
+    let mut ranges: Vec<Range<usize>> = secrets
         .iter()
-        .filter(|secret| text.contains(&secret.text))
+        .flat_map(|secret| secret.ranges_in(&text))
         .collect();
-    // Mask longer secrets first. If one secret contains another, masking the shorter one first
-    // would leave the rest of the longer one visible.
-    found.sort_by_key(|secret| Reverse(secret.text.len()));
-    for secret in found {
-        text = text.replace(&secret.text, secret.mask);
+    ranges.sort_by_key(|range| range.start);
+
+    let mut merged: Vec<Range<usize>> = Vec::new();
+    for range in ranges {
+        match merged.last_mut() {
+            Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
+            _ => merged.push(range),
+        }
+    }
+
+    // Replace from the end, so that the remaining ranges stay valid.
+    for range in merged.into_iter().rev() {
+        text.replace_range(range, "***");
     }
     text
 }
@@ -88,15 +126,17 @@ fn secrets_in(value: &str) -> Vec<Secret> {
     let address = after_scheme.unwrap_or(value);
     let mut secrets = Vec::new();
 
-    if let Some((credentials, _)) = address.rsplit_once('@') {
+    // Any `@` may end the credentials, because the password and the query can both contain `@`.
+    for (end, _) in address.match_indices('@') {
+        let credentials = &address[..end];
         // A password may contain a slash, but an absolute path has no password.
         let has_password = credentials.contains(':') && !credentials.starts_with('/');
         // A user name without a password may be a token.
-        let is_user_of_url = has_scheme && !credentials.contains('/');
+        let is_user_of_url = has_scheme && !credentials.is_empty() && !credentials.contains('/');
         if has_password || is_user_of_url {
             secrets.push(Secret {
                 text: format!("{credentials}@"),
-                mask: "***@",
+                kind: SecretKind::Credentials,
             });
         }
     }
@@ -106,7 +146,7 @@ fn secrets_in(value: &str) -> Vec<Secret> {
         if query.contains('=') || is_query_of_url {
             secrets.push(Secret {
                 text: format!("?{query}"),
-                mask: "?***",
+                kind: SecretKind::Query,
             });
         }
     }
@@ -119,7 +159,7 @@ fn add_escaped(secrets: &mut Vec<Secret>, escape: fn(&str) -> String) {
         .iter()
         .map(|secret| Secret {
             text: escape(&secret.text),
-            mask: secret.mask,
+            kind: secret.kind,
         })
         .collect();
     secrets.extend(escaped);
@@ -129,4 +169,38 @@ fn add_escaped(secrets: &mut Vec<Secret>, escape: fn(&str) -> String) {
 fn escaped_for_json(text: &str) -> String {
     let quoted = Value::from(text).to_string();
     quoted[1..quoted.len() - 1].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn masked(text: &str, values: &[&str]) -> String {
+        let secrets: Vec<Secret> = values.iter().copied().flat_map(secrets_in).collect();
+        mask(text.to_owned(), &secrets)
+    }
+
+    #[test]
+    fn overlapping_secrets_are_masked_completely() {
+        for (url, expected) in [
+            ("user:pw@dir/?token=T", "***@dir/?***"),
+            ("user:pw@dir/?mail=a@b&token=T", "***"),
+            ("user:pw@dir/?mail=a@b&token=TTTTTTTTTTTTTTTT", "***"),
+            ("http://user:p?w@host/?token=T", "http://***"),
+            ("http://user:p@w@host/", "http://***@host/"),
+            ("http://TOKEN@host/?mail=a@b", "http://***@host/?***"),
+        ] {
+            let text = format!("{url} and {url}.");
+            assert_eq!(masked(&text, &[url]), format!("{expected} and {expected}."));
+        }
+
+        // The secrets of different URLs contain or overlap each other.
+        assert_eq!(masked("x?a=1&b=2", &["x?a=1", "x?a=1&b=2"]), "x?***");
+        assert_eq!(
+            masked("x?a=\u{e9}:pw@y", &["x?a=\u{e9}", "\u{e9}:pw@y"]),
+            "x?***@y"
+        );
+        // A secret overlaps itself.
+        assert_eq!(masked("x?a=1?a=1?a=1", &["x?a=1?a=1"]), "x?***");
+    }
 }
