@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::support::{
-    Outcome, blob_snapshot, checkpoint, cleaned, content_digest, fixture_bytes, names, run,
-    sealed_digest, temp_dir,
+    Outcome, blob_snapshot, can_trace_or_skip, checkpoint, cleaned, content_digest, fixture_bytes,
+    limited, names, run, sealed_digest, temp_dir,
 };
 
 fn bench_in(dir: &Path, args: &[&str]) -> Outcome {
@@ -196,6 +196,32 @@ fn bench_leaves_space_for_the_node() {
     for option in ["--scratch-dir disk", "--output disk/kept.bin"] {
         nearly_full(option).refused(3, &["must stay free for the node"]);
     }
+}
+
+/// A command that runs `bench` under `strace` with `options`, and writes the trace to `dir/calls`.
+fn traced_bench(dir: &Path, options: &[&str]) -> Command {
+    let mut command = cleaned(Command::new("strace"));
+    command.current_dir(dir).args(["-o", "calls"]).args(options);
+    command.arg(blob_snapshot().get_program());
+    command.args(["bench", "checkpoint_epoch_11"]);
+    command
+}
+
+#[test]
+fn bench_stops_after_a_failed_bulk_load() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let dir = temp_dir();
+    checkpoint(dir.path());
+
+    // The snapshot fits within this limit, but the bulk load requires more than 1 MiB.
+    let mut bench = traced_bench(dir.path(), &["-f", "-e", "trace=%file"]);
+    run(&mut limited("512", &mut bench)).refused(3, &["cannot restore", "ulimit -f"]);
+
+    let calls = fs::read_to_string(dir.path().join("calls")).expect("a trace");
+    assert!(calls.contains("snapshot.bin"), "{calls}");
+    assert!(!calls.contains("level-1.zst"), "{calls}");
 }
 
 #[test]

@@ -209,11 +209,11 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         out,
     };
     let bulk_load = if args.skip_bulk_load {
-        Ok(None)
+        None
     } else {
-        file_steps.bulk_load().map(Some)
+        Some(file_steps.bulk_load()?)
     };
-    let zstd = file_steps.zstd_levels(&args.zstd_levels.0);
+    let zstd = file_steps.zstd_levels(&args.zstd_levels.0)?;
 
     let report = BenchReport {
         database: db.display().to_string(),
@@ -227,8 +227,8 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         bytes_per_row: (snapshot.rows > 0).then(|| snapshot.size as f64 / snapshot.rows as f64),
         create: Step::new(create_time, &snapshot),
         verify: Step::new(verify_time, &snapshot),
-        bulk_load: bulk_load?,
-        zstd: zstd?,
+        bulk_load,
+        zstd,
     };
     if let Err(error) = scratch.dir.close() {
         out.warn(format_args!("cannot delete {}: {error}", report.scratch));
