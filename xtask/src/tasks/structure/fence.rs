@@ -39,13 +39,8 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
 
 /// Finds the names from `auxiliary/` that the audited module at `path` uses or re-exports.
 fn check_imports(source: &Crate, path: &[String], module: &Module) -> Vec<String> {
-    let names: BTreeSet<_> = module
-        .imports
-        .iter()
-        .chain(module.aliases.values())
-        .collect();
     let mut mistakes = Vec::new();
-    for name in names {
+    for name in module.imports_and_re_exports() {
         if is_auxiliary(source, path, name) {
             mistakes.push(format!(
                 "{} uses {}: audited code must import only audited modules; move one of the two",
@@ -204,5 +199,11 @@ mod tests {
         assert_eq!(found(&page, "", id, id), [""; 0]);
         assert_one(&found(&page, "", "", id), "is in no module");
         assert_one(&found(LIST, "", id, id), "is only in auxiliary/");
+    }
+
+    #[test]
+    fn fence_rejects_a_glob_re_export_of_auxiliary_code() {
+        let a = "pub use crate::auxiliary::text::*; pub use crate::b::*;";
+        assert_one(&found(LIST, a, "", ""), "uses crate::auxiliary::text::*");
     }
 }

@@ -26,6 +26,18 @@ pub(super) struct Module {
     pub(super) imports: BTreeSet<ModulePath>,
     /// Maps each name that `use` or `pub use` brings into scope to the path that it stands for.
     pub(super) aliases: BTreeMap<String, ModulePath>,
+    /// The path of each `pub use a::*`, whose names are unknown and so are not in `aliases`.
+    pub(super) glob_re_exports: BTreeSet<ModulePath>,
+}
+
+impl Module {
+    pub(super) fn imports_and_re_exports(&self) -> BTreeSet<&ModulePath> {
+        self.imports
+            .iter()
+            .chain(self.aliases.values())
+            .chain(&self.glob_re_exports)
+            .collect()
+    }
 }
 
 impl Crate {
@@ -150,6 +162,8 @@ impl Visitor {
         }
         if !is_re_export {
             self.module.imports.insert(path);
+        } else if matches!(tree, UseTree::Glob(_)) {
+            self.module.glob_re_exports.insert(path);
         }
     }
 }

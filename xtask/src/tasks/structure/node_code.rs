@@ -1,8 +1,6 @@
 //! Checks that a node never calls the code that restores or checks databases, although it compiles
 //! that code with `snapshot-store`. A reviewer of the hook can then skip it.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
 use xshell::Shell;
 
@@ -32,7 +30,8 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
         if is_root_or_excluded(path) {
             continue;
         }
-        for name in &module.imports {
+        // `definition` cannot follow a name of the hook through a glob, so check globs here.
+        for name in module.imports.union(&module.glob_re_exports) {
             if leads_to_excluded(&store, path, name) {
                 mistakes.push(mistake(module, name));
             }
@@ -41,10 +40,8 @@ pub(super) fn check(sh: &Shell) -> Result<Vec<String>> {
 
     let store_root = ModulePath::new();
     for module in hook.modules.values() {
-        // A node can call what the hook re-exports, so aliases count too.
-        let aliases = module.aliases.values();
-        let names: BTreeSet<_> = module.imports.iter().chain(aliases).collect();
-        for name in names {
+        // A node can call what the hook re-exports, so re-exports count too.
+        for name in module.imports_and_re_exports() {
             if let Some(in_store) = path_in_store(module, name)
                 && leads_to_excluded(&store, &store_root, &in_store)
             {
@@ -160,5 +157,12 @@ mod tests {
         let hook = "use snapshot_store::writer::write; use crate::checkpoint; fn f() { check(); }";
         let writer = "/// [`crate::Report`]\npub fn write(check: bool) { drop(check); }";
         assert_eq!(found(hook, writer), [""; 0]);
+    }
+
+    #[test]
+    fn glob_re_export_of_an_excluded_module_is_found() {
+        assert_eq!(found("pub use snapshot_store::restore::*;", "").len(), 1);
+        assert_eq!(found("", "pub use crate::restore::*;").len(), 1);
+        assert_eq!(found("pub use snapshot_store::writer::*;", ""), [""; 0]);
     }
 }
