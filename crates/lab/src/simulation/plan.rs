@@ -229,7 +229,8 @@ impl ClusterPlan {
 impl NodePlan {
     fn new(rng: &mut ChaCha8Rng, epoch_lengths: &[usize], has_faults: bool) -> Self {
         let mode = pick(rng, &[Mode::Checkpoint, Mode::Snapshot, Mode::Live]);
-        // Draws from this copy do not advance `rng`, so adding one keeps the rest of a seed's plan.
+        // Draws from this copy do not advance `rng`. A new draw after the copy's last draw
+        // therefore keeps the rest of each seed's plan.
         let mut extra_rng = rng.clone();
         let config = draw_config(rng, &mut extra_rng, mode, has_faults);
         let has_hook_directory = rng.random_range(0..4) > 0;
