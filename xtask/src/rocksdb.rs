@@ -24,17 +24,13 @@ pub(crate) fn report_progress() {
 /// Prints every 20 seconds how many files are compiled, if there are more than before.
 fn watch_builds() -> Result<()> {
     let target = cargo::metadata(&repo::shell()?)?.target_directory;
-    let build_dirs = ["debug/build", "release/build"].map(|path| target.join(path));
 
-    let mut previous_count = None;
+    let mut previous_counts = [None; 2];
     let mut is_first_report = true;
     loop {
         // This loop polls, because cargo has no event to wait for.
         thread::park_timeout(Duration::from_secs(20));
-        let current_count = build_dirs.iter().find_map(|dir| compiled(dir));
-        if let Some(count) = current_count
-            && previous_count.is_none_or(|previous| count > previous)
-        {
+        if let Some(count) = poll_progress(&target, &mut previous_counts) {
             if is_first_report {
                 print::note(&format!(
                     "RocksDB's C++ is compiled once, which takes minutes, and stays in\n    {}.",
@@ -44,8 +40,21 @@ fn watch_builds() -> Result<()> {
             }
             print::note(&format!("RocksDB: {count} of {FILES} files compiled"));
         }
-        previous_count = current_count;
     }
+}
+
+/// Returns the number of compiled files of a build that has advanced, and updates the counts.
+/// Each profile has its own count, because an interrupted build stays unfinished.
+fn poll_progress(target: &Path, previous_counts: &mut [Option<usize>; 2]) -> Option<usize> {
+    let mut progress = None;
+    for (profile, previous_count) in ["debug", "release"].into_iter().zip(previous_counts) {
+        let count = compiled(&target.join(profile).join("build"));
+        if count > *previous_count {
+            progress = progress.or(count);
+        }
+        *previous_count = count;
+    }
+    progress
 }
 
 /// Counts the object files of the most advanced unfinished build of RocksDB in `build_dir`.
@@ -175,5 +184,24 @@ mod tests {
         assert_eq!(compiled(builds.path()), Some(2));
         sh.write_file(output.join("librocksdb.a"), "").unwrap();
         assert_eq!(compiled(builds.path()), None);
+    }
+
+    #[test]
+    fn interrupted_debug_build_does_not_hide_release_progress() {
+        let sh = Shell::new().unwrap();
+        let target = sh.create_temp_dir().unwrap();
+        sh.change_dir(target.path());
+        let mut counts = [None; 2];
+
+        for name in ["a.o", "b.o"] {
+            sh.write_file(format!("debug/build/librocksdb-sys-0/out/{name}"), "")
+                .unwrap();
+        }
+        assert_eq!(poll_progress(target.path(), &mut counts), Some(2));
+
+        sh.write_file("release/build/librocksdb-sys-0/out/a.o", "")
+            .unwrap();
+        assert_eq!(poll_progress(target.path(), &mut counts), Some(1));
+        assert_eq!(poll_progress(target.path(), &mut counts), None);
     }
 }
