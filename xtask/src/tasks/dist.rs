@@ -202,31 +202,45 @@ fn write_documents(sh: &Shell, directory: &Path) -> Result<()> {
 /// Replaces each Markdown link `[label](target)` by its label if the target is a missing file.
 /// Targets are relative to `directory`.
 fn without_dead_links(text: &str, directory: &Path) -> String {
-    let mut result = String::new();
-    let mut copied_up_to = 0;
-    for (label_end, separator) in text.match_indices("](") {
-        let Some(link_start) = text[..label_end].rfind('[') else {
-            continue;
-        };
-        let target_start = label_end + separator.len();
-        let Some((target, _)) = text[target_start..].split_once(')') else {
-            continue;
-        };
-
+    // After an odd number of backticks, the text is code.
+    let ends_in_code = |text: &str| text.matches('`').count() % 2 == 1;
+    let is_missing = |target: &str| {
         let file = target.split('#').next().unwrap_or_default();
         let is_url = file.contains(':');
-        // After an odd number of backticks, the text is code.
-        let is_code = text[..link_start].matches('`').count() % 2 == 1;
-        if is_code || is_url || directory.join(file).exists() {
-            continue;
-        }
+        !is_url && !directory.join(file).exists()
+    };
 
-        let label = &text[link_start + 1..label_end];
-        result += &text[copied_up_to..link_start];
-        result += label;
-        copied_up_to = target_start + target.len() + 1;
+    let mut result = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once("](") {
+        result += before;
+        if let Some(link_start) = last_unclosed_bracket(&result)
+            && let Some((target, after_link)) = after.split_once(')')
+            && !ends_in_code(&result[..link_start])
+            && is_missing(target)
+        {
+            result.remove(link_start);
+            rest = after_link;
+        } else {
+            result += "](";
+            rest = after;
+        }
     }
-    result + &text[copied_up_to..]
+    result + rest
+}
+
+/// Finds the last `[` without a matching `]`. A label can contain brackets, such as an image's.
+fn last_unclosed_bracket(text: &str) -> Option<usize> {
+    let mut depth = 0;
+    for (index, character) in text.char_indices().rev() {
+        match character {
+            '[' if depth == 0 => return Some(index),
+            '[' => depth -= 1,
+            ']' => depth += 1,
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Collects the licence notices of all packages that the program contains, as their licences
@@ -380,5 +394,15 @@ mod tests {
             "[a](b.md#c), `x` and y\nz, [ops](../ops/)\n\
             [web](https://x.example/) [here](#a) `[code](../crates/x)`\n"
         );
+    }
+
+    #[test]
+    fn dead_link_around_an_image_is_removed() {
+        let directory = Shell::new().unwrap().create_temp_dir().unwrap();
+        let clean = |text| without_dead_links(text, directory.path());
+
+        let image = "![a](https://x.example/a.png)";
+        assert_eq!(clean("[![a](https://x.example/a.png)](missing)"), image);
+        assert!(!clean("[![a](missing.png)](missing)").contains("missing"));
     }
 }
