@@ -174,7 +174,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         let Some((_, violations)) = outcome else {
             return Ok(CaseResult::NotReached);
         };
-        let rerun_hint = format!("; again: cargo xtask faults --case '{name}'");
+        let rerun_hint = format!("; again: {}", rerun_command(&name, options));
         anyhow::Ok(report_violations(&name, &violations, &rerun_hint))
     })?;
 
@@ -186,6 +186,19 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     print_table(&tally);
     println!("in {:.0} s", start.elapsed().as_secs_f64());
     Ok(tally.values().all(|counts| counts.failed_cases == 0))
+}
+
+/// The command that runs only the case with this `name`.
+fn rerun_command(name: &str, options: &Options) -> String {
+    let command = format!("cargo xtask faults --case '{name}'");
+    if !name.contains("/random/") {
+        return command;
+    }
+    // `--seed` determines the delay of a random kill, and `--random-kills` which cases exist.
+    format!(
+        "{command} --seed {} --random-kills {}",
+        options.seed, options.random_kills
+    )
 }
 
 fn print_table(tally: &Tally<'_>) {
@@ -355,4 +368,31 @@ fn run_single_case(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bo
         println!("violation: {violation}");
     }
     Ok(violations.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rerun_command_keeps_the_options_of_a_random_kill() {
+        let options = Options {
+            case: None,
+            only: Vec::new(),
+            kinds: Vec::new(),
+            count: None,
+            interleavings: 0,
+            random_kills: 2000,
+            seed: 7,
+            dir: None,
+        };
+        assert_eq!(
+            rerun_command("restore-replace/random/1500", &options),
+            "cargo xtask faults --case 'restore-replace/random/1500' --seed 7 --random-kills 2000"
+        );
+        assert_eq!(
+            rerun_command("restore-replace/kill/137", &options),
+            "cargo xtask faults --case 'restore-replace/kill/137'"
+        );
+    }
 }
