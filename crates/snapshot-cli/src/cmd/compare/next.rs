@@ -145,8 +145,19 @@ fn range_options(table: AnyTable, prefix: Prefix) -> String {
 fn next_file_name(inputs: &[InputReport], index: usize, compare_number: usize) -> String {
     let stem_and_number_of = |index: usize| stem_and_number(file_name(&inputs[index].path));
     let (stem, number) = stem_and_number_of(index);
-    let is_taken = (0..index).any(|earlier| stem_and_number_of(earlier) == (stem, number));
-    let next_number = number.saturating_add(compare_number);
+
+    // Inputs with the same stem continue from their highest number. Otherwise the file for
+    // `node.1.json` would overwrite the input `node.2.json`.
+    let mut highest_number = number;
+    let mut is_taken = false;
+    for other in 0..inputs.len() {
+        let (other_stem, other_number) = stem_and_number_of(other);
+        if other_stem == stem {
+            highest_number = highest_number.max(other_number);
+            is_taken |= other < index;
+        }
+    }
+    let next_number = highest_number.saturating_add(compare_number);
 
     // The fingerprints of `a.json` and `a.bin`, or of `x/a.json` and `y/a.json`, must not overwrite
     // each other.

@@ -232,6 +232,25 @@ fn table_option_rejects_invalid_blobs_for_a_version_1_file() {
 }
 
 #[test]
+fn compare_suggests_unused_file_names_for_numbered_inputs() {
+    let (dir, _) = prepared();
+    with_marks(dir.path(), "later.bin", |marks| {
+        marks[2].event_id.event_seq += 1;
+    });
+    for (snapshot, file) in [("v2.bin", "node.1.json"), ("later.bin", "node.2.json")] {
+        let fingerprint = prints(&dir, &format!("fingerprint {snapshot}"), 0, &[]);
+        fs::write(dir.path().join(file), fingerprint).expect("written");
+    }
+
+    prints(
+        &dir,
+        "compare node.1.json node.2.json",
+        1,
+        &["compare node.3.json node-2.3.json"],
+    );
+}
+
+#[test]
 fn compare_suggests_commands_that_lead_to_a_mark() {
     let (dir, marks) = prepared();
     with_marks(dir.path(), "later.bin", |marks| {
