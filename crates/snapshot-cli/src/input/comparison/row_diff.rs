@@ -48,7 +48,7 @@ pub(crate) struct ComparedRows {
     pub(super) is_node_database: Sides<bool>,
     pub(super) is_checkpoint: Sides<bool>,
     /// The side that is a file with an unknown epoch, and so may be from any event. `None` if there
-    /// is no such file, or if both inputs have the same event cursor.
+    /// is no such file, or if both inputs have the same known event cursor.
     pub(super) file_without_epoch: Option<Side>,
 }
 

@@ -24,8 +24,8 @@ pub(crate) enum Moment {
     /// A snapshot without an event cursor. It may have been created from a database at any event
     /// of its epoch.
     StartOf(Epoch),
-    /// A checkpoint that has no `BOUNDARY` file, and whose position agrees with its name. Unlike a
-    /// node's database, it should be at the boundary, so it is faulty if it lacks events.
+    /// A checkpoint that has no `BOUNDARY` file, and whose position does not refute its name.
+    /// Unlike a node's database, it should be at the boundary, so it is faulty if it lacks events.
     NamedCheckpoint(Position),
     /// Any other database.
     Database(Position),

@@ -43,7 +43,8 @@ impl Input {
     }
 
     /// The content digest of the rows in format `version`, or `None` if `summary` has no content
-    /// digest. Reads the input again unless `version` is the input's own.
+    /// digest. The digest does not depend on the header or the framing. Reads the input again
+    /// unless `version` is the input's own.
     fn content_in(
         &mut self,
         version: FormatVersion,
