@@ -93,9 +93,9 @@ pub(super) fn rejections(
         )));
     }
 
-    // `ExpiredBlobs` means that the snapshot has none of the node's blobs, but that they expire
-    // before its epoch anyway. A snapshot from another network with much higher epochs looks the
-    // same. Only the chain's epoch can tell the two cases apart.
+    // `ExpiredBlobs` means that the snapshot has none of the node's sampled blobs, but that nearly
+    // all of them expire before its epoch anyway. A snapshot from another network with much higher
+    // epochs looks the same. Only the chain's epoch can tell the two cases apart.
     let may_be_other_network =
         request.is_chain_unread && report.warnings.contains(&RestoreWarning::ExpiredBlobs);
     if may_be_other_network && !request.allow_other_blobs {
