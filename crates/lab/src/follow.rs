@@ -12,6 +12,7 @@ use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail};
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Probe, Step};
+use node_tables::COLLECTION_STARTED_KEY;
 use rocksdb::IteratorMode;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};
@@ -165,6 +166,7 @@ async fn run(plan: &Follow, node: &mut ReferenceNode, killer: &Killer) -> Result
     for event in plan.stream.events() {
         if let EventKind::EpochChangeStart(epoch) = event.kind
             && plan.lose_row_before == Some(epoch)
+            && !has_reached_boundary(node, event.index, epoch)?
         {
             let object_id = lose_row(node.tables(), epoch)?;
             report(&Message::LostRow { object_id });
@@ -219,6 +221,13 @@ fn check_cursor_is_in_stream(plan: &Follow, tables: &Tables) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Whether an earlier run has reached the start of `epoch`, which is the event `event_index`.
+fn has_reached_boundary(node: &ReferenceNode, event_index: u64, epoch: Epoch) -> Result<bool> {
+    // A node that stopped at the boundary replays the event, but has begun its garbage collection.
+    let gc_epoch = node.tables().gc_epoch(COLLECTION_STARTED_KEY)?;
+    Ok(event_index < node.next_event_index() || gc_epoch == epoch)
 }
 
 /// Deletes a row that the garbage collection of `epoch` would keep, and returns its key.

@@ -82,6 +82,22 @@ fn bench_db_prints_its_row_count_and_path() {
 }
 
 #[test]
+fn follow_loses_no_second_row_after_a_restart() {
+    let dir = dir();
+    let lost_rows = |epochs| {
+        let output = run(&["follow", epochs, "--lose-row-before=4"], dir.path());
+        assert!(output.status.success(), "{output:?}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        stdout.matches("lost_row").count()
+    };
+
+    assert_eq!(lost_rows("--epochs=3"), 1);
+    // The second run replays the start of epoch 4, and the third run skips it.
+    assert_eq!(lost_rows("--epochs=4"), 0);
+    assert_eq!(lost_rows("--epochs=4"), 0);
+}
+
+#[test]
 fn reference_node_exits_with_2_on_invalid_arguments() {
     let dir = dir();
     assert_eq!(
