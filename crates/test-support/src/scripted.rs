@@ -120,10 +120,12 @@ pub fn file(request: &Request, path: &Path) -> Answer {
     let Some((start, end)) = request.range else {
         return Answer(200, headers, bytes);
     };
-    let first = start.min(length - 1);
+    if start >= length {
+        return with_header(416, &format!("Content-Range: bytes */{length}"));
+    }
     let last = (end - 1).min(length - 1);
-    let headers = format!("{headers}Content-Range: bytes {first}-{last}/{length}\r\n");
-    Answer(206, headers, bytes[first..=last].to_vec())
+    let headers = format!("{headers}Content-Range: bytes {start}-{last}/{length}\r\n");
+    Answer(206, headers, bytes[start..=last].to_vec())
 }
 
 /// A server that answers with a script until the process ends.

@@ -261,6 +261,9 @@ fn file_answer(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Opti
         (Some((start, _)), Fault::Block(size)) => (start / size * size, (start / size + 1) * size),
         (Some(range), _) => range,
     };
+    if start >= file.len() {
+        return None;
+    }
     let body = file.get(start..end.min(file.len()))?;
 
     let (first, size) = match fault {

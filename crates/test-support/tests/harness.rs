@@ -1,9 +1,13 @@
 //! Tests that the checks of the harness can fail.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::{fs, panic, process};
 
 use test_support::fast_clock;
 use test_support::released::{update, with_hidden_promises};
+use test_support::scripted::{self, Scripted};
+use test_support::server::{Fault, Files, Server};
 
 const LISTED: &str = "pub mod a\n\
         pub enum a::Closed\n\
@@ -85,6 +89,33 @@ fn child_rejects_a_name_that_matches_no_test() {
     let output = child.output().expect("started");
     assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"));
     assert!(panic::catch_unwind(|| test_support::child("listing_lets")).is_err());
+}
+
+#[test]
+fn servers_reject_a_range_that_starts_after_the_last_byte() {
+    for (content, start, status) in [
+        ("abc", 2, 206),
+        ("abc", 3, 416),
+        ("abc", 4, 416),
+        ("", 0, 416),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("file");
+        fs::write(&path, content).expect("written");
+        let from_disk = Scripted::start(move |request| scripted::file(request, &path));
+        let files = Files::from([("file".to_owned(), content.into())]);
+        let from_memory = Server::start(files, |_| Fault::Nothing);
+
+        let request = format!("GET /file HTTP/1.1\r\nRange: bytes={start}-9\r\n\r\n");
+        for address in [&from_disk.host, &from_memory.address] {
+            let mut stream = TcpStream::connect(address).expect("connected");
+            stream.write_all(request.as_bytes()).expect("sent");
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).expect("an answer");
+            let expected = format!("HTTP/1.1 {status} ");
+            assert!(answer.starts_with(&expected), "{request}{answer}");
+        }
+    }
 }
 
 #[test]
