@@ -7,6 +7,7 @@
 mod checkpoints;
 mod hints;
 mod host;
+mod lists;
 mod lost_metadata;
 mod page;
 mod quotes;
@@ -17,11 +18,12 @@ mod source;
 use std::path::{Path, PathBuf};
 
 /// The pages that operators read.
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "README.md",
     "docs/bootstrap.md",
     "docs/certificates.md",
     "docs/chain.md",
+    "docs/commands.md",
     "docs/concepts.md",
     "docs/divergence.md",
     "docs/operations.md",

@@ -105,7 +105,7 @@ fn manual_divergence_page_commands_work() {
         host.become_like_mainnet();
         host.miss_an_event();
         host.succeeds("cp $V1 node-b.bin; cp $V1 node-c.bin");
-        page.run(host, "My node differs", 0);
+        page.run(host, "Find out why your node differs", 0);
         page.exits(1, host, "See what differs", 0);
         page.run(host, "Find the wrong node", 0);
         page.exits(1, host, "Find the wrong node", 1);
