@@ -52,8 +52,8 @@ pub enum WalError {
     )]
     NoLog { dir: PathBuf, witness: &'static str },
 
-    /// `manifest` is the file that mentions the missing log: the manifest, or RocksDB's info log
-    /// `LOG`.
+    /// A WAL file is missing or was emptied. Despite its name, `manifest` is whichever file shows
+    /// this: either the manifest, or `LOG`, the text file with RocksDB's diagnostic messages.
     #[error(
         "according to {manifest}, {path} or a later .log file is missing or was emptied: writes \
          are missing"
@@ -72,7 +72,8 @@ pub enum WalError {
     },
 
     /// Write batches are missing between two logs or inside a log, or the logs end before a write
-    /// that was flushed to a table file.
+    /// that was flushed to a table file. `previous` is the path of the file with the last write
+    /// before the gap, and `expected` is the sequence number that should follow that write.
     #[error(
         "writes are missing: {path} continues at byte {offset} with sequence number {got}, but the \
          next sequence number after {previous} is {expected}"
@@ -217,7 +218,8 @@ pub enum Fault {
     Overwritten,
     #[error("the padding of a block is not zero")]
     Padding,
-    /// Never returned: a file may end with the padding of a block.
+    /// This variant is never returned, and exists only for API compatibility. Contrary to its
+    /// message, the reader accepts a file that ends with the padding of a block.
     #[error("the file ends after a block's padding, where a record must follow")]
     EndsAfterPadding,
     #[error("an intact record of unexpected type {got}, perhaps from a RocksDB newer than 8.10")]
@@ -240,7 +242,8 @@ pub enum Fault {
     ShortBatch { expected: usize, got: u64 },
     #[error("sequence number {got}, beyond RocksDB's 56 bits")]
     SequenceTooLarge { got: u64 },
-    /// `tag` is 0 if the tag itself is truncated.
+    /// A *version edit* is a record of the manifest. Each of its fields starts with a numeric tag
+    /// that identifies the field. `tag` is 0 if the tag itself is truncated.
     #[error("a version edit whose field {tag} is truncated")]
     VersionEdit { tag: u32 },
 }

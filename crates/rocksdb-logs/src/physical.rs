@@ -246,26 +246,30 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
     }
 
     /// Decides what it means that `fault` prevents reading a record at `offset`, the reader's
-    /// position. Returns `Ok` if the rest of the file is a harmless [`Tail`]. Otherwise the file is
-    /// corrupt, and the error has `fault` or a more precise fault.
+    /// position. Returns `Ok` if the rest of the file is harmless, and records its [`Tail`], if
+    /// any. Otherwise the file is corrupt, and the error has `fault` or a more precise fault.
     fn accept_tail_or_fail(&mut self, offset: u64, fault: Fault) -> Result<(), WalError> {
         let is_wal = self.log.kind == LogKind::Wal;
         // The unreadable record, and the rest of its block.
         let unreadable = self.rest().to_vec();
         let remainder = self.read_remainder()?;
 
-        // Only zeroes remain. A few zeroes could be the start of a truncated record, but they are
-        // accepted, because a truncation just before them could not be detected either.
+        // Only zeroes remain, so the log ends here. A few zeroes could be the start of a truncated
+        // record. Rejecting them would gain little: a file that is truncated exactly between two
+        // records also looks intact.
         if remainder.trailing_zeroes == remainder.length {
-            // RocksDB drops bytes that are too few for a header (`log::Reader::ReadMore`), so they
-            // do not count as the tail of a manifest.
+            // RocksDB ignores trailing bytes that are too few for a header
+            // (`log::Reader::ReadMore`). A manifest that ends with so few zeroes is therefore
+            // accepted without a `Tail`.
             if is_wal || remainder.length >= HEADER_LEN {
                 self.tail = Some(Tail::Zeroes);
             }
             return Ok(());
         }
 
-        // If the log continues after the unreadable record, that record is corrupt.
+        // If the log continues after the unreadable record, that record is corrupt. A payload that
+        // seems truncated is handled first, because it needs stronger evidence in a WAL, and is
+        // reported as `WrongLength`. Any other fault is reported unchanged.
         let mut log_continues = remainder.has_own_record;
         if let Fault::TruncatedPayload { expected, got } = fault {
             if log_continues && is_wal {
@@ -283,8 +287,9 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
             return Err(self.log.damaged(offset, fault));
         }
 
-        // RocksDB ends a recycled file at any other log number, before it compares the checksum.
-        // This reader first rules out that the bytes are a damaged record of this log.
+        // RocksDB stops reading a recycled file at the first header with the number of another log,
+        // without verifying the checksum. This reader first rules out that the bytes are a damaged
+        // record of this log. Padding is too short to hold a record, so it needs no such check.
         let is_leftover = self.is_recycled()
             && (fault == Fault::Padding || !is_damaged_own_record(&unreadable, self.number));
         if is_leftover {
@@ -371,7 +376,8 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         };
 
         (1..rest.len()).any(|start| {
-            // The bytes before `start` can hide at most one operation each.
+            // Each operation uses one sequence number and occupies at least one byte. So the
+            // `start` bytes that are skipped can advance the sequence number by at most `start`.
             let plausible = next_sequence..=next_sequence.saturating_add(start as u64);
             batch_at(start).is_some_and(|batch| plausible.contains(&batch.start))
                 && self.starts_with_own_record(&rest[start..])

@@ -62,7 +62,8 @@ pub struct SealedHeader {
 }
 
 impl SealedHeader {
-    /// A header for an unsplit snapshot, with no event cursor and no previous blob ID.
+    /// Creates a header for an unsplit snapshot from the epoch alone. It is *offline* in that it
+    /// needs no other information from a node: it has no event cursor and no previous blob ID.
     #[must_use]
     pub fn offline(epoch: Epoch) -> Self {
         Self {

@@ -1,6 +1,11 @@
 //! The merge operator of `aggregate_blob_info`, the summary of all objects of one blob ID
 //! (`docs/tables.md`, "Merge operands").
 //!
+//! A node updates a row by writing an *operand*, which describes a change. RocksDB later calls the
+//! *merge operator* to apply the operands to the row.
+//!
+//! A row has one of two layouts, `V1` or `V2`, which are unrelated to the snapshot format version.
+//!
 //! A row counts three kinds of object: *deletable* by the owner, *permanent* until their end epoch,
 //! and *pooled* in a storage pool. It has a total count and a certified count for each kind.
 //!
@@ -36,11 +41,13 @@ pub fn apply(
         BlobInfoOperand::PooledBlobChangeStatus { .. } | BlobInfoOperand::PoolExpired { .. }
     );
     let row = match row {
-        // Only version 2 counts pooled objects. So convert the row, even if it is invalid.
+        // Only the `V2` layout counts pooled objects. Convert the row even if its blob is invalid.
         BlobInfo::V1(row) if is_pooled => BlobInfo::V2(row.into()),
         row => row,
     };
 
+    // Both layouts share the update code: copy the fields into `Counts`, apply the operand there,
+    // and convert the result back. `row` stays unchanged, and selects the layout of the result.
     let mut counts = match row {
         BlobInfo::V1(BlobInfoV1::Valid(row)) => Counts {
             row,
@@ -48,7 +55,7 @@ pub fn apply(
             pooled_certified: 0,
         },
         BlobInfo::V2(BlobInfoV2::Valid(row)) => row.into(),
-        // An invalid row ignores all operands, including another `MarkInvalid`.
+        // The row of an invalid blob ignores all operands, including another `MarkInvalid`.
         invalid => return Ok(invalid),
     };
     if let BlobInfoOperand::MarkInvalid {

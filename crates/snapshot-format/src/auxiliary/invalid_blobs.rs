@@ -171,8 +171,9 @@ impl InvalidBlobs {
         })
     }
 
-    /// Whether the list has every invalid blob. Snapshots of format version 2 include all marks,
-    /// so a restored node needs a complete list to write the same snapshots as other nodes.
+    /// Whether the list has every invalid blob. A node that was restored from a version 1 snapshot
+    /// may later write version 2 snapshots, which include all marks. It needs a complete list for
+    /// those snapshots to match the snapshots of other nodes.
     #[must_use]
     pub const fn is_complete(&self) -> bool {
         self.version == COMPLETE

@@ -1,5 +1,6 @@
 //! The mark of an invalid blob: a row in a snapshot of version 2, or in the list of invalid blobs.
-//! A mark's value is encoded in BCS (Binary Canonical Serialization).
+//! A mark's value is encoded in BCS (Binary Canonical Serialization). IDs such as SF-121 name rules
+//! in `docs/format.md`.
 
 use serde::Serialize;
 
@@ -7,6 +8,7 @@ use super::field::{variant, variants};
 use crate::id::{BlobId, Epoch, EventId, ObjectId};
 use crate::value::{Fields, ValueError, to_bcs};
 
+// Defines the struct, with `MarkV1::LAYOUT` and `MarkV1::read`.
 variant! {
     /// SF-121: the value of a mark. Its key is the blob ID.
     struct MarkV1 {
@@ -15,6 +17,7 @@ variant! {
     }
 }
 
+// Defines `LAYOUTS` and `read_fields`, which reads a value with variant index 0 as a `MarkV1`.
 variants! { 0 => MarkV1 }
 
 /// A blob that the network found to be incorrectly encoded.
@@ -28,7 +31,8 @@ pub struct InvalidBlob {
     pub event_id: EventId,
 }
 
-/// Wraps a value for encoding, so that its bytes start with the variant index.
+/// Wraps a value for encoding, so that its bytes start with the variant index. The macros above
+/// generate no code that writes the index.
 #[derive(Serialize)]
 enum Value {
     V1(MarkV1),

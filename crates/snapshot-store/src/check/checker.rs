@@ -69,6 +69,7 @@ impl<'a> Checker<'a> {
         mut self,
         outcome: Result<(), StepError>,
     ) -> Result<Versioned<CheckReport>, CheckError> {
+        // `invalid_rows` counts the rows that mark a blob as invalid, not rows that failed a check.
         self.rows.insert(SectionId::Marks, self.report.invalid_rows);
         let rows_in = |section| self.rows.get(&section).copied().unwrap_or(0);
         let counts = Versioned::from_counts(self.version, rows_in);
@@ -127,8 +128,9 @@ impl<'a> Checker<'a> {
             }
         }
 
-        // The two indexes are not compared. Either may be ahead: the cursor moves over events in
-        // order, and waits for each blob that is still being fetched.
+        // The two indexes are not compared, because either may be ahead. The latest handled index
+        // advances when the rows of an event are written. The cursor lags while it waits for a blob
+        // that is still being fetched, and leads after events that write no rows.
         Ok(())
     }
 

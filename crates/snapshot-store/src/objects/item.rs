@@ -9,8 +9,8 @@
 //! | [`POOLED`] | certified epoch | 37 |
 //! | [`DELETABLE`], [`COUNTED`] | certified epoch, end epoch | 41 |
 //! | [`PERMANENT`] | certified epoch, end epoch, registered epoch, object ID, event | 117 |
-//! | [`KNOWN`] | none | 33 |
-//! | [`KNOWN`] with [`INVALID`] | epoch, event | 77 |
+//! | [`FACTS`] | none | 33 |
+//! | [`FACTS`] with [`INVALID`] | epoch, event | 77 |
 //!
 //! The certified epoch is always present, but only valid with the flag [`CERTIFIED`].
 
@@ -19,7 +19,7 @@ use std::io;
 use node_tables::{BlobObject, PermanentObject};
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
-/// The length in bytes of the shortest item, which has the kind [`KNOWN`].
+/// The length in bytes of the shortest item, which has the kind [`FACTS`].
 pub(super) const SHORTEST: usize = 33;
 /// The length in bytes of the longest item, which has the kind [`PERMANENT`].
 pub(super) const LONGEST: usize = 117;
@@ -28,16 +28,16 @@ pub(super) const LONGEST: usize = 117;
 const DELETABLE: u8 = 0;
 const PERMANENT: u8 = 1;
 const POOLED: u8 = 2;
-const KNOWN: u8 = 3;
+const FACTS: u8 = 3;
 const COUNTED: u8 = 4;
 
 /// A flag in the tag of an object: the object is certified.
 const CERTIFIED: u8 = 0x80;
 
-/// A flag in a [`KNOWN`] tag: the blob is invalid. Only objects are certified, so the bit is free.
+/// A flag in a [`FACTS`] tag: the blob is invalid. Only objects are certified, so the bit is free.
 const INVALID: u8 = CERTIFIED;
 
-/// A flag in a [`KNOWN`] tag: the node stores the blob's metadata.
+/// A flag in a [`FACTS`] tag: the node stores the blob's metadata.
 const HAS_METADATA: u8 = 0x40;
 
 /// The length of an item by its tag. A lookup table avoids a mispredicted branch for each item.
@@ -49,8 +49,8 @@ const LENGTHS: [u8; 256] = {
         lengths[tag] = match kind {
             PERMANENT => LONGEST as u8,
             POOLED => 37,
-            KNOWN if tag as u8 & INVALID == 0 => SHORTEST as u8,
-            KNOWN => 77,
+            FACTS if tag as u8 & INVALID == 0 => SHORTEST as u8,
+            FACTS => 77,
             // `DELETABLE`, `COUNTED`, or a corrupt tag, which `read` rejects.
             _ => 41,
         };
@@ -122,7 +122,7 @@ pub(super) fn write(blob_id: &BlobId, item: &Item, out: &mut Vec<u8>) {
             write_object_start(COUNTED, *certified_epoch, out);
             write_epoch(*end_epoch, out);
         }
-        Item::Facts(known) => write_facts(known, out),
+        Item::Facts(facts) => write_facts(facts, out),
     }
 }
 
@@ -153,12 +153,12 @@ fn write_object_start(kind: u8, certified: Option<Epoch>, out: &mut Vec<u8>) {
     write_epoch(certified.unwrap_or_default(), out);
 }
 
-fn write_facts(known: &BlobFacts, out: &mut Vec<u8>) {
-    let invalid = if known.invalid.is_some() { INVALID } else { 0 };
-    let has_metadata = if known.has_metadata { HAS_METADATA } else { 0 };
-    out.push(KNOWN | invalid | has_metadata);
+fn write_facts(facts: &BlobFacts, out: &mut Vec<u8>) {
+    let invalid = if facts.invalid.is_some() { INVALID } else { 0 };
+    let has_metadata = if facts.has_metadata { HAS_METADATA } else { 0 };
+    out.push(FACTS | invalid | has_metadata);
 
-    if let Some((epoch, event)) = &known.invalid {
+    if let Some((epoch, event)) = &facts.invalid {
         write_epoch(*epoch, out);
         write_event(event, out);
     }
@@ -190,17 +190,17 @@ pub(super) fn read(input: &mut &[u8]) -> io::Result<(BlobId, Item)> {
     let [tag] = take(input)?;
     let has = |flag: u8| tag & flag != 0;
 
-    if tag & !(INVALID | HAS_METADATA) == KNOWN {
+    if tag & !(INVALID | HAS_METADATA) == FACTS {
         let invalid = if has(INVALID) {
             Some((read_epoch(input)?, read_event(input)?))
         } else {
             None
         };
-        let known = BlobFacts {
+        let facts = BlobFacts {
             invalid,
             has_metadata: has(HAS_METADATA),
         };
-        return Ok((blob_id, Item::Facts(known)));
+        return Ok((blob_id, Item::Facts(facts)));
     }
 
     let stored_epoch = read_epoch(input)?;
@@ -280,13 +280,15 @@ mod tests {
                 end_epoch: Epoch(5),
             };
             let pooled = BlobObject::Pooled { certified_epoch };
-            let known = BlobFacts {
+            let facts = BlobFacts {
+                // These fields are unrelated to certification. The loop variable only selects three
+                // cases: metadata only, invalid only, and both.
                 invalid: certified_epoch.map(|epoch| (epoch, event)),
                 has_metadata: certified_epoch != Some(Epoch(0)),
             };
             let permanent = BlobObject::Permanent(permanent);
             let [a, b, c] = [permanent, deletable, pooled].map(Item::Object);
-            for item in [a, b, c, Item::counted(permanent), Item::Facts(known)] {
+            for item in [a, b, c, Item::counted(permanent), Item::Facts(facts)] {
                 let mut bytes = Vec::new();
                 write(&blob_id, &item, &mut bytes);
                 assert!((SHORTEST..=LONGEST).contains(&bytes.len()));

@@ -157,7 +157,8 @@ impl RunReader<'_> {
     #[inline]
     fn take(&mut self, bytes: &[u8], bound: &BlobId) -> Option<Place> {
         let (blob_id, length) = item::peek(&bytes[self.pending.clone()])?;
-        // Comparing the prefixes is faster, and decides for nearly all items.
+        // This condition is equivalent to `blob_id > *bound`. `prefix` returns the first eight
+        // bytes as an integer, which is faster to compare and decides for nearly all items.
         if prefix(&blob_id) >= prefix(bound) && blob_id > *bound {
             return None;
         }

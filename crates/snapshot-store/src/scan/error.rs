@@ -1,8 +1,11 @@
 //! The errors of reading a table.
 //!
-//! Most variants name their table with [`ColumnFamily`], a closed enum that covers only format
-//! versions 1 and 2. The constructors take an [`AnyFamily`], which also covers later versions, and
-//! convert it with [`AnyFamily::closed`]. If that fails, they return [`ScanError::LaterTable`].
+//! Two types identify a table. [`ColumnFamily`] covers only format versions 1 and 2. It is
+//! *closed*: it never gains a variant, so callers can match it exhaustively. [`AnyFamily`] also
+//! covers later versions.
+//!
+//! Most errors contain a [`ColumnFamily`]. Their constructors convert an [`AnyFamily`] to that type
+//! with [`AnyFamily::closed`], and return [`ScanError::LaterTable`] if the table is too new.
 
 use std::error::Error;
 
@@ -67,6 +70,8 @@ fn skipped_message(table: &str, operand: &SkippedOperand) -> String {
 
 fn likely_merge_cause(failure: &MergeFailure) -> &'static str {
     if failure.extends_unknown_pool() {
+        // A node that starts with an empty database cannot replay events that have expired. It may
+        // then see a pool being extended without having seen the pool being created.
         return "the node lacks the event that created this pool, as after a start on an empty \
             database when the first events had expired";
     }

@@ -36,7 +36,7 @@ fn node() -> Tables {
     Tables::at_boundary(70, 200)
 }
 
-/// As [`node`], but one object is missing and another is deleted.
+/// Returns the tables of [`node`], with one object removed and another marked as deleted.
 fn diverged_node() -> Tables {
     let mut tables = node();
     tables.objects.pop_first();

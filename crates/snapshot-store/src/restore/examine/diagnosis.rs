@@ -3,6 +3,9 @@
 //!
 //! An error names only the first fault that a command has met, so the other files are checked too.
 //! Nothing here writes.
+//!
+//! A *column family* is RocksDB's term for one of the node's tables. Its rows are stored in *SST
+//! files*, and its large values may be in *blob files*, which are unrelated to Walrus blobs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -75,6 +78,8 @@ impl Diagnosis {
 
         // No wildcard: each new error needs a decision.
         let mut diagnosis = match error {
+            // In the names of these errors, a "table" is an SST file: `CutTable` is a file without
+            // its footer. The remedy `ReplaceTables` replaces whole column families.
             OpenError::MissingFile { file, family }
             | OpenError::WrongSize { file, family, .. }
             | OpenError::CutTable { file, family } => {
@@ -188,6 +193,9 @@ impl Diagnosis {
             return Self::new(db, remedy, Some(Opens::Unknown));
         };
 
+        // `opens` starts as `None`, which leaves the answer to a replay of the WAL. A file that may
+        // prevent the start raises it to `Unknown`, and a file that certainly does raises it to
+        // `No`. A blob file changes nothing, because RocksDB opens it only to read a value.
         let mut diagnosis = Self::new(db, remedy, None);
         for (family, error) in damaged_files(db, &manifest) {
             diagnosis.add_damaged_family(&family.name);
@@ -209,8 +217,9 @@ impl Diagnosis {
         diagnosis
     }
 
-    /// Diagnoses an SST file that would keep a node from starting after a repair. Before the
-    /// repair, a node opens other files at startup, so it may still start.
+    /// Diagnoses an SST file that would keep a node from starting after a repair. The node may
+    /// still start before the repair: RocksDB opens only the first few files in the order of column
+    /// families, and a repair moves the replaced column families to the end of that order.
     fn of_unopenable_table(db: &Path) -> Self {
         let mut diagnosis = Self::of_files(db, Remedy::ReplaceTables);
         diagnosis.opens.get_or_insert(Opens::Unknown);
@@ -276,8 +285,9 @@ fn replays_without_gap(error: &OpenError) -> bool {
             // RocksDB skips zeroes, and continues with the next block.
             Fault::Zeroed => false,
             // RocksDB mistakes some damage for the end of a log, and continues with the next log.
-            // Of several corrupt logs, it remembers only the last. So a gap can be ruled out only
-            // if all other logs are empty.
+            // That skips the writes in between. Its check for lost writes (see `replay_wal`) uses
+            // only the number of the last corrupt log, so it can miss a loss in an earlier log. A
+            // gap can therefore be ruled out only if all other logs are empty.
             _ => !may_have_other_nonempty_log(path),
         },
         _ => false,
@@ -302,9 +312,10 @@ fn has_rocksdb_files(dir: &Path) -> bool {
 /// Asks RocksDB whether it accepts the WAL. This project's WAL reader cannot predict the answer,
 /// because RocksDB overlooks some damage, and may remember only the last of several corrupt logs.
 ///
-/// RocksDB refuses a column family that has flushed since the corruption. So it is enough to open
-/// the column family that has flushed last. That avoids loading the unflushed slivers of all other
-/// column families into memory.
+/// RocksDB stops the replay at a corrupt record. If a column family has already flushed later
+/// writes to SST files, it would be ahead of the others, so RocksDB fails to open the database. It
+/// is therefore enough to open the column family that has flushed last. That avoids loading the
+/// unflushed slivers of all other column families into memory.
 fn replay_wal(db: &Path) -> Opens {
     let Some(manifest) = manifest_if_stopped(db) else {
         return Opens::Unknown;
