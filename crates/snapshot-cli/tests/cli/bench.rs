@@ -224,6 +224,25 @@ fn bench_stops_after_a_failed_bulk_load() {
     assert!(!calls.contains("level-1.zst"), "{calls}");
 }
 
+/// NFS and FUSE cannot delete a directory that contains an open file.
+#[test]
+fn bench_closes_its_lock_file_before_deleting_it() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let dir = temp_dir();
+    checkpoint(dir.path());
+    // With `-y`, strace shows the path of each file descriptor, and whether the file is deleted.
+    run(&mut traced_bench(dir.path(), &["-y", "-e", "trace=close"])).exits(0);
+
+    let calls = fs::read_to_string(dir.path().join("calls")).expect("a trace");
+    let close = calls.lines().rfind(|call| call.contains("/lock"));
+    assert!(
+        close.is_some_and(|call| !call.contains("(deleted)")),
+        "{close:?}"
+    );
+}
+
 #[test]
 fn bench_refuses_an_output_that_it_cannot_read_back() {
     let dir = temp_dir();

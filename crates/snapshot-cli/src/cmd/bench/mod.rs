@@ -230,7 +230,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
         bulk_load,
         zstd,
     };
-    if let Err(error) = scratch.dir.close() {
+    if let Err(error) = scratch.delete() {
         out.warn(format_args!("cannot delete {}: {error}", report.scratch));
     }
     out.result(&report)

@@ -14,9 +14,10 @@ use crate::output::enclosing_database;
 /// A temporary directory, deleted when this is dropped. The next run deletes what a killed run left
 /// behind.
 pub(super) struct Scratch {
+    /// The lock tells other runs that the directory is in use. It must be dropped before `dir`,
+    /// because NFS and FUSE cannot delete a directory that contains an open file.
+    lock: File,
     pub(super) dir: TempDir,
-    /// The lock tells other runs that the directory is in use.
-    _lock: File,
 }
 
 /// The start of each temporary directory's name.
@@ -62,7 +63,17 @@ impl Scratch {
         filesystem::inherit_owner(&lock, parent);
         lock.try_lock()?;
         fs::rename(new_lock, dir.path().join(LOCK_FILE))?;
-        Ok(Self { dir, _lock: lock })
+        Ok(Self { lock, dir })
+    }
+
+    /// Deletes the directory. Unlike dropping it, this reports a failure.
+    pub(super) fn delete(self) -> io::Result<()> {
+        drop(self.lock);
+        match self.dir.close() {
+            // Another run may have deleted the directory as soon as it was unlocked.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
     }
 }
 
