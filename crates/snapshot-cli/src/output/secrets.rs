@@ -119,8 +119,10 @@ fn value_of(argument: &str) -> &str {
 
 /// The credentials and the query in `value`, which may be a URL with a mistyped or missing scheme.
 fn secrets_in(value: &str) -> Vec<Secret> {
+    // A `:/` after a `?` is part of the query, as in `host?next=https://other`.
     let after_scheme = value
         .split_once(":/")
+        .filter(|(scheme, _)| !scheme.contains('?'))
         .map(|(_, rest)| rest.trim_start_matches('/'));
     let has_scheme = after_scheme.is_some();
     let address = after_scheme.unwrap_or(value);
@@ -178,6 +180,12 @@ mod tests {
     fn masked(text: &str, values: &[&str]) -> String {
         let secrets: Vec<Secret> = values.iter().copied().flat_map(secrets_in).collect();
         mask(text.to_owned(), &secrets)
+    }
+
+    #[test]
+    fn secrets_are_masked_if_only_the_query_has_a_scheme() {
+        let url = "user:pw@dir/?next=x://y&token=T";
+        assert_eq!(masked(url, &[url]), "***@dir/?***");
     }
 
     #[test]
