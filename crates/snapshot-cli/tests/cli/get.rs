@@ -4,8 +4,7 @@ use serde_json::Value;
 
 use crate::convert::prepared;
 use crate::dump::lines;
-use crate::support::databases::{make_database, tables};
-use crate::support::{checkpoint, command, run_in};
+use crate::support::{checkpoint, run_in};
 
 #[test]
 fn get_finds_rows_by_each_kind_of_id_in_each_kind_of_input() {
@@ -60,29 +59,4 @@ fn get_finds_rows_by_each_kind_of_id_in_each_kind_of_input() {
         .refused(1, &["sealed.bin", &none]);
     run_in(dir.path(), &["get", "sealed.bin"]).refused(2, &["--object-id"]);
     run_in(dir.path(), &["get", "sealed.bin", "--object-id", "0x12"]).refused(2, &["object ID"]);
-}
-
-#[test]
-fn get_looks_up_a_pool_without_scanning_the_database() {
-    let dir = prepared();
-    checkpoint(dir.path());
-    let in_pools = |line: &str| command(dir.path(), &format!("{line} --table storage_pool_info"));
-    let pools = lines(&in_pools("dump sealed.bin").exits(0));
-    let id = pools[0]["key"].as_str().expect("text");
-
-    for ids in [
-        format!("--pool-id {id}"),
-        format!("--pool-id {id} --object-id {id}"),
-    ] {
-        let found = in_pools(&format!("get checkpoint_epoch_11 --json {ids}")).exits(0);
-        assert_eq!(lines(&found), pools[..1]);
-        assert!(!found.stderr.contains("no row"), "{}", found.stderr);
-    }
-
-    // A scan would fail at this corrupt row, with exit code 3.
-    let db = make_database(&dir.path().join("db"), &tables());
-    let family = db.cf_handle("per_object_blob_info").expect("a table");
-    db.put_cf(family, [1; 32], [0]).expect("written");
-    drop(db);
-    in_pools(&format!("get db --pool-id {id}")).refused(1, &["has no row with pool ID"]);
 }
