@@ -42,7 +42,7 @@ use crate::output::Output;
 
 fn main() -> ExitCode {
     snapshot_file::os::raise_default_file_limit();
-    interrupt::init(|signal| Output::unparsed().timed_out(signal));
+    interrupt::init(|signal| Output::without_options().report_forced_exit(signal));
     remember_given_paths();
     let exit = match parse() {
         Ok((cli, options)) => run(cli, options),
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
             // clap also returns `--help` and `--version` as errors, but for standard output.
             if error.use_stderr() {
                 // Monitoring must not keep showing an earlier success of `status`.
-                cmd::status::withdraw_verdict(&mut Output::unparsed());
+                cmd::status::withdraw_verdict(&mut Output::without_options());
             }
             cmd::hide_secrets(&mut error);
             cmd::add_hyphen_tip(&mut error, &Cli::command(), env::args_os());
@@ -77,7 +77,7 @@ fn remember_given_paths() {
 /// Parses the command line. Also returns the options that the chosen command accepts, so that the
 /// hint of an error suggests only those.
 fn parse() -> Result<(Cli, CommandOptions), clap::Error> {
-    cmd::require_expanded(env::args_os())?;
+    cmd::reject_unexpanded_tilde(env::args_os())?;
     let mut definition = cmd::command(env::args_os());
     let matches = definition.try_get_matches_from_mut(env::args_os())?;
     let cli = Cli::from_arg_matches(&matches)?;
@@ -108,7 +108,7 @@ fn run(cli: Cli, options: CommandOptions) -> Exit {
 
 /// Prints clap's help or version, or the mistake in the command line.
 fn print_parse_error(error: &clap::Error) -> Exit {
-    let mut out = Output::unparsed();
+    let mut out = Output::without_options();
     if let Some(missing_feature) = cmd::not_built(error) {
         return fail(&missing_feature, &out);
     }

@@ -1,9 +1,12 @@
 //! Compares the fingerprints of several snapshots: which of them agree, and where the others
 //! differ.
 //!
-//! A *fingerprint* has a digest of each table. It also *examines* a range of keys with a common
-//! prefix. Depending on the size of that range, it has a short digest of each part of the range
-//! (one part for each next key byte), a short digest of each row, or the value of a single row.
+//! A *fingerprint* has a digest of each table. It also has details of one range of keys with a
+//! common prefix, the *examined* range:
+//!
+//! - A large range is split into parts by the next key byte, and each part has a short digest.
+//! - A small range has a short digest of each row.
+//! - A range whose prefix is an entire key has that row's value.
 //!
 //! Only full-length digests decide whether snapshots agree. The short digests serve to locate a
 //! difference. Fingerprints of different epochs are not compared with each other. If the format
@@ -19,7 +22,7 @@ use serde::{Serialize, Serializer};
 use snapshot_format::{ContentDigest, Epoch, FormatVersion, ObjectId};
 
 use crate::any_row::{AnyChange, AnyRow};
-use crate::closed::closed_changes;
+use crate::closed::first_variant_changes;
 #[doc(hidden)]
 #[expect(deprecated, reason = "earlier programs use these names")]
 pub use crate::compat::{Comparison, Group, OfEpoch, TableDifference, compare};
@@ -29,12 +32,12 @@ use crate::fingerprint::{
     InputKind, Part, PartDigest, Prefix, RangePrint, RowDigest, RowPrint, VersionedFingerprint,
 };
 use crate::groups::{by_epoch, by_key, largest_first};
-use crate::header::{AnyHeaderChange, HeaderDifference, HeaderFacts, Origin, closed_differences};
+use crate::header::{AnyHeaderChange, HeaderDifference, HeaderFacts, Origin, v1_v2_differences};
 use crate::side::Sides;
 use crate::table::AnyTable;
 
-/// The comparison of inputs of one epoch. Inputs are given by their index in the list of
-/// fingerprints.
+/// The comparison of inputs of one epoch. `Versioned` means that the inputs may have any format
+/// version. Inputs are given by their index in the list of fingerprints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct VersionedEpoch {
@@ -46,7 +49,7 @@ pub struct VersionedEpoch {
     /// Inputs whose header contradicts another header.
     #[serde(rename = "headers")]
     pub any_headers: Vec<AnyHeaderOutlier>,
-    /// Like `any_headers`, but with only the fields of versions 1 and 2.
+    /// Like `any_headers`, but without any header fields that format versions after 2 may add.
     #[serde(skip)]
     pub headers: Vec<HeaderOutlier>,
     /// Inputs whose header lacks a field that another input's header has.
@@ -144,8 +147,9 @@ pub enum Located {
         only: Sides<Vec<ObjectId>>,
         differ: Vec<ObjectId>,
     },
-    /// In the fields of one row. `fields` covers only the first variant (layout) of the table's
-    /// values, while [`VersionedDifference::changes`] covers all variants.
+    /// In the fields of one row. A row's value is an enum with one variant for each layout of its
+    /// fields. `fields` covers only the first variant, while [`VersionedDifference::changes`]
+    /// covers all variants.
     Row {
         key: ObjectId,
         fields: Vec<FieldChange>,
@@ -283,6 +287,7 @@ impl Member<'_> {
             InputKind::Database => Origin::Assumed,
             InputKind::File | InputKind::Stdin => Origin::Found,
         };
+        // The fingerprint stores its version in an empty wrapper. Put the header into that wrapper.
         let header_with_version = self.print.versioned.map(|()| self.print.header);
         HeaderFacts::of(header_with_version, origin)
     }
@@ -305,7 +310,7 @@ fn compare_epoch(
         .iter()
         .map(|outlier| HeaderOutlier {
             input: outlier.input,
-            fields: closed_differences(&outlier.fields),
+            fields: v1_v2_differences(&outlier.fields),
         })
         .collect();
 
@@ -511,7 +516,7 @@ fn locate_in_range(table: AnyTable, a: &RangePrint, b: &RangePrint) -> (Located,
         && let Ok(row_b) = AnyRow::new(table, key, value_b)
     {
         let changes = row_a.changes(&row_b);
-        let fields = closed_changes(&changes);
+        let fields = first_variant_changes(&changes);
         return (Located::Row { key, fields }, changes);
     }
 
@@ -554,8 +559,8 @@ fn differing_parts(a: &RangePrint, b: &RangePrint) -> Located {
     for byte in 0..=u8::MAX {
         let (rows_a, digest_a) = part_rows_and_digest(a, byte);
         let (rows_b, digest_b) = part_rows_and_digest(b, byte);
-        // A side that lists its keys has no digests of parts. The row counts still reveal a
-        // difference then, because the other side has too many rows to list them.
+        // A side with few rows lists its keys, and has no digests of parts. The other side then has
+        // too many rows to list, so the row counts must differ in at least one part.
         let digests_differ = digest_a.is_some() && digest_b.is_some() && digest_a != digest_b;
         let part_differs = rows_a != rows_b || digests_differ;
         if part_differs && let Some(part_prefix) = prefix.child(byte) {

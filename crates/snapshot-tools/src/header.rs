@@ -105,7 +105,7 @@ impl HeaderFacts {
     /// is left out.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<HeaderDifference> {
-        closed_differences(&self.changes(other))
+        v1_v2_differences(&self.changes(other))
     }
 
     /// The fields that this header lacks and one of `others` has. They are not compared.
@@ -141,7 +141,7 @@ impl HeaderFacts {
 
 /// Converts `changes`, and skips the fields that [`HeaderField`] lacks. That enum is *closed*: it
 /// stays limited to the fields of versions 1 and 2.
-pub(crate) fn closed_differences(changes: &[AnyHeaderChange]) -> Vec<HeaderDifference> {
+pub(crate) fn v1_v2_differences(changes: &[AnyHeaderChange]) -> Vec<HeaderDifference> {
     let to_closed = |change: &AnyHeaderChange| {
         Some(HeaderDifference {
             field: HeaderField::from_name(change.field)?,

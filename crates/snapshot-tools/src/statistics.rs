@@ -77,7 +77,7 @@ impl Statistics {
         }
 
         let epoch = self.epoch();
-        let Some((tally, row)) = self.tables.admit(item) else {
+        let Some((tally, row)) = self.tables.route_to_table(item) else {
             return;
         };
         *tally

@@ -175,8 +175,8 @@ fn print_result(written: WrittenReport, elapsed: Duration, out: &mut Output) -> 
     let tables = snapshot.rows_by_table();
     let wrote = format!("{} in {}", written.output(), seconds(create_seconds));
     let verified = match verify_seconds {
-        Some(time) => format!("{} in {}", written.proof(), seconds(time)),
-        None => written.proof().to_owned(),
+        Some(time) => format!("{} in {}", written.verification_text(), seconds(time)),
+        None => written.verification_text().to_owned(),
     };
     out.line(format_args!("{snapshot}\n{tables}"))?;
     out.sentence(format_args!("{wrote}; {verified}"))?;

@@ -43,7 +43,7 @@ use std::ffi::OsString;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
-pub(crate) use self::usage::{add_hyphen_tip, hide_secrets, not_built, require_expanded};
+pub(crate) use self::usage::{add_hyphen_tip, hide_secrets, not_built, reject_unexpanded_tilde};
 use crate::args::GlobalArgs;
 use crate::error::{Result, with_exit_codes};
 use crate::output::{Output, stdout_is_terminal};

@@ -9,7 +9,9 @@ use super::help;
 use crate::error::{CliError, FailureKind};
 
 /// Rejects a path that begins with `~/`. A shell does not expand it in `--output=~/x`.
-pub(crate) fn require_expanded(args: impl Iterator<Item = OsString>) -> Result<(), clap::Error> {
+pub(crate) fn reject_unexpanded_tilde(
+    args: impl Iterator<Item = OsString>,
+) -> Result<(), clap::Error> {
     for arg in args.skip(1) {
         let arg = arg.to_string_lossy();
         let (option, value) = match arg.split_once('=') {

@@ -111,7 +111,7 @@ impl Display for FileReport {
 pub(crate) fn run(args: &VerifyArgs, out: &mut Output) -> Result<()> {
     InputPath::require_distinct(&args.files)?;
     // `--committee` needs a certificate, and this command takes one only with `--certificate`.
-    args.trust.require_certificate(None)?;
+    args.trust.reject_unused_committee(None)?;
     let requirement = args.trust.requirement(out)?;
 
     let mut files = Vec::new();

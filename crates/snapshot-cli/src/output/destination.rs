@@ -85,8 +85,8 @@ impl OutputArgs {
 
         let snapshot = &written.snapshot;
         let output = written.output();
-        let proof = written.proof();
-        out.line(format_args!("{snapshot}\n{output}; {proof}"))?;
+        let verification = written.verification_text();
+        out.line(format_args!("{snapshot}\n{output}; {verification}"))?;
         out.json_result(&written)
     }
 }

@@ -137,7 +137,7 @@ impl Output {
     }
 
     /// The output for errors that occur without a parsed command line.
-    pub(crate) fn unparsed() -> Self {
+    pub(crate) fn without_options() -> Self {
         choose_colors(ColorChoice::Auto);
         Self {
             is_json: std::env::args_os().any(|arg| arg == "--json"),
@@ -397,7 +397,7 @@ impl Output {
     }
 
     /// Reports that `signal` ends a command that is blocked.
-    pub(crate) fn timed_out(&self, signal: i32) {
+    pub(crate) fn report_forced_exit(&self, signal: i32) {
         let message =
             "interrupted in a step that cannot be cancelled, so temporary files may remain";
         let error = CliError::new(FailureKind::Interrupted, message)

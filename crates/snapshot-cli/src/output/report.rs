@@ -208,7 +208,7 @@ impl WrittenReport {
     }
 
     /// A phrase that says how the output was verified.
-    pub(crate) const fn proof(&self) -> &'static str {
+    pub(crate) const fn verification_text(&self) -> &'static str {
         match self.proof {
             None => "not read back",
             Some(Proof::WrittenDigest) => "read back",

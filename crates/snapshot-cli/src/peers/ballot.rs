@@ -79,7 +79,7 @@ impl Ballot {
             // which would give that other node a second vote.
             if let Some(authors) = authors_by_epoch.get(&entry.epoch) {
                 let is_author = |node: &NodeId| authors.iter().any(|id| id.is_same_node(node));
-                if !ballot.publishers_match(is_author) {
+                if !ballot.all_publishing_nodes(is_author) {
                     continue;
                 }
             }
@@ -116,7 +116,7 @@ impl Ballot {
     }
 
     /// Whether the store has publishers, and each publishing node passes `test`.
-    pub(super) fn publishers_match(&self, test: impl Fn(&NodeId) -> bool) -> bool {
+    pub(super) fn all_publishing_nodes(&self, test: impl Fn(&NodeId) -> bool) -> bool {
         // Release 0.3 identifies a node only by its host, so a node whose host was renamed appears
         // as several publishers. It is then enough that one of them passes.
         if self.publishers.iter().any(NodeId::is_host_only) {

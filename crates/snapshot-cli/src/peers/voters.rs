@@ -11,8 +11,8 @@
 //! | --- | --- |
 //! | An epoch that the chain has not reached is ignored. | [`Peers::new`] |
 //! | This node's own store has no vote, and only serves downloads. | [`Peers::new`] |
-//! | A failed store is a voter without a vote, unless one is cached. | [`Peers::or_cached`] |
-//! | Stores that claim one node are one voter only where they answer alike. | [`Peers::count`] |
+//! | A failed store casts its cached vote, or counts as abstaining. | [`Peers::or_cached`] |
+//! | Equal votes from stores that claim the same node count once. | [`Peers::count`] |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
@@ -93,6 +93,8 @@ impl Peers {
                 ballot = Ballot::new(answer.address.clone(), catalog);
             }
 
+            // If the node's own store is lost, it can no longer be recognized here. It then counts
+            // as an abstaining peer, which makes a majority harder to reach.
             if this_node.is_some_and(|node| ballot.belongs_to(node)) {
                 warnings.push(format!(
                     "{name} is this node's own store, so it is not a peer: remove it from your \
@@ -259,7 +261,7 @@ impl Peers {
         // - Stores with several publishers come last. Such a store becomes a voter only if one of
         //   its nodes is not yet represented.
         // - Otherwise, failed stores come after those that answered. A voter is named after its
-        //   first store, and a current vote must not look like a cached vote.
+        //   first store, and `status` treats a vote as cached if the store of that name has failed.
         let mut stores: Vec<(usize, &PeerStore)> = self.stores.iter().enumerate().collect();
         stores.sort_by_key(|(_, store)| (store.ballot.publishers.len(), store.has_failed()));
 
@@ -373,7 +375,7 @@ fn voter_to_join<'v, 'a, T>(
     voters: Vec<&'v mut Voter<'a, T>>,
 ) -> Option<&'v mut Voter<'a, T>> {
     let is_represented = |node: &NodeId| voters.iter().any(|voter| voter.represents(node));
-    let adds_no_node = ballot.publishers_match(is_represented);
+    let adds_no_node = ballot.all_publishing_nodes(is_represented);
 
     voters.into_iter().find(|voter| {
         let shares_publisher = ballot.publishers.iter().any(|node| voter.represents(node));
@@ -412,8 +414,8 @@ impl PeerStore {
     fn warning_if_same_node(&self, other: &Self) -> Option<String> {
         let ours = &self.ballot;
         let theirs = &other.ballot;
-        let claim_same_nodes = ours.publishers_match(|node| theirs.has_publisher(node))
-            && theirs.publishers_match(|node| ours.has_publisher(node));
+        let claim_same_nodes = ours.all_publishing_nodes(|node| theirs.has_publisher(node))
+            && theirs.all_publishing_nodes(|node| ours.has_publisher(node));
         if !claim_same_nodes && !ours.has_same_address(theirs) {
             return None;
         }

@@ -1,12 +1,12 @@
 //! Manages the file into which `bootstrap` downloads a snapshot: chooses its path, fills it, and
 //! removes it when it is no longer needed.
 //!
-//! The file is called `NAME.part`, even when it is complete. For the database directory `<db>`, the
-//! first row that applies determines `NAME`:
+//! The file is called `NAME.part`, even when it is complete. If an earlier run began a download at
+//! the database's given path plus `.snapshot`, that name is kept. Otherwise the first row that
+//! applies determines `NAME`, where `<db>` is the database directory with symlinks resolved:
 //!
 //! | `NAME` | used if |
 //! | --- | --- |
-//! | `<db>.snapshot`, without following symlinks | an earlier run began a download there |
 //! | `<db>/.blob-snapshot-bootstrap` | `<db>` is a mount point, or its parent is not writable |
 //! | `<db>.snapshot` | no unrelated file is called `<db>.snapshot.part` |
 //! | `<db>.blob-snapshot-bootstrap` | in all other cases |
@@ -78,8 +78,9 @@ impl Download {
         options.keep_partial = true;
         options.extra_space = needed_space;
 
-        // The event `Found` starts a build on another thread, which reads the bytes as they are
-        // verified. It occurs again if the download falls back to an older snapshot.
+        // The event `Found` starts a build on another thread. The build reads `prefix`, the
+        // verified start of the file, which grows during the download. The event occurs again if
+        // the download falls back to an older snapshot.
         let builder = RefCell::new(Builder::new(planner));
         let progress = builder.borrow().download_progress();
         let downloaded = mirrors.run(reporter, &progress, |report_event| {
@@ -164,7 +165,10 @@ impl Download {
 /// refused the restore.
 fn is_rejection(error: &CliError) -> bool {
     match error.cause::<RestoreError>() {
-        Some(cause) => cause.is_verdict() || matches!(cause, RestoreError::Refused { .. }),
+        Some(cause) => {
+            let is_snapshot_wrong = cause.is_verdict();
+            is_snapshot_wrong || matches!(cause, RestoreError::Refused { .. })
+        }
         None => error.is_rejection,
     }
 }
@@ -183,7 +187,8 @@ enum Leftover {
 impl Leftover {
     /// Compares the file `part` with the database `db`, which resumes at `next_event`.
     fn of(part: &Path, db: &Path, next_event: u64) -> Self {
-        // A restored database resumes with the last event before the snapshot's cursor.
+        // A restored node replays the event that began the epoch, to take part in the epoch change.
+        // It therefore resumes one event before the snapshot's cursor.
         let has_same_cursor = SnapshotReader::open(part).is_ok_and(|download| {
             download.header().event_cursor().element_index == next_event.saturating_add(1)
         });

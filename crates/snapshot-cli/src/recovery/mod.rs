@@ -6,9 +6,9 @@
 //! it is the command line, the chain or the peers. A [`plan::RecoveryPlan`] lists the snapshots
 //! that may be downloaded, and their mirrors.
 //!
-//! The library `snapshot_store::restore` changes the database. Its `Plan` is not a `RecoveryPlan`,
-//! but a step in restoring one snapshot. Its *preflight* checks run before anything changes. They
-//! find *obstacles*, such as a full disk, which prevent the restore.
+//! The library `snapshot_store::restore` changes the database, and has its own `Plan` for restoring
+//! one snapshot. Before it changes anything, its *preflight* checks look for *obstacles*, such as a
+//! full disk.
 //!
 //! A snapshot of format version 1 lacks the marks of invalid blobs, so it needs a separate *list*.
 //! A list that is built from the peers' lists has the marks that most peers have. The other marks

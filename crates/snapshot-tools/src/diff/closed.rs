@@ -10,7 +10,7 @@ use snapshot_format::{Framing, ObjectId, Record, Table};
 use super::class::{AnyDifference, Step, Succession};
 use super::collector::Collector;
 use super::pair::{DiffError, for_each_difference};
-use crate::closed::{Row, closed_changes};
+use crate::closed::{Row, first_variant_changes};
 use crate::fields::FieldChange;
 use crate::rows::Rows;
 use crate::side::{Side, Sides};
@@ -63,7 +63,7 @@ impl Difference {
         Ok(Self {
             table,
             key,
-            fields: closed_changes(&difference.fields),
+            fields: first_variant_changes(&difference.fields),
             rows: Sides::new(convert(Side::A)?, convert(Side::B)?),
         })
     }

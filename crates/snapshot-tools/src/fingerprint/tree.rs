@@ -15,7 +15,8 @@ use blake3::Hasher;
 use snapshot_format::{ContentDigest, FormatVersion, Framing, Item, ObjectId, RangeHasher, Table};
 
 use super::parts::{
-    Part, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint, ShortDigest, SubRange, TablePrint,
+    Part as Breakdown, Prefix, RangeDigest, RangePrint, RowDigest, RowPrint, ShortDigest, SubRange,
+    TablePrint,
 };
 use crate::table::{AnyTable, PerAnyTable, Tables};
 
@@ -61,7 +62,7 @@ impl VersionedFingerprinter {
 
     /// Adds the next item of a decoder.
     pub fn item(&mut self, item: &Item<'_>) {
-        if let Some((table_hasher, row)) = self.tables.admit(item) {
+        if let Some((table_hasher, row)) = self.tables.route_to_table(item) {
             table_hasher.row(&row.key, row.value());
         }
     }
@@ -201,9 +202,9 @@ impl FocusHasher {
 
     /// Returns the digests of the range, in as much detail as its size permits.
     fn finish(mut self, table_digest: RangeDigest) -> RangePrint {
-        let part = match self.value {
-            Some(value) => Part::Row(value),
-            None if self.keys.len() <= MOST_KEYS => Part::Keys(self.keys),
+        let breakdown = match self.value {
+            Some(value) => Breakdown::Row(value),
+            None if self.keys.len() <= MOST_KEYS => Breakdown::Keys(self.keys),
             None => {
                 let parts = self.parts.finish();
                 let non_empty = parts.iter().filter_map(|(byte, part)| {
@@ -214,7 +215,7 @@ impl FocusHasher {
                         digest: shorten(&digest.0),
                     })
                 });
-                Part::Ranges(non_empty.collect())
+                Breakdown::Ranges(non_empty.collect())
             }
         };
         let digest = if self.prefix == Prefix::EMPTY {
@@ -226,7 +227,7 @@ impl FocusHasher {
             prefix: self.prefix,
             rows: self.rows,
             digest,
-            part,
+            part: breakdown,
         }
     }
 }

@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::interface::{Event, FetchOptions, SourceFailure};
 use crate::location::Location;
 use crate::net;
-use crate::remote::{Body, Remote, Role, SourceError, is_blob};
+use crate::remote::{Body, Remote, Role, SourceError, is_aggregator_path};
 use crate::secrets::Secrets;
 
 /// The upper limit on the pause that a source can request with `Retry-After`.
@@ -326,7 +326,7 @@ impl<'a> Mirrors<'a> {
         }
 
         let mirror = &self.mirrors[index];
-        let is_aggregator = is_blob(name);
+        let is_aggregator = is_aggregator_path(name);
         if is_aggregator && !mirror.is_cold.get() {
             mirror.is_cold.set(true);
             let source_name = self.name(index);
@@ -508,7 +508,7 @@ impl Backoff {
             // An aggregator can answer 404 for some seconds after a blob was certified, so it gets
             // all retries. A probe does not, because the source may not be an aggregator at all.
             SourceError::Absent(request)
-                if is_blob(&request.name) && request.bytes != Some(AGGREGATOR_PROBE) =>
+                if is_aggregator_path(&request.name) && request.bytes != Some(AGGREGATOR_PROBE) =>
             {
                 self.retries
             }

@@ -140,7 +140,7 @@ impl RemoteBlob<'_> {
         // the rest.
         while position.get() < end {
             let mut body = self.get(Some(position.get()..end)).await?;
-            let stated_size = body.part.length;
+            let stated_size = body.part.file_length;
             let has_other_size = stated_size.is_some_and(|length| length != size);
             let has_no_new_bytes = body.part.range.end <= position.get();
             if has_other_size || has_no_new_bytes {

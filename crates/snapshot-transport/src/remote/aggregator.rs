@@ -12,6 +12,6 @@ pub(crate) fn blob_name(blob_id: BlobId) -> String {
 
 /// Whether `name` is the path of a blob on an aggregator. A source's URL does not show that,
 /// because an aggregator's URL can be given without the usual prefix `walrus+`.
-pub(crate) fn is_blob(name: &str) -> bool {
+pub(crate) fn is_aggregator_path(name: &str) -> bool {
     name.starts_with(BLOBS)
 }

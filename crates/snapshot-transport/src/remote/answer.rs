@@ -38,16 +38,16 @@ pub(crate) struct Part {
     /// How many unrequested bytes the response has before `range`.
     pub(super) bytes_to_skip: u64,
     /// Length of the whole file, if that is known.
-    pub(crate) length: Option<u64>,
+    pub(crate) file_length: Option<u64>,
 }
 
 impl Part {
-    /// Describes a response that starts exactly at `range`, in a file of `length` bytes.
-    pub(super) const fn of(range: Range<u64>, length: Option<u64>) -> Self {
+    /// Describes a response that starts exactly at `range`, in a file of `file_length` bytes.
+    pub(super) const fn of(range: Range<u64>, file_length: Option<u64>) -> Self {
         Self {
             range,
             bytes_to_skip: 0,
-            length,
+            file_length,
         }
     }
 
@@ -131,14 +131,14 @@ impl Body {
 
     /// The error for a file whose length differs from the expected `size`.
     pub(crate) fn wrong_length(&self, size: u64) -> SourceError {
-        if let Some(length) = self.part.length
+        if let Some(length) = self.part.file_length
             && length < size
         {
             let name = self.asked.name.clone();
             return SourceError::Partial { name, length, size };
         }
 
-        let length = match self.part.length {
+        let length = match self.part.file_length {
             Some(length) => length.to_string(),
             None => "unknown".to_owned(),
         };

@@ -23,7 +23,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use url::{Position, Url};
 
-use super::aggregator::is_blob;
+use super::aggregator::is_aggregator_path;
 use super::answer::{Body, Encoding, Stream};
 use super::cache::{self, Freshness};
 use super::error::{Asked, SourceError};
@@ -154,7 +154,7 @@ impl Http {
         let is_compressed = encoding.is_some();
         let part = file_part_in(&response, &asked, is_compressed)?;
 
-        let idle_timeout = if is_blob(&asked.name) {
+        let idle_timeout = if is_aggregator_path(&asked.name) {
             AGGREGATOR_IDLE_TIMEOUT
         } else {
             net::RESPONSE_TIMEOUT
@@ -173,7 +173,7 @@ impl Http {
     /// Sends the request that suits the kind of file.
     async fn send_for_file(&self, asked: &Asked) -> Result<Response, SourceError> {
         let wanted = asked.bytes.as_ref();
-        let response = if is_blob(&asked.name) {
+        let response = if is_aggregator_path(&asked.name) {
             self.send_to_aggregator(asked).await?
         } else if asked.name == CATALOG {
             self.send_for_catalog(asked).await?
@@ -354,7 +354,7 @@ impl Http {
             request = request.header(RANGE, format!("bytes={start}-{}", end.saturating_sub(1)));
         }
 
-        let start_timeout = if is_blob(&asked.name) {
+        let start_timeout = if is_aggregator_path(&asked.name) {
             AGGREGATOR_START_TIMEOUT
         } else {
             net::RESPONSE_TIMEOUT
@@ -459,5 +459,5 @@ fn stream_of(response: Response, idle_timeout: Duration) -> Stream {
 
 /// Whether `name` is a snapshot. The other files of a store are small.
 fn is_snapshot(name: &str) -> bool {
-    is_blob(name) || name.ends_with(".bin")
+    is_aggregator_path(name) || name.ends_with(".bin")
 }

@@ -23,7 +23,7 @@ use object_store::GetOptions;
 use snapshot_format::BlobId;
 use tokio::time::timeout;
 
-pub(crate) use self::aggregator::{blob_name, is_blob};
+pub(crate) use self::aggregator::{blob_name, is_aggregator_path};
 pub(crate) use self::answer::Body;
 use self::answer::Part;
 pub use self::error::{Asked, SourceError};

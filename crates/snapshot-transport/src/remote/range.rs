@@ -73,7 +73,7 @@ fn part_by_content_range(
     Ok(Some(Part {
         bytes_to_skip: wanted.start - sent.start,
         range: wanted.start..wanted.end.min(sent.end),
-        length: file_length,
+        file_length,
     }))
 }
 
@@ -154,7 +154,7 @@ mod tests {
 
             prop_assert_eq!(part.range.start, start);
             prop_assert!((start..=start + count).contains(&part.range.end));
-            prop_assert!(part.length.is_none_or(|length| part.range.end <= length));
+            prop_assert!(part.file_length.is_none_or(|length| part.range.end <= length));
             if !is_compressed {
                 prop_assert!(part.bytes_to_skip + (part.range.end - start) <= body_length);
             }

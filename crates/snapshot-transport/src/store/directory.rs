@@ -325,8 +325,8 @@ fn check_root(root: &Path) -> io::Result<()> {
         return Err(io::ErrorKind::NotADirectory.into());
     }
 
-    // Detect a `root` such as `store/7`, which is one epoch's directory. A snapshot's name has the
-    // form `7/<file>`, so replacing the last component of `root` gives `store/7/<file>`.
+    // Reject a `root` such as `store/7` if its parent is a store with a snapshot of epoch 7.
+    // `with_file_name` joins that parent and the snapshot's path in a store, `7/<file>`.
     let epoch = root
         .file_name()
         .and_then(|name| name.to_str()?.parse().ok());

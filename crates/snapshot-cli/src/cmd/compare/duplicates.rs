@@ -52,7 +52,7 @@ fn names_snapshot(document: &InputReport, snapshot: &InputReport) -> bool {
         return false;
     }
 
-    let recorded_path = Path::new(&document.of);
+    let recorded_path = Path::new(&document.snapshot_name);
     // A relative path may start in the current directory, or in the document's directory.
     let next_to_document = Path::new(&document.path).with_file_name(recorded_path);
     let snapshot = Path::new(&snapshot.path);

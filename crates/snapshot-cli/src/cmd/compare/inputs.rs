@@ -32,7 +32,8 @@ pub(super) struct Inputs {
 pub(super) struct InputReport {
     pub(super) path: String,
     /// The name of the snapshot or database that the fingerprint was taken of.
-    pub(super) of: String,
+    #[serde(rename = "of")]
+    pub(super) snapshot_name: String,
     pub(super) kind: InputKind,
     pub(super) rows: u64,
     pub(super) content: ContentDigest,
@@ -96,7 +97,7 @@ impl Inputs {
     ) {
         self.reports.push(InputReport {
             path: source.name(),
-            of: fingerprint.input.clone(),
+            snapshot_name: fingerprint.input.clone(),
             kind: fingerprint.kind,
             rows: fingerprint.rows(),
             content: fingerprint.content,

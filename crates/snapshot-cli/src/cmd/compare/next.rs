@@ -65,8 +65,8 @@ impl NextCommands {
 
     fn add_diff(&mut self, a: &InputReport, b: &InputReport, read_args: &ReadArgs) {
         let options = read_options(&[a, b], read_args);
-        let snapshot_a = quoted(&a.of);
-        let snapshot_b = quoted(&b.of);
+        let snapshot_a = quoted(&a.snapshot_name);
+        let snapshot_b = quoted(&b.snapshot_name);
         let command = format!("blob-snapshot diff {snapshot_a} {snapshot_b}{options}");
         push_unique(&mut self.next, &command);
         push_unique(&mut self.diffs, &command);
@@ -81,14 +81,14 @@ impl NextCommands {
         read_args: &ReadArgs,
     ) {
         let range = range_options(difference.table, prefix);
-        let compare_number = self.compares.len() + 1;
+        let command_number = self.compares.len() + 1;
 
         let mut files = Vec::new();
         for index in [difference.inputs.a, difference.inputs.b] {
             let input = &inputs[index];
-            let snapshot = quoted(&input.of);
+            let snapshot = quoted(&input.snapshot_name);
             let options = read_options(&[input], read_args);
-            let file = quoted(&next_file_name(inputs, index, compare_number));
+            let file = quoted(&next_file_name(inputs, index, command_number));
 
             let command = format!("blob-snapshot fingerprint {snapshot}{options} {range}");
             push_unique(&mut self.next, &command);
@@ -138,30 +138,30 @@ fn range_options(table: AnyTable, prefix: Prefix) -> String {
 
 /// The file name for the next fingerprint of the input at `index`.
 ///
-/// `compare_number` says which of the suggested `compare` commands reads the file, counting from 1.
+/// `command_number` says which of the suggested `compare` commands reads the file, counting from 1.
 /// It is added to the number in the input's name, so that each command gets its own file. For
 /// example, the input `a.2.json` gives `a.3.json` for the first command, and `a.4.json` for the
 /// second.
-fn next_file_name(inputs: &[InputReport], index: usize, compare_number: usize) -> String {
+fn next_file_name(inputs: &[InputReport], index: usize, command_number: usize) -> String {
     let stem_and_number_of = |index: usize| stem_and_number(file_name(&inputs[index].path));
     let (stem, number) = stem_and_number_of(index);
 
     // Inputs with the same stem continue from their highest number. Otherwise the file for
     // `node.1.json` would overwrite the input `node.2.json`.
-    let mut highest_number = number;
-    let mut is_taken = false;
+    let mut highest_input_number = number;
+    let mut earlier_input_has_stem = false;
     for other in 0..inputs.len() {
         let (other_stem, other_number) = stem_and_number_of(other);
         if other_stem == stem {
-            highest_number = highest_number.max(other_number);
-            is_taken |= other < index;
+            highest_input_number = highest_input_number.max(other_number);
+            earlier_input_has_stem |= other < index;
         }
     }
-    let next_number = highest_number.saturating_add(compare_number);
+    let next_number = highest_input_number.saturating_add(command_number);
 
     // The fingerprints of `a.json` and `a.bin`, or of `x/a.json` and `y/a.json`, must not overwrite
     // each other.
-    if is_taken {
+    if earlier_input_has_stem {
         return format!("{stem}-{}.{next_number}.json", index + 1);
     }
     format!("{stem}.{next_number}.json")

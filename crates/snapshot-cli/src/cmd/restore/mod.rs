@@ -78,7 +78,7 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     let RestoreArgs { expect, trust, .. } = args;
-    trust.require_certificate(args.recovery.list_certificate())?;
+    trust.reject_unused_committee(args.recovery.list_certificate())?;
     warn_if_unverified(args, out);
 
     // The options may require the snapshot to have a certain blob ID. The proof says where that ID
@@ -92,7 +92,8 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
         trust.signers(),
         out,
     );
-    request.other_storage_path = OtherStoragePath::find(&trust.chain_of_node(), &args.db)?;
+    // Detect whether the node is configured to use a directory other than `--db`.
+    request.other_storage_path = OtherStoragePath::find(&trust.node_config_args(), &args.db)?;
     request.options.expect_content = expect.expect_content;
     request.options.expect_digest = expect.expect_digest;
     request.options.expect_epoch = expect.expect_epoch;

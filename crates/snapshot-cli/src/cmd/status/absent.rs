@@ -35,7 +35,7 @@ impl AbsentPeers {
 
     /// Returns `sentence` without the clauses that name these peers. The sentence must already be
     /// [`Escaped`], as the clauses are.
-    pub(super) fn omitted_from(&self, sentence: &str) -> String {
+    pub(super) fn sentence_without_them(&self, sentence: &str) -> String {
         if self.groups.is_empty() {
             return sentence.to_owned();
         }

@@ -112,7 +112,7 @@ fn report_with_node(
     check.node.skipped.mention(verdict.status, out);
     // These risks do not change the verdict, but will matter later.
     if let Readiness::NotRecoverable(warning) = &readiness {
-        out.warn(report.absent.omitted_from(warning));
+        out.warn(report.absent.sentence_without_them(warning));
     }
     let may_read_database = !check.node.database.is_access_denied;
     if may_read_database && database::lacks_marks(&check.node.db) {

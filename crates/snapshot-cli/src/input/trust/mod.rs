@@ -1,10 +1,10 @@
 //! Proof of origin: whether a file is the one that a blob ID, a certificate or the chain vouches
 //! for.
 //!
-//! The options ([`TrustArgs`], or [`CertificateArgs`] for publishing) yield a [`RequiredBlob`],
-//! which is then compared with each file. A certificate yields a requirement only if its signatures
-//! are valid. `snapshot-trust` decides what signatures prove. Only committees that the command line
-//! names are trusted.
+//! The options ([`TrustArgs`], or [`CertificateArgs`] for publishing) determine the blob ID that
+//! each file must have: the [`RequiredBlob`]. A certificate's blob ID is used only after
+//! `snapshot-trust` has verified its signatures. Only committees that the command line names are
+//! trusted.
 
 mod certificate_args;
 mod documents;

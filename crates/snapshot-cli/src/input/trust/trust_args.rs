@@ -72,7 +72,7 @@ pub(crate) struct TrustArgs {
 impl TrustArgs {
     /// Rejects `--committee` if there is no certificate to check against it. `other_certificate`
     /// comes from an option of the command other than `--certificate`.
-    pub(crate) fn require_certificate(&self, other_certificate: Option<&Path>) -> Result<()> {
+    pub(crate) fn reject_unused_committee(&self, other_certificate: Option<&Path>) -> Result<()> {
         let has_certificate = self.certificate.is_some() || other_certificate.is_some();
         if self.committee.is_some() && !has_certificate {
             return Err(CliError::usage(
@@ -85,7 +85,7 @@ impl TrustArgs {
     /// The chain options as [`Self::requirement`] uses them: if `--certified` is given without a
     /// network, they fall back to the node's default configuration file.
     #[cfg(feature = "database")]
-    pub(crate) fn chain_of_node(&self) -> ChainArgs {
+    pub(crate) fn node_config_args(&self) -> ChainArgs {
         if self.certified {
             return self.chain.or_default_network();
         }

@@ -3,10 +3,10 @@
 //! The sources are not trusted, and this blob can be verified only after its download. So a file
 //! that cannot be the snapshot is rejected here, before anything is written to disk.
 //!
-//! Most sources are asked only for the header's byte range. An *aggregator*, a Walrus HTTP server
-//! that rebuilds blobs from their slivers, is asked for the entire blob if all of it is needed. It
-//! then rebuilds the blob only once, whereas each further request would miss its cache, which is
-//! still filling. That answer stays open, and the download continues to read it.
+//! Most sources are asked only for the header's byte range. An aggregator must rebuild the blob
+//! from slivers for every request, until it has cached the blob. So if the entire blob is needed,
+//! an aggregator gets a single request for all of it. This module reads the header from the
+//! response, and the download reads the rest.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use crate::fetch::interface::newer_version;
 use crate::fetch::select::Candidate;
 use crate::fetch::session::{HEADER_LENGTH, RemoteBlob, Session, decode_header};
-use crate::remote::{ANSWER_TIMEOUT, Body, SourceError, is_blob, refuse_text};
+use crate::remote::{ANSWER_TIMEOUT, Body, SourceError, is_aggregator_path, refuse_text};
 
 /// How long a request runs alone before others are sent to speed things up.
 pub(super) const HEAD_START: Duration = Duration::from_secs(3);
@@ -103,7 +103,7 @@ impl Session<'_> {
         needs_entire_blob: bool,
     ) -> Result<Offer<'a>, SourceError> {
         let place = self.remote_blob(candidate, source)?;
-        let is_aggregator = is_blob(&place.name);
+        let is_aggregator = is_aggregator_path(&place.name);
         // Whether to request the entire blob. If that request does not work, `request_header`
         // clears the flag, so that retries ask only for a range.
         let as_stream = Cell::new(needs_entire_blob && is_aggregator);
@@ -142,7 +142,7 @@ async fn request_header(
 ) -> Result<OpenAnswer, SourceError> {
     if as_stream.get() {
         match read_beginning(place, None).await {
-            Ok(answer) if answer.rest.part.length.is_some() => return Ok(answer),
+            Ok(answer) if answer.rest.part.file_length.is_some() => return Ok(answer),
             Err(error) if fails_ranges_too(&error) => return Err(error),
             // The request failed, or the answer does not state the blob's length.
             _ => as_stream.set(false),
@@ -175,7 +175,7 @@ async fn read_beginning(
                 Ok(None) => break,
                 // If the answer does not state the file's size, a file that is shorter than the
                 // requested range looks like a truncated answer.
-                Err(SourceError::Cut { .. }) if body.part.length.is_none() => break,
+                Err(SourceError::Cut { .. }) if body.part.file_length.is_none() => break,
                 Err(error) => return Err(error),
             }
         }
@@ -197,7 +197,7 @@ async fn determine_size(
     verified_size: Option<u64>,
 ) -> Result<u64, SourceError> {
     let max_size = candidate.shards.max_length();
-    let stated_size = body.part.length;
+    let stated_size = body.part.file_length;
     let Some(size) = stated_size else {
         if let Some(verified_size) = verified_size {
             return Ok(verified_size);

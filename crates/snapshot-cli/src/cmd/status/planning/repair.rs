@@ -84,8 +84,9 @@ impl<'a, L: Lookups> Repairs<'a, L> {
                 epoch_or_later(Authority::Chain),
                 only_epoch(Authority::Chain),
             ]);
-            // Certified snapshots are downloaded from the network's public aggregator by default. A
-            // private network has none, so the operator must name a mirror.
+            // The candidates are tried in order, so this candidate matters only if the first two
+            // fail. For example, a private network has no default aggregator to download from, so
+            // the operator must name a mirror.
             let from = vec![placeholder_mirror()];
             candidates.push(PlanOptions {
                 from,
@@ -124,7 +125,8 @@ impl<'a, L: Lookups> Repairs<'a, L> {
             }
         }
 
-        // No peer has the node's file. The chain or a majority may have its rows in another one.
+        // No peer has the node's file, but the winning file may have the same rows.
+        // `Authority::Peers` also covers the chain, because it prefers a certified snapshot.
         if !self.has_winner_with_own_rows(epoch) {
             return None;
         }
@@ -145,8 +147,14 @@ impl<'a, L: Lookups> Repairs<'a, L> {
         let Some(winner) = self.winner(epoch) else {
             return false;
         };
+        // A claim is the hash that one source, such as a peer, gives for the epoch's snapshot.
         self.facts.claims_about(epoch).any(|claim| {
-            claim.is(Rows::Equal) && claim.id.blob().is_some_and(|(id, _)| id == winner)
+            let has_own_rows = claim.is(Rows::Equal);
+            has_own_rows
+                && claim
+                    .id
+                    .blob()
+                    .is_some_and(|(blob_id, _shards)| blob_id == winner)
         })
     }
 
@@ -171,8 +179,8 @@ impl<'a, L: Lookups> Repairs<'a, L> {
     }
 
     /// The repair with these `options`, if every snapshot that `bootstrap` might install is the
-    /// [`Self::winner`] of its epoch. `bootstrap` does not count this node's vote, so its majority
-    /// may be only one side of a tie.
+    /// [`Self::winner`] of its epoch. Unlike `status`, `bootstrap` does not count this node's vote,
+    /// so it may see a majority of 2 to 1 where `status` sees a tie of 2 to 2.
     fn repair_with_winner(&self, options: PlanOptions) -> Option<Repair> {
         let version_of = |snapshot: &PlannedSnapshot, _mirrors| self.lookups.version(snapshot);
         let plan = plan(

@@ -107,7 +107,7 @@ impl Report {
             }
         }
 
-        let reason = absent.omitted_from(&Escaped(&verdict.reason).to_string());
+        let reason = absent.sentence_without_them(&Escaped(&verdict.reason).to_string());
         errors.extend(why_unchecked(facts, status, &reason));
         let problems = errors.iter().map(|error| one_line(error)).collect();
         let mut errors_below = Vec::new();
@@ -355,7 +355,8 @@ fn compare_claims(
         });
     }
 
-    // The missing cursor matters only for a download. A content digest comes without a header.
+    // Warn only if a downloaded snapshot was compared. A content digest does not cover the header,
+    // so the missing cursor does not affect its comparison.
     if status == Status::Agrees && has_compared_download && !record.has_cursor {
         out.warn(format!(
             "this node's snapshot of epoch {epoch} has no event cursor, so the rest of the header \
@@ -372,14 +373,16 @@ fn warn_of_partial_agreement(
     own_version: FormatVersion,
     out: &mut Output,
 ) {
-    // Snapshots with equal rows are the `same` unless their format versions differ.
-    if !diff.same {
+    // The rows are equal, so only the format version can make the snapshots differ.
+    let versions_differ = !diff.same;
+    if versions_differ {
         let older = diff.version.min(own_version);
         let newer = diff.version.max(own_version);
         let mut omitted = joined(added_sections(older, newer), " or ");
         if !omitted.is_empty() {
             omitted = format!(", so {omitted} is not compared");
         }
+        // The activation epoch is the first epoch in which a node writes the newer version.
         out.warn(format!(
             "{source} has the same rows in another format version{omitted}: upgrade the node \
              that writes version {older}, or check its activation epoch"

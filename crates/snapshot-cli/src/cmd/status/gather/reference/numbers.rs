@@ -84,7 +84,7 @@ pub(super) fn find_epochs(line: &str, words: &[&str], column: Option<EpochColumn
 
     // No heading has decided, so examine the whole line.
     let mut epochs = layout.epochs(&named);
-    match column.and_then(|column| as_epoch(column.by_position(line)?)) {
+    match column.and_then(|column| as_epoch(column.cell_by_position(line)?)) {
         // The number in the heading's column remains a candidate. If the line's own layout suggests
         // another number, that layout can no longer decide.
         Some(below_heading) if named.is_empty() || !epochs.is_row => {

@@ -53,15 +53,15 @@ impl EpochColumn {
         })
     }
 
-    /// Counts the [`cells`] of `line` up to this column. Without separators, this is only a guess.
-    pub(super) fn by_position(self, line: &str) -> Option<&str> {
+    /// Returns the cell of `line` at this column's index. Without separators, this is only a guess.
+    pub(super) fn cell_by_position(self, line: &str) -> Option<&str> {
         cells(line).nth(self.position.index)
     }
 
     /// This column's cell in `line`, if separators or the alignment show which one that is.
     pub(super) fn cell(self, line: &str) -> Option<&str> {
         if self.has_separators && line.contains(COLUMN_SEPARATORS) {
-            return self.by_position(line);
+            return self.cell_by_position(line);
         }
 
         let aligned = self.aligned?;
@@ -73,29 +73,37 @@ impl EpochColumn {
             }
         }
 
-        // An aligned row with an empty cell has fewer cells than its heading. Accept a word that is
-        // a whole cell, and stands directly below the word `epoch`.
-        let word = self.by_position(line)?;
+        // An aligned row with an empty cell has fewer cells than its heading.
+        self.word_below_heading(line, &row)
+    }
+
+    /// The word of `line` at this column's index, if it stands directly below the word `epoch`, and
+    /// is an entire cell of `row`. `row` has the [`aligned_cells`] of `line`.
+    fn word_below_heading<'a>(self, line: &'a str, row: &[&str]) -> Option<&'a str> {
+        let word = self.cell_by_position(line)?;
         let Range { start, end } = span(line, word);
         let is_below = start < self.indent + "epoch".len() && self.indent < end;
+        // Compare addresses, because another cell may have the same text.
         let is_whole_cell = row.iter().any(|cell| ptr::eq(*cell, word));
-        if row.len() <= self.position.column_count && is_below && is_whole_cell {
+        let words_in_heading = self.position.column_count;
+        if row.len() <= words_in_heading && is_below && is_whole_cell {
             return Some(word);
         }
         None
     }
 
-    /// Returns the words in this column of `line`, or `None` if the line does not fit the table.
+    /// Returns the only words of `line` that can be its epoch. A row whose cell is `n/a` thus has
+    /// no epoch, whatever numbers its other columns have.
     ///
-    /// If it fits, the epoch must be among these words. A row whose cell is `n/a` thus has no
-    /// epoch, whatever numbers its other columns have.
+    /// Returns `None` if the epoch may be anywhere in the line: either the line does not fit the
+    /// table, or the table has no separators and the cell does not mark a missing value.
     pub(super) fn words_in_cell(self, line: &str) -> Option<Vec<&str>> {
         let is_missing = |cell: &str| is_placeholder(cell) || is_cell_error(cell);
         if !self.has_separators && self.cell(line).is_some_and(is_missing) {
             return Some(Vec::new());
         }
 
-        let cell = self.by_position(line)?;
+        let cell = self.cell_by_position(line)?;
         let in_cell = words(cell);
         let has_all_columns = cells(line).count() == self.position.column_count;
         // A digest or blob ID in this cell shows that the line has another layout.
