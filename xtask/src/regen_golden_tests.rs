@@ -40,11 +40,12 @@ impl Vectors {
 
     /// Runs the task. The error has everything that it printed.
     fn regenerate(&self, options: &[&str]) -> Result<(), String> {
-        let output = test_support::child("regen_golden_tests::child_runs_the_task")
-            .env(OPTIONS, options.join(" "))
-            .env("CARGO_MANIFEST_DIR", self.root.path().join("xtask"))
-            .output()
-            .unwrap();
+        let output =
+            test_support::child("regen_golden_tests::child_process_regenerates_golden_vectors")
+                .env(OPTIONS, options.join(" "))
+                .env("CARGO_MANIFEST_DIR", self.root.path().join("xtask"))
+                .output()
+                .unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() {
             Ok(())
@@ -76,7 +77,7 @@ impl Vectors {
 
 /// This tests nothing by itself: it is what [`Vectors::regenerate`] runs.
 #[test]
-fn child_runs_the_task() -> anyhow::Result<()> {
+fn child_process_regenerates_golden_vectors() -> anyhow::Result<()> {
     let Ok(options) = env::var(OPTIONS) else {
         return Ok(());
     };
@@ -85,7 +86,7 @@ fn child_runs_the_task() -> anyhow::Result<()> {
 }
 
 #[test]
-fn check_names_missing_unwanted_and_different_files() {
+fn golden_vector_check_names_missing_unexpected_and_modified_files() {
     let vectors = Vectors::copy();
     let sh = &vectors.sh;
     let released = vectors.checksums();
@@ -108,7 +109,7 @@ fn check_names_missing_unwanted_and_different_files() {
 }
 
 #[test]
-fn released_vector_neither_changes_nor_disappears() {
+fn changing_or_deleting_a_released_golden_vector_requires_the_allow_break_option() {
     let vectors = Vectors::copy();
     let sh = &vectors.sh;
     for name in [ACCEPTED, REJECTED] {
@@ -134,7 +135,7 @@ fn released_vector_neither_changes_nor_disappears() {
 /// change, and only the comparison with the Python decoder would fail. This test swaps the fields
 /// in the Python decoder instead, because that needs no compiler.
 #[test]
-fn released_vector_keeps_its_meaning() {
+fn regenerating_released_golden_vectors_fails_if_rust_and_python_decoders_disagree() {
     let vectors = Vectors::copy();
     let path = "../tools/snapshot_decoder.py";
     let decoder = vectors.sh.read_file(path).unwrap();
@@ -160,7 +161,7 @@ fn released_vector_keeps_its_meaning() {
 }
 
 #[test]
-fn new_version_is_added_without_allow_break() {
+fn adding_golden_vectors_for_a_new_format_version_needs_no_allow_break_option() {
     let vectors = Vectors::copy();
     let sh = &vectors.sh;
     let released = vectors.checksums();
@@ -186,7 +187,7 @@ fn new_version_is_added_without_allow_break() {
 }
 
 #[test]
-fn new_section_is_reported_as_unimplemented() {
+fn regenerating_golden_vectors_reports_a_snapshot_section_with_an_unknown_tag() {
     let vectors = Vectors::copy();
     for framing in ["counted", "sealed"] {
         let name = format!("v1/accept/{framing}-typical.bin");

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unity_build_joins_files_unless_turned_off() {
+    fn rocksdb_build_compiles_several_source_files_as_one_unit_by_default() {
         let sh = Shell::new().unwrap();
         let dir = sh.create_temp_dir().unwrap();
         sh.change_dir(dir.path());
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn unity_build_runs_one_compiler_at_a_time_if_memory_is_low() {
+    fn rocksdb_build_runs_one_compiler_at_a_time_if_memory_is_low() {
         let sh = Shell::new().unwrap();
         let dir = sh.create_temp_dir().unwrap();
         sh.change_dir(dir.path());
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn unity_build_never_uses_the_hosts_gcc_for_another_target() {
+    fn rocksdb_build_never_uses_the_host_gcc_when_cross_compiling() {
         let sh = Shell::new().unwrap();
         let dir = sh.create_temp_dir().unwrap();
         sh.change_dir(dir.path());
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_counts_the_object_files_of_an_unfinished_build() {
+    fn rocksdb_build_progress_counts_object_files_until_the_library_exists() {
         let sh = Shell::new().unwrap();
         let builds = sh.create_temp_dir().unwrap();
         let output = builds.path().join("librocksdb-sys-0123/out");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn interrupted_debug_build_does_not_hide_release_progress() {
+    fn rocksdb_release_build_reports_progress_even_after_an_interrupted_debug_build() {
         let sh = Shell::new().unwrap();
         let target = sh.create_temp_dir().unwrap();
         sh.change_dir(target.path());

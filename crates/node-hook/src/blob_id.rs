@@ -150,7 +150,7 @@ mod tests {
     use crate::scheduler::Scheduler;
 
     #[test]
-    fn signer_that_hangs_is_abandoned() {
+    fn signing_an_attestation_times_out_if_the_signer_hangs() {
         let (_hold, held) = mpsc::channel::<()>();
         let held = Mutex::new(held);
         let attester = Attester {

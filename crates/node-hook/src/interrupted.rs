@@ -58,7 +58,7 @@ mod tests {
     use crate::boundary::SkipReason;
 
     #[test]
-    fn interrupted_snapshot_is_lost_after_a_skipped_or_later_boundary() {
+    fn interrupted_snapshot_counts_as_lost_once_the_node_skips_or_passes_its_epoch() {
         let skipped = Outcome::Skipped(SkipReason::CatchingUp);
         for (epoch, outcome, lost) in [
             (7, Outcome::Taken, None),

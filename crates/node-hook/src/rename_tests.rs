@@ -71,7 +71,7 @@ async fn assert_waits(boundary: Pin<&mut impl Future>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hanging_rename_delays_the_boundary_of_its_epoch_without_blocking_the_runtime() {
+async fn boundary_waits_asynchronously_for_a_hanging_rename_of_its_epochs_snapshot() {
     for mode in MODES {
         let (_storage, hook) = failing_hook(mode);
         let rename = hang_in_rename(&hook, BOUNDARY.epoch);
@@ -87,7 +87,7 @@ async fn hanging_rename_delays_the_boundary_of_its_epoch_without_blocking_the_ru
 }
 
 #[tokio::test]
-async fn hanging_rename_does_not_delay_the_boundary_of_another_epoch() {
+async fn boundary_does_not_wait_for_a_hanging_rename_of_an_earlier_epochs_snapshot() {
     for mode in MODES {
         let (_storage, hook) = failing_hook(mode);
         let _rename = hang_in_rename(&hook, Epoch(6));
@@ -97,7 +97,7 @@ async fn hanging_rename_does_not_delay_the_boundary_of_another_epoch() {
 }
 
 #[test]
-fn hanging_rename_that_begins_during_a_boundary_delays_the_nodes_writer() {
+fn failing_epoch_boundary_waits_for_a_snapshot_rename_that_began_while_it_ran() {
     let runtime = Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn start_plan_keeps_a_doubtful_snapshot_and_the_previous_snapshot() {
+    fn startup_cleanup_keeps_two_snapshots_if_the_newer_has_an_implausible_event_cursor() {
         let name = |epoch| ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch));
         let latest_handled = 690;
         let ahead = latest_handled + MAX_EVENTS_AHEAD + 1;

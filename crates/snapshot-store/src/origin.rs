@@ -164,7 +164,7 @@ mod tests {
 
     /// If this list changed, the copies that earlier releases wrote would no longer be found.
     #[test]
-    fn record_copy_is_named_after_the_released_column_families() {
+    fn restored_tables_are_identified_by_the_same_column_families_as_in_released_code() {
         let released = [
             "per_object_blob_info",
             "per_object_pooled_blob_info",

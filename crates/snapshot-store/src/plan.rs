@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_gives_equal_ranges_for_evenly_spread_keys() {
+    fn parallel_scan_splits_a_table_into_equal_key_ranges_if_keys_are_evenly_spread() {
         let ranges = cut(&[Extent::anywhere(1_000_000)], 30_000);
         assert_covers(&ranges);
         assert_eq!(ranges.len(), 34);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_splits_inside_a_cluster_of_keys() {
+    fn parallel_scan_splits_a_dense_cluster_of_keys_into_several_ranges() {
         let cluster = Extent::new(&[0x7f; 32], &[0x7f, 0x7f, 0x80], 1_000_000);
         let ranges = cut(&[cluster], 40_000);
         assert_covers(&ranges);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_terminates_for_equal_keys_and_empty_tables() {
+    fn splitting_a_table_into_key_ranges_terminates_even_with_equal_keys_or_no_rows() {
         assert_eq!(cut(&[], 1), [KeyRange::default()]);
         let ranges = cut(&[Extent::new(&[9; 32], &[9; 32], 1_000_000)], 1);
         assert_covers(&ranges);

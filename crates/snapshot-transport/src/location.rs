@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_directory_error_suggests_a_url_for_a_host_name() {
+    fn missing_directory_error_suggests_a_url_if_the_path_looks_like_a_host_name() {
         let message_for = |path: &str, kind: io::ErrorKind| {
             explain_missing_directory(Path::new(path), kind.into()).to_string()
         };

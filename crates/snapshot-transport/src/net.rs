@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn retry_after_accepts_a_date() {
+    fn http_retry_after_header_with_a_date_is_converted_to_a_delay() {
         let at = |time| {
             format!("Wed, 21 Oct 2015 {time} GMT")
                 .parse()

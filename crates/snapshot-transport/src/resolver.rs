@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pool_runs_many_waiting_jobs_on_few_threads() {
+    fn dns_thread_pool_runs_many_blocking_jobs_on_few_threads() {
         static POOL: Pool = Pool::new();
         // Without a buffer, each job waits until all have been submitted.
         let (sender, receiver) = mpsc::sync_channel(0);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn pool_answers_while_more_lookups_hang_than_it_has_workers() {
+    fn dns_thread_pool_answers_even_if_more_lookups_hang_than_it_has_workers() {
         static POOL: Pool = Pool::new();
         // These jobs hang until the receiver is dropped.
         let (sender, _receiver) = mpsc::sync_channel(0);

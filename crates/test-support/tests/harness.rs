@@ -39,7 +39,7 @@ fn error(offered: &str, corrections: &str) -> String {
 }
 
 #[test]
-fn listing_loses_a_line_only_with_a_correction_and_its_reason() {
+fn api_compatibility_check_allows_removing_an_item_only_with_a_recorded_reason() {
     assert_eq!(error(LISTED, ""), "");
     for line in LISTED.lines() {
         let without = LISTED.replace(&format!("{line}\n"), "");
@@ -53,7 +53,7 @@ fn listing_loses_a_line_only_with_a_correction_and_its_reason() {
 }
 
 #[test]
-fn listing_gains_lines_unless_they_extend_an_exhaustive_type() {
+fn api_compatibility_check_allows_additions_unless_they_extend_an_exhaustive_type() {
     for line in [
         "create --new",
         "pub a::Open::Two",
@@ -76,7 +76,7 @@ fn listing_gains_lines_unless_they_extend_an_exhaustive_type() {
 }
 
 #[test]
-fn listing_lets_a_mentioned_type_move_but_not_an_item() {
+fn api_compatibility_check_ignores_module_paths_only_for_types_used_in_signatures() {
     let changed = |from, to| error(&LISTED.replace(from, to), "");
     assert_eq!(changed("b::inner::Type", "b::other::module::Type"), "");
     assert_ne!(changed("a::Opaque::get", "a::inner::Opaque::get"), "");
@@ -84,15 +84,19 @@ fn listing_lets_a_mentioned_type_move_but_not_an_item() {
 }
 
 #[test]
-fn child_rejects_a_name_that_matches_no_test() {
-    let mut child = test_support::child("listing_lets_a_mentioned_type_move_but_not_an_item");
+fn running_a_test_in_a_child_process_panics_if_no_test_has_the_given_name() {
+    let mut child = test_support::child(
+        "api_compatibility_check_ignores_module_paths_only_for_types_used_in_signatures",
+    );
     let output = child.output().expect("started");
     assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"));
-    assert!(panic::catch_unwind(|| test_support::child("listing_lets")).is_err());
+    assert!(
+        panic::catch_unwind(|| test_support::child("api_compatibility_check_ignores")).is_err()
+    );
 }
 
 #[test]
-fn servers_reject_a_range_that_starts_after_the_last_byte() {
+fn mock_http_servers_reject_a_range_request_that_starts_past_the_end_of_the_file() {
     for (content, start, status) in [
         ("abc", 2, 206),
         ("abc", 3, 416),
@@ -119,7 +123,7 @@ fn servers_reject_a_range_that_starts_after_the_last_byte() {
 }
 
 #[test]
-fn fast_clock_reports_a_failure_of_the_child() {
+fn test_with_an_accelerated_clock_fails_if_its_child_process_fails() {
     let outcome = panic::catch_unwind(|| {
         if !fast_clock::ran_in_child() {
             process::exit(1);
@@ -132,7 +136,7 @@ fn fast_clock_reports_a_failure_of_the_child() {
 }
 
 #[test]
-fn listing_keeps_a_hidden_item_only_if_it_was_released() {
+fn public_api_listing_includes_a_doc_hidden_item_only_if_it_was_released() {
     let visible = "pub fn a::new()\n";
     let all = "pub fn a::internal()\npub fn a::new()\npub fn a::old()\n";
     let listed = "pub fn a::gone()\npub fn a::old()\n";

@@ -10,7 +10,7 @@ fn accepted() -> Vec<Vector> {
 }
 
 #[test]
-fn version_without_vectors_is_an_error() {
+fn generating_golden_vectors_fails_if_a_format_version_has_none() {
     let mut accepted = accepted();
     accepted.retain(|vector| vector.format.directory() != "v2");
     let error = render(&accepted).unwrap_err().to_string();
@@ -20,7 +20,7 @@ fn version_without_vectors_is_an_error() {
 /// The lines have the syntax of `rejected.txt`:
 /// `FORMATS NAME [of BASE] | EDITS | ERROR PLACE | REQUIREMENTS | DESCRIPTION`.
 #[test]
-fn rejected_vector_must_get_the_listed_error_from_both_decoders() {
+fn invalid_golden_vector_must_get_its_expected_error_from_rust_and_python_decoders() {
     let accepted = accepted();
     let make = |line| reject::vectors(line, &accepted);
     let right = "sealed a | object.tag=02 | WrongTag object.tag | SF-074 | x";
@@ -68,7 +68,7 @@ fn rejected_vector_must_get_the_listed_error_from_both_decoders() {
 }
 
 #[test]
-fn decoder_comparison_covers_every_field_of_headers_and_rows() {
+fn comparison_of_the_rust_and_python_decoders_covers_every_header_and_row_field() {
     let mut by_hand = accepted();
     by_hand.retain(|vector| vector.path.ends_with("by-hand"));
     let files = by_hand.iter().map(|vector| vector.bytes.as_slice());

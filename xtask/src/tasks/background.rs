@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn background_step_reports_its_output_and_failure() {
+    fn test_runner_reports_the_output_and_result_of_a_background_command() {
         let sh = Shell::new().unwrap();
         for code in [0, 1] {
             let script = format!("echo a; echo b >&2; echo c; exit {code}");

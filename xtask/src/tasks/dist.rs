@@ -381,7 +381,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_to_missing_files_become_plain_text() {
+    fn packaging_the_docs_turns_links_to_missing_files_into_plain_text() {
         let sh = Shell::new().unwrap();
         let directory = sh.create_temp_dir().unwrap();
         let docs = directory.path().join("docs");
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_link_around_an_image_is_removed() {
+    fn packaging_the_docs_removes_a_dead_link_around_an_image() {
         let directory = Shell::new().unwrap().create_temp_dir().unwrap();
         let clean = |text| without_dead_links(text, directory.path());
 

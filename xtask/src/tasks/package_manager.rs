@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn install_command_fits_the_package_manager_that_is_present() {
+    fn build_tool_install_command_uses_the_package_manager_found_on_the_path() {
         for (program, expected) in [
             ("dnf", "sudo dnf install -y clang-devel jq"),
             (
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn install_command_uses_the_names_of_each_system() {
+    fn build_tool_install_command_translates_debian_package_names_for_dnf_and_homebrew() {
         let dnf = PackageManager::Dnf.install_command(&["g++", "iproute2", "procps"], true);
         assert_eq!(dnf, "dnf install -y gcc-c++ iproute procps-ng");
         let homebrew = PackageManager::Homebrew.install_command(&["g++", "libclang-dev"], false);

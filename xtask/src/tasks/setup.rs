@@ -245,14 +245,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn setup_installs_without_a_prompt_only_with_yes_or_as_root() {
+    fn build_tools_are_installed_without_a_prompt_only_with_the_yes_option_or_as_root() {
         let agreed = |install, is_root| may_install(install, is_root, "true").unwrap();
         assert!(!agreed(Install::No, true) && !agreed(Install::No, false));
         assert!(agreed(Install::Yes, false) && agreed(Install::Ask, true));
     }
 
     #[test]
-    fn install_command_combines_system_packages_and_crates() {
+    fn build_tool_install_command_covers_both_system_packages_and_cargo_crates() {
         let [compiler, libclang, ..] = &BUILD;
         assert_eq!(
             install_command(
@@ -272,7 +272,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn libclang_probe_requires_the_headers_on_debian() {
+    fn libclang_counts_as_installed_on_debian_only_if_its_header_files_exist() {
         let sh = Shell::new().unwrap();
         let root = sh.create_temp_dir().unwrap();
         sh.change_dir(root.path());
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_returns_its_first_line_only_on_success() {
+    fn tool_version_check_returns_the_first_output_line_only_if_the_command_succeeds() {
         let sh = Shell::new().unwrap();
         assert_eq!(
             probe_version(&sh, "echo one; echo two").as_deref(),

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_counts_skipped_tests_separately() {
+    fn test_runner_summary_counts_skipped_tests_separately_from_passed_tests() {
         let mut run = Run::default();
         let output = "test a ... ok\ntest b ... ok\ntest c ... FAILED\nfailures:\ntest d ... ok";
         output.lines().for_each(|line| run.read_line(line));
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn timeout_names_only_unfinished_tests() {
+    fn test_runner_stops_listing_a_slow_test_as_hanging_once_it_finishes() {
         let mut run = Run::default();
         run.read_line("test a has been running for over 60 seconds");
         run.read_line("test b has been running for over 60 seconds");
@@ -313,13 +313,13 @@ mod tests {
     }
 
     #[test]
-    fn timeout_kills_a_hanging_binary() {
+    fn test_runner_kills_a_hanging_test_binary_after_the_timeout() {
         let run = run_script("exec sleep 1000", Duration::from_millis(50));
         assert!(summary(run)[0].contains("SIGKILL"));
     }
 
     #[test]
-    fn crash_without_a_failed_test_is_a_failure() {
+    fn test_runner_reports_a_crashed_test_binary_as_failed_even_if_no_test_failed() {
         let run = run_script("exit 7", TIMEOUT);
         assert_eq!(summary(run)[0], "FAILED: script ended with exit status: 7");
     }

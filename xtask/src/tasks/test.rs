@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_chosen_by_name() {
+    fn test_runner_selects_its_steps_by_the_names_given_in_its_options() {
         let chosen = |all, only: &[&str], skip: &[&str]| {
             let to_strings = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
             let options = Options {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_tool_fails_in_ci() {
+    fn test_runner_step_fails_in_ci_if_its_tool_is_not_installed() {
         let sh = Shell::new().unwrap();
         sh.set_var("PATH", "/nonexistent");
         sh.set_var("CI", "true");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_lists_steps_with_missing_tools_as_not_run() {
+    fn test_runner_summary_lists_steps_with_missing_tools_as_not_run() {
         let outcomes = [
             ("fmt", StepOutcome::Passed(2)),
             ("fuzz", StepOutcome::ToolMissing),

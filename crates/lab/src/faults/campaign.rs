@@ -375,7 +375,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rerun_command_keeps_the_options_of_a_random_kill() {
+    fn command_to_reproduce_a_random_kill_includes_the_seed_and_the_number_of_kills() {
         let options = Options {
             case: None,
             only: Vec::new(),

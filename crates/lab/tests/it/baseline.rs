@@ -42,7 +42,7 @@ fn ours(db: &Path, path: &Path) -> Versioned<SnapshotSummary> {
 }
 
 #[test]
-fn baseline_writes_reads_and_loads_the_same_rows() {
+fn benchmark_baseline_writes_the_same_snapshot_bytes_as_this_project() {
     let dir = tempfile::tempdir().expect("a directory");
     let made = make(&dir.path().join("db"), ROWS);
     let (db, counts) = (made.database, made.tables);
@@ -75,7 +75,7 @@ fn baseline_writes_reads_and_loads_the_same_rows() {
 }
 
 #[test]
-fn baseline_rejects_a_corrupt_snapshot() {
+fn benchmark_baseline_refuses_to_load_a_corrupt_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let made = make(&dir.path().join("db"), 100);
     let path = dir.path().join("ours.bin");
@@ -92,7 +92,7 @@ fn baseline_rejects_a_corrupt_snapshot() {
 }
 
 #[test]
-fn upstream_loader_verifies_the_blob_id_and_builds_the_same_tables() {
+fn benchmark_copy_of_walrus_loader_rebuilds_consistent_tables_from_a_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let progress = Progress::new();
     let open = |db: &Path| {

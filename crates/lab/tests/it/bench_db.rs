@@ -26,7 +26,7 @@ fn make(path: &Path, plan: &BenchPlan) -> (BenchDb, Rows) {
 }
 
 #[test]
-fn bench_db_rows_are_all_certified_and_compacted() {
+fn benchmark_database_has_only_certified_blob_objects_in_one_compacted_sst_file() {
     let dir = dir();
     let (made, rows) = make(dir.path(), &PLAN);
     assert_eq!(rows.len() as u64, PLAN.rows);
@@ -45,7 +45,7 @@ fn bench_db_rows_are_all_certified_and_compacted() {
 }
 
 #[test]
-fn bench_db_passes_check() {
+fn benchmark_database_passes_the_consistency_check() {
     for rows in [1, 20, 10_000] {
         let dir = dir();
         let plan = BenchPlan {

@@ -43,7 +43,7 @@ fn boundary_removes_expired_rows_and_keeps_aggregate_counts_right() {
 }
 
 #[test]
-fn checkpoint_has_all_rows_and_changes_none() {
+fn creating_a_checkpoint_copies_all_rows_without_changing_the_source_tables() {
     let dir = dir();
     let mut node = node(&dir.path().join("db"));
     handle_all(&mut node, &stream(5, 3, 800));
@@ -66,7 +66,7 @@ fn exported(node: &ReferenceNode) -> Option<(String, f64)> {
 }
 
 #[test]
-fn content_digest_is_equal_on_nodes_in_different_modes() {
+fn nodes_in_checkpoint_mode_and_snapshot_mode_export_equal_content_digests() {
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.enable_time().build().expect("a runtime");
     let dirs = [dir(), dir()];

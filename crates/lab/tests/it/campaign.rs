@@ -51,7 +51,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn campaign_passes_the_real_convert_command() {
+fn fault_injection_finds_no_bug_in_the_convert_command() {
     let output = campaign(&real(), &["--only", "convert"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let text = text(&output);
@@ -70,7 +70,7 @@ fn publish_cleans_up_after_read_and_permission_faults() {
 }
 
 #[test]
-fn repair_and_node_exclude_each_other_even_without_a_lock_file() {
+fn repair_and_node_never_use_a_database_at_once_even_if_its_lock_file_is_missing() {
     let count = sweep::size("--count=12", "--count=60");
     let commands = ["--only=restore-replace", "--only=restore-backup"];
     let output = campaign(&real(), &[commands[0], commands[1], "--kinds=node", count]);
@@ -82,7 +82,7 @@ fn repair_and_node_exclude_each_other_even_without_a_lock_file() {
 }
 
 #[test]
-fn campaign_detects_and_reproduces_a_non_atomic_write() {
+fn fault_injection_reproducibly_detects_a_command_that_writes_non_atomically() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), IN_PLACE);
     let output = campaign(&program, &["--only", "convert", "--kinds", "torn,kill"]);
@@ -106,7 +106,7 @@ fn campaign_detects_and_reproduces_a_non_atomic_write() {
 }
 
 #[test]
-fn campaign_detects_success_without_an_output_file() {
+fn fault_injection_detects_a_command_that_reports_success_without_an_output_file() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), CARELESS);
     let output = campaign(&program, &["--only", "convert", "--kinds", "eio"]);
@@ -116,14 +116,14 @@ fn campaign_detects_success_without_an_output_file() {
 }
 
 #[test]
-fn sequences_of_real_commands_keep_the_node_startable() {
+fn node_can_still_start_after_random_sequences_of_commands() {
     let count = sweep::size("--count=12", "--count=100");
     let output = campaign(&real(), &["sequences", count]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
 }
 
 #[test]
-fn sequences_find_a_restore_that_loses_slivers() {
+fn random_command_sequences_detect_a_faulty_restore_that_loses_slivers() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), FORGETFUL);
     let output = campaign(&program, &["sequences", "--count=4"]);

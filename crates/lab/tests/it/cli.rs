@@ -82,7 +82,7 @@ fn bench_db_prints_its_row_count_and_path() {
 }
 
 #[test]
-fn follow_loses_no_second_row_after_a_restart() {
+fn simulated_node_told_to_lose_one_row_does_not_lose_a_second_after_a_restart() {
     let dir = dir();
     let lost_rows = |epochs| {
         let output = run(&["follow", epochs, "--lose-row-before=4"], dir.path());

@@ -26,7 +26,7 @@ fn seeds(first: u64, count: usize, mutation: Option<Mutation>) -> Run {
 }
 
 #[test]
-fn simulation_finds_no_violation_with_any_seed() {
+fn cluster_simulation_of_correct_nodes_breaks_no_invariant_with_many_seeds() {
     let counts = run(&seeds(1, SEEDS, None)).expect("no failure");
     assert_eq!(counts.sum("seeds"), SEEDS);
     // The checks prove something only if these cases occurred.
@@ -114,7 +114,7 @@ fn crash_at(place: Trigger) -> Statistics {
 }
 
 #[test]
-fn cluster_survives_crashes_at_every_point_of_the_node() {
+fn simulated_cluster_survives_node_crashes_at_every_predefined_crash_point() {
     for &point in Point::value_variants() {
         let counts = crash_at(Trigger::Point(point));
         let crashes = counts.sum(CRASHES);
@@ -202,7 +202,7 @@ fn is_right(mutation: Mutation, finding: &Finding) -> bool {
 }
 
 #[test]
-fn simulation_detects_every_deliberate_mistake() {
+fn cluster_simulation_detects_every_deliberately_injected_bug() {
     for &mutation in Mutation::value_variants() {
         // An early seed finds most mistakes, so more threads would only run needless seeds.
         let search = Run {
@@ -222,7 +222,8 @@ fn simulation_detects_every_deliberate_mistake() {
         let alone: Failure = alone.downcast().expect("a violation");
         assert_eq!((alone.node, alone.epoch), (failure.node, failure.epoch));
 
-        // `simulation_finds_no_violation_with_any_seed` runs the first seeds without a mistake.
+        // `cluster_simulation_of_correct_nodes_breaks_no_invariant_with_many_seeds` runs the first
+        // seeds without a mistake.
         if failure.seed > SEEDS as u64 {
             run(&seeds(failure.seed, 1, None)).expect("without the mistake it is sound");
         }

@@ -114,7 +114,7 @@ fn pooled(epoch: u32) -> BlobObject {
 }
 
 #[test]
-fn object_rows_follow_register_certify_extend_and_delete() {
+fn blob_object_row_reflects_its_registration_certification_extension_and_deletion() {
     let mut replay = Replay::new();
     let event = replay.apply_next(EventKind::Object(Register, blob(1, 5, true)));
     let registered = PerObjectBlobInfoV1 {
@@ -274,7 +274,7 @@ fn invalid_blob_keeps_its_objects_until_expiry_and_its_mark_afterwards() {
 }
 
 #[test]
-fn epoch_change_does_not_set_the_latest_handled_index() {
+fn epoch_change_event_is_not_recorded_as_the_latest_handled_event() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::EpochChangeStart(Epoch(2)));
     assert_eq!(replay.tables.latest_handled_event_index(), None);
@@ -285,7 +285,7 @@ fn epoch_change_does_not_set_the_latest_handled_index() {
 }
 
 #[test]
-fn scan_names_the_row_that_an_illegal_event_made_unmergeable() {
+fn table_scan_error_names_the_row_whose_merge_operand_cannot_be_applied() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::Object(Certify, blob(1, 5, false)));
     let error = replay

@@ -287,27 +287,27 @@ fn killed_at_points_and_lines(kind: ArtifactKind, seed: u64) {
 }
 
 #[test]
-fn checkpoint_survives_a_kill_at_each_step() {
+fn node_loses_no_checkpoint_when_killed_at_each_disk_operation_of_the_hook() {
     killed_at_steps(ArtifactKind::Checkpoint, 1, STEPS_OF_CHECKPOINT);
 }
 
 #[test]
-fn snapshot_survives_a_kill_at_each_step() {
+fn node_loses_no_snapshot_when_killed_at_each_disk_operation_of_the_hook() {
     killed_at_steps(ArtifactKind::Snapshot, 2, STEPS_OF_SNAPSHOT);
 }
 
 #[test]
-fn checkpoint_survives_a_kill_at_any_moment() {
+fn node_loses_no_checkpoint_when_killed_while_handling_events() {
     killed_at_points_and_lines(ArtifactKind::Checkpoint, 3);
 }
 
 #[test]
-fn snapshot_survives_a_kill_at_any_moment() {
+fn node_loses_no_snapshot_when_killed_while_handling_events() {
     killed_at_points_and_lines(ArtifactKind::Snapshot, 4);
 }
 
 #[test]
-fn follow_rejects_a_database_from_another_event_stream() {
+fn simulated_node_rejects_a_database_that_was_not_built_from_its_event_stream() {
     let mut node = KilledNode::new(ArtifactKind::Checkpoint, 5);
     node.run_to_end(&node.storage(), 1);
     node.seed = 6;
@@ -319,7 +319,7 @@ fn follow_rejects_a_database_from_another_event_stream() {
 }
 
 #[test]
-fn follow_continues_on_a_restored_database() {
+fn simulated_node_continues_to_handle_events_on_a_restored_database() {
     let mut node = KilledNode::new(ArtifactKind::Snapshot, 7);
     let present = node.run_to_end(&node.storage(), 3);
     let snapshot = node.storage().join(node_hook::DIRECTORY);

@@ -69,7 +69,7 @@ fn make_db_gives_database_and_checkpoint_the_same_rows() {
 }
 
 #[test]
-fn make_db_reports_the_position_of_its_boundary() {
+fn demo_database_generator_reports_the_event_index_of_its_checkpoint() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
     let checkpoint = tables(&made.checkpoint);
@@ -151,7 +151,7 @@ fn make_db_rows_are_determined_by_the_seed() {
 }
 
 #[test]
-fn make_db_rejects_a_tiny_plan_and_a_nonempty_directory() {
+fn demo_database_generator_rejects_too_few_rows_or_epochs_or_a_nonempty_directory() {
     let dir = dir();
     fs::write(dir.path().join(".marker"), "").expect("write");
     for (entries, epochs) in [(99, 5), (1500, 2)] {
@@ -174,7 +174,7 @@ fn make_db_rejects_a_tiny_plan_and_a_nonempty_directory() {
 }
 
 #[test]
-fn make_db_uses_the_wal_and_several_levels_at_its_minimum_size() {
+fn smallest_demo_database_has_rows_in_the_wal_and_in_several_sst_levels() {
     let dir = dir();
     let made = make(
         dir.path(),

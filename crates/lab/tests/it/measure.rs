@@ -21,7 +21,7 @@ fn percentile_interpolates_between_values() {
 }
 
 #[test]
-fn rounds_start_with_each_side_in_turn() {
+fn benchmark_alternates_which_of_two_implementations_runs_first_in_each_round() {
     let mut order = String::new();
     let measured = in_rounds(2, 3, |side| {
         order += ["a", "b"][side];
@@ -37,7 +37,7 @@ fn rounds_start_with_each_side_in_turn() {
 }
 
 #[test]
-fn ratio_is_unaffected_by_a_machine_that_slows_down() {
+fn benchmark_speed_ratio_is_unaffected_if_the_machine_slows_down_midway() {
     let ours = samples(&[3., 3., 6., 6., 6.]);
     let other = samples(&[2., 2., 2., 4., 4.]);
     assert_eq!(ours.seconds() / other.seconds(), 3.0);
@@ -46,7 +46,7 @@ fn ratio_is_unaffected_by_a_machine_that_slows_down() {
 }
 
 #[test]
-fn verdict_counts_a_narrow_miss_as_missed() {
+fn benchmark_reports_a_target_as_missed_even_if_the_result_is_very_close() {
     use Verdict::{Met, Missed, NoTarget, Stretch};
     let verdicts = |unit, target, stretch, values: [f64; 4]| {
         values.map(|value| {

@@ -22,7 +22,7 @@ fn rows(node: &ReferenceNode, family: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn released_writer_switches_to_version_2_at_the_activation_epoch() {
+fn simulated_released_node_writes_format_version_2_from_its_activation_epoch_on() {
     let dir = dir();
     let stream = EventStream {
         seed: 1,
@@ -58,7 +58,7 @@ fn released_writer_switches_to_version_2_at_the_activation_epoch() {
 }
 
 #[test]
-fn pending_blobs_are_recorded_until_fetched_and_drained_at_start() {
+fn simulated_node_lists_blobs_as_pending_until_it_fetches_them_or_restarts() {
     let config = NodeConfig {
         sync_delay: 10_000,
         ..NodeConfig::default()
@@ -85,7 +85,7 @@ fn pending_blobs_are_recorded_until_fetched_and_drained_at_start() {
 }
 
 #[test]
-fn publication_records_the_latest_boundary() {
+fn simulated_node_keeps_only_the_latest_epoch_in_its_snapshot_publication_table() {
     let dir = dir();
     let mut node = crate::support::node(dir.path());
     handle_all(&mut node, &stream(3, 2, 20));

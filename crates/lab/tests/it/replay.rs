@@ -69,7 +69,7 @@ fn with_crashes(events: &[Event], crashes: &[usize]) -> (tempfile::TempDir, usiz
 }
 
 #[test]
-fn replay_after_crashes_gives_the_same_rows() {
+fn node_that_crashes_and_replays_events_has_the_same_rows_as_one_that_never_crashed() {
     let events = stream(4, 4, 900);
     let (plain, skipped) = with_crashes(&events, &[]);
     assert_eq!(skipped, 0);
@@ -94,7 +94,7 @@ fn replay_after_crashes_gives_the_same_rows() {
 }
 
 #[test]
-fn boundary_is_replayed_if_it_was_interrupted() {
+fn restarted_node_repeats_an_interrupted_epoch_boundary() {
     let dir = dir();
     let events = stream(6, 3, 600);
     let (last, before) = events.split_last().expect("events");
@@ -117,7 +117,7 @@ fn boundary_is_replayed_if_it_was_interrupted() {
 }
 
 #[test]
-fn boundary_is_flagged_as_reprocessing_after_later_events() {
+fn node_flags_an_epoch_boundary_as_reprocessed_if_later_events_are_already_applied() {
     let dir = dir();
     let events = stream(6, 2, 600);
     let (before, rest) = events.split_at(600);

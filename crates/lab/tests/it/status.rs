@@ -53,7 +53,7 @@ fn life(shards: [&[u16]; 4], seen: u32) -> (NodeStatus, NodeStatus, Epoch) {
 }
 
 #[test]
-fn epoch_change_sets_the_node_status_from_its_shards_and_lag() {
+fn node_status_after_an_epoch_change_depends_on_its_shards_and_lag_behind_the_chain() {
     let (none, one, two): (&[u16], &[u16], &[u16]) = (&[], &[0], &[0, 1]);
     let recovers = RecoveryInProgress(Epoch(4));
     for (shards, seen, expected) in [
@@ -86,7 +86,7 @@ fn epoch_change_sets_the_node_status_from_its_shards_and_lag() {
 }
 
 #[test]
-fn node_without_shard_storage_attests_and_then_fails_at_each_start() {
+fn simulated_node_fails_after_each_start_if_it_has_no_storage_for_its_shard() {
     let dir = dir();
     let chain = Arc::new(Chain::new(vec![Vec::new(), Vec::new(), vec![0]]));
     let events = stream(3, 2, EVENTS);

@@ -39,7 +39,7 @@ fn content(path: &Path) -> Option<String> {
 }
 
 #[test]
-fn supervisor_sees_the_operations_of_all_child_processes() {
+fn fault_injector_sees_the_file_system_calls_of_all_child_processes() {
     let dir = tempfile::tempdir().unwrap();
     let (names, ended) = run(dir.path(), &["--kind", "kill"]);
     assert_eq!(names, ["openat", "write", "fsync", "renameat2"]);
@@ -48,7 +48,7 @@ fn supervisor_sees_the_operations_of_all_child_processes() {
 }
 
 #[test]
-fn kill_fault_ends_the_program_before_the_operation() {
+fn injected_kill_ends_the_program_before_the_chosen_system_call_takes_effect() {
     for (at, a, b) in [
         (1, None, None),
         (2, Some(""), None),
@@ -63,7 +63,7 @@ fn kill_fault_ends_the_program_before_the_operation() {
 }
 
 #[test]
-fn torn_fault_writes_half_of_the_bytes() {
+fn injected_torn_write_stores_only_the_first_half_of_its_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let (names, ended) = run(dir.path(), &["--kind", "torn", "--at", "1"]);
     assert_eq!(
@@ -74,7 +74,7 @@ fn torn_fault_writes_half_of_the_bytes() {
 }
 
 #[test]
-fn eio_fault_prevents_the_operation() {
+fn injected_io_error_fails_the_chosen_system_call_without_executing_it() {
     let dir = tempfile::tempdir().unwrap();
     let printed = watch(dir.path(), &["--kind", "eio", "--at", "4"], PROGRAM);
     assert!(printed.contains("Input/output error"), "{printed}");
@@ -92,7 +92,7 @@ fn full_disk_fault_also_fails_later_writes() {
 }
 
 #[test]
-fn read_fault_fails_opening_a_file() {
+fn injected_read_error_can_make_opening_a_file_fail() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a"), "text").unwrap();
     let all = watch(dir.path(), &["--kind", "read"], "cat a");

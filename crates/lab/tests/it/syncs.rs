@@ -80,7 +80,7 @@ fn repair_syncs_the_wal_before_the_switch() {
 }
 
 #[test]
-fn repair_syncs_the_wal_backup_then_the_truncated_wal_then_switches() {
+fn repair_syncs_a_wal_backup_and_then_the_truncated_wal_before_switching_tables() {
     let dir = tempfile::tempdir().unwrap();
     let log = stopped_node(dir.path());
     let file = fs::File::options().append(true).open(dir.path().join(&log));
@@ -102,7 +102,7 @@ fn repair_syncs_the_wal_backup_then_the_truncated_wal_then_switches() {
 }
 
 #[test]
-fn repair_syncs_its_journal_and_then_its_files_before_the_switch() {
+fn repair_syncs_its_list_of_new_files_and_those_files_before_switching_tables() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
     let staging = Path::new(STAGING);
@@ -153,7 +153,7 @@ fn restore_switches_by_one_rename_and_then_syncs_the_directory() {
 }
 
 #[test]
-fn bootstrap_syncs_its_saved_snapshot_before_the_rename() {
+fn bootstrap_syncs_the_downloaded_snapshot_before_giving_it_its_final_name() {
     let dir = tempfile::tempdir().unwrap();
     follow(dir.path());
     fs::create_dir(dir.path().join("store")).unwrap();
@@ -234,7 +234,7 @@ fn publish_syncs_the_directory_of_an_epoch_before_the_catalog_lists_it() {
 }
 
 #[test]
-fn output_is_synced_before_its_rename_and_the_directory_after() {
+fn commands_sync_an_output_file_before_renaming_it_and_its_directory_afterwards() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
     fs::create_dir(dir.path().join("out")).unwrap();

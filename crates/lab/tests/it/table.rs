@@ -99,7 +99,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
 
 /// The whole benchmark takes a minute even with few rows, so the sample has only its first steps.
 #[test]
-fn bench_default_prints_the_headline_rows() {
+fn benchmark_prints_its_main_measurements_with_their_targets() {
     let (steps, expected) = sweep::size(
         (["--only=create", "--only=verify"], &HEADLINE[16..19]),
         (["--all", "--growth"], HEADLINE),
@@ -145,7 +145,7 @@ fn assert_has_the_other_rows(rows: &[Value]) {
 
 /// The step itself fails unless the baseline and the hook write the same file.
 #[test]
-fn bench_boundary_compares_the_hook_with_the_baseline() {
+fn epoch_boundary_benchmark_compares_the_hook_with_the_baseline_snapshot_writer() {
     let rows = bench(&["--rows", "2000", "--only", "boundary"]);
     let expected: Vec<&str> = HEADLINE[..11].iter().map(|(name, _)| *name).collect();
     assert_eq!(names(&rows), expected);
@@ -153,7 +153,7 @@ fn bench_boundary_compares_the_hook_with_the_baseline() {
 
 /// The snapshot has 4 MiB, several times as much as everything else that `status` reads.
 #[test]
-fn bench_shows_that_later_status_runs_skip_the_snapshot() {
+fn benchmark_shows_that_a_repeated_status_command_does_not_reread_the_snapshot() {
     let rows = bench(&["--rows", "33000", "--only", "status"]);
     assert_eq!(
         names(&rows),
@@ -167,7 +167,7 @@ fn bench_shows_that_later_status_runs_skip_the_snapshot() {
 }
 
 #[test]
-fn bench_full_rate_measures_each_mode() {
+fn benchmark_measures_the_boundary_pause_under_heavy_writes_for_three_hook_setups() {
     let rows = bench(&["--rows", "2000", "--only", "full-rate"]);
     let modes = ["mode live", "mode snapshot", "mode snapshot after prepare"];
     let expected = modes.map(|mode| format!("pause during writes at full rate, {mode}"));
@@ -181,7 +181,7 @@ fn bench_full_rate_measures_each_mode() {
 }
 
 #[test]
-fn bench_rejects_a_directory_in_memory() {
+fn benchmark_rejects_a_working_directory_on_an_in_memory_file_system() {
     if !fs::exists("/dev/shm").expect("a file system") {
         return test_support::skip("there is no /dev/shm");
     }

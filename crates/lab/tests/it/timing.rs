@@ -63,7 +63,7 @@ fn rows_do_not_depend_on_when_a_node_flushes_and_compacts() {
 }
 
 #[test]
-fn compaction_merges_every_row_without_changing_it() {
+fn compaction_applies_merge_operands_without_changing_the_value_of_any_row() {
     let dir = dir();
     let mut node = node(dir.path());
     for event in &stream(11, 4, 2000) {

@@ -171,7 +171,7 @@ fn follow(seed: u64, mix: Mix) -> HashSet<String> {
 }
 
 #[test]
-fn workload_generates_only_legal_events_of_every_kind() {
+fn event_generator_produces_a_valid_stream_with_every_kind_of_event() {
     for seed in 0..20 {
         let seen = follow(seed, Mix::NETWORK);
         assert_eq!(seen.len(), 11, "seed {seed} misses a kind of event");
@@ -179,7 +179,7 @@ fn workload_generates_only_legal_events_of_every_kind() {
 }
 
 #[test]
-fn workload_generates_only_legal_events_with_extreme_mixes() {
+fn event_generator_produces_a_valid_stream_even_with_extreme_event_probabilities() {
     let nothing = Mix {
         register: 0,
         certify: 0,

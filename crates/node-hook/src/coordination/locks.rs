@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_skips_locked_and_pinned_checkpoints() {
+    fn checkpoint_cannot_be_removed_while_it_is_being_created_or_still_in_use() {
         let locks = ArtifactLocks::default();
         let boundary = locks.for_boundary(Epoch(8)).expect("the first");
         let tmp = ArtifactName {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn boundary_waits_only_for_the_removal_of_its_own_checkpoint() {
+    fn epoch_boundary_waits_for_a_checkpoint_removal_only_if_it_is_of_that_epoch() {
         let locks = ArtifactLocks::default();
         let _other = locks.for_removal(checkpoint(7)).expect("free");
         let own = locks.for_removal(checkpoint(8)).expect("free");
@@ -242,7 +242,7 @@ mod tests {
     /// The worker retries once, and the handler leaves after any number of the worker's steps. Each
     /// step is atomic, so this covers all interleavings.
     #[test]
-    fn claim_gives_worker_and_handler_the_same_result() {
+    fn hook_worker_and_event_handler_always_agree_whether_rows_were_captured_in_time() {
         let steps = [
             CaptureClaim::take,
             CaptureClaim::give_back,

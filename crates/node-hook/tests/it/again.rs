@@ -12,7 +12,7 @@ use crate::logs::logged;
 use node_hook::{EpochBoundary, Mode, Outcome, Stage, Step};
 
 #[tokio::test]
-async fn replay_keeps_an_existing_checkpoint() {
+async fn replayed_epoch_boundary_keeps_its_existing_checkpoint() {
     let node = Node::new();
     assert_eq!(
         node.hook(Mode::Checkpoint).boundary(7).await,
@@ -32,7 +32,7 @@ async fn replay_keeps_an_existing_checkpoint() {
 }
 
 #[tokio::test]
-async fn replay_keeps_an_existing_snapshot_and_takes_no_checkpoint() {
+async fn replayed_epoch_boundary_reuses_its_snapshot_without_taking_a_checkpoint() {
     for is_started in [true, false] {
         let node = Node::new();
         assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
@@ -67,7 +67,7 @@ async fn replay_keeps_an_existing_snapshot_and_takes_no_checkpoint() {
 }
 
 #[tokio::test]
-async fn replay_writes_a_missing_snapshot_from_the_existing_checkpoint() {
+async fn replayed_epoch_boundary_writes_a_missing_snapshot_from_its_existing_checkpoint() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     assert_eq!(
@@ -84,7 +84,7 @@ async fn replay_writes_a_missing_snapshot_from_the_existing_checkpoint() {
 }
 
 #[tokio::test]
-async fn retention_waits_until_an_existing_snapshot_is_durable() {
+async fn hook_removes_older_snapshots_only_after_the_newest_is_synced_to_disk() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
     let older = node.path("snapshot_epoch_3.bin");
@@ -101,7 +101,7 @@ async fn retention_waits_until_an_existing_snapshot_is_durable() {
 }
 
 #[tokio::test]
-async fn replay_removes_older_artifacts() {
+async fn replayed_epoch_boundary_removes_superseded_checkpoints_and_snapshots() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
@@ -149,7 +149,7 @@ async fn replaced(damage: impl FnOnce(&Path)) {
 }
 
 #[tokio::test]
-async fn replay_replaces_an_empty_checkpoint() {
+async fn replayed_epoch_boundary_replaces_an_empty_checkpoint_directory() {
     replaced(|path| {
         fs::remove_dir_all(path).expect("removed");
         fs::create_dir(path).expect("made");
@@ -158,7 +158,7 @@ async fn replay_replaces_an_empty_checkpoint() {
 }
 
 #[tokio::test]
-async fn replay_replaces_a_checkpoint_without_a_valid_boundary_file() {
+async fn replayed_epoch_boundary_replaces_a_checkpoint_without_a_valid_boundary_file() {
     replaced(|path| fs::remove_file(path.join("BOUNDARY")).expect("removed")).await;
     replaced(|path| fs::write(path.join("BOUNDARY"), "{}").expect("written")).await;
     replaced(|path| truncate(&path.join("BOUNDARY"), 1)).await;
@@ -189,7 +189,7 @@ async fn checkpoint_of_newer_software_is_neither_renamed_nor_removed_as_corrupt(
 }
 
 #[tokio::test]
-async fn replay_leaves_an_unreadable_checkpoint_in_place() {
+async fn replayed_epoch_boundary_leaves_an_unreadable_checkpoint_in_place() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -203,7 +203,7 @@ async fn replay_leaves_an_unreadable_checkpoint_in_place() {
 }
 
 #[tokio::test]
-async fn replay_replaces_a_checkpoint_with_a_missing_or_truncated_sst() {
+async fn replayed_boundary_replaces_a_checkpoint_with_a_missing_or_truncated_sst_file() {
     for number in 0.. {
         let node = Node::new();
         assert_eq!(
@@ -222,7 +222,7 @@ async fn replay_replaces_a_checkpoint_with_a_missing_or_truncated_sst() {
 }
 
 #[tokio::test]
-async fn replay_replaces_a_checkpoint_with_a_corrupt_manifest() {
+async fn replayed_epoch_boundary_replaces_a_checkpoint_with_a_corrupt_manifest() {
     let manifest = |path: &Path| files_like(path, "MANIFEST-").remove(0);
     replaced(|path| fs::remove_file(manifest(path)).expect("removed")).await;
     // An unfinished last record alone costs no row; here tables are missing, too.
@@ -236,7 +236,7 @@ async fn replay_replaces_a_checkpoint_with_a_corrupt_manifest() {
 }
 
 #[tokio::test]
-async fn replay_replaces_a_checkpoint_of_another_boundary() {
+async fn replayed_epoch_boundary_replaces_a_checkpoint_taken_at_the_wrong_event() {
     let other = EpochBoundary {
         event_index: 699,
         ..boundary(7)
@@ -261,7 +261,7 @@ async fn replay_replaces_a_checkpoint_of_another_boundary() {
 }
 
 #[tokio::test]
-async fn replay_replaces_a_corrupt_or_mismatched_snapshot() {
+async fn replayed_boundary_replaces_a_snapshot_that_is_corrupt_or_has_the_wrong_header() {
     let other = EpochBoundary {
         event_index: 699,
         ..boundary(7)
@@ -299,7 +299,7 @@ async fn replay_replaces_a_corrupt_or_mismatched_snapshot() {
 }
 
 #[tokio::test]
-async fn read_back_failure_keeps_the_checkpoint_and_the_older_snapshot() {
+async fn hook_keeps_checkpoint_and_old_snapshot_if_the_new_snapshot_fails_verification() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(6).await, Outcome::Taken);
     let tmp = node.path("snapshot_epoch_7.bin.unfinished");
@@ -323,7 +323,7 @@ async fn read_back_failure_keeps_the_checkpoint_and_the_older_snapshot() {
 }
 
 #[test]
-fn boundary_reports_and_keeps_a_path_of_the_wrong_file_type() {
+fn hook_refuses_to_replace_a_checkpoint_or_snapshot_path_of_the_wrong_file_type() {
     let node = Node::new();
     fs::create_dir(node.directory()).expect("made");
     fs::write(node.path("checkpoint_epoch_7"), "a file").expect("written");

@@ -143,7 +143,7 @@ async fn attestation_is_retried_at_startup_after_a_signer_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn signer_that_hangs_blocks_neither_boundary_nor_shutdown() {
+async fn hanging_attestation_signer_blocks_neither_epoch_boundaries_nor_shutdown() {
     for mode in MODES {
         let node = Node::new();
         let (signer, hangs, let_go) = MockSigner::hanging();
@@ -162,7 +162,7 @@ async fn signer_that_hangs_blocks_neither_boundary_nor_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attestation_failure_during_shutdown_is_not_counted_and_is_retried() {
+async fn attestation_write_that_fails_during_shutdown_is_not_counted_as_an_error() {
     let node = Node::new();
     let ((reached, is_reached), (fail, told)) = (mpsc::channel(), mpsc::channel::<()>());
     let told = Mutex::new(told);
@@ -191,7 +191,7 @@ async fn attestation_failure_during_shutdown_is_not_counted_and_is_retried() {
 }
 
 #[tokio::test]
-async fn attestation_is_removed_with_its_snapshot_and_rewritten_if_corrupt() {
+async fn hook_leaves_only_a_valid_attestation_of_the_latest_snapshot() {
     for mode in MODES {
         let node = Node::new();
         let hook = signing(&node, mode, MockSigner::Signs);
@@ -222,7 +222,7 @@ async fn attestation_is_removed_with_its_snapshot_and_rewritten_if_corrupt() {
 }
 
 #[tokio::test]
-async fn attestation_fails_and_keeps_a_directory_at_its_path() {
+async fn hook_refuses_to_replace_a_directory_at_the_path_of_an_attestation() {
     let node = Node::new();
     fs::create_dir_all(node.path(ATTESTATION)).expect("made");
     let hook = signing(&node, Mode::Live, MockSigner::Signs);

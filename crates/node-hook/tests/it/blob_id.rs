@@ -45,7 +45,7 @@ fn shown(hook: &Hook) -> Vec<String> {
 }
 
 #[test]
-fn blob_id_matches_the_file_in_every_mode_and_framing() {
+fn hook_reports_the_correct_blob_id_of_its_snapshot_in_both_framings() {
     for mode in MODES {
         for framing in [Framing::Sealed, Framing::Counted] {
             let node = Node::new();
@@ -77,7 +77,7 @@ fn blob_id_matches_the_file_in_every_mode_and_framing() {
 }
 
 #[tokio::test]
-async fn blob_id_metric_has_only_the_latest_epoch_and_survives_a_restart() {
+async fn blob_id_metric_shows_only_the_latest_epoch_before_and_after_a_restart() {
     for mode in MODES {
         let node = Node::new();
         let hook = node.hook_on(with_blob_ids(mode), node.store(), None);
@@ -99,7 +99,7 @@ async fn blob_id_metric_has_only_the_latest_epoch_and_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn blob_id_metric_is_omitted_after_a_framing_change() {
+async fn blob_id_metric_is_omitted_for_a_snapshot_that_is_not_in_the_configured_framing() {
     let node = Node::new();
     let hook = node.hook_on(with_blob_ids(Mode::Live), node.store(), None);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -117,7 +117,7 @@ async fn blob_id_metric_is_omitted_after_a_framing_change() {
 }
 
 #[tokio::test]
-async fn blob_id_is_disabled_by_default() {
+async fn hook_exports_no_blob_id_metrics_by_default() {
     let node = Node::new();
     let hook = node.hook(Mode::Live);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -129,7 +129,7 @@ async fn blob_id_is_disabled_by_default() {
 }
 
 #[tokio::test]
-async fn blob_id_misconfiguration_is_reported_and_does_not_block_snapshots() {
+async fn hook_reports_invalid_blob_id_settings_but_still_writes_snapshots() {
     let node = Node::new();
     let refused = |config| config_error(config, node.storage(), &node.store());
     let text = refused(with_blob_ids(Mode::Checkpoint));
@@ -223,7 +223,7 @@ impl Probe for PauseWatch {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blob_id_job_pauses_during_checkpoint() {
+async fn blob_id_computation_pauses_while_the_hook_takes_a_checkpoint() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -256,7 +256,7 @@ async fn blob_id_job_pauses_during_checkpoint() {
 }
 
 #[tokio::test]
-async fn blob_id_job_fails_if_the_file_was_modified() {
+async fn blob_id_computation_fails_if_the_snapshot_changed_after_it_was_written() {
     let node = Node::new();
     let change = |step, path: &Path| {
         if step == Step::ReadRows {

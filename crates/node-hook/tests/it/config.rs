@@ -23,7 +23,7 @@ fn read(yaml: &str) -> Result<BlobInfoSnapshotConfig, String> {
 }
 
 #[test]
-fn config_is_disabled_by_default() {
+fn default_node_config_disables_the_hook() {
     let off = BlobInfoSnapshotConfig::default();
     assert!(!off.enabled);
     assert_eq!(off.mode, Mode::Checkpoint);
@@ -41,7 +41,7 @@ fn config_is_disabled_by_default() {
 }
 
 #[test]
-fn config_parses_every_key() {
+fn hook_config_reads_every_setting_from_yaml() {
     let config = read("blob_info_snapshot:\n  enabled: true").expect("read");
     assert!(config.enabled);
     assert_eq!(config.mode, Mode::Checkpoint);
@@ -65,7 +65,7 @@ fn config_parses_every_key() {
 }
 
 #[test]
-fn config_rejects_an_unknown_key_by_name() {
+fn hook_config_rejects_an_unknown_key_with_an_error_that_names_it() {
     assert_eq!(
         read("blob_info_snapshot:\n  enabled: true\n  modus: snapshot").expect_err("unknown"),
         "blob_info_snapshot: unknown field `modus`, expected one of `enabled`, `mode`, `framing`, \
@@ -74,7 +74,7 @@ fn config_rejects_an_unknown_key_by_name() {
 }
 
 #[test]
-fn config_rejects_an_invalid_value_and_lists_the_valid_ones() {
+fn hook_config_rejects_an_invalid_value_with_an_error_that_lists_the_valid_ones() {
     let error = read("blob_info_snapshot:\n  mode: both").expect_err("unknown");
     assert!(
         error.contains("unknown variant `both`, expected one of `checkpoint`, `snapshot`, `live`"),
@@ -92,7 +92,7 @@ fn config_rejects_an_invalid_value_and_lists_the_valid_ones() {
 }
 
 #[test]
-fn config_round_trips_through_yaml() {
+fn hook_config_round_trips_through_yaml() {
     let config = BlobInfoSnapshotConfig {
         enabled: true,
         mode: Mode::Snapshot,
@@ -120,7 +120,7 @@ struct ReleasedConfig {
 }
 
 #[test]
-fn writer_config_defaults_to_counted_snapshots_with_blob_ids() {
+fn nodes_snapshot_writer_config_defaults_to_the_counted_framing_with_blob_ids() {
     let read = |yaml: &str| -> BlobInfoSnapshotConfig {
         let read: ReleasedConfig = serde_yaml_ng::from_str(yaml).expect("read");
         read.blob_info_snapshot.into()
@@ -161,7 +161,7 @@ fn writer_config_defaults_to_counted_snapshots_with_blob_ids() {
 }
 
 #[test]
-fn writer_config_of_released_nodes_round_trips_through_yaml() {
+fn snapshot_writer_config_of_released_nodes_round_trips_through_yaml() {
     let config = BlobInfoSnapshotWriterConfig::default();
     let yaml = serde_yaml_ng::to_string(&config).expect("text");
     assert!(

@@ -65,7 +65,7 @@ async fn supervise(node: &Node, mode: Mode, step: Step, suffix: &'static str) ->
 }
 
 #[tokio::test]
-async fn crash_loop_ends_after_two_attempts_and_the_next_epoch_works() {
+async fn hook_gives_up_on_only_the_current_epoch_after_crashing_twice_in_it() {
     let of_checkpoint = [
         (Step::MakeCheckpoint, ""),
         (Step::SyncRecord, ""),
@@ -105,7 +105,7 @@ async fn crash_loop_ends_after_two_attempts_and_the_next_epoch_works() {
 }
 
 #[test]
-fn crashed_epoch_is_left_alone_in_every_mode_until_its_marker_is_removed() {
+fn hook_skips_an_epoch_in_which_it_crashed_twice_until_the_crash_marker_is_deleted() {
     let node = Node::new();
     logged(async {
         supervise(&node, Mode::Snapshot, Step::AppendSnapshot, "").await;
@@ -136,7 +136,7 @@ fn crashed_epoch_is_left_alone_in_every_mode_until_its_marker_is_removed() {
 }
 
 #[tokio::test]
-async fn crashes_in_the_list_or_digest_keep_the_snapshot() {
+async fn snapshot_survives_crashes_in_computing_its_invalid_blob_list_or_content_digest() {
     for mode in [Mode::Snapshot, Mode::Live] {
         for (step, suffix) in [(Step::WriteSnapshot, "-blobs"), (Step::ReadRows, "")] {
             let node = Node::new();
@@ -161,7 +161,7 @@ async fn crash_loop_in_snapshot_verification_ends_after_two_attempts() {
 }
 
 #[tokio::test]
-async fn single_crash_is_retried_and_failures_do_not_count_as_crashes() {
+async fn hook_still_retries_a_snapshot_after_one_crash_and_several_write_errors() {
     for mode in [Mode::Snapshot, Mode::Live] {
         let node = Node::new();
         assert!(run(&node, mode, Step::AppendSnapshot, "").await.is_none());
@@ -194,7 +194,7 @@ impl Probe for SlowMarker {
 }
 
 #[tokio::test]
-async fn attempt_marker_does_not_delay_the_boundary_in_mode_live() {
+async fn slow_write_of_the_crash_marker_file_does_not_delay_the_boundary_in_live_mode() {
     let node = Node::new();
     let (hold, held) = std::sync::mpsc::channel();
     let hook = node.hook_with_probe(Mode::Live, Arc::new(SlowMarker(held.into())));
@@ -207,7 +207,7 @@ async fn attempt_marker_does_not_delay_the_boundary_in_mode_live() {
 }
 
 #[tokio::test]
-async fn crash_count_is_reset_when_the_work_succeeds() {
+async fn hook_resets_its_crash_count_after_a_successful_startup() {
     let node = Node::new();
     node.hook(Mode::Live).boundary(7).await;
     for step in [Step::ReadSnapshot, Step::ReadRows].repeat(2) {
@@ -221,7 +221,7 @@ async fn crash_count_is_reset_when_the_work_succeeds() {
 }
 
 #[tokio::test]
-async fn crash_still_counts_after_the_digest_has_failed() {
+async fn hook_keeps_its_record_of_a_crash_if_retrying_the_content_digest_fails() {
     let node = Node::new();
     assert!(run(&node, Mode::Live, Step::ReadRows, "").await.is_none());
     let hook = node.hook_with_probe(Mode::Live, Recorder::failing(Step::ReadRows, 1));
@@ -230,7 +230,7 @@ async fn crash_still_counts_after_the_digest_has_failed() {
 }
 
 #[tokio::test]
-async fn kills_raise_no_alert_at_later_starts_if_the_epoch_has_its_artifact() {
+async fn startup_counts_no_error_after_two_crashes_if_the_snapshot_or_checkpoint_exists() {
     let node = Node::new();
     for (mode, step) in [
         (Mode::Live, Step::ReadSnapshot),
@@ -305,7 +305,7 @@ impl Probe for NoMarkers {
 }
 
 #[tokio::test]
-async fn hook_only_reads_if_it_cannot_create_an_attempt_marker() {
+async fn hook_writes_no_new_snapshot_if_it_cannot_create_its_crash_marker_file() {
     let node = Node::new();
     node.hook(Mode::Live).boundary(7).await;
     let hook = node.hook_with_probe(Mode::Live, Arc::new(NoMarkers));

@@ -114,8 +114,11 @@ fn snapshot_fails_on_a_full_disk_and_is_retried_at_startup() {
 }
 
 #[test]
-fn write_snapshot_leaves_room_for_the_nodes_writer() {
-    if !is_child("write_snapshot_leaves_room_for_the_nodes_writer", 200) {
+fn hook_writes_a_snapshot_only_if_disk_space_remains_for_the_node_to_write_its_own() {
+    if !is_child(
+        "hook_writes_a_snapshot_only_if_disk_space_remains_for_the_node_to_write_its_own",
+        200,
+    ) {
         return;
     }
     let node = node_on_small_disk();
@@ -138,8 +141,11 @@ fn write_snapshot_leaves_room_for_the_nodes_writer() {
 }
 
 #[test]
-fn space_check_does_not_count_unmerged_operands_as_rows() {
-    if !is_child("space_check_does_not_count_unmerged_operands_as_rows", 200) {
+fn disk_space_check_for_a_snapshot_does_not_count_merge_operands_as_rows() {
+    if !is_child(
+        "disk_space_check_for_a_snapshot_does_not_count_merge_operands_as_rows",
+        200,
+    ) {
         return;
     }
     let node = node_on_small_disk();
@@ -202,8 +208,11 @@ fn snapshot_is_aborted_if_the_disk_fills_up_during_the_write() {
 }
 
 #[test]
-fn blob_id_needs_free_space_for_half_the_file() {
-    if !is_child("blob_id_needs_free_space_for_half_the_file", 400) {
+fn blob_id_computation_needs_free_disk_space_of_half_the_snapshots_size() {
+    if !is_child(
+        "blob_id_computation_needs_free_disk_space_of_half_the_snapshots_size",
+        400,
+    ) {
         return;
     }
     let node = node_on_small_disk();
@@ -229,8 +238,11 @@ fn blob_id_needs_free_space_for_half_the_file() {
 }
 
 #[test]
-fn checkpoint_is_refused_if_its_flush_does_not_fit() {
-    if !is_child("checkpoint_is_refused_if_its_flush_does_not_fit", 400) {
+fn hook_takes_no_checkpoint_if_the_disk_lacks_space_to_flush_the_memtables() {
+    if !is_child(
+        "hook_takes_no_checkpoint_if_the_disk_lacks_space_to_flush_the_memtables",
+        400,
+    ) {
         return;
     }
     let node = node_on_small_disk();
@@ -295,9 +307,9 @@ fn replace_slivers(node: &Node) {
 }
 
 #[test]
-fn kept_checkpoint_is_removed_once_it_holds_deleted_files() {
+fn checkpoint_is_removed_on_low_disk_space_if_it_holds_files_the_database_deleted() {
     if !is_child(
-        "kept_checkpoint_is_removed_once_it_holds_deleted_files",
+        "checkpoint_is_removed_on_low_disk_space_if_it_holds_files_the_database_deleted",
         200,
     ) {
         return;
@@ -326,9 +338,9 @@ fn kept_checkpoint_is_removed_once_it_holds_deleted_files() {
 }
 
 #[test]
-fn kept_checkpoints_that_share_deleted_files_are_both_removed() {
+fn checkpoints_that_share_obsolete_database_files_are_removed_on_low_disk_space() {
     if !is_child(
-        "kept_checkpoints_that_share_deleted_files_are_both_removed",
+        "checkpoints_that_share_obsolete_database_files_are_removed_on_low_disk_space",
         200,
     ) {
         return;
@@ -375,9 +387,9 @@ fn leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode() {
 }
 
 #[test]
-fn checkpoint_in_use_is_removed_from_a_full_disk_as_one_failure() {
+fn hook_counts_one_failure_when_a_full_disk_makes_it_remove_a_checkpoint_in_use() {
     if !is_child(
-        "checkpoint_in_use_is_removed_from_a_full_disk_as_one_failure",
+        "hook_counts_one_failure_when_a_full_disk_makes_it_remove_a_checkpoint_in_use",
         200,
     ) {
         return;
@@ -415,7 +427,7 @@ impl Probe for Reporting {
 }
 
 #[test]
-fn kept_checkpoint_stays_with_ample_space_or_no_deleted_files() {
+fn checkpoint_is_kept_if_disk_space_is_ample_or_it_holds_no_obsolete_database_files() {
     for (free, holds_deleted_files) in [(4 << 30, true), (64 << 20, false)] {
         let node = Node::new();
         replace_slivers(&node);
@@ -435,7 +447,7 @@ fn kept_checkpoint_stays_with_ample_space_or_no_deleted_files() {
 }
 
 #[test]
-fn kept_checkpoint_is_removed_once_it_holds_deleted_blob_files() {
+fn checkpoint_is_removed_on_low_disk_space_if_it_holds_obsolete_rocksdb_blob_files() {
     // With these options, large slivers are in blob files, and the SST files stay tiny.
     let node = Node::new();
     let slivers = node.db.cf_handle("slivers").expect("there");
@@ -458,9 +470,9 @@ fn kept_checkpoint_is_removed_once_it_holds_deleted_blob_files() {
 }
 
 #[test]
-fn checkpoint_modes_reject_a_storage_path_on_another_file_system() {
+fn hook_rejects_a_checkpoint_directory_outside_the_file_system_of_the_database() {
     if !is_child(
-        "checkpoint_modes_reject_a_storage_path_on_another_file_system",
+        "hook_rejects_a_checkpoint_directory_outside_the_file_system_of_the_database",
         200,
     ) {
         return;

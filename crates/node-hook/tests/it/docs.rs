@@ -33,7 +33,7 @@ fn blocks(text: &str, begin: &str, end: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn guide_code_matches_the_example() {
+fn rust_code_in_the_hook_guide_matches_the_example_node() {
     let sources = [
         "examples/node/src/main.rs",
         "examples/node/src/node.rs",
@@ -49,7 +49,7 @@ fn guide_code_matches_the_example() {
 }
 
 #[test]
-fn guide_lines_that_encode_in_a_task_are_in_the_example() {
+fn hook_guide_code_for_encoding_snapshots_in_the_background_matches_the_example_node() {
     let sources = ["main.rs", "node.rs", "blob_info_snapshot_writer.rs"];
     let example = sources.map(|name| file(&format!("examples/node/src/{name}")));
     let example = example.concat();
@@ -68,7 +68,7 @@ fn guide_lines_that_encode_in_a_task_are_in_the_example() {
 }
 
 #[test]
-fn guide_and_readme_dependencies_match_the_example() {
+fn cargo_dependency_in_the_hook_guide_and_readme_matches_the_example_node() {
     let example = file("examples/node/Cargo.toml");
     let added = example
         .lines()
@@ -91,7 +91,7 @@ fn guide_and_readme_dependencies_match_the_example() {
 }
 
 #[test]
-fn readme_shows_a_call_from_the_documentation_test() {
+fn hook_call_shown_in_the_readme_also_appears_in_the_crate_documentation() {
     let calls = blocks(&file("README.md"), "```rust", "```");
     let call = calls.first().expect("a block");
     assert!(file("crates/node-hook/src/lib.rs").contains(call), "{call}");
@@ -157,7 +157,7 @@ fn comment<'a>(source: &'a str, setting: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn example_config_has_every_setting_and_recommends_mode_live() {
+fn example_hook_config_lists_every_setting_at_its_default_except_for_live_mode() {
     let defaults = SnapshotHookConfig::default();
     let source = file("crates/node-hook/src/config.rs");
     let table = file("docs/lifecycle.md");

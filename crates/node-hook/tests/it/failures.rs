@@ -16,7 +16,7 @@ use node_hook::{Mode, Outcome, Stage, Step};
 const MODES: [Mode; 2] = [Mode::Checkpoint, Mode::Snapshot];
 
 #[tokio::test]
-async fn store_errors_and_panics_are_counted() {
+async fn hook_counts_database_errors_and_panics_in_its_error_metric() {
     for mode in MODES {
         let node = Node::new();
         let (store, _hanging) = FaultyStore::new(node.store());
@@ -56,7 +56,7 @@ async fn corrupt_row_fails_only_the_content_digest_in_mode_checkpoint() {
 }
 
 #[tokio::test]
-async fn checkpoint_failure_keeps_the_previous_artifact() {
+async fn failure_to_take_a_checkpoint_keeps_the_previous_epochs_checkpoint_or_snapshot() {
     for mode in MODES {
         let node = Node::new();
         let (store, _hanging) = FaultyStore::new(node.store());
@@ -90,7 +90,7 @@ async fn timed_out(
 }
 
 #[tokio::test(start_paused = true)]
-async fn boundary_times_out_if_the_store_hangs() {
+async fn epoch_boundary_times_out_if_creating_the_checkpoint_hangs() {
     for mode in MODES {
         let node = Node::new();
         let (store, hanging) = FaultyStore::new(node.store());
@@ -145,7 +145,7 @@ async fn until_free(hook: &crate::common::Hook, epoch: u32) -> Outcome {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeout_and_a_later_panic_count_as_one_failure() {
+async fn checkpoint_creation_that_times_out_and_then_panics_counts_as_one_failure() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
@@ -162,7 +162,7 @@ async fn timeout_and_a_later_panic_count_as_one_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeout_reading_the_event_index_fails_only_that_boundary() {
+async fn hook_recovers_at_the_next_epoch_after_reading_the_event_index_times_out() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
@@ -177,7 +177,7 @@ async fn timeout_reading_the_event_index_fails_only_that_boundary() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeout_keeps_a_checkpoint_that_was_already_captured() {
+async fn hook_keeps_a_checkpoint_if_the_time_limit_expires_while_it_is_being_synced() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     let (gate, keeper) = Gate::at(Step::SyncRecord);
@@ -206,7 +206,7 @@ async fn timeout_keeps_a_checkpoint_that_was_already_captured() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boundary_succeeds_after_a_cancelled_boundary() {
+async fn hook_takes_the_next_epochs_checkpoint_after_a_boundary_call_is_cancelled() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
@@ -224,7 +224,7 @@ async fn boundary_succeeds_after_a_cancelled_boundary() {
 }
 
 #[tokio::test]
-async fn sync_failure_rebuilds_the_artifact_once() {
+async fn hook_recreates_a_checkpoint_or_snapshot_once_if_syncing_it_to_disk_fails() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     let of_checkpoint = [
@@ -272,7 +272,7 @@ async fn sync_failure_rebuilds_the_artifact_once() {
 }
 
 #[tokio::test]
-async fn write_failure_is_not_retried_and_keeps_the_checkpoint() {
+async fn hook_keeps_the_checkpoint_without_retrying_if_writing_its_snapshot_fails() {
     let node = Node::new();
     let probe = Recorder::failing(Step::AppendSnapshot, 1);
     let hook = node.hook_with_probe(Mode::Snapshot, probe.clone());
@@ -283,7 +283,7 @@ async fn write_failure_is_not_retried_and_keeps_the_checkpoint() {
 }
 
 #[tokio::test]
-async fn directory_is_recreated_if_syncing_its_parent_fails() {
+async fn snapshot_directory_is_recreated_in_the_next_epoch_if_syncing_its_parent_fails() {
     let node = Node::new();
     let probe = Recorder::failing(Step::SyncStorage, 1);
     let hook = node.hook_with_probe(Mode::Checkpoint, probe.clone());
@@ -391,7 +391,7 @@ async fn hook_recovers_from_a_crash_at_any_step() {
 }
 
 #[tokio::test]
-async fn hook_counts_a_panic_in_a_step_and_recovers() {
+async fn hook_counts_a_panic_during_a_disk_operation_as_a_recoverable_failure() {
     for step in [
         Step::ReadDirectory,
         Step::SyncRecord,
@@ -415,7 +415,7 @@ async fn hook_counts_a_panic_in_a_step_and_recovers() {
 }
 
 #[tokio::test]
-async fn hook_fails_and_keeps_a_file_at_the_path_of_its_directory() {
+async fn hook_refuses_to_replace_a_regular_file_at_the_path_of_its_snapshot_directory() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     // Not even root reads a file as a directory.

@@ -31,7 +31,7 @@ fn counted_now(node: &Node, boundary: &EpochBoundary) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn counted_file_matches_released_nodes_and_survives_a_restart() {
+async fn hook_writes_the_same_snapshot_bytes_as_released_nodes_in_the_counted_framing() {
     for mode in MODES {
         let node = Node::new();
         let expected = counted_now(&node, &boundary(7));
@@ -52,7 +52,7 @@ async fn counted_file_matches_released_nodes_and_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn framing_change_keeps_the_existing_file_until_the_next_boundary() {
+async fn changing_the_framing_setting_keeps_the_existing_snapshot_until_the_next_epoch() {
     for mode in MODES {
         for (before, after) in [
             (Framing::Sealed, Framing::Counted),
@@ -82,7 +82,7 @@ async fn framing_change_keeps_the_existing_file_until_the_next_boundary() {
 }
 
 #[tokio::test]
-async fn counted_framing_exports_the_metrics_of_released_nodes() {
+async fn hook_exports_the_same_metrics_as_released_nodes_when_using_the_counted_framing() {
     let node = Node::new();
     let name = "per_object_blob_info_snapshot_digest";
     let sealed = hook(&node, Mode::Live, Framing::Sealed);
@@ -119,7 +119,7 @@ async fn counted_framing_exports_the_metrics_of_released_nodes() {
 }
 
 #[tokio::test]
-async fn counted_file_is_replaced_if_truncated() {
+async fn hook_replaces_a_truncated_snapshot_in_the_counted_framing() {
     let node = Node::new();
     let expected = counted_now(&node, &boundary(7));
     let first = hook(&node, Mode::Snapshot, Framing::Counted);

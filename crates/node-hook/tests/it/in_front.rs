@@ -70,7 +70,7 @@ async fn write_snapshot_writes_the_same_bytes_as_the_nodes_writer() {
 }
 
 #[tokio::test]
-async fn write_snapshot_failure_counts_once_and_accepts_the_nodes_file() {
+async fn hook_counts_only_one_error_if_it_fails_and_the_node_writes_the_snapshot_itself() {
     for mode in FILE_MODES {
         for step in [
             Step::AppendSnapshot,
@@ -146,7 +146,7 @@ async fn write_snapshot_writes_nothing_after_its_time_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn write_snapshot_keeps_the_nodes_file_if_dropped_and_a_sync_fails() {
+async fn cancelled_hook_call_keeps_the_nodes_snapshot_even_if_a_directory_sync_fails() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::SyncSnapshotName);
     let failing_sync = FnProbe(move |step, path: &Path| {
@@ -172,7 +172,7 @@ async fn write_snapshot_keeps_the_nodes_file_if_dropped_and_a_sync_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_startup_keeps_the_temporary_file_of_the_nodes_writer() {
+async fn slow_startup_cleanup_keeps_the_temporary_snapshot_that_the_node_is_writing() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_on(settings(Mode::Live), store.clone(), None);
@@ -191,7 +191,7 @@ async fn late_startup_keeps_the_temporary_file_of_the_nodes_writer() {
 }
 
 #[tokio::test]
-async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node() {
+async fn hook_in_checkpoint_mode_leaves_writing_the_snapshot_to_the_node() {
     let node = Node::new();
     let hook = hook(&node, Mode::Checkpoint, Recorder::new());
     for epoch in [7, 8] {
@@ -207,7 +207,7 @@ async fn write_snapshot_in_mode_checkpoint_leaves_the_file_to_the_node() {
 }
 
 #[tokio::test]
-async fn write_snapshot_in_mode_checkpoint_distinguishes_failures_and_skips() {
+async fn hook_tells_the_node_whether_a_checkpoint_was_taken_was_skipped_or_failed() {
     let node = Node::new();
     let (store, _hanging) = FaultyStore::new(node.store());
     let hook = node.hook_on(settings(Mode::Checkpoint), store.clone(), None);
@@ -241,7 +241,7 @@ async fn write_snapshot_in_mode_checkpoint_distinguishes_failures_and_skips() {
 }
 
 #[tokio::test]
-async fn write_snapshot_fails_after_crashes_and_keeps_a_later_checkpoint() {
+async fn hook_keeps_a_later_epochs_checkpoint_when_it_gives_up_after_two_crashes() {
     let node = Node::new();
     node.hook(Mode::Checkpoint).boundary(9).await;
     writer(&node).write(7, &counted(&node, 7));
@@ -258,7 +258,7 @@ async fn write_snapshot_fails_after_crashes_and_keeps_a_later_checkpoint() {
 }
 
 #[tokio::test]
-async fn write_snapshot_neither_writes_nor_returns_a_sealed_file() {
+async fn write_snapshot_method_rejects_the_sealed_framing() {
     let node = Node::new();
     let sealed = node.hook(Mode::Live);
     assert_eq!(write(&sealed, 7).await, Err(SnapshotFileError::Sealed));
@@ -271,7 +271,7 @@ async fn write_snapshot_neither_writes_nor_returns_a_sealed_file() {
 }
 
 #[tokio::test]
-async fn write_snapshot_keeps_the_metrics_at_a_skipped_boundary() {
+async fn skipped_epoch_boundary_leaves_the_last_epoch_metric_unchanged() {
     let node = Node::new();
     let hook = hook(&node, Mode::Live, Recorder::new());
     write(&hook, 6).await.expect("a file");
@@ -289,7 +289,7 @@ async fn write_snapshot_keeps_the_metrics_at_a_skipped_boundary() {
 }
 
 #[tokio::test]
-async fn write_snapshot_never_counts_in_the_nodes_error_counter() {
+async fn hook_counts_a_failed_snapshot_in_its_own_error_metric_and_not_in_the_nodes() {
     let (node, registry) = (Node::new(), Registry::new());
     let own = IntCounter::new("blob_info_snapshot_error_total", "the node's").expect("valid");
     registry.register(Box::new(own.clone())).expect("free");

@@ -54,7 +54,7 @@ fn open(checkpoint: &Path) -> Database {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn list_has_the_marks_of_the_boundary_and_does_not_block_the_node() {
+async fn invalid_blob_list_excludes_blobs_marked_invalid_after_the_epoch_boundary() {
     for mode in MODES {
         let (node, expected) = node();
         let (gate, keeper) = Gate::at(Step::WriteSnapshot);
@@ -93,7 +93,7 @@ async fn list_has_the_marks_of_the_boundary_and_does_not_block_the_node() {
 }
 
 #[tokio::test]
-async fn list_is_rewritten_on_replay_if_missing() {
+async fn replayed_epoch_boundary_rewrites_a_missing_invalid_blob_list() {
     for mode in MODES {
         let (node, expected) = node();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
@@ -110,7 +110,7 @@ async fn list_is_rewritten_on_replay_if_missing() {
 }
 
 #[tokio::test]
-async fn list_of_version_1_is_kept_at_start() {
+async fn startup_keeps_an_invalid_blob_list_in_version_1_of_the_list_format() {
     for mode in MODES {
         let (node, _) = node();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
@@ -127,7 +127,7 @@ async fn list_of_version_1_is_kept_at_start() {
 }
 
 #[tokio::test]
-async fn list_is_omitted_in_mode_checkpoint_but_can_be_derived_later() {
+async fn checkpoint_mode_leaves_the_invalid_blob_list_to_be_derived_from_the_checkpoint() {
     let (node, expected) = node();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -146,7 +146,7 @@ async fn list_is_omitted_in_mode_checkpoint_but_can_be_derived_later() {
 }
 
 #[test]
-fn list_write_failure_keeps_the_snapshot() {
+fn hook_keeps_the_snapshot_even_if_writing_its_invalid_blob_list_fails() {
     for mode in MODES {
         for at in [
             Step::WriteSnapshot,
@@ -181,7 +181,7 @@ fn list_write_failure_keeps_the_snapshot() {
 }
 
 #[tokio::test]
-async fn list_fails_on_a_corrupt_aggregate_row_but_the_snapshot_succeeds() {
+async fn corrupt_aggregate_row_fails_the_invalid_blob_list_but_not_the_snapshot() {
     for mode in MODES {
         let (node, _) = node();
         let blobs = node.db.cf_handle("aggregate_blob_info").expect("there");
@@ -196,7 +196,7 @@ async fn list_fails_on_a_corrupt_aggregate_row_but_the_snapshot_succeeds() {
 }
 
 #[tokio::test]
-async fn list_fails_and_keeps_a_directory_at_its_path() {
+async fn hook_refuses_to_replace_a_directory_at_the_path_of_the_invalid_blob_list() {
     for mode in MODES {
         let (node, _) = node();
         fs::create_dir_all(node.path(LIST)).expect("made");

@@ -47,7 +47,7 @@ impl Subscriber for BrokenLogger {
 }
 
 #[test]
-fn panic_at_any_log_line_is_counted_and_the_next_boundary_works() {
+fn hook_recovers_at_the_next_epoch_if_a_background_job_panics_while_logging() {
     // With only one dispatcher, a thread without a subscriber could disable a callsite for all.
     let _second = Dispatch::new(tracing::subscriber::NoSubscriber::new());
     for mode in MODES {
@@ -89,7 +89,7 @@ fn panic_at_any_log_line_is_counted_and_the_next_boundary_works() {
 }
 
 #[test]
-fn boundary_during_a_digest_needs_only_one_blocking_thread() {
+fn epoch_boundary_succeeds_with_one_blocking_thread_while_a_digest_is_being_computed() {
     for mode in MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -116,7 +116,7 @@ fn boundary_during_a_digest_needs_only_one_blocking_thread() {
 }
 
 #[test]
-fn boundary_frees_the_only_blocking_thread_by_cancelling_the_old_job() {
+fn epoch_boundary_cancels_the_previous_snapshot_job_to_free_the_only_blocking_thread() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);

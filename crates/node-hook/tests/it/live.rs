@@ -149,7 +149,7 @@ async fn startup_reports_a_live_snapshot_lost_in_a_crash() {
 }
 
 #[tokio::test]
-async fn live_snapshot_is_not_reported_lost_while_a_replay_is_possible() {
+async fn interrupted_snapshot_is_not_reported_lost_while_its_boundary_can_be_replayed() {
     for (epoch, lost) in [(7, 0.0), (8, 1.0)] {
         let node = Node::new();
         set_latest_handled(&node.db, 699);
@@ -165,7 +165,7 @@ async fn live_snapshot_is_not_reported_lost_while_a_replay_is_possible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn content_digest_covers_a_snapshot_written_during_startup() {
+async fn hook_exports_the_content_digest_of_a_snapshot_written_during_its_startup() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Live).boundary(6).await, Outcome::Taken);
     let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -197,7 +197,7 @@ async fn live_snapshot_is_skipped_if_the_tables_are_past_the_boundary() {
 }
 
 #[tokio::test]
-async fn view_failure_is_counted_and_a_retry_succeeds() {
+async fn live_mode_can_retry_a_boundary_after_failing_to_get_a_database_read_view() {
     let node = Node::new();
     let (store, _hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Fail);
@@ -212,7 +212,7 @@ async fn view_failure_is_counted_and_a_retry_succeeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn view_is_dropped_if_its_boundary_was_cancelled() {
+async fn live_mode_writes_no_snapshot_if_cancelled_while_getting_a_database_read_view() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Hang);

@@ -85,7 +85,7 @@ fn log_gives_the_reason_for_a_skipped_boundary_at_debug_level() {
 }
 
 #[test]
-fn log_gives_the_cause_and_stage_of_a_failure() {
+fn hook_logs_why_and_in_which_stage_an_epoch_boundary_failed() {
     let node = Node::new();
     let (store, _hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
@@ -114,7 +114,7 @@ fn log_gives_the_cause_and_stage_of_a_failure() {
 }
 
 #[test]
-fn log_warns_once_about_leftovers_if_the_hook_is_disabled() {
+fn disabled_hook_warns_once_about_leftover_checkpoints_and_snapshots() {
     let node = Node::new();
     let off = BlobInfoSnapshotConfig {
         enabled: false,
@@ -181,7 +181,7 @@ fn log_has_the_file_digest_at_info_level() {
 }
 
 #[test]
-fn log_has_the_full_content_digest_or_its_cancellation() {
+fn hook_logs_the_content_digest_or_that_computing_it_was_cancelled() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::ReadRows);
     let hook = node.hook_with_probe(Mode::Checkpoint, gate);

@@ -154,7 +154,7 @@ async fn content_digest_is_equal_in_modes_checkpoint_and_snapshot() {
 }
 
 #[tokio::test]
-async fn content_digest_reads_no_rows_if_disabled() {
+async fn hook_does_not_compute_the_content_digest_if_that_setting_is_off() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let off = BlobInfoSnapshotConfig {
@@ -171,7 +171,7 @@ async fn content_digest_reads_no_rows_if_disabled() {
 }
 
 #[tokio::test]
-async fn metrics_describe_the_existing_artifact_after_a_restart() {
+async fn metrics_describe_the_existing_checkpoint_or_snapshot_after_a_restart() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let first = node.hook(mode);
@@ -227,7 +227,7 @@ async fn metrics_get_the_prefix_of_the_registry() {
 }
 
 #[tokio::test]
-async fn metrics_registered_by_a_callback_get_the_namespace() {
+async fn hook_metrics_registered_through_a_callback_get_the_configured_name_prefix() {
     let node = Node::new();
     let registry = Registry::new();
     let config = BlobInfoSnapshotConfig {
@@ -257,7 +257,7 @@ async fn metrics_registered_by_a_callback_get_the_namespace() {
 }
 
 #[test]
-fn metrics_registration_is_atomic_and_rejects_duplicates() {
+fn hook_registers_none_of_its_metrics_if_one_name_is_already_taken() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let before = series(&hook.registry);

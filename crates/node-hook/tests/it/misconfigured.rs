@@ -42,7 +42,7 @@ pub(crate) fn config_error(
 }
 
 #[test]
-fn check_rejects_a_storage_path_that_is_not_a_directory() {
+fn hook_setup_rejects_a_storage_path_that_is_not_a_directory() {
     let node = Node::new();
     let file = node.storage().join("file");
     fs::write(&file, "a file").expect("written");
@@ -75,7 +75,7 @@ fn store(
 }
 
 #[test]
-fn check_rejects_a_database_with_a_missing_table() {
+fn hook_setup_rejects_a_database_with_a_missing_table() {
     for missing in [
         "latest_handled_event_index",
         "per_object_blob_info",
@@ -94,7 +94,7 @@ fn check_rejects_a_database_with_a_missing_table() {
 }
 
 #[test]
-fn check_rejects_in_place_updates_in_mode_live() {
+fn hook_setup_rejects_live_mode_if_rocksdb_in_place_updates_are_enabled() {
     let mut options = database_options();
     options.set_allow_concurrent_memtable_write(false);
     let mut in_place = Options::default();

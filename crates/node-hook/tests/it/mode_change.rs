@@ -37,7 +37,7 @@ impl Probe for MarkerGate {
 const UNUSED_STEP: Step = Step::MakeCheckpoint;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mode_change_counts_no_error_if_the_boundary_overtakes_startup() {
+async fn switching_to_live_mode_causes_no_error_if_a_boundary_arrives_during_startup() {
     // The node was rolled back, replays its boundary, or reaches the next one.
     for epoch in [6, 7, 8] {
         for stop_at in [0, 1] {
@@ -66,7 +66,7 @@ async fn mode_change_counts_no_error_if_the_boundary_overtakes_startup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mode_change_counts_no_error_between_any_two_modes() {
+async fn switching_the_hook_between_any_two_modes_causes_no_error() {
     use Mode::{Checkpoint, Live, Snapshot};
 
     let node = Node::new();

@@ -73,7 +73,7 @@ async fn snapshot_is_synced_and_read_back_before_its_rename() {
 }
 
 #[tokio::test]
-async fn mode_snapshot_writes_the_same_bytes_as_create() {
+async fn snapshot_mode_writes_the_same_bytes_as_a_snapshot_created_from_a_checkpoint() {
     let node = Node::new();
     // The same tables, by way of a checkpoint that stays.
     let other = node.hook(Mode::Checkpoint);
@@ -176,7 +176,7 @@ on!(
 );
 
 #[test]
-fn hook_is_send_and_sync_and_its_future_is_send_and_lazy() {
+fn hook_and_its_epoch_boundary_future_can_be_sent_between_threads() {
     fn is_shared<T: Send + Sync + 'static>(_: &T) {}
     fn is_spawned<T: Send>(_: &T) {}
     let node = Node::new();

@@ -32,7 +32,7 @@ impl Drop for Bound<'_> {
 }
 
 #[tokio::test]
-async fn checkpoint_is_rejected_on_a_bind_mount_of_the_same_file_system() {
+async fn hook_refuses_a_checkpoint_on_a_bind_mount_even_of_the_databases_file_system() {
     let node = Node::new();
     let directory = node.directory();
     fs::create_dir(&directory).expect("made");

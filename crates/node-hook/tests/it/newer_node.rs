@@ -175,7 +175,7 @@ async fn snapshot(
 }
 
 #[tokio::test]
-async fn node_options_give_the_nodes_bytes_before_and_after_compaction() {
+async fn hook_writes_correct_snapshots_of_a_newer_node_by_using_its_merge_operators() {
     let (newer, reference) = newer_and_reference();
     for is_compacted in [false, true] {
         for version in [V1, V2] {
@@ -206,7 +206,7 @@ async fn node_options_give_the_nodes_bytes_before_and_after_compaction() {
 }
 
 #[tokio::test]
-async fn node_options_apply_to_a_resumed_snapshot_and_leave_the_cache_empty() {
+async fn snapshot_resumed_at_startup_uses_the_nodes_merge_operators_but_not_its_cache() {
     let (newer, reference) = newer_and_reference();
     let cache = cache();
     let empty = cache.get_usage();
@@ -225,7 +225,7 @@ async fn node_options_apply_to_a_resumed_snapshot_and_leave_the_cache_empty() {
 }
 
 #[tokio::test]
-async fn node_options_apply_to_the_content_digest_of_a_checkpoint() {
+async fn content_digest_of_a_checkpoint_is_computed_with_the_nodes_merge_operators() {
     let (newer, reference) = newer_and_reference();
     let mut digests = Vec::new();
     for node in [&newer, &reference] {
@@ -244,7 +244,7 @@ async fn node_options_apply_to_the_content_digest_of_a_checkpoint() {
 }
 
 #[tokio::test]
-async fn node_options_without_a_table_or_its_operator_give_no_file() {
+async fn snapshot_fails_if_the_nodes_rocksdb_options_omit_a_table_or_its_merge_operator() {
     let node = newer_node();
     merge(&node, StoragePoolInfo, 20, EXTEND, &20_u32.to_le_bytes());
     let mut options = newer_options(&cache());
@@ -262,7 +262,7 @@ async fn node_options_without_a_table_or_its_operator_give_no_file() {
 }
 
 #[tokio::test]
-async fn sections_with_a_skipped_operand_give_no_file() {
+async fn snapshot_fails_if_any_of_its_sections_has_a_row_with_a_skipped_merge_operand() {
     let node = newer_node();
     for &section in SectionId::ALL {
         let name = family_of(section);
@@ -302,7 +302,7 @@ async fn sections_with_a_skipped_operand_give_no_file() {
 }
 
 #[tokio::test]
-async fn sections_that_a_node_lacks_fail_only_the_versions_that_have_them() {
+async fn missing_table_fails_only_the_format_versions_whose_sections_need_it() {
     for &section in SectionId::ALL.iter().filter(|section| !V1.has(**section)) {
         let families = families_without(|family| family == AnyFamily::Of(section));
         let node = Node::with_families(&env::temp_dir(), families);
@@ -323,7 +323,7 @@ async fn sections_that_a_node_lacks_fail_only_the_versions_that_have_them() {
 }
 
 #[tokio::test]
-async fn unknown_variant_differs_from_a_corrupt_row() {
+async fn hook_returns_distinct_errors_for_an_unknown_row_variant_and_a_corrupt_row() {
     for family in [StoragePoolInfo, AggregateBlobInfo] {
         let node = newer_node();
         for mode in FILE_MODES {
@@ -341,7 +341,7 @@ async fn unknown_variant_differs_from_a_corrupt_row() {
 }
 
 #[tokio::test]
-async fn unknown_variant_in_a_file_is_corruption_unless_the_tables_have_one() {
+async fn snapshot_with_an_unknown_row_variant_is_replaced_unless_the_database_has_one() {
     for mode in FILE_MODES {
         // The hook must not look for that variant in a table that the node lacks.
         let node = Node::with_families(&env::temp_dir(), families_without(AnyFamily::is_optional));
@@ -385,7 +385,7 @@ async fn unknown_variant_in_a_file_is_corruption_unless_the_tables_have_one() {
 }
 
 #[tokio::test]
-async fn sections_with_a_newer_variant_leave_the_nodes_file_unchanged() {
+async fn hook_keeps_a_newer_nodes_snapshot_whose_sections_have_unknown_row_variants() {
     let node = newer_node();
     let path = node.path("snapshot_epoch_7.bin");
     let new_hook = |mode| {
@@ -427,7 +427,7 @@ async fn sections_with_a_newer_variant_leave_the_nodes_file_unchanged() {
 }
 
 #[tokio::test]
-async fn newer_format_version_is_never_renamed_or_removed() {
+async fn hook_never_renames_or_removes_a_snapshot_with_an_unknown_format_version() {
     for mode in FILE_MODES {
         let node = Node::new();
         assert_eq!(snapshot(&node.hook(mode), 7, V2).await, Ok(()));
@@ -456,7 +456,7 @@ async fn newer_format_version_is_never_renamed_or_removed() {
 }
 
 #[tokio::test]
-async fn newer_list_of_invalid_blobs_is_not_overwritten() {
+async fn hook_does_not_overwrite_an_invalid_blob_list_with_an_unknown_format_version() {
     let node = Node::new();
     assert_eq!(snapshot(&node.hook(Mode::Live), 7, V1).await, Ok(()));
     let path = node.path("snapshot_epoch_7.invalid-blobs");
@@ -473,7 +473,7 @@ async fn newer_list_of_invalid_blobs_is_not_overwritten() {
 }
 
 #[tokio::test]
-async fn newer_list_of_invalid_blobs_outlasts_its_snapshot() {
+async fn invalid_blob_list_of_an_unknown_version_is_kept_when_its_snapshot_is_removed() {
     let node = Node::new();
     assert_eq!(snapshot(&node.hook(Mode::Live), 7, V1).await, Ok(()));
     let path = node.path("snapshot_epoch_7.invalid-blobs");

@@ -10,7 +10,7 @@ use prometheus::{IntCounter, Registry};
 use snapshot_format::{FormatVersion, Framing};
 
 #[tokio::test]
-async fn the_listing_has_every_metric() {
+async fn hook_metrics_match_the_listing_in_the_api_directory() {
     let mut lines = BTreeSet::new();
     for framing in [Framing::Sealed, Framing::Counted] {
         let node = Node::new();

@@ -28,7 +28,7 @@ fn unflushed(node: &Node) -> u64 {
 }
 
 #[tokio::test]
-async fn prepare_flushes_all_column_families_and_the_boundary_succeeds() {
+async fn preparing_for_an_epoch_boundary_flushes_all_column_families() {
     for mode in MODES {
         let node = Node::new();
         let hook = node.hook(mode);
@@ -48,7 +48,7 @@ async fn prepare_flushes_all_column_families_and_the_boundary_succeeds() {
 }
 
 #[tokio::test]
-async fn prepare_does_not_flush_if_no_checkpoint_will_be_taken() {
+async fn preparing_for_a_boundary_flushes_nothing_if_no_checkpoint_will_be_taken() {
     let node = Node::new();
     set_latest_handled(&node.db, 700);
     let off = BlobInfoSnapshotConfig {
@@ -76,7 +76,7 @@ async fn prepare_does_not_flush_if_no_checkpoint_will_be_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prepare_failure_or_hang_does_not_affect_the_boundary() {
+async fn epoch_boundary_succeeds_even_if_the_database_flush_before_it_fails_or_hangs() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, Arc::clone(&store) as _);
@@ -129,7 +129,7 @@ impl NodeStore for Asking {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prepare_stops_flushing_at_a_boundary_or_when_the_hook_is_dropped() {
+async fn preparatory_database_flush_stops_at_the_boundary_or_when_the_hook_is_dropped() {
     let node = Node::new();
     let ((ask, asked), (answers, answered)) = (mpsc::channel(), mpsc::channel());
     let store = Asking {
@@ -159,7 +159,7 @@ async fn prepare_stops_flushing_at_a_boundary_or_when_the_hook_is_dropped() {
 }
 
 #[test]
-fn prepare_does_nothing_without_a_runtime() {
+fn preparing_for_an_epoch_boundary_does_nothing_without_a_tokio_runtime() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     hook.hook.prepare(boundary(7));

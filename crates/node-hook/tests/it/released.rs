@@ -10,7 +10,7 @@ use node_hook::{Mode, Outcome};
 use crate::common::{Node, boundary, written};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_on_epoch_boundary_writes_the_files_of_version_1() {
+async fn hook_method_without_a_version_argument_writes_a_snapshot_of_format_version_1() {
     let old_node = Node::new();
     let old_hook = old_node.hook(Mode::Snapshot).hook;
     assert_eq!(

@@ -70,7 +70,7 @@ fn valid(present: &[ArtifactName], chosen: &[(bool, bool)]) -> Vec<ValidArtifact
 
 proptest! {
     #[test]
-    fn older_and_newer_partition_the_finished_artifacts_of_other_epochs(
+    fn cleanup_splits_finished_files_into_those_before_and_after_a_given_epoch(
         present in present(),
         epoch in epoch(),
     ) {
@@ -85,7 +85,7 @@ proptest! {
     }
 
     #[test]
-    fn startup_plan_removes_only_temporary_or_superseded_artifacts(
+    fn startup_cleanup_removes_only_temporary_or_superseded_files(
         present in present(),
         chosen in vec((any::<bool>(), any::<bool>()), 16),
         latest in option::of(0_u64..600),
@@ -125,7 +125,10 @@ proptest! {
     }
 
     #[test]
-    fn startup_plan_keeps_only_the_newest_valid_artifacts(present in present(), mode in mode()) {
+    fn startup_cleanup_keeps_only_the_newest_valid_checkpoint_and_snapshot(
+        present in present(),
+        mode in mode(),
+    ) {
         let chosen = [(true, false); 16];
         let valid = valid(&present, &chosen);
         let plan = at_start(&present, &valid, None, mode);

@@ -18,7 +18,7 @@ fn plant(node: &Node, epoch: u32, bytes: &[u8]) {
 }
 
 #[tokio::test]
-async fn rollback_leaves_no_later_file_when_write_snapshot_returns() {
+async fn hook_removes_snapshots_of_future_epochs_after_a_database_rollback() {
     for mode in FILE_MODES {
         let node = Node::new();
         node.hook(Mode::Live).boundary(8).await;
@@ -46,7 +46,7 @@ async fn rollback_leaves_no_later_file_when_write_snapshot_returns() {
 }
 
 #[tokio::test]
-async fn rollback_leaves_an_unremovable_file_to_the_nodes_writer() {
+async fn write_snapshot_fails_if_it_cannot_remove_a_stale_snapshot_of_a_future_epoch() {
     let node = Node::new();
     plant(&node, 9, b"stale");
     let hook = hook(&node, Mode::Live, Recorder::failing(Step::Remove, 1));
@@ -54,7 +54,7 @@ async fn rollback_leaves_an_unremovable_file_to_the_nodes_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollback_omits_a_later_file_from_metrics_if_startup_is_slow() {
+async fn metrics_ignore_a_stale_snapshot_of_a_future_epoch_even_if_startup_is_slow() {
     let node = Node::new();
     plant(&node, 9, &counted(&node, 9));
     let (gate, keeper) = Gate::at(Step::ReadSnapshot);
@@ -71,7 +71,7 @@ async fn rollback_omits_a_later_file_from_metrics_if_startup_is_slow() {
 }
 
 #[tokio::test]
-async fn rollback_keeps_older_snapshots_until_the_database_catches_up() {
+async fn startup_keeps_older_snapshots_until_a_rolled_back_database_reaches_a_newer_one() {
     let node = Node::new();
     for epoch in [6, 7, 9] {
         plant(&node, epoch, &counted(&node, epoch));

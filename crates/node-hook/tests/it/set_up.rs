@@ -8,7 +8,7 @@ use crate::common::{Node, artifact_names, boundary};
 const MODES: [Mode; 3] = [Mode::Live, Mode::Checkpoint, Mode::Snapshot];
 
 #[tokio::test]
-async fn handle_boundary_succeeds_in_every_mode() {
+async fn hook_handles_an_epoch_boundary_successfully_in_every_mode() {
     for mode in MODES {
         let node = Node::new();
         let settings = SnapshotHookConfig::new(mode).for_node(true, 1000);
@@ -22,7 +22,7 @@ async fn handle_boundary_succeeds_in_every_mode() {
 }
 
 #[tokio::test]
-async fn handle_boundary_returns_an_error_for_a_failure_or_skip_in_every_mode() {
+async fn hook_returns_an_error_for_a_failed_or_skipped_epoch_boundary_in_every_mode() {
     let node = Node::new();
     let (store, _hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Fail);

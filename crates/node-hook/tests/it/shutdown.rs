@@ -137,7 +137,7 @@ fn shutdown_cancels_the_content_digest() {
 }
 
 #[test]
-fn dropping_the_hook_frees_the_registry_for_the_next_hook() {
+fn dropping_the_hook_unregisters_its_metrics_so_that_a_new_hook_can_register_them() {
     let (node, _runtime, hook, keeper) = writing();
     let crate::common::Hook { hook, registry } = hook;
     // Its job still runs, and sets its own metrics.
@@ -171,7 +171,7 @@ fn dropping_the_hook_frees_the_registry_for_the_next_hook() {
 }
 
 #[test]
-fn dropping_the_hook_before_its_job_starts_keeps_the_checkpoint() {
+fn dropping_the_hook_before_it_starts_writing_the_snapshot_keeps_the_checkpoint() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     let runtime = runtime();
@@ -183,7 +183,7 @@ fn dropping_the_hook_before_its_job_starts_keeps_the_checkpoint() {
 }
 
 #[tokio::test]
-async fn shutdown_releases_the_database_and_fails_later_boundaries() {
+async fn hook_no_longer_holds_or_uses_the_database_after_shutdown() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let node = Node::new();
         let hook = node.hook(mode);
@@ -201,7 +201,7 @@ async fn shutdown_releases_the_database_and_fails_later_boundaries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shutdown_waits_for_the_checkpoint_of_a_cancelled_boundary() {
+async fn shutdown_waits_for_checkpoint_creation_even_if_its_caller_was_cancelled() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     store.on_checkpoint(Act::Hang);
@@ -233,7 +233,7 @@ fn runtime_shutdown_cancels_the_content_digest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shutdown_waits_until_the_content_digest_has_closed_its_checkpoint() {
+async fn shutdown_waits_until_the_content_digest_job_has_closed_the_checkpoint() {
     let node = Node::new();
     let pools = node.db.cf_handle("storage_pool_info").expect("opened");
     node.db
@@ -310,7 +310,7 @@ async fn stop_before_step(node: &Node, mode: Mode, number: usize, at_stop: Handl
 }
 
 #[test]
-fn shutdown_at_any_step_logs_no_error_and_no_fallback() {
+fn hook_shutdown_at_any_step_logs_neither_an_error_nor_that_the_node_takes_over() {
     let node = Node::new();
     // The scan for the list of invalid blobs notices a shutdown only at a row.
     let aggregate = node.db.cf_handle("aggregate_blob_info").expect("opened");
@@ -341,7 +341,7 @@ fn shutdown_at_any_step_logs_no_error_and_no_fallback() {
 }
 
 #[test]
-fn shutdown_after_a_failure_still_logs_the_fallback() {
+fn hook_logs_that_the_node_takes_over_a_failed_snapshot_even_if_shutdown_follows() {
     let node = Node::new();
     let hook = in_front::hook(
         &node,

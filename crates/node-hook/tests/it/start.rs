@@ -33,7 +33,7 @@ const NOT_OURS: [&str; 16] = [
 ];
 
 #[tokio::test]
-async fn startup_keeps_only_the_newest_artifacts_and_unrelated_files() {
+async fn startup_removes_old_checkpoints_and_snapshots_but_not_unrelated_files() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let node = Node::new();
         assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
@@ -181,7 +181,7 @@ async fn startup_removes_a_checkpoint_older_than_the_snapshot() {
 }
 
 #[tokio::test]
-async fn startup_accepts_boundaries_that_are_one_event_apart() {
+async fn startup_accepts_a_checkpoint_taken_one_event_after_the_previous_snapshot() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
     let hook = node.hook(Mode::Checkpoint);
@@ -276,7 +276,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn startup_reports_and_ignores_an_invalid_artifact_of_a_later_epoch() {
+async fn startup_does_not_prefer_an_invalid_file_of_a_future_epoch_to_a_valid_one() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let impostor = match mode {
             Mode::Checkpoint => "checkpoint_epoch_4294967295",
@@ -437,7 +437,7 @@ async fn boundary_does_not_wait_for_startup_cleanup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_overtaken_by_the_next_boundary_counts_as_a_failure() {
+async fn snapshot_still_unwritten_at_the_next_epoch_boundary_counts_as_a_failure() {
     for (mode, failures) in [(Mode::Checkpoint, 0.0), (Mode::Snapshot, 1.0)] {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadDirectory);
@@ -457,7 +457,7 @@ async fn snapshot_overtaken_by_the_next_boundary_counts_as_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boundary_does_not_wait_for_a_resumed_snapshot() {
+async fn epoch_boundary_does_not_wait_for_startup_to_finish_an_interrupted_snapshot() {
     let node = Node::new();
     assert_eq!(
         node.hook(Mode::Checkpoint).boundary(7).await,
@@ -488,7 +488,7 @@ async fn boundary_does_not_wait_for_a_resumed_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replay_succeeds_while_startup_resumes_the_same_snapshot() {
+async fn replayed_epoch_boundary_succeeds_while_startup_is_finishing_its_snapshot() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     for step in [
@@ -524,7 +524,7 @@ async fn replay_succeeds_while_startup_resumes_the_same_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn startup_removes_a_temporary_snapshot_during_a_checkpoint() {
+async fn startup_removes_a_temporary_snapshot_even_while_a_checkpoint_is_being_taken() {
     let node = Node::new();
     fs::create_dir(node.directory()).expect("made");
     fs::write(node.path("snapshot_epoch_7.bin.tmp"), "half").expect("written");
@@ -541,7 +541,7 @@ async fn startup_removes_a_temporary_snapshot_during_a_checkpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn startup_after_the_first_boundary_still_removes_leftovers() {
+async fn startup_cleanup_removes_temporary_files_even_if_an_epoch_boundary_ran_first() {
     let node = Node::new();
     fs::create_dir_all(node.path("checkpoint_epoch_7.tmp")).expect("made");
     fs::write(node.path("checkpoint_epoch_7.tmp/999999.sst"), "half").expect("written");

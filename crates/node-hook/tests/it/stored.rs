@@ -20,7 +20,7 @@ fn boundary() -> EpochBoundary {
 }
 
 #[tokio::test]
-async fn artifacts_of_released_hooks_are_kept_and_exported() {
+async fn hook_reuses_checkpoints_and_snapshots_written_by_earlier_released_versions() {
     let root = test_support::golden::path("stored");
     // No directory of the hook was recorded for release 0.4.0.
     for commit in names(&root).into_iter().filter(|name| name != "2cb26754") {

@@ -29,7 +29,7 @@ async fn hook_with_late_worker(node: &Node) -> (Hook, GateKeeper) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_worker_makes_later_boundaries_fall_back_at_once() {
+async fn later_epoch_boundaries_fail_immediately_while_a_snapshot_thread_is_stuck() {
     let node = Node::new();
     let store = node.store();
     let (gate, keeper) = Gate::at(Step::SyncSnapshot);
@@ -62,7 +62,7 @@ async fn stuck_worker_makes_later_boundaries_fall_back_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_worker_delays_the_boundary_that_cancels_it_by_less_than_a_second() {
+async fn stuck_snapshot_thread_delays_the_next_epoch_boundary_by_less_than_a_second() {
     let node = Node::new();
     let (hook, keeper) = hook_with_late_worker(&node).await;
 
@@ -78,7 +78,7 @@ async fn stuck_worker_delays_the_boundary_that_cancels_it_by_less_than_a_second(
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_worker_is_not_reported_if_it_ends_soon_or_was_not_cancelled() {
+async fn slow_snapshot_thread_is_not_an_error_unless_it_runs_on_long_after_cancellation() {
     // Repeating the boundary of epoch 7 does not cancel its worker.
     for (epoch, delay) in [
         (8, Duration::from_millis(500)),
@@ -102,7 +102,7 @@ async fn stuck_worker_is_not_reported_if_it_ends_soon_or_was_not_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_worker_gets_only_one_successor_if_the_node_waits_in_a_task() {
+async fn hook_holds_at_most_two_database_read_views_while_a_snapshot_thread_is_stuck() {
     let node = Node::new();
     let (hook, keeper) = hook_with_late_worker(&node).await;
     assert_eq!(hook.capture(boundary(8)).await, Outcome::Taken);
@@ -126,7 +126,7 @@ async fn stuck_worker_gets_only_one_successor_if_the_node_waits_in_a_task() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stuck_worker_is_not_counted_as_a_failure_during_a_shutdown() {
+async fn stuck_snapshot_thread_is_not_counted_as_a_failure_during_shutdown() {
     let node = Node::new();
     let (hook, keeper) = hook_with_late_worker(&node).await;
 

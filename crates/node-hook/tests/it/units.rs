@@ -26,7 +26,7 @@ fn assert_seconds(hook: &Hook, name: &str, more_than: f64, test_start: Instant) 
 }
 
 #[tokio::test]
-async fn metrics_of_a_boundary_are_in_seconds() {
+async fn duration_metrics_of_an_epoch_boundary_are_in_seconds() {
     let node = Node::new();
     let times = Arc::new(Mutex::new(BTreeMap::new()));
     let recorded = Arc::clone(&times);
@@ -52,7 +52,7 @@ async fn metrics_of_a_boundary_are_in_seconds() {
 }
 
 #[tokio::test]
-async fn metrics_of_write_snapshot_are_in_seconds() {
+async fn duration_metrics_of_writing_a_snapshot_in_live_mode_are_in_seconds() {
     let node = Node::new();
     let hook = in_front::hook(&node, Mode::Live, Recorder::new());
 

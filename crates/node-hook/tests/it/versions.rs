@@ -61,7 +61,7 @@ fn content_digest(hook: &Hook) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn version_2_has_the_marks_of_the_boundary_and_no_list() {
+async fn format_version_2_stores_invalid_blobs_in_the_snapshot_instead_of_a_second_file() {
     for mode in FILE_MODES {
         for framing in [Framing::Sealed, Framing::Counted] {
             let (node, marks) = node();
@@ -87,7 +87,7 @@ async fn version_2_has_the_marks_of_the_boundary_and_no_list() {
 }
 
 #[tokio::test]
-async fn version_1_is_recorded_in_every_mode_and_has_no_marks_metric() {
+async fn hook_exports_no_count_of_invalid_blobs_when_it_writes_format_version_1() {
     for mode in MODES {
         let (node, _) = node();
         let hook = node.hook(mode);
@@ -98,7 +98,7 @@ async fn version_1_is_recorded_in_every_mode_and_has_no_marks_metric() {
 }
 
 #[tokio::test]
-async fn version_decides_the_content_digest_in_every_mode() {
+async fn content_digest_depends_on_the_format_version_but_not_on_the_hooks_mode() {
     let mut digests = Vec::new();
     for version in [V1, V2] {
         for mode in MODES {
@@ -116,7 +116,7 @@ async fn version_decides_the_content_digest_in_every_mode() {
 }
 
 #[tokio::test]
-async fn version_of_an_existing_artifact_survives_restart_and_replay() {
+async fn snapshot_or_checkpoint_keeps_its_format_version_when_its_boundary_is_replayed() {
     for mode in MODES {
         for (first, again) in [(V1, V2), (V2, V2), (V2, V1)] {
             let (node, _) = node();
@@ -141,7 +141,7 @@ async fn version_of_an_existing_artifact_survives_restart_and_replay() {
 }
 
 #[tokio::test]
-async fn version_of_a_leftover_checkpoint_decides_its_snapshot() {
+async fn snapshot_from_a_leftover_checkpoint_gets_that_checkpoints_format_version() {
     for (recorded, other) in [(V1, V2), (V2, V1)] {
         for is_replayed in [false, true] {
             let (node, marks) = node();
@@ -168,7 +168,7 @@ async fn version_of_a_leftover_checkpoint_decides_its_snapshot() {
 }
 
 #[tokio::test]
-async fn version_switch_replaces_older_artifacts_in_both_directions() {
+async fn hook_removes_the_previous_epochs_files_after_a_format_upgrade_or_downgrade() {
     for mode in MODES {
         let (node, _) = node();
         let hook = node.hook(mode);
@@ -182,7 +182,7 @@ async fn version_switch_replaces_older_artifacts_in_both_directions() {
 }
 
 #[tokio::test]
-async fn version_2_is_attested_as_version_2() {
+async fn attestation_states_format_version_2_for_a_snapshot_of_that_version() {
     for mode in FILE_MODES {
         let (node, _) = node();
         let attestation = node.path("snapshot_epoch_7.attestation.json");
@@ -209,7 +209,7 @@ async fn version_2_is_attested_as_version_2() {
 }
 
 #[tokio::test]
-async fn version_2_with_a_truncated_mark_is_replaced() {
+async fn hook_replaces_a_truncated_snapshot_of_format_version_2() {
     for mode in FILE_MODES {
         let (node, marks) = node();
         assert_eq!(
@@ -225,7 +225,7 @@ async fn version_2_with_a_truncated_mark_is_replaced() {
 }
 
 #[tokio::test]
-async fn version_2_fails_on_an_unreadable_aggregate_row() {
+async fn snapshot_of_format_version_2_fails_on_a_corrupt_aggregate_blob_info_row() {
     for mode in FILE_MODES {
         let (node, _) = node();
         let blobs = node.db.cf_handle("aggregate_blob_info").expect("open");
@@ -239,7 +239,7 @@ async fn version_2_fails_on_an_unreadable_aggregate_row() {
 
 /// A view and a checkpoint are read by different code, and each must know every section.
 #[tokio::test(flavor = "multi_thread")]
-async fn versions_reproduce_their_golden_vectors_in_both_file_modes() {
+async fn hook_reproduces_a_reference_file_of_every_format_version() {
     let vectors = test_support::golden::path("");
     for &version in FormatVersion::ALL {
         for mode in FILE_MODES {
@@ -271,7 +271,7 @@ async fn versions_reproduce_their_golden_vectors_in_both_file_modes() {
 
 /// A later version may need a value that this method cannot pass. No mode may then accept it.
 #[tokio::test]
-async fn versions_are_accepted_by_all_modes_or_by_none() {
+async fn hook_accepts_a_format_version_in_all_modes_or_in_none() {
     for &version in FormatVersion::ALL {
         let mut has_failed = Vec::new();
         for mode in MODES {

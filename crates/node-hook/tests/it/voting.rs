@@ -31,7 +31,7 @@ async fn file(hook: &Hook, epoch: u32) -> Result<DurableSnapshot, SnapshotFileEr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_file_waits_until_the_name_is_synced() {
+async fn hook_returns_a_snapshot_to_the_node_only_after_syncing_its_directory() {
     for mode in FILE_MODES {
         let node = Node::new();
         let expected = node.snapshot_now(&boundary(7));
@@ -58,7 +58,7 @@ async fn snapshot_file_waits_until_the_name_is_synced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_file_does_not_wait_for_the_list_or_derived_values() {
+async fn hook_returns_its_snapshot_without_waiting_for_digests_or_the_invalid_blob_list() {
     for mode in FILE_MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -82,7 +82,7 @@ async fn snapshot_file_does_not_wait_for_the_list_or_derived_values() {
 }
 
 #[tokio::test]
-async fn snapshot_file_returns_the_cause_of_a_failure() {
+async fn asking_the_hook_for_a_snapshot_that_failed_returns_the_cause() {
     for mode in FILE_MODES {
         let node = Node::new();
         let hook = node.hook_with_probe(mode, Recorder::failing(Step::RenameSnapshot, 1));
@@ -124,7 +124,7 @@ async fn snapshot_file_returns_the_cause_of_a_failure() {
 }
 
 #[tokio::test]
-async fn snapshot_file_explains_why_no_file_is_written() {
+async fn asking_the_hook_for_a_snapshot_that_it_never_took_returns_the_reason() {
     let node = Node::new();
     assert_eq!(
         file(&node.hook(Mode::Checkpoint), 7).await,
@@ -149,7 +149,7 @@ async fn snapshot_file_explains_why_no_file_is_written() {
 }
 
 #[tokio::test]
-async fn snapshot_file_is_resumed_after_a_crash_with_its_version() {
+async fn restarted_hook_finishes_an_interrupted_snapshot_in_its_original_format_version() {
     let node = Node::new();
     let crashing = node.hook_with_probe(Mode::Snapshot, Recorder::failing(Step::RenameSnapshot, 1));
     assert_eq!(crashing.boundary_versioned(7, V2).await, Outcome::Taken);
@@ -177,7 +177,7 @@ async fn snapshot_file_is_resumed_after_a_crash_with_its_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_file_ends_at_shutdown() {
+async fn waiting_for_a_snapshot_ends_with_an_error_when_the_hook_shuts_down() {
     for mode in FILE_MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::AppendSnapshot);
@@ -199,7 +199,7 @@ async fn snapshot_file_ends_at_shutdown() {
 }
 
 #[tokio::test]
-async fn snapshot_file_is_never_sealed_for_a_voting_node() {
+async fn hook_never_returns_a_sealed_snapshot_to_a_node_that_votes_on_chain() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Live).boundary(7).await, Outcome::Taken);
     let (registry, config) = (
@@ -219,7 +219,7 @@ async fn snapshot_file_is_never_sealed_for_a_voting_node() {
 }
 
 #[test]
-fn voting_with_a_wrong_setting_is_reported_at_startup() {
+fn hook_logs_an_error_at_startup_if_a_setting_prevents_the_node_from_voting() {
     let node = Node::new();
     for (section, enabled, fix) in [
         ("{}", true, None),
@@ -253,7 +253,7 @@ fn voting_with_a_wrong_setting_is_reported_at_startup() {
 }
 
 #[test]
-fn hook_section_rejects_the_keys_of_the_nodes_section() {
+fn hook_config_rejects_keys_that_belong_to_the_nodes_own_snapshot_config() {
     for key in ["enabled", "certify"] {
         let error = serde_yaml_ng::from_str::<SnapshotHookConfig>(&format!("{key}: true"));
         let error = error.expect_err("an unknown key").to_string();
@@ -288,7 +288,7 @@ fn counted_with_blob_ids() -> BlobInfoSnapshotConfig {
 }
 
 #[tokio::test]
-async fn metrics_that_the_node_registered_are_left_unchanged() {
+async fn hook_does_not_change_metrics_that_the_node_has_already_registered() {
     let all = [&FILE_METRICS[..], &ENCODE_METRICS].concat();
     for taken in all.chunks(1).chain([&all[..]]) {
         let (node, registry) = (Node::new(), Registry::new());
@@ -330,7 +330,7 @@ async fn metrics_that_the_node_registered_are_left_unchanged() {
 }
 
 #[test]
-fn encoding_metrics_are_not_registered_if_the_node_encodes() {
+fn hook_registers_no_erasure_coding_metrics_if_the_node_encodes_snapshots_itself() {
     let (node, registry) = (Node::new(), Registry::new());
     let config = counted_with_blob_ids();
     let builder = SnapshotHook::builder(config, node.storage(), &registry, node.store());
@@ -345,7 +345,7 @@ fn encoding_metrics_are_not_registered_if_the_node_encodes() {
 }
 
 #[tokio::test]
-async fn node_that_encodes_refuses_a_sealed_file() {
+async fn hook_returns_no_sealed_snapshot_to_a_node_that_erasure_codes_the_file_itself() {
     let node = Node::new();
     let registry = Registry::new();
     let builder =

@@ -112,7 +112,7 @@ async fn temporary_files_of_hook_and_node_writer_do_not_collide() {
 }
 
 #[tokio::test]
-async fn node_writer_that_wins_the_race_keeps_its_file_and_is_reported_once() {
+async fn hook_keeps_the_nodes_snapshot_if_both_write_one_and_the_node_finishes_first() {
     for mode in MODES {
         let node = Node::new();
         let files: Vec<_> = (0..10).map(|epoch| counted(&node, epoch)).collect();
@@ -136,7 +136,7 @@ async fn node_writer_that_wins_the_race_keeps_its_file_and_is_reported_once() {
 }
 
 #[tokio::test]
-async fn node_writer_is_reported_if_it_runs_before_or_after_the_boundary() {
+async fn hook_reports_a_failure_if_the_node_also_writes_the_snapshot_earlier_or_later() {
     for mode in MODES {
         let node = Node::new();
         let expected = counted(&node, 7);
@@ -164,7 +164,7 @@ async fn node_writer_is_reported_if_it_runs_before_or_after_the_boundary() {
 }
 
 #[tokio::test]
-async fn node_writer_that_replaces_the_hooks_file_is_reported_once() {
+async fn hook_reports_only_one_failure_if_the_node_keeps_overwriting_its_snapshots() {
     for mode in MODES {
         let node = Node::new();
         let files: Vec<_> = (0..10).map(|epoch| counted(&node, epoch)).collect();
@@ -189,7 +189,7 @@ async fn node_writer_that_replaces_the_hooks_file_is_reported_once() {
 }
 
 #[tokio::test]
-async fn node_writer_and_hook_write_the_same_counted_file() {
+async fn hook_and_node_write_identical_snapshots_in_the_counted_framing() {
     for mode in MODES {
         let node = Node::new();
         let config = BlobInfoSnapshotConfig {
@@ -207,7 +207,7 @@ async fn node_writer_and_hook_write_the_same_counted_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_startup_keeps_the_nodes_temporary_file_after_a_capture() {
+async fn delayed_startup_cleanup_keeps_the_temporary_snapshot_that_the_node_is_writing() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         for capture_fails in [false, true] {
             let node = Node::new();

@@ -138,7 +138,7 @@ pub(crate) fn changes_nothing(operand: BlobInfoOperand) {
 }
 
 #[test]
-fn aggregate_registration_creates_v1_row() {
+fn registering_the_first_object_of_a_blob_creates_a_v1_aggregate_row() {
     let none = ValidBlobInfoV1::default();
     let deletable = with!(
         none,
@@ -153,7 +153,7 @@ fn aggregate_registration_creates_v1_row() {
 }
 
 #[test]
-fn aggregate_mark_operands_create_v1_row() {
+fn marking_an_unknown_blob_invalid_or_its_metadata_stored_creates_a_v1_aggregate_row() {
     for stored in [false, true] {
         let expected = with!(ValidBlobInfoV1::default(), is_metadata_stored = stored);
         let mark = BlobInfoOperand::MarkMetadataStored(stored);
@@ -163,7 +163,7 @@ fn aggregate_mark_operands_create_v1_row() {
 }
 
 #[test]
-fn aggregate_rejects_change_or_expiry_of_missing_row() {
+fn aggregate_merge_operator_rejects_status_change_or_expiry_of_an_unregistered_blob() {
     let no_blob = |operand| refused(ApplyError::NoBlob { operand });
     for deletable in [DELETABLE, PERMANENT] {
         for change_type in LATER_CHANGES {
@@ -180,7 +180,7 @@ fn aggregate_rejects_change_or_expiry_of_missing_row() {
 }
 
 #[test]
-fn aggregate_metadata_operand_sets_only_its_flag() {
+fn marking_metadata_as_stored_changes_no_other_field_of_the_aggregate_row() {
     on_both(BlobInfoOperand::MarkMetadataStored(false), |row| {
         row.is_metadata_stored = false;
     });
@@ -188,7 +188,7 @@ fn aggregate_metadata_operand_sets_only_its_flag() {
 }
 
 #[test]
-fn aggregate_invalid_row_keeps_version_and_ignores_later_operands() {
+fn aggregate_row_of_an_invalid_blob_ignores_later_merge_operands() {
     let (one, two) = rows();
     for (row, invalid) in [v1(one), v2(two)].into_iter().zip(invalid_rows()) {
         assert_eq!(merge(Some(row), &[mark_invalid(5, 1)]), Ok(invalid));
@@ -208,7 +208,7 @@ fn aggregate_invalid_row_keeps_version_and_ignores_later_operands() {
 }
 
 #[test]
-fn aggregate_rejects_count_overflow() {
+fn aggregate_merge_operator_rejects_a_registration_that_overflows_the_object_count() {
     let none = ValidBlobInfoV1::default();
     let deletable = with!(none, count_deletable_total = u32::MAX);
     let permanent = with!(none, permanent_total = permanent(u32::MAX, 9, 1));
@@ -223,7 +223,7 @@ fn aggregate_rejects_count_overflow() {
 }
 
 #[test]
-fn aggregate_rejects_malformed_row_or_operand() {
+fn aggregate_merge_operator_rejects_a_malformed_row_or_operand() {
     let mark = BlobInfoOperand::MarkMetadataStored(true).encode();
     let value = v1(rows().0).encode();
     assert_eq!(

@@ -12,7 +12,7 @@ use crate::aggregate::{
 use crate::common::with;
 
 #[test]
-fn deletable_registration_raises_total_and_latest_end_epoch() {
+fn registering_a_deletable_object_raises_the_blobs_object_count_and_latest_end_epoch() {
     on_both(change(ChangeType::Register, DELETABLE, 13, 9), |row| {
         row.count_deletable_total = 4;
         row.latest_seen_deletable_registered_end_epoch = Some(Epoch(13));
@@ -23,7 +23,7 @@ fn deletable_registration_raises_total_and_latest_end_epoch() {
 }
 
 #[test]
-fn deletable_certification_raises_count_and_latest_end_epoch() {
+fn certifying_a_deletable_object_raises_the_blobs_certified_count_and_end_epoch() {
     on_both(change(ChangeType::Certify, DELETABLE, 12, 9), |row| {
         row.count_deletable_certified = 3;
         row.latest_seen_deletable_certified_end_epoch = Some(Epoch(12));
@@ -34,7 +34,7 @@ fn deletable_certification_raises_count_and_latest_end_epoch() {
 }
 
 #[test]
-fn deletable_certification_needs_an_uncertified_object() {
+fn aggregate_row_ignores_a_certification_if_all_deletable_objects_are_certified() {
     let certify = change(ChangeType::Certify, DELETABLE, 99, 9);
     let (mut one, mut two) = rows();
     one.initial_certified_epoch = Some(Epoch(8));
@@ -49,7 +49,7 @@ fn deletable_certification_needs_an_uncertified_object() {
 }
 
 #[test]
-fn deletable_extension_only_raises_end_epochs() {
+fn extending_a_deletable_object_raises_but_never_lowers_the_blobs_end_epochs() {
     let later = change(ChangeType::Extend, DELETABLE, 13, 9);
     let extend = |row: &mut ValidBlobInfoV1| {
         row.latest_seen_deletable_registered_end_epoch = Some(Epoch(13));
@@ -66,7 +66,7 @@ fn deletable_extension_only_raises_end_epochs() {
 }
 
 #[test]
-fn deletable_deletion_or_expiry_decrements_counts() {
+fn deletion_or_expiry_of_a_deletable_object_decrements_the_blobs_object_counts() {
     for (was_certified, certified) in [(false, 2), (true, 1)] {
         for operand in [
             change(ChangeType::Delete { was_certified }, DELETABLE, 9, 9),
@@ -81,7 +81,7 @@ fn deletable_deletion_or_expiry_decrements_counts() {
 }
 
 #[test]
-fn deletable_expiry_clears_end_epoch_when_count_reaches_0() {
+fn expiry_of_the_last_deletable_object_clears_the_end_epoch_in_the_aggregate_row() {
     let none = ValidBlobInfoV1::default();
     let one_left = with!(
         none,
@@ -101,7 +101,7 @@ fn deletable_expiry_clears_end_epoch_when_count_reaches_0() {
 }
 
 #[test]
-fn deletion_or_expiry_does_not_decrement_count_below_0() {
+fn deletion_or_expiry_never_lowers_a_blobs_object_count_below_zero() {
     let stored = with!(ValidBlobInfoV1::default(), is_metadata_stored = true);
     for was_certified in [false, true] {
         for operand in [
@@ -123,7 +123,7 @@ fn deletion_or_expiry_does_not_decrement_count_below_0() {
 }
 
 #[test]
-fn permanent_registration_raises_total_and_keeps_latest_end_epoch() {
+fn aggregate_row_tracks_count_and_latest_end_epoch_of_registered_permanent_objects() {
     for (end_epoch, expected) in [
         (21, permanent(3, 21, 9)),
         (20, permanent(3, 20, 1)),
@@ -135,7 +135,7 @@ fn permanent_registration_raises_total_and_keeps_latest_end_epoch() {
 }
 
 #[test]
-fn permanent_certification_raises_count_and_keeps_latest_end_epoch() {
+fn aggregate_row_tracks_count_and_latest_end_epoch_of_certified_permanent_objects() {
     for (end_epoch, expected) in [
         (20, permanent(2, 20, 9)),
         (15, permanent(2, 15, 2)),
@@ -147,7 +147,7 @@ fn permanent_certification_raises_count_and_keeps_latest_end_epoch() {
 }
 
 #[test]
-fn permanent_certification_is_ignored_without_matching_registration() {
+fn aggregate_row_ignores_the_certification_of_an_unregistered_permanent_object() {
     changes_nothing(change(ChangeType::Certify, PERMANENT, 21, 9));
 
     let certify = change(ChangeType::Certify, PERMANENT, 6, 9);
@@ -164,7 +164,7 @@ fn permanent_certification_is_ignored_without_matching_registration() {
 }
 
 #[test]
-fn permanent_extension_applies_only_later_end_epoch() {
+fn extending_a_permanent_object_raises_but_never_lowers_the_blobs_end_epochs() {
     let both = change(ChangeType::Extend, PERMANENT, 21, 9);
     on_both(both, |row| {
         row.permanent_total = permanent(2, 21, 9);
@@ -180,7 +180,7 @@ fn permanent_extension_applies_only_later_end_epoch() {
 }
 
 #[test]
-fn permanent_expiry_decrements_counts() {
+fn expiry_of_a_permanent_object_decrements_the_blobs_object_counts() {
     for (was_certified, certified) in [(false, permanent(1, 15, 2)), (true, None)] {
         on_both(permanent_expired(was_certified), |row| {
             row.permanent_total = permanent(1, 20, 1);
@@ -190,7 +190,7 @@ fn permanent_expiry_decrements_counts() {
 }
 
 #[test]
-fn permanent_objects_cannot_be_deleted() {
+fn aggregate_row_ignores_the_deletion_of_a_permanent_object() {
     for was_certified in [false, true] {
         let delete = ChangeType::Delete { was_certified };
         changes_nothing(change(delete, PERMANENT, 9, 9));

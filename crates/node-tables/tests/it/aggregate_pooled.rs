@@ -42,7 +42,7 @@ fn row() -> ValidBlobInfoV2 {
 }
 
 #[test]
-fn pooled_operand_creates_v2_row_only_on_registration() {
+fn event_of_a_pooled_blob_creates_an_aggregate_row_only_if_it_is_a_registration() {
     let expected = with!(ValidBlobInfoV2::default(), count_pooled_refs_total = 1);
     let register = pooled(ChangeType::Register, 5);
     assert_eq!(merge(None, &[register]), Ok(v2(expected)));
@@ -60,7 +60,7 @@ fn pooled_operand_creates_v2_row_only_on_registration() {
 }
 
 #[test]
-fn pooled_operands_update_counts_of_v2_row() {
+fn events_of_a_pooled_blob_update_the_object_counts_in_its_aggregate_row() {
     let delete = |was_certified| pooled(ChangeType::Delete { was_certified }, 5);
     let certified_left = with!(row(), count_pooled_refs_total = 1);
     let uncertified_left = with!(
@@ -89,7 +89,7 @@ fn pooled_operands_update_counts_of_v2_row() {
 }
 
 #[test]
-fn pooled_operands_do_not_move_counts_out_of_range() {
+fn counts_of_pooled_objects_never_fall_below_zero_or_rise_above_the_number_registered() {
     let certify = pooled(ChangeType::Certify, 1);
     for certified in [2, 3] {
         let row = v2(with!(row(), count_pooled_refs_certified = certified));
@@ -112,7 +112,7 @@ fn pooled_operands_do_not_move_counts_out_of_range() {
 }
 
 #[test]
-fn pooled_operands_convert_v1_row_to_v2() {
+fn aggregate_row_is_converted_from_v1_to_v2_by_any_event_of_a_pooled_blob() {
     let (row, v2_row) = rows();
     let converted = with!(
         v2_row,
@@ -138,7 +138,7 @@ fn pooled_operands_convert_v1_row_to_v2() {
 }
 
 #[test]
-fn pooled_counts_must_not_overflow() {
+fn registering_a_pooled_object_fails_if_the_blobs_object_count_would_overflow() {
     let field = "count_pooled_refs_total";
     let full = with!(row(), count_pooled_refs_total = u32::MAX);
     let merged = merge(Some(v2(full)), &[pooled(ChangeType::Register, 5)]);
@@ -154,7 +154,7 @@ fn certified_since(row: ValidBlobInfoV2, operands: &[BlobInfoOperand]) -> Option
 }
 
 #[test]
-fn initial_certified_epoch_is_start_of_continuous_certification() {
+fn aggregate_row_records_since_which_epoch_its_blob_has_been_certified_without_a_gap() {
     let none = ValidBlobInfoV2::default();
     let before = with!(
         none,
@@ -191,7 +191,7 @@ fn initial_certified_epoch_is_start_of_continuous_certification() {
 }
 
 #[test]
-fn initial_certified_epoch_restarts_in_v1_after_deletable_objects_end() {
+fn recertifying_an_expired_deletable_blob_resets_initial_certified_epoch_in_a_v1_row() {
     for (latest, since) in [(6, 3), (5, 5)] {
         let row = ValidBlobInfoV1 {
             count_deletable_total: 2,
@@ -213,7 +213,7 @@ fn initial_certified_epoch_restarts_in_v1_after_deletable_objects_end() {
 }
 
 #[test]
-fn initial_certified_epoch_is_cleared_with_last_certified_object() {
+fn removing_a_blobs_last_certified_object_clears_its_initial_certified_epoch() {
     let full = with!(
         row(),
         count_deletable_total = 1,

@@ -31,7 +31,7 @@ fn merge(
 }
 
 #[test]
-fn cursor_advances_by_sum_of_increments() {
+fn event_cursor_advances_by_the_sum_of_the_increments_in_its_merge_operands() {
     assert_eq!(merge(None, &[step(1, 5)]), Ok(at(1, 5)));
     let steps = [step(2, 1), step(3, 10)];
     assert_eq!(merge(Some(at(1, 5)), &steps), Ok(at(3, 16)));
@@ -39,7 +39,7 @@ fn cursor_advances_by_sum_of_increments() {
 }
 
 #[test]
-fn cursor_rejects_index_overflow() {
+fn advancing_the_event_cursor_fails_if_the_event_index_would_overflow() {
     let (last, step) = (at(1, u64::MAX), step(1, 1));
     assert_eq!(merge(Some(at(1, u64::MAX - 1)), &[step]), Ok(last));
     let field = "next_event_index";
@@ -50,7 +50,7 @@ fn cursor_rejects_index_overflow() {
 }
 
 #[test]
-fn cursor_rejects_malformed_row_or_operand() {
+fn event_cursor_merge_operator_rejects_a_malformed_row_or_operand() {
     let good = step(1, 5).encode();
     let long = [&good[..], &[0]].concat();
     assert_eq!(
@@ -65,7 +65,7 @@ fn cursor_rejects_malformed_row_or_operand() {
 }
 
 #[test]
-fn cursor_encoding_matches_known_bytes() {
+fn event_cursor_row_encodes_to_known_bytes() {
     let expected = [
         &[0, 0x20],
         &[7; 32][..],

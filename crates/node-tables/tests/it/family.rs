@@ -42,13 +42,13 @@ fn column_family_has_same_name_as_its_snapshot_table() {
 }
 
 #[test]
-fn single_row_keys_match_known_bytes() {
+fn database_keys_of_event_cursor_and_latest_handled_event_index_match_known_bytes() {
     assert_eq!(EVENT_CURSOR_KEY, [0x63, 0x75, 0x72, 0x73, 0x6f, 0x72]);
     assert_eq!(LATEST_HANDLED_EVENT_INDEX_KEY, [0_u8; 0]);
 }
 
 #[test]
-fn key_text_prints_id_or_falls_back_to_hex() {
+fn database_key_is_printed_as_a_blob_id_or_object_id_or_else_as_hex() {
     let id = [7; 32];
     for (family, key, expected) in [
         (
@@ -78,7 +78,7 @@ fn key_text_prints_id_or_falls_back_to_hex() {
 }
 
 #[test]
-fn sections_have_documented_column_family_and_merge_operator() {
+fn column_families_of_snapshot_sections_are_documented_with_their_merge_operators() {
     let manual = include_str!("../../../../docs/tables.md");
     for family in AnyFamily::all() {
         let start = format!("| `{family}` |");

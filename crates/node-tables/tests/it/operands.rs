@@ -63,7 +63,7 @@ macro_rules! assert_bytes {
 }
 
 #[test]
-fn per_object_operands_match_known_bytes() {
+fn merge_operands_of_the_per_object_table_encode_to_known_bytes() {
     let info = change_info_bytes();
     let changes: [(ChangeType, &[u8]); 5] = [
         (ChangeType::Register, &[0]),
@@ -82,7 +82,7 @@ fn per_object_operands_match_known_bytes() {
 }
 
 #[test]
-fn pooled_operand_matches_known_bytes() {
+fn merge_operand_of_the_pooled_blob_table_encodes_to_known_bytes() {
     let info = pooled_info_bytes();
     let operand = PooledOperand::V1 {
         change_type: ChangeType::Certify,
@@ -92,7 +92,7 @@ fn pooled_operand_matches_known_bytes() {
 }
 
 #[test]
-fn storage_pool_operands_match_known_bytes() {
+fn merge_operands_of_the_storage_pool_table_encode_to_known_bytes() {
     let create = StoragePoolOperand::Create {
         start_epoch: Epoch(1),
         end_epoch: Epoch(256),
@@ -109,7 +109,7 @@ fn storage_pool_operands_match_known_bytes() {
 }
 
 #[test]
-fn aggregate_operands_match_known_bytes() {
+fn merge_operands_of_the_aggregate_table_encode_to_known_bytes() {
     let change = change_info_bytes();
     let pooled = pooled_info_bytes();
     let event_5 = EVENT_5.concat();
@@ -153,7 +153,7 @@ fn aggregate_operands_match_known_bytes() {
 }
 
 #[test]
-fn cursor_operand_matches_known_bytes() {
+fn merge_operand_of_the_event_cursor_encodes_to_known_bytes() {
     let operand = CursorOperand {
         event_id: event(5),
         increment: 258,
@@ -166,7 +166,7 @@ fn cursor_operand_matches_known_bytes() {
 }
 
 #[test]
-fn operand_decoding_rejects_non_canonical_bytes() {
+fn merge_operand_decoder_rejects_non_canonical_bytes() {
     let good = PerObjectOperand {
         change_type: DELETE_CERTIFIED,
         change_info: change_info(),
@@ -216,7 +216,7 @@ fn operand_decoding_rejects_non_canonical_bytes() {
 }
 
 #[test]
-fn apply_error_names_change_type() {
+fn error_for_changing_a_deleted_blob_object_names_the_attempted_operation() {
     for (change, name) in [
         (ChangeType::Register, "register"),
         (ChangeType::Certify, "certify"),
@@ -315,7 +315,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn operand_decoding_agrees_with_bcs(
+    fn merge_operand_decoder_agrees_with_the_bcs_crate_on_valid_and_corrupt_bytes(
         change_type in change_types(),
         change_info in change_infos(),
         pooled_info in pooled_infos(),

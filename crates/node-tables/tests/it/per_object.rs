@@ -52,7 +52,7 @@ fn merge(
 }
 
 #[test]
-fn per_object_registration_creates_row() {
+fn registering_a_blob_object_creates_its_row_in_the_per_object_table() {
     for deletable in [false, true] {
         let mut operand = operand(ChangeType::Register);
         operand.change_info.deletable = deletable;
@@ -70,7 +70,7 @@ fn per_object_registration_creates_row() {
 }
 
 #[test]
-fn per_object_rejects_change_before_registration() {
+fn merge_operator_rejects_any_update_of_an_unregistered_blob_object() {
     for change in LATER_CHANGES {
         let error = ApplyError::NotRegistered { change };
         assert_eq!(merge(None, &[operand(change)]), refused(error));
@@ -78,7 +78,7 @@ fn per_object_rejects_change_before_registration() {
 }
 
 #[test]
-fn per_object_change_sets_one_field_and_the_event() {
+fn certifying_extending_or_deleting_a_blob_object_sets_one_field_and_the_event_id() {
     for (row, change, expected) in [
         (
             registered(),
@@ -104,7 +104,7 @@ fn per_object_change_sets_one_field_and_the_event() {
 }
 
 #[test]
-fn per_object_extension_accepts_earlier_end_epoch() {
+fn extending_a_blob_object_sets_the_new_end_epoch_even_if_it_is_before_the_old_one() {
     let mut extend = operand(ChangeType::Extend);
     extend.change_info.end_epoch = Epoch(5);
     let row = merge(Some(certified()), &[extend]).expect("a certified object can be extended");
@@ -112,7 +112,7 @@ fn per_object_extension_accepts_earlier_end_epoch() {
 }
 
 #[test]
-fn per_object_rejects_invalid_state_transition() {
+fn merge_operator_rejects_an_invalid_state_transition_of_a_blob_object() {
     use ChangeType::{Certify, Extend, Register};
     let certified_epoch = Epoch(3);
     let mismatch = |expected, got| ApplyError::WasCertifiedMismatch { expected, got };
@@ -138,7 +138,7 @@ fn per_object_rejects_invalid_state_transition() {
 }
 
 #[test]
-fn per_object_rejects_change_after_deletion() {
+fn merge_operator_rejects_any_update_of_a_deleted_blob_object() {
     for row in [registered(), certified()] {
         let deleted = with!(row, deleted = true);
         for change in [ChangeType::Register].into_iter().chain(LATER_CHANGES) {
@@ -149,7 +149,7 @@ fn per_object_rejects_change_after_deletion() {
 }
 
 #[test]
-fn per_object_rejects_mismatched_blob_id_or_deletable_flag() {
+fn merge_operator_rejects_an_object_update_with_the_wrong_blob_id_or_deletable_flag() {
     let (expected, got) = (blob(1), blob(9));
     let other_blob = ApplyError::BlobIdMismatch { expected, got };
     let (expected, got) = (true, false);
@@ -166,7 +166,7 @@ fn per_object_rejects_mismatched_blob_id_or_deletable_flag() {
 }
 
 #[test]
-fn per_object_applies_entire_lifecycle_in_one_merge() {
+fn merge_operator_can_register_certify_extend_and_delete_a_blob_object_in_one_call() {
     use ChangeType::{Certify, Extend, Register};
     let life = [Register, Certify, Extend, DELETE_CERTIFIED].map(operand);
     let expected = with!(
@@ -181,7 +181,7 @@ fn per_object_applies_entire_lifecycle_in_one_merge() {
 }
 
 #[test]
-fn per_object_error_has_index_of_failed_operand() {
+fn merge_operator_error_includes_the_index_of_the_operand_that_failed() {
     let twice = [
         ChangeType::Register,
         ChangeType::Certify,
@@ -197,7 +197,7 @@ fn per_object_error_has_index_of_failed_operand() {
 }
 
 #[test]
-fn per_object_rejects_malformed_row_or_operand() {
+fn merge_operator_for_blob_objects_rejects_a_malformed_row_or_operand() {
     let register = operand(ChangeType::Register).encode();
     let cut = &register[..82];
     let error = too_short("status_event", 75, 8, 7);
@@ -223,7 +223,7 @@ fn per_object_rejects_malformed_row_or_operand() {
 }
 
 #[test]
-fn per_object_merge_without_operands_keeps_row_or_fails_if_missing() {
+fn merge_operator_given_no_operands_returns_the_existing_row_or_fails_without_one() {
     assert_eq!(merge(Some(certified()), &[]), Ok(certified()));
     assert_eq!(merge(None, &[]), Err(MergeError::Nothing));
 }

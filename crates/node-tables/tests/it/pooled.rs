@@ -53,7 +53,7 @@ fn merge(
 }
 
 #[test]
-fn pooled_registration_creates_row() {
+fn registering_a_pooled_blob_object_creates_its_row() {
     let expected = PerObjectPooledBlobInfoV1 {
         blob_id: blob(1),
         registered_epoch: Epoch(4),
@@ -65,7 +65,7 @@ fn pooled_registration_creates_row() {
 }
 
 #[test]
-fn pooled_merge_rejects_change_before_registration() {
+fn merge_operator_rejects_any_update_of_an_unregistered_pooled_object() {
     for change in LATER_CHANGES {
         let error = ApplyError::NotRegistered { change };
         assert_eq!(merge(None, &[operand(change)]), refused(error));
@@ -73,7 +73,7 @@ fn pooled_merge_rejects_change_before_registration() {
 }
 
 #[test]
-fn pooled_certification_keeps_pool_id() {
+fn certifying_a_pooled_blob_object_does_not_change_its_pool_id() {
     let expected = with!(
         registered(),
         certified_epoch = Some(Epoch(4)),
@@ -84,7 +84,7 @@ fn pooled_certification_keeps_pool_id() {
 }
 
 #[test]
-fn pooled_row_rejects_all_changes_except_first_certification() {
+fn merge_operator_rejects_any_update_of_a_pooled_object_but_its_first_certification() {
     for row in [registered(), certified()] {
         let merged = merge(Some(row), &[operand(ChangeType::Register)]);
         assert_eq!(merged, refused(ApplyError::AlreadyRegistered));
@@ -102,7 +102,7 @@ fn pooled_row_rejects_all_changes_except_first_certification() {
 }
 
 #[test]
-fn pooled_merge_rejects_mismatched_blob_id() {
+fn merge_operator_rejects_an_update_of_a_pooled_object_with_the_wrong_blob_id() {
     let (expected, got) = (blob(1), blob(9));
     let error = ApplyError::BlobIdMismatch { expected, got };
     let certify = operand_of(ChangeType::Certify, 9);
@@ -110,7 +110,7 @@ fn pooled_merge_rejects_mismatched_blob_id() {
 }
 
 #[test]
-fn pooled_merge_rejects_malformed_row_or_operand() {
+fn merge_operator_for_pooled_objects_rejects_a_malformed_row_or_operand() {
     let row = PerObjectPooledBlobInfo::V1(registered()).encode();
     let certify = operand(ChangeType::Certify).encode();
     let unknown = [&[127], &certify[1..]].concat();

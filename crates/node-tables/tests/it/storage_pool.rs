@@ -50,7 +50,7 @@ fn storage_pool_end_epoch_never_decreases() {
 }
 
 #[test]
-fn storage_pool_rejects_second_creation_or_extension_of_missing_pool() {
+fn merge_operator_refuses_to_create_an_existing_pool_or_to_extend_a_missing_one() {
     assert_eq!(merge(None, &[extend(12)]), refused(ApplyError::NoPool));
     let merged = merge(Some(pool(3, 9)), &[create(3, 9)]);
     assert_eq!(merged, refused(ApplyError::PoolExists));
@@ -58,7 +58,7 @@ fn storage_pool_rejects_second_creation_or_extension_of_missing_pool() {
 }
 
 #[test]
-fn storage_pool_rejects_malformed_row_or_operand() {
+fn merge_operator_for_storage_pools_rejects_a_malformed_row_or_operand() {
     assert_eq!(
         merge_bytes(FAMILY, None, [&[127, 0, 0, 0, 0][..]]),
         bad_operand(0, ValueError::UnknownVariant { got: 127 })

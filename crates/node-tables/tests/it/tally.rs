@@ -57,12 +57,12 @@ fn pooled(certified: Option<u32>) -> BlobObject {
 }
 
 #[test]
-fn tally_has_no_row_without_objects() {
+fn aggregate_row_is_not_rebuilt_for_a_blob_without_objects() {
     assert_eq!(tally(&[]).row(), Ok(None));
 }
 
 #[test]
-fn tally_counts_deletable_objects_and_keeps_latest_end_epochs() {
+fn rebuilt_aggregate_row_has_the_counts_and_latest_end_epochs_of_deletable_objects() {
     let expected = ValidBlobInfoV1 {
         count_deletable_total: 3,
         count_deletable_certified: 2,
@@ -83,7 +83,7 @@ fn tally_counts_deletable_objects_and_keeps_latest_end_epochs() {
 }
 
 #[test]
-fn tally_keeps_event_of_permanent_object_that_ends_last() {
+fn rebuilt_aggregate_row_has_the_event_id_of_the_permanent_object_that_expires_last() {
     let objects = [
         permanent(1, 1, Some(3), 9),
         permanent(2, 2, None, 12),
@@ -100,7 +100,7 @@ fn tally_keeps_event_of_permanent_object_that_ends_last() {
 }
 
 #[test]
-fn tally_breaks_ties_by_registration_epoch_then_object_id() {
+fn rebuilt_aggregate_row_breaks_end_epoch_ties_by_registration_epoch_then_object_id() {
     let mut objects = [
         permanent(5, 2, Some(4), 9),
         permanent(3, 3, Some(4), 9),
@@ -116,7 +116,7 @@ fn tally_breaks_ties_by_registration_epoch_then_object_id() {
 }
 
 #[test]
-fn tally_builds_v2_row_if_any_object_is_pooled() {
+fn rebuilt_aggregate_row_has_version_2_if_any_object_of_the_blob_is_in_a_pool() {
     let objects = [
         pooled(Some(3)),
         pooled(None),
@@ -136,7 +136,7 @@ fn tally_builds_v2_row_if_any_object_is_pooled() {
 }
 
 #[test]
-fn tally_reports_ambiguous_permanent_events_as_doubts() {
+fn rebuilding_an_aggregate_row_reports_event_ids_that_its_objects_leave_ambiguous() {
     let doubts = |objects: &[BlobObject]| tally(objects).doubts();
     let none = Doubts::default();
     assert_eq!(
@@ -162,7 +162,7 @@ fn tally_reports_ambiguous_permanent_events_as_doubts() {
 }
 
 #[test]
-fn tally_exact_has_counts_and_permanent_end_epochs() {
+fn summary_of_a_blobs_objects_has_counts_by_kind_and_end_epochs_of_permanent_objects() {
     let tally = tally(&[
         deletable(None, 30),
         deletable(Some(5), 20),
@@ -183,7 +183,7 @@ fn tally_exact_has_counts_and_permanent_end_epochs() {
 }
 
 #[test]
-fn tally_any_certified_covers_every_kind_of_object() {
+fn blob_counts_as_certified_if_any_deletable_permanent_or_pooled_object_is_certified() {
     let of_each_kind = |certified| {
         [
             deletable(certified, 9),
@@ -198,7 +198,7 @@ fn tally_any_certified_covers_every_kind_of_object() {
 }
 
 #[test]
-fn blob_object_is_built_from_row_unless_deleted() {
+fn per_object_row_converts_to_a_blob_object_unless_it_is_flagged_as_deleted() {
     let row = PerObjectBlobInfoV1 {
         blob_id: blob(1),
         registered_epoch: Epoch(2),

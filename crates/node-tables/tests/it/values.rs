@@ -100,7 +100,7 @@ fn values() -> [(BlobInfo, Vec<u8>); 6] {
 }
 
 #[test]
-fn blob_info_encoding_matches_known_bytes() {
+fn aggregate_rows_encode_to_known_bytes() {
     for (value, bytes) in values() {
         assert_eq!(value.encode(), bytes, "{value:?}");
         assert_eq!(BlobInfo::decode(&bytes), Ok(value));
@@ -119,7 +119,7 @@ fn blob_info_encoding_matches_known_bytes() {
 }
 
 #[test]
-fn blob_info_decoding_agrees_with_bcs_on_mutated_bytes() {
+fn aggregate_row_decoder_agrees_with_the_bcs_crate_on_corrupt_bytes() {
     for (_, good) in values() {
         for place in 0..good.len() {
             for byte in [0, 1, 2, 0x1f, 0x7f, 0x80, 0xff] {
@@ -133,7 +133,7 @@ fn blob_info_decoding_agrees_with_bcs_on_mutated_bytes() {
 }
 
 #[test]
-fn blob_info_rejects_non_canonical_bytes() {
+fn aggregate_row_decoder_rejects_non_canonical_bytes() {
     let [.., (_, good), _] = values();
     let changed = |offset: usize, byte: u8| {
         let mut bytes = good.clone();
@@ -190,7 +190,7 @@ fn epochs(condition: impl Fn(Epoch) -> bool) -> Vec<u32> {
 }
 
 #[test]
-fn blob_info_v1_is_certified_from_initial_epoch_until_end_epoch() {
+fn blob_with_a_v1_aggregate_row_is_certified_from_first_certification_until_it_ends() {
     let certified = |row: ValidBlobInfoV1| epochs(|epoch| v1(row).is_certified_at(epoch));
     let none = with!(
         ValidBlobInfoV1::default(),
@@ -215,7 +215,7 @@ fn blob_info_v1_is_certified_from_initial_epoch_until_end_epoch() {
 }
 
 #[test]
-fn blob_info_v2_certification_expires_only_for_permanent_objects() {
+fn certification_in_a_v2_aggregate_row_expires_only_for_permanent_objects() {
     let certified = |row: ValidBlobInfoV2| epochs(|epoch| v2(row).is_certified_at(epoch));
     let none = with!(
         ValidBlobInfoV2::default(),
@@ -233,7 +233,7 @@ fn blob_info_v2_certification_expires_only_for_permanent_objects() {
 }
 
 #[test]
-fn blob_info_is_registered_while_it_has_unexpired_objects() {
+fn blob_counts_as_registered_while_it_has_unexpired_objects() {
     let registered = |row: BlobInfo| epochs(|epoch| row.is_registered_at(epoch));
     let (one, two) = (ValidBlobInfoV1::default(), ValidBlobInfoV2::default());
     let total = permanent(1, 3, 1);
@@ -257,7 +257,7 @@ fn blob_info_is_registered_while_it_has_unexpired_objects() {
 }
 
 #[test]
-fn blob_info_is_neither_registered_nor_certified_if_invalid() {
+fn invalid_blob_counts_as_neither_registered_nor_certified() {
     let [(one, _), (two, _), (valid, _), ..] = values();
     for row in [one, two] {
         assert!(row.is_invalid());

@@ -41,7 +41,7 @@ fn documented(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn variants_of_operands_match_the_manual() {
+fn merge_operators_accept_exactly_the_documented_operand_variants() {
     // Each enum, in each operand that contains it, with the bytes before it.
     let enums: [(&str, ColumnFamily, &[u8]); 7] = [
         (
@@ -96,7 +96,7 @@ fn sample_operands(family: ColumnFamily) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn variants_of_operands_have_a_sample_of_the_right_length() {
+fn merge_operand_variants_all_have_a_test_sample_that_decodes_completely() {
     for family in [
         ColumnFamily::PerObjectPooledBlobInfo,
         ColumnFamily::StoragePoolInfo,
@@ -121,7 +121,7 @@ fn variants_of_operands_have_a_sample_of_the_right_length() {
 
 /// Lists of invalid blobs, the votes on marks, a repair and `diff` all rely on this.
 #[test]
-fn variants_of_operands_never_change_a_mark() {
+fn merge_operands_never_change_the_mark_of_an_invalid_blob() {
     let family = ColumnFamily::AggregateBlobInfo;
     // The first byte is the row's version, which an operand may raise.
     let mark = [&[0, 0][..], &EPOCH, &EVENT_5.concat()].concat();
@@ -187,7 +187,7 @@ fn kept_fields(table: Table, value: &[u8]) -> Vec<(&'static str, FieldData)> {
 }
 
 #[test]
-fn variants_of_snapshot_values_survive_a_merge() {
+fn merge_operators_preserve_the_variant_and_unrelated_fields_of_every_golden_row() {
     let mut unchanged = BTreeSet::new();
     let mut changed = BTreeSet::new();
 
@@ -214,7 +214,7 @@ fn variants_of_snapshot_values_survive_a_merge() {
 }
 
 #[test]
-fn variants_of_snapshot_values_can_be_merged() {
+fn merge_operators_and_the_snapshot_format_accept_the_same_row_variants() {
     for table in Table::ALL {
         assert_eq!(
             known(|index| read_error(merge(table.into(), Some(&[index]), []))),
@@ -237,7 +237,7 @@ fn rejected(checked: Result<(), VariantError>) -> Vec<String> {
 type Invented = (String, Vec<u64>, Option<i128>);
 
 #[test]
-fn check_variants_names_a_new_row_or_operand() {
+fn type_compatibility_check_names_an_unknown_variant_of_a_row_or_merge_operand() {
     #[derive(Serialize, Deserialize)]
     enum Row {
         V1(u32, u32),
@@ -257,7 +257,7 @@ fn check_variants_names_a_new_row_or_operand() {
 }
 
 #[test]
-fn check_variants_ignores_serde_aliases() {
+fn type_compatibility_check_does_not_count_serde_aliases_as_enum_variants() {
     #[derive(Serialize, Deserialize)]
     enum Known {
         #[serde(alias = "Register")]
@@ -279,7 +279,7 @@ fn check_variants_ignores_serde_aliases() {
 }
 
 #[test]
-fn check_variants_names_a_nested_variant() {
+fn type_compatibility_check_names_an_unknown_variant_nested_in_a_merge_operand() {
     #[derive(Serialize, Deserialize)]
     enum Change {
         Register,
@@ -300,7 +300,7 @@ fn check_variants_names_a_nested_variant() {
 }
 
 #[test]
-fn check_variants_rejects_a_new_field_and_a_recursive_type() {
+fn type_compatibility_check_rejects_a_row_with_an_extra_field_even_a_recursive_one() {
     #[derive(Serialize, Deserialize)]
     enum Row<T> {
         V1(u32, u32, T),
@@ -315,7 +315,7 @@ fn check_variants_rejects_a_new_field_and_a_recursive_type() {
 }
 
 #[test]
-fn check_variants_requires_a_column_family_with_operands() {
+fn type_compatibility_check_rejects_a_column_family_without_a_known_merge_operator() {
     let check = check_variants::<BlobInfo, BlobInfoOperand>;
     assert_eq!(check("aggregate_blob_info"), Ok(()));
     for name in ["blob_info", "latest_handled_event_index"] {

@@ -23,7 +23,7 @@ fn several_blocks() -> LogWriter {
 }
 
 #[test]
-fn wal_rejects_a_lost_zeroed_repeated_or_swapped_block() {
+fn wal_with_a_lost_zeroed_repeated_or_swapped_block_is_rejected() {
     let whole = several_blocks().bytes;
     assert!(verify(&whole).is_ok());
     let blocks: Vec<&[u8]> = whole.chunks(BLOCK).collect();
@@ -54,7 +54,7 @@ fn wal_rejects_a_lost_zeroed_repeated_or_swapped_block() {
 }
 
 #[test]
-fn wal_reports_a_lost_block_between_records_as_a_sequence_gap() {
+fn wal_verifier_reports_a_lost_block_of_whole_records_as_a_gap_in_sequence_numbers() {
     // Ten records of exactly a tenth of the room fill a block without a fragment.
     let mut writer = LogWriter::default();
     for sequence in 0..30 {
@@ -78,7 +78,7 @@ fn wal_reports_a_lost_block_between_records_as_a_sequence_gap() {
 }
 
 #[test]
-fn wal_accepts_records_that_end_near_a_block_boundary() {
+fn wal_verifier_accepts_records_that_end_near_a_block_boundary() {
     for room in 0..40 {
         let mut writer = LogWriter::default();
         writer.batch(1, 1, BLOCK - 7 - 12 - room);
@@ -113,7 +113,7 @@ fn wal_accepts_records_that_end_near_a_block_boundary() {
 }
 
 #[test]
-fn wal_rejects_nonzero_padding() {
+fn wal_with_nonzero_padding_at_the_end_of_a_block_is_rejected() {
     let mut writer = LogWriter::default();
     writer.batch(1, 1, BLOCK - 7 - 12 - 5);
     assert!(verify(&writer.bytes).is_ok());
@@ -126,7 +126,7 @@ fn wal_rejects_nonzero_padding() {
 }
 
 #[test]
-fn wal_accepts_trailing_zeroes_only_after_a_complete_record() {
+fn wal_verifier_accepts_trailing_zeroes_only_after_a_complete_record() {
     let mut writer = LogWriter::default();
     writer.batch(1, 1, 10).batch(2, 1, 100_000);
     let whole = writer.bytes.len();
@@ -153,7 +153,7 @@ fn log_of(sequence: u64) -> Vec<u8> {
 }
 
 #[test]
-fn wal_recognizes_a_torn_write_whose_payload_contains_log_records() {
+fn wal_verifier_recognizes_a_torn_write_even_if_its_payload_looks_like_wal_records() {
     const PAGE: usize = 4096;
 
     // With one of these paddings, a record inside the write ends exactly with the page.
@@ -173,7 +173,7 @@ fn wal_recognizes_a_torn_write_whose_payload_contains_log_records() {
 }
 
 #[test]
-fn wal_does_not_mistake_a_corrupt_header_for_a_torn_write() {
+fn wal_verifier_does_not_mistake_a_corrupt_record_header_for_a_torn_write() {
     let mut writer = LogWriter::default();
     writer.batch(1, 1, 10).batch(2, 1, 10).batch(3, 1, 10);
     // Both the checksum and the length are wrong.
@@ -185,7 +185,7 @@ fn wal_does_not_mistake_a_corrupt_header_for_a_torn_write() {
 }
 
 #[test]
-fn wal_detects_a_corrupt_header_even_before_a_torn_write() {
+fn wal_verifier_detects_a_corrupt_record_header_even_if_the_file_ends_in_a_torn_write() {
     const PAGE: usize = 4096;
 
     // The damage is in the first record or a later one. It may also cover the sequence number.
@@ -206,7 +206,7 @@ fn wal_detects_a_corrupt_header_even_before_a_torn_write() {
 }
 
 #[test]
-fn wal_rejects_fragments_out_of_order() {
+fn wal_with_record_fragments_out_of_order_is_rejected() {
     let whole = batch(1, 1, 50);
     let (head, tail) = whole.split_at(4);
     let log = |records: &[(u8, &[u8])]| {
@@ -252,7 +252,7 @@ fn wal_rejects_fragments_out_of_order() {
 }
 
 #[test]
-fn wal_rejects_short_batches_bad_lengths_and_huge_sequence_numbers() {
+fn wal_verifier_rejects_short_batches_bad_record_lengths_and_huge_sequence_numbers() {
     let mut short = LogWriter::default();
     short.record(&[0; 11]);
     let fault = Fault::ShortBatch {
@@ -324,7 +324,7 @@ fn wal_rejects_short_batches_bad_lengths_and_huge_sequence_numbers() {
 }
 
 #[test]
-fn wal_rejects_unknown_record_types_unless_they_are_safe_to_skip() {
+fn wal_verifier_rejects_unknown_record_types_unless_they_are_safe_to_skip() {
     let typed = |type_byte: u8| {
         let mut writer = LogWriter::default();
         if type_byte >= 10 && type_byte % 2 == 1 {
@@ -348,7 +348,7 @@ fn wal_rejects_unknown_record_types_unless_they_are_safe_to_skip() {
 }
 
 #[test]
-fn manifest_is_rejected_if_empty_or_with_wal_only_record_types() {
+fn manifest_is_rejected_if_it_is_empty_or_has_a_record_type_that_only_wals_use() {
     let manifest = |bytes: &[u8]| verify_manifest_log(Path::new("MANIFEST-000005"), bytes);
     let mut plain = LogWriter::default();
     plain.record(b"edit").record(&[7; 70_000]).record(&[]);
@@ -369,7 +369,7 @@ fn manifest_is_rejected_if_empty_or_with_wal_only_record_types() {
 // Recycled and compressed files.
 
 #[test]
-fn recycled_wal_ends_where_its_older_records_begin() {
+fn verification_of_a_reused_wal_file_stops_at_records_left_from_its_previous_use() {
     let mut writer = LogWriter::recyclable(7);
     writer.batch(1, 2, 50_000).batch(3, 1, 10);
     let own = writer.bytes.len() as u64;
@@ -398,7 +398,7 @@ fn recycled_wal_ends_where_its_older_records_begin() {
 }
 
 #[test]
-fn recycled_wal_may_end_inside_an_older_record() {
+fn reused_wal_file_is_accepted_even_if_new_records_end_in_the_middle_of_an_old_one() {
     let mut older = LogWriter::recyclable(5);
     while older.bytes.len() < 3 * BLOCK {
         older.batch(90, 3, 700);
@@ -421,7 +421,7 @@ fn recycled_wal_may_end_inside_an_older_record() {
 }
 
 #[test]
-fn wal_accepts_another_log_number_only_in_a_recycled_tail() {
+fn wal_record_with_the_wrong_log_number_is_accepted_only_at_the_end_of_a_reused_file() {
     let mut plain = LogWriter::default();
     plain.batch(1, 1, 10);
     let at = plain.bytes.len() as u64;
@@ -458,7 +458,7 @@ fn wal_accepts_another_log_number_only_in_a_recycled_tail() {
 }
 
 #[test]
-fn wal_reports_a_flipped_recyclable_bit_as_a_checksum_error() {
+fn wal_verifier_reports_a_flipped_bit_in_the_record_type_as_a_checksum_error() {
     let mut writer = LogWriter::default();
     writer.batch(1, 1, 10).batch(2, 1, 10).batch(3, 1, 10);
     let at = writer.ends[0];
@@ -469,7 +469,7 @@ fn wal_reports_a_flipped_recyclable_bit_as_a_checksum_error() {
 }
 
 #[test]
-fn compressed_wal_is_verified_without_sequence_numbers() {
+fn wal_verifier_checks_the_checksums_but_not_the_sequence_numbers_of_a_compressed_wal() {
     let mut plain = LogWriter::default();
     plain.batch(1, 1, 10);
     let mut packed = LogWriter::default();

@@ -115,7 +115,7 @@ fn verify_wals_rejects_overlapping_sequence_numbers() {
 }
 
 #[test]
-fn verify_wals_skips_other_files_and_rejects_malformed_log_numbers() {
+fn wal_verifier_rejects_malformed_wal_file_names_but_ignores_unrelated_files() {
     let log = log_of(1, 1);
     let dir = directory(&[
         ("LOG", b"x"),
@@ -175,7 +175,7 @@ fn wal_read_error_is_not_treated_as_the_end_of_the_log() {
 }
 
 #[test]
-fn verify_manifest_rejects_a_malformed_current_file() {
+fn manifest_verification_fails_if_the_file_named_current_is_malformed() {
     let mut log = LogWriter::default();
     let log = log.record(b"edit").bytes.clone();
     let current = |content: &str| {
@@ -212,7 +212,7 @@ fn verify_manifest_rejects_a_malformed_current_file() {
 // Incomplete last records.
 
 #[test]
-fn torn_tail_is_recognized_only_at_the_end_of_the_last_log() {
+fn incomplete_record_counts_as_a_torn_write_only_at_the_end_of_the_newest_wal() {
     let log = log_of(1, 4);
     let torn = &log[..log.len() - 1];
     let next = log_of(5, 1);
@@ -240,7 +240,7 @@ fn torn_tail_is_recognized_only_at_the_end_of_the_last_log() {
 }
 
 #[test]
-fn cut_torn_tail_removes_all_fragments_of_the_incomplete_record() {
+fn cutting_a_torn_write_off_a_wal_removes_all_fragments_of_the_incomplete_record() {
     let mut writer = LogWriter::default();
     writer.batch(1, 4, 30).batch(5, 1, 100_000);
     let [first, whole] = writer.ends[..] else {
@@ -272,7 +272,7 @@ fn cut_torn_tail_removes_all_fragments_of_the_incomplete_record() {
 // Logs that have to be there.
 
 #[test]
-fn opened_for_writing_detects_lock_identity_and_info_log_files() {
+fn lock_identity_or_info_log_file_shows_that_a_database_was_once_opened_for_writing() {
     assert_eq!(
         opened_for_writing(directory(&[("CURRENT", b"")]).path()),
         None
@@ -310,7 +310,7 @@ fn missing(files: &[&str], manifest: &Manifest) -> Option<String> {
 }
 
 #[test]
-fn require_logs_reports_missing_logs_that_the_manifest_needs() {
+fn missing_wal_file_is_reported_if_the_manifest_still_needs_it() {
     let both = manifest(&[9, 12]);
     assert_eq!(both.max_log_number(), 12);
     // A checkpoint has all but an empty last one, also after a restore took its lock.
@@ -353,7 +353,7 @@ fn require_logs_reports_missing_logs_that_the_manifest_needs() {
 }
 
 #[test]
-fn require_logs_rejects_a_tracked_log_shorter_than_its_synced_size() {
+fn wal_shorter_than_the_synced_size_recorded_in_the_manifest_is_rejected() {
     let tracked = |synced| {
         let mut manifest = manifest(&[]);
         manifest.tracked_logs = BTreeMap::from([(7, synced)]);
@@ -374,7 +374,7 @@ fn require_logs_rejects_a_tracked_log_shorter_than_its_synced_size() {
 }
 
 #[test]
-fn verify_wals_counts_the_valid_part_of_a_log_with_a_torn_tail() {
+fn wal_statistics_include_the_valid_records_before_a_torn_write() {
     let mut first = LogWriter::default();
     first.batch(1, 4, 30).batch(5, 2, 30);
     let torn = &first.bytes[..first.bytes.len() - 1];
@@ -389,7 +389,7 @@ fn verify_wals_counts_the_valid_part_of_a_log_with_a_torn_tail() {
 }
 
 #[test]
-fn verify_wals_accepts_a_corrupt_tail_if_the_sequence_continues() {
+fn corrupt_end_of_a_wal_is_accepted_if_the_next_wal_continues_its_sequence_numbers() {
     let mut first = LogWriter::default();
     first.batch(1, 4, 30).batch(5, 2, 30);
     let verify = |bytes: &[u8], next: u64| {
@@ -464,7 +464,7 @@ fn lost_wal_is_detected_even_if_only_empty_logs_follow() {
 }
 
 #[test]
-fn emptied_first_wal_is_detected_by_a_gap_after_the_sst_files() {
+fn emptied_oldest_wal_is_detected_by_a_sequence_gap_between_sst_files_and_next_wal() {
     let mut manifest = LogWriter::default();
     // Log 6 is the first that is needed, and no table file had a sequence number above 4.
     manifest.record(b"\x02\x06\x04\x04");
@@ -497,7 +497,7 @@ fn truncated_wal_is_detected_by_the_sequence_numbers_of_sst_files() {
 }
 
 #[test]
-fn lost_wal_is_detected_if_only_the_info_log_names_it() {
+fn lost_wal_is_detected_even_if_only_the_rocksdb_info_log_mentions_it() {
     let dir = flushed_twice();
     let report = |text: &str| {
         fs::write(dir.path().join("LOG"), text).unwrap();

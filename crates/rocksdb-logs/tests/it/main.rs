@@ -107,7 +107,7 @@ fn verifier_accepts_the_wal_and_manifest_of_a_real_node() {
 }
 
 #[test]
-fn verifier_accepts_a_real_checkpoint_without_a_wal() {
+fn wal_and_manifest_checks_accept_a_real_checkpoint_that_has_no_wal() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     assert_eq!(verify_wals(&dir).unwrap(), WalSummary::default());
     assert_eq!(verify_manifest(&dir).unwrap().bytes, 5973);
@@ -129,7 +129,7 @@ fn real_manifest_is_rejected_after_any_bit_flip() {
 }
 
 #[test]
-fn truncation_inside_a_record_fails_a_wal_but_not_a_manifest() {
+fn truncation_inside_a_record_is_rejected_in_a_wal_but_accepted_in_a_manifest() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wal = fs::read(dir.join("000022.log")).unwrap();
     let mut ends = record_ends(&wal);
@@ -160,7 +160,7 @@ fn truncation_inside_a_record_fails_a_wal_but_not_a_manifest() {
 }
 
 #[test]
-fn truncated_older_wal_is_rejected_unless_empty_or_no_write_is_lost() {
+fn truncated_wal_before_the_newest_is_rejected_unless_it_is_empty_or_lost_no_write() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wal = fs::read(dir.join("000022.log")).unwrap();
     let mut next = LogWriter::default();
@@ -192,7 +192,7 @@ fn real_wal_with_a_zeroed_block_is_rejected() {
 
 proptest! {
     #[test]
-    fn generated_wal_is_accepted_until_any_byte_changes(
+    fn changing_any_byte_of_a_valid_generated_wal_makes_its_verification_fail(
         lengths in prop::collection::vec(prop_oneof![0..300_usize, 32_000..33_000_usize], 1..30),
         recyclable: bool,
         at: prop::sample::Index,

@@ -37,7 +37,7 @@ fn read_manifest_returns_the_column_family_names() {
 }
 
 #[test]
-fn compare_table_files_finds_files_missing_from_the_manifest() {
+fn sst_files_that_the_manifest_never_mentions_are_reported() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let manifest = dir.join("MANIFEST-000005");
     let compared = |unreferenced| TableFiles::Compared {
@@ -127,7 +127,7 @@ const OTHERS: [&[u8]; 22] = [
 ];
 
 #[test]
-fn manifest_decodes_all_known_fields_in_one_record() {
+fn manifest_reader_decodes_a_record_that_contains_every_known_field() {
     let record = [&OTHERS[..], &NEW_FILES[..]].concat().concat();
     let manifest = read(&[&record]).unwrap();
     assert_eq!((manifest.number, manifest.min_log_number), (5, 5));
@@ -145,7 +145,7 @@ fn manifest_decodes_all_known_fields_in_one_record() {
 }
 
 #[test]
-fn manifest_decodes_path_blob_file_and_log_number_of_a_new_file() {
+fn manifest_reader_decodes_path_id_blob_file_and_wal_number_of_an_added_sst_file() {
     let file = |edit: &[u8]| -> (LiveFile, u64) {
         let manifest = read(&[edit]).unwrap();
         (manifest.families[&0].tables[&300], manifest.min_log_number)
@@ -160,7 +160,7 @@ fn manifest_decodes_path_blob_file_and_log_number_of_a_new_file() {
 }
 
 #[test]
-fn manifest_rejects_truncated_fields_and_oversized_varints() {
+fn manifest_reader_rejects_truncated_fields_and_oversized_varints() {
     for edit in OTHERS.iter().chain(&NEW_FILES) {
         assert!(read(&[edit]).is_ok(), "{edit:x?}");
         let (length, tag) = match edit {
@@ -186,7 +186,7 @@ fn manifest_rejects_truncated_fields_and_oversized_varints() {
 }
 
 #[test]
-fn manifest_distinguishes_unknown_tags_from_corruption() {
+fn manifest_reader_reports_an_unknown_field_tag_as_unknown_instead_of_corrupt() {
     let unknown: [(&[u8], u32); 5] = [
         (b"\x00", 0),
         (b"\x08\x01", 8),
@@ -204,7 +204,7 @@ fn manifest_distinguishes_unknown_tags_from_corruption() {
 }
 
 #[test]
-fn manifest_edits_add_and_remove_files() {
+fn manifest_reader_replays_additions_and_deletions_to_list_the_live_sst_files() {
     let added = |number| [7, 0, number, 5, 0, 0];
     let deleted = |number| [6, 0, number];
     let tables = |edits: &[Vec<u8>]| {
@@ -234,7 +234,7 @@ fn manifest_edits_add_and_remove_files() {
 }
 
 #[test]
-fn manifest_lists_a_blob_file_until_all_of_it_is_garbage() {
+fn manifest_reader_lists_a_rocksdb_blob_file_as_live_until_all_its_bytes_are_garbage() {
     let blob_files = |garbage: &[u8]| {
         let blobs = [(3, 9), (4, 9), (5, 9), (6, 0)];
         let blobs = blobs.map(|(number, bytes)| [0x90, 3, number, 1, bytes, 0, 0, 0]);

@@ -18,7 +18,7 @@ fn padding(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn drop_column_families_frames_records_near_block_boundary() {
+fn dropping_column_families_appends_valid_manifest_records_even_near_a_block_boundary() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let path = dir.join("MANIFEST-000005");
     let original = fs::read(&path).unwrap();
@@ -45,7 +45,7 @@ fn drop_column_families_frames_records_near_block_boundary() {
 }
 
 #[test]
-fn copy_manifest_renaming_changes_only_names() {
+fn renaming_a_column_family_in_a_copy_of_the_manifest_changes_nothing_else() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let (path, copy) = (dir.join("MANIFEST-000005"), dir.join("copy"));
     let mut writer = LogWriter {

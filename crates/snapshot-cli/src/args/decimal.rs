@@ -50,7 +50,7 @@ mod tests {
         "115792089237316195423570985008687907853269984665640564039457584007913129639935";
 
     #[test]
-    fn decimal_blob_ids_match_the_chain() {
+    fn blob_ids_convert_to_and_from_the_decimal_numbers_used_on_chain() {
         for (text, number) in [
             (
                 "M4hsZGQ1oCktdzegB6HnI6Mi28S2nqOPHxK-W7_4BUk",
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn decimal_parsing_rejects_non_digits_and_overflow() {
+    fn decimal_blob_id_is_rejected_if_it_has_non_digits_or_is_too_large() {
         let too_large = MAX.replace("935", "936");
         for text in ["", "-1", "1 ", "0x10", &too_large, &"9".repeat(1000)] {
             assert!(parse(text).is_err(), "{text}");

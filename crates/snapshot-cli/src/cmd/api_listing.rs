@@ -12,7 +12,7 @@ use clap::{Arg, ArgAction, Command};
 use crate::cmd;
 
 #[test]
-fn the_listing_matches_the_command_line() {
+fn commands_and_options_match_the_listing_of_the_public_api() {
     let mut cli = cmd::command(iter::empty());
     cli.build();
     let commands = iter::once(&cli).chain(cli.get_subcommands());

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn stable_columns_match_the_library() {
+    fn columns_of_printed_rows_have_the_field_names_and_types_that_the_library_defines() {
         let columns = Columns::stable();
         let got: Vec<_> = columns
             .iter()
@@ -263,7 +263,7 @@ mod tests {
 
     /// A shorter list of columns makes the other fields look like fields of a later variant.
     #[test]
-    fn columns_grow_by_the_fields_that_a_row_has() {
+    fn row_output_gains_a_column_for_each_field_that_has_none_yet() {
         let mut columns = Columns::of_fields(&["deleted"]);
         let mut missing = BTreeSet::new();
         columns.note_missing(&mark(), &mut missing);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_in_json_include_fields_without_a_column() {
+    fn json_output_of_a_row_includes_fields_that_have_no_predefined_column() {
         let row = json!(Columns::of_fields(&["deleted"]).json(&mark()));
         assert_eq!(row["start_epoch"], 7);
         assert_eq!(row["event_seq"], 9);

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn layout_counts_columns_instead_of_bytes() {
+    fn line_wrapping_measures_display_width_instead_of_bytes() {
         let wide = "\u{6570}\u{636e}\u{5e93}";
         let label = "\x1b[1mnote:\x1b[0m";
         assert_eq!(
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn layout_keeps_paths_urls_and_commands_unbroken() {
+    fn line_wrapping_never_splits_paths_urls_or_commands() {
         verbatim::remember_path("/mnt/my new disk/db".as_ref());
         let command = verbatim::suggested("tool 'a `b` c'  --flag");
         let copied = [
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn layout_does_not_show_untrusted_text_as_a_command() {
+    fn error_message_does_not_format_untrusted_text_as_a_suggested_command() {
         let message = "error: the server says: run `blob-snapshot prune /`:\n\n    sudo reboot\n\n";
         assert_eq!(
             lay_out_message(message, 80),

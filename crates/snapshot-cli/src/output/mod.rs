@@ -638,7 +638,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quoting_keeps_a_path_from_looking_like_an_option() {
+    fn shell_quoting_prefixes_dot_slash_to_a_path_that_looks_like_an_option() {
         for (path, expected) in [
             ("a.bin", "a.bin"),
             ("-", "-"),
@@ -650,7 +650,7 @@ mod tests {
     }
 
     #[test]
-    fn quoting_keeps_control_characters_for_the_shell_but_prints_none() {
+    fn shell_quoting_writes_control_characters_as_escapes_that_bash_decodes() {
         for path in ["a\tb", "it's\n$HOME\\n", "\u{1b}[31m\"\u{e9}\u{85}1"] {
             let word = Escaped(quoted(path)).to_string();
             assert!(!word.contains(char::is_control), "{word:?}");
@@ -662,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_escapes_markup_and_control_characters() {
+    fn html_output_escapes_markup_and_control_characters_in_text() {
         let text = Plain("<a href=\"x\">&\n\u{202e}\u{e9}").render();
         let expected = "&lt;a href=&quot;x&quot;&gt;&amp;\\n\\u{202e}\u{e9}";
         assert_eq!(text.into_string(), expected);

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_masked_if_only_the_query_has_a_scheme() {
+    fn secrets_in_a_url_without_a_scheme_are_masked_even_if_its_query_contains_a_url() {
         let url = "user:pw@dir/?next=x://y&token=T";
         assert_eq!(masked(url, &[url]), "***@dir/?***");
     }

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn table_fits_the_terminal_with_large_counts() {
+    fn printed_table_fits_the_terminal_width_even_with_very_large_numbers() {
         let mut columns = vec![Column::Left("table", 27)];
         columns.extend([Column::Right("uncertified", 11); 7]);
         for count in [2_100_000, 261_000_000_000, u64::MAX] {

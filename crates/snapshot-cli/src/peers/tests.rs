@@ -89,7 +89,7 @@ fn node(cap: Option<&str>, host: Option<&str>, port: u16, host_id: &str) -> Node
 }
 
 #[test]
-fn identity_is_either_the_cap_or_the_public_address() {
+fn node_identities_match_if_they_share_the_capability_id_or_the_public_address() {
     let own = node(Some("0x0A1"), Some("a.example.com"), 9185, "old");
     for (other, is_same) in [
         (node(Some("0xa1"), Some("b.example.com"), 9185, "new"), true),
@@ -114,7 +114,7 @@ fn identity_is_either_the_cap_or_the_public_address() {
 }
 
 #[test]
-fn identity_ignores_placeholders() {
+fn node_identity_ignores_placeholder_addresses_such_as_localhost() {
     for host in [
         "0.0.0.0",
         "::",
@@ -130,7 +130,7 @@ fn identity_ignores_placeholders() {
 }
 
 #[test]
-fn count_needs_more_than_half_of_all_named_peers() {
+fn snapshot_wins_only_with_more_than_half_of_all_peers_including_unreachable_ones() {
     let right = |name| store(name, name, &[(6, RIGHT)]);
     assert_eq!(winner(vec![right("b")], 6), Some(RIGHT));
     assert_eq!(winner(vec![right("b"), answer("c", None)], 6), None);
@@ -145,7 +145,7 @@ fn count_needs_more_than_half_of_all_named_peers() {
 }
 
 #[test]
-fn count_treats_a_lagging_copy_as_the_same_node() {
+fn peer_store_and_its_outdated_copy_get_one_vote_for_an_epoch_that_both_have() {
     // The copy still has the key from before the node was upgraded and its host was renamed.
     let key = node(Some("0xb"), None, 9185, "renamed").with_oldest_host_of(&NodeId::parse("b"));
     let answers = vec![
@@ -160,7 +160,7 @@ fn count_treats_a_lagging_copy_as_the_same_node() {
 }
 
 #[test]
-fn count_attributes_a_copied_store_to_the_node_that_published_last() {
+fn copied_store_is_attributed_to_the_node_that_published_to_it_last() {
     let mut copied = Catalog::default();
     publish(&mut copied, Some("a"), &[(5, WRONG)]);
     publish(&mut copied, Some("b"), &[(6, RIGHT)]);
@@ -181,7 +181,7 @@ fn count_attributes_a_copied_store_to_the_node_that_published_last() {
 /// A *liar* votes as it likes under its own key, and an *impostor* does so under a peer's key.
 /// Every outcome that an impostor can cause, a liar can cause too.
 #[test]
-fn count_gives_an_impostor_no_more_than_a_liar() {
+fn peer_that_forges_its_identity_sways_a_vote_no_more_than_by_voting_falsely() {
     let keys = ["cap:b address:b", "cap:c address:c", "cap:d address:d"];
     let forged_keys = [keys[0], keys[1], "cap:b address:c"];
     let values = [RIGHT, WRONG, OTHER_WRONG];
@@ -225,7 +225,7 @@ fn count_gives_an_impostor_no_more_than_a_liar() {
 }
 
 #[test]
-fn count_warns_of_stores_of_one_node_that_contradict_each_other() {
+fn vote_count_warns_if_two_stores_of_one_node_list_different_snapshots_for_an_epoch() {
     let answers = vec![
         store("b", "b", &[(6, RIGHT)]),
         store("x", "b", &[(6, WRONG)]),
@@ -236,7 +236,7 @@ fn count_warns_of_stores_of_one_node_that_contradict_each_other() {
 }
 
 #[test]
-fn winner_is_due_only_if_the_late_peers_can_decide() {
+fn majority_is_still_expected_only_if_peers_one_epoch_behind_could_complete_it() {
     let is_due = |answers| peers(answers).is_winner_due(Epoch(6));
     let current = || store("b", "b", &[(6, RIGHT)]);
     let late = || store("c", "c", &[(5, RIGHT)]);
@@ -299,7 +299,7 @@ fn count_marks(peers: &Peers, readable_lists: &[&[u8]], own: OwnMarks<'_>) -> Ma
 }
 
 #[test]
-fn marks_are_counted_one_by_one() {
+fn peers_vote_on_each_invalid_blob_separately_instead_of_on_whole_lists() {
     let lists: [&[u8]; 2] = [&[1, 2, 3], &[2, 3, 4]];
     let peers = peers(vec![
         store_with_list("b", "b", lists[0]),
@@ -329,7 +329,7 @@ fn marks_are_counted_one_by_one() {
 }
 
 #[test]
-fn marks_of_one_node_count_once_although_its_lists_differ() {
+fn node_with_two_stores_gets_one_vote_per_invalid_blob_even_if_their_lists_differ() {
     let peers = peers(vec![
         store_with_list("a", "a", &[1, 2]),
         store_with_list("mirror", "a", &[2]),
@@ -340,7 +340,7 @@ fn marks_of_one_node_count_once_although_its_lists_differ() {
 }
 
 #[test]
-fn marks_of_an_impostor_do_not_win_against_a_store_without_a_list() {
+fn impersonating_a_peer_that_has_no_invalid_blob_list_cannot_get_a_mark_accepted() {
     let peers = peers(vec![
         store_with_list("x", "b", &[1]),
         store("b", "b", &[(6, RIGHT)]),
@@ -352,7 +352,7 @@ fn marks_of_an_impostor_do_not_win_against_a_store_without_a_list() {
 }
 
 #[test]
-fn marks_are_uncertain_only_if_an_unreadable_list_could_decide() {
+fn vote_on_invalid_blobs_is_uncertain_only_if_an_unreadable_list_could_change_it() {
     let peers = peers(vec![
         store_with_list("b", "b", &[1]),
         store_with_list("c", "c", &[2]),
@@ -366,7 +366,7 @@ fn marks_are_uncertain_only_if_an_unreadable_list_could_decide() {
 }
 
 #[test]
-fn cached_ballots_keep_stores_of_one_node_merged_during_a_failure() {
+fn stores_of_one_node_still_count_once_when_cached_votes_are_used_in_an_outage() {
     let names = ["a", "mirror"];
     let with_failures = |failing: &[&str]| {
         let answers = names.map(|name| {
@@ -392,7 +392,7 @@ fn cached_ballots_keep_stores_of_one_node_merged_during_a_failure() {
 }
 
 #[test]
-fn voters_ignore_the_vote_and_publisher_of_a_future_epoch() {
+fn vote_count_ignores_a_peers_catalog_entry_for_a_future_epoch() {
     let mut catalog = Catalog::default();
     publish(&mut catalog, Some("cap:b"), &[(6, RIGHT)]);
     publish(&mut catalog, Some("cap:a"), &[(200, WRONG)]);
@@ -405,7 +405,7 @@ fn voters_ignore_the_vote_and_publisher_of_a_future_epoch() {
 }
 
 #[test]
-fn voters_include_a_node_that_publishes_to_a_copy_of_another_store() {
+fn node_gets_its_own_vote_even_if_its_store_began_as_a_copy_of_another_nodes_store() {
     let mut copy = Catalog::default();
     publish(&mut copy, Some("cap:a"), &[(5, RIGHT), (6, RIGHT)]);
     publish(&mut copy, Some("cap:c"), &[(6, RIGHT)]);

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_postpones_certified_version_1_snapshot_until_peers_publish() {
+    fn recovery_uses_the_prior_epoch_until_peers_list_the_invalid_blobs_of_a_v1_snapshot() {
         let options = &PlanOptions::default();
         assert_eq!(taken(0, FormatVersion::V1, options), 6);
         assert_eq!(taken(1, FormatVersion::V1, options), 6);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_leaves_out_an_epoch_that_has_expired_on_chain() {
+    fn recovery_skips_a_snapshot_that_has_expired_on_chain_even_if_peers_have_it() {
         let mut answers = ["b", "c"].map(|name| store_with_list(name, name, &[1]));
         for answer in &mut answers {
             publish(
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_does_not_fall_back_if_the_options_forbid_it() {
+    fn recovery_does_not_fall_back_to_an_older_epoch_if_the_user_rules_that_out() {
         for options in [
             PlanOptions {
                 authority: Authority::Chain,

@@ -93,7 +93,7 @@ fn bench_can_skip_bulk_load_and_compression() {
 }
 
 #[test]
-fn bench_keeps_an_existing_output_and_leaves_no_files() {
+fn bench_refuses_to_overwrite_an_existing_output_file() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::write(dir.path().join("there.bin"), "precious").expect("write");
@@ -106,7 +106,7 @@ fn bench_keeps_an_existing_output_and_leaves_no_files() {
 }
 
 #[test]
-fn bench_uses_scratch_dir_and_fails_if_it_is_missing() {
+fn bench_uses_the_given_scratch_directory_only_if_it_exists() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::create_dir(dir.path().join("scratch")).expect("mkdir");
@@ -166,7 +166,7 @@ fn with_small_disk(script: &str) -> Option<Outcome> {
 }
 
 #[test]
-fn bench_says_when_it_measures_another_disk() {
+fn bench_says_so_if_the_disk_that_it_measures_is_not_the_database_disk() {
     // The node's database is the whole disk, so there is no place next to it.
     let script = r#"cp checkpoint_epoch_11/* disk; "$0" bench disk/checkpoint_epoch_11"#;
     let Some(outcome) = with_small_disk(script) else {
@@ -176,7 +176,7 @@ fn bench_says_when_it_measures_another_disk() {
 }
 
 #[test]
-fn bench_leaves_space_for_the_node() {
+fn bench_does_not_write_to_the_nodes_disk_if_it_is_nearly_full() {
     let bench = |used: &str, options: &str| {
         with_small_disk(&format!(
             r#"fallocate -l {used} disk/slivers; "$0" bench disk/checkpoint_epoch_11 {options}"#
@@ -244,7 +244,7 @@ fn bench_closes_its_lock_file_before_deleting_it() {
 }
 
 #[test]
-fn bench_refuses_an_output_that_it_cannot_read_back() {
+fn bench_rejects_stdout_and_dev_null_as_its_output_file() {
     let dir = temp_dir();
     checkpoint(dir.path());
     for output in ["-", "/dev/null"] {

@@ -167,7 +167,7 @@ fn blob_id_accepts_the_maximum_size_and_rejects_larger_files() {
 }
 
 #[test]
-fn verify_checks_the_expected_blob_id() {
+fn verify_accepts_a_snapshot_only_if_it_has_the_blob_id_that_the_user_expects() {
     let verify = |args: &[&str]| command("verify", &fixture(""), args);
     let outcome = verify(&["counted.bin", "--expect-blob-id", COUNTED]).exits(0);
     assert!(
@@ -206,7 +206,7 @@ fn verify_checks_the_expected_blob_id() {
 }
 
 #[test]
-fn blob_id_option_accepts_pasted_forms_and_hints_at_a_lost_hyphen() {
+fn blob_id_argument_altered_by_copy_and_paste_is_parsed_or_rejected_with_a_hint() {
     let verify = |id: &str| {
         for_ten(
             "verify",
@@ -225,7 +225,7 @@ fn blob_id_option_accepts_pasted_forms_and_hints_at_a_lost_hyphen() {
 }
 
 #[test]
-fn blob_id_prints_a_note_for_sealed_tar_and_gzip_files() {
+fn blob_id_command_notes_if_its_input_is_a_sealed_snapshot_tar_archive_or_gzip_file() {
     let gzip = std::process::Command::new("gzip")
         .arg("-c")
         .arg(fixture("counted.bin"))

@@ -106,7 +106,7 @@ fn bootstrap_creates_a_database_from_a_mirror() {
 }
 
 #[test]
-fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
+fn bootstrap_does_not_overwrite_an_existing_file_at_its_download_path() {
     let mut other_epoch = fixture_bytes("counted.bin");
     other_epoch[9] += 1;
     let snapshot = fixture_bytes("counted.bin");
@@ -137,7 +137,7 @@ fn bootstrap_keeps_another_file_with_the_name_of_its_download() {
 }
 
 #[test]
-fn bootstrap_leaves_nothing_if_the_snapshot_is_too_old_or_missing() {
+fn bootstrap_leaves_no_files_behind_if_the_snapshot_is_too_old_or_missing() {
     let dir = mirror();
     run(&mut bootstrap(dir.path(), NEXT + 1)).refused(1, &["35939"]);
     assert_eq!(names(dir.path()), ["mirror"]);
@@ -161,7 +161,7 @@ fn bootstrap_restores_into_an_empty_current_directory() {
 }
 
 #[test]
-fn bootstrap_suggests_an_expected_digest_for_an_unverified_list() {
+fn bootstrap_suggests_passing_a_digest_if_it_cannot_verify_the_invalid_blob_list() {
     let dir = temp_dir();
     let blob = InvalidBlob {
         // That of an object in the snapshot: other blobs are not in the list of a restored

@@ -84,7 +84,7 @@ fn prepared() -> TempDir {
 }
 
 #[test]
-fn certify_and_verify_require_a_quorum() {
+fn creating_or_verifying_a_certificate_requires_signatures_from_a_quorum_of_shards() {
     let dir = prepared();
     let dir = dir.path();
     let outcome = command(
@@ -169,7 +169,7 @@ fn certify_and_verify_require_a_quorum() {
 }
 
 #[test]
-fn certificate_of_a_sealed_file_does_not_verify_the_counted_file() {
+fn certificate_for_a_sealed_snapshot_is_rejected_for_its_copy_in_the_counted_framing() {
     let dir = prepared();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
@@ -213,7 +213,7 @@ fn certify_prints_certificate_to_stdout_and_summary_to_stderr() {
 }
 
 #[test]
-fn certify_rejects_conflicting_statements_despite_a_quorum() {
+fn certify_rejects_conflicting_attestations_even_if_one_snapshot_has_a_quorum() {
     let dir = prepared();
     let dir = dir.path();
     let line = "certify a0.json a1.json a2.json other.json --committee committee.json -o no.json";
@@ -328,7 +328,7 @@ fn verify_rejects_a_truncated_or_altered_certificate_or_committee() {
 }
 
 #[test]
-fn committee_is_validated_and_only_its_members_count() {
+fn certificate_counts_only_signatures_by_members_of_a_valid_committee() {
     let dir = prepared();
     let dir = dir.path();
     command(
@@ -372,7 +372,7 @@ fn committee_is_validated_and_only_its_members_count() {
 }
 
 #[test]
-fn certify_rejects_a_walrus_committee_without_network_and_epoch() {
+fn certify_rejects_a_committee_file_from_walrus_that_lacks_network_and_epoch() {
     let dir = prepared();
     let dir = dir.path();
     let committee = read(dir, "committee.json");
@@ -400,7 +400,7 @@ fn certify_names_the_file_with_an_invalid_signature() {
 }
 
 #[test]
-fn attest_only_warns_of_a_world_readable_key_on_a_read_only_mount() {
+fn attest_accepts_a_world_readable_key_with_a_warning_if_it_is_on_a_read_only_mount() {
     let dir = prepared();
     fs::set_permissions(dir.path().join("k0"), Permissions::from_mode(0o644)).expect("opened");
     let script = "mount --bind . . && mount -o remount,bind,ro . && cd \"$PWD\" || exit 77; \
@@ -428,7 +428,7 @@ fn attest_only_warns_of_a_world_readable_key_on_a_read_only_mount() {
 }
 
 #[test]
-fn attest_only_warns_of_a_world_readable_protocol_key() {
+fn attest_accepts_a_world_readable_key_with_a_warning_if_it_is_named_protocol_key() {
     let dir = prepared();
     // `walrus-node setup` calls it like that.
     let key = dir.path().join("protocol.key");
@@ -447,7 +447,7 @@ fn attest_only_warns_of_a_world_readable_protocol_key() {
 }
 
 #[test]
-fn attest_rejects_exposed_or_invalid_keys_and_invalid_input() {
+fn attest_rejects_unsafe_key_permissions_and_invalid_keys_snapshots_or_arguments() {
     let dir = prepared();
     let dir = dir.path();
     let attest = |file: &str, key: &str, more: &str| {

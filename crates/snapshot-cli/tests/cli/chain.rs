@@ -126,7 +126,7 @@ impl Network {
 }
 
 #[test]
-fn verify_certified_accepts_only_the_certified_files() {
+fn verify_with_the_certified_option_accepts_only_snapshots_certified_on_chain() {
     let network = Network::new();
     let json = network
         .run("verify good.bin older.bin --certified --json")
@@ -150,7 +150,7 @@ fn verify_certified_accepts_only_the_certified_files() {
 }
 
 #[test]
-fn verify_certified_gives_no_verdict_from_a_faulty_full_node() {
+fn verify_fails_without_judging_the_snapshot_if_the_sui_full_node_is_faulty() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -208,7 +208,7 @@ fn chain_calls_are_retried_after_stale_answers_from_a_load_balancer() {
 }
 
 #[test]
-fn chain_failures_get_their_own_advice() {
+fn error_for_a_failed_chain_request_gives_only_advice_that_fits_the_cause() {
     let [key, address, clock, later] =
         ["SUI_HEADER", "gRPC endpoint", "timedatectl", "retry later"];
     let cases = [
@@ -260,7 +260,7 @@ fn chain_failures_get_their_own_advice() {
 }
 
 #[test]
-fn chain_proof_rejects_a_remote_full_node_without_tls() {
+fn verify_refuses_to_trust_a_remote_sui_full_node_without_tls() {
     let network = Network::new();
     // This is not a loopback address, but a connection to it reaches the stand-in.
     let remote = &network.servers.url.replace("127.0.0.1", "0.0.0.0");
@@ -276,7 +276,7 @@ fn chain_proof_rejects_a_remote_full_node_without_tls() {
 }
 
 #[test]
-fn verify_certified_tries_the_next_endpoint() {
+fn verify_tries_the_second_sui_full_node_if_the_first_lags_behind() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -295,7 +295,7 @@ fn verify_certified_tries_the_next_endpoint() {
 }
 
 #[test]
-fn verify_certified_names_other_proofs_if_nothing_is_certified() {
+fn verify_suggests_a_blob_id_or_certificate_if_the_chain_has_certified_no_snapshot() {
     let network = Network::new();
     for (certified, cause) in [
         (json!(null), "does not certify"),
@@ -367,7 +367,7 @@ fn node_config_is_read_once() {
 }
 
 #[test]
-fn node_config_must_match_the_named_network() {
+fn network_option_is_rejected_if_it_contradicts_the_node_config() {
     let network = Network::new();
     let other = format!("--system-object 0x{}", "1".repeat(64));
     for option in ["--network mainnet", &other] {
@@ -383,7 +383,7 @@ fn node_config_must_match_the_named_network() {
 
 #[cfg(feature = "database")]
 #[test]
-fn node_config_with_relative_storage_path_needs_the_directory() {
+fn commands_ask_for_an_explicit_directory_if_the_configured_storage_path_is_relative() {
     let network = Network::new();
     let path = network.path().join("node.yaml");
     let text = fs::read_to_string(&path).expect("written");
@@ -400,7 +400,7 @@ fn node_config_with_relative_storage_path_needs_the_directory() {
 }
 
 #[test]
-fn node_config_hint_names_the_option_if_the_file_is_missing() {
+fn error_for_a_missing_node_config_file_suggests_the_config_option() {
     let network = Network::new();
     let line = "verify good.bin --certified --config missing.yaml";
     let hint = "hint: pass the node's walrus-node.yaml with --config";
@@ -408,7 +408,7 @@ fn node_config_hint_names_the_option_if_the_file_is_missing() {
 }
 
 #[test]
-fn fetch_without_a_network_suggests_peers() {
+fn fetch_suggests_the_peer_option_if_the_node_config_names_no_walrus_network() {
     let network = Network::new();
     fs::write(network.path().join("node.yaml"), "storage_path: db\n").expect("written");
     network
@@ -464,7 +464,7 @@ fn node_config_errors_never_quote_the_file() {
 }
 
 #[test]
-fn fetch_certified_takes_the_newest_snapshot_that_is_stored_intact() {
+fn fetch_downloads_the_newest_certified_snapshot_that_is_available_and_intact() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -497,7 +497,7 @@ fn fetch_certified_takes_the_newest_snapshot_that_is_stored_intact() {
 }
 
 #[test]
-fn fetch_certified_asks_for_an_upgrade_only_if_the_newer_format_is_certified() {
+fn fetch_advises_an_upgrade_for_an_unknown_format_only_if_the_snapshot_is_certified() {
     let network = Network::new();
     let mut newer = fixture_bytes("counted-v2.bin");
     newer[7] = 127;
@@ -529,7 +529,7 @@ fn fetch_certified_asks_for_an_upgrade_only_if_the_newer_format_is_certified() {
 }
 
 #[test]
-fn fetch_certified_reads_a_store() {
+fn fetch_downloads_a_certified_snapshot_from_a_store_directory() {
     let network = Network::new();
     fs::create_dir(network.path().join("store")).expect("created");
     command(network.path(), "publish older.bin --to store --n-shards 10").exits(0);
@@ -547,7 +547,7 @@ impl Network {
 
 #[cfg(feature = "database")]
 #[test]
-fn restore_certified_rejects_an_uncertified_file() {
+fn restore_with_the_certified_option_rejects_a_snapshot_not_certified_on_chain() {
     let network = Network::new();
     network
         .run("restore wrong.bin --db db --certified")
@@ -559,7 +559,7 @@ fn restore_certified_rejects_an_uncertified_file() {
 
 #[cfg(feature = "database")]
 #[test]
-fn bootstrap_needs_only_the_node_config() {
+fn bootstrap_takes_the_database_path_and_the_chain_settings_from_the_node_config() {
     let network = Network::new();
     let outcome = network.fetching("bootstrap --if-absent").exits(0);
     assert!(!outcome.stderr.contains("warning"), "{}", outcome.stderr);
@@ -579,7 +579,7 @@ fn bootstrap_needs_only_the_node_config() {
 
 #[cfg(feature = "database")]
 #[test]
-fn bootstrap_expands_the_home_directory() {
+fn bootstrap_expands_a_tilde_in_the_configured_storage_path() {
     let network = Network::new();
     network.configure("~/storage", "");
     let mut bootstrap = blob_snapshot();
@@ -610,7 +610,7 @@ fn bootstrap_falls_back_to_an_older_certified_snapshot() {
 
 #[cfg(feature = "database")]
 #[test]
-fn bootstrap_replaces_tables_only_on_request_and_keeps_other_data() {
+fn bootstrap_changes_an_existing_database_only_with_the_replace_tables_option() {
     let network = Network::new();
     command(network.path(), "restore wrong.bin --db db").exits(0);
     fs::create_dir(network.path().join("db/events")).expect("created");

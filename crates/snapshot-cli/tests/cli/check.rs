@@ -37,7 +37,7 @@ fn open(db: &Path) -> Db {
 }
 
 #[test]
-fn check_accepts_a_valid_database_and_adds_no_files() {
+fn check_command_accepts_a_valid_database_without_adding_files_to_it() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = names(&db);
@@ -63,7 +63,7 @@ fn check_accepts_a_valid_database_and_adds_no_files() {
 }
 
 #[test]
-fn assumed_format_version_is_noted_once() {
+fn commands_that_read_databases_say_once_which_format_version_they_assume() {
     let dir = temp_dir();
     for db in ["a", "b"] {
         run(blob_snapshot()
@@ -91,7 +91,7 @@ fn assumed_format_version_is_noted_once() {
 }
 
 #[test]
-fn check_files_reports_a_complete_absent_or_corrupt_database() {
+fn check_with_the_files_option_says_whether_a_database_is_complete_absent_or_corrupt() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = names(&db);
@@ -110,7 +110,7 @@ fn check_files_reports_a_complete_absent_or_corrupt_database() {
 }
 
 #[test]
-fn check_files_names_an_sst_file_without_read_permission() {
+fn check_with_the_files_option_names_an_sst_file_that_it_has_no_permission_to_read() {
     let dir = temp_dir();
     set_mode(dir.path(), 0o755);
     let db = checkpoint(dir.path());
@@ -125,7 +125,7 @@ fn check_files_names_an_sst_file_without_read_permission() {
 }
 
 #[test]
-fn check_prints_each_violation_with_its_key() {
+fn check_command_prints_the_table_and_key_of_each_malformed_row() {
     let dir = temp_dir();
     let db = restored(dir.path());
     {
@@ -158,7 +158,7 @@ fn check_prints_each_violation_with_its_key() {
 }
 
 #[test]
-fn check_notes_interrupted_garbage_collection_if_pools_are_missing() {
+fn check_command_attributes_missing_pools_to_garbage_collection_if_it_was_interrupted() {
     let dir = temp_dir();
     let db = restored(dir.path());
     let node = open(&db);

@@ -95,7 +95,7 @@ impl Network {
 }
 
 #[test]
-fn check_network_reproduces_each_format_version() {
+fn check_network_script_recreates_the_certified_snapshot_in_each_format_version() {
     for (name, version) in [("counted.bin", 1), ("counted-v2.bin", 2)] {
         let line = format!("same bytes: epoch 11, format version {version}, blob ID ");
         Network::certifying(fixture_bytes(name)).assert_outcome(0, &line);
@@ -103,7 +103,7 @@ fn check_network_reproduces_each_format_version() {
 }
 
 #[test]
-fn check_network_notices_a_restore_that_changes_a_row() {
+fn check_network_script_fails_if_a_restored_row_differs_from_the_certified_snapshot() {
     // A version 2 file ends with the event number of a mark.
     let mut certified = fixture_bytes("counted-v2.bin");
     *certified.last_mut().expect("bytes") ^= 1;
@@ -130,7 +130,7 @@ fn check_network_notices_a_restore_that_changes_a_row() {
 }
 
 #[test]
-fn check_network_notices_that_certification_has_stopped() {
+fn check_network_script_fails_if_the_chain_has_stopped_certifying_snapshots() {
     let mut network = Network::healthy();
     // In epoch 64, every snapshot has expired.
     for (epoch, code, start) in [
@@ -145,14 +145,14 @@ fn check_network_notices_that_certification_has_stopped() {
 }
 
 #[test]
-fn check_network_counts_a_rejected_snapshot_as_a_difference() {
+fn check_network_script_reports_a_malformed_certified_snapshot_as_a_byte_mismatch() {
     let mut longer = fixture_bytes("counted-v2.bin");
     longer.push(0);
     Network::certifying(longer).assert_outcome(1, "bytes differ: fetch rejects");
 }
 
 #[test]
-fn check_network_reports_an_unreachable_network() {
+fn check_network_script_reports_an_unreachable_chain_or_an_unavailable_snapshot() {
     const GRPC_UNAVAILABLE: u8 = 14;
     if fast_clock::ran_in_child() {
         return;
@@ -171,7 +171,7 @@ fn check_network_reports_an_unreachable_network() {
 }
 
 #[test]
-fn check_network_reports_a_newer_format() {
+fn check_network_script_reports_a_snapshot_or_chain_format_that_is_too_new_to_read() {
     let known = fixture_bytes("counted-v2.bin");
     // The header's length precedes the epoch. The section's tag and count, the first key, and the
     // lengths of key and value come between the header and the first value.
@@ -187,7 +187,7 @@ fn check_network_reports_a_newer_format() {
 }
 
 #[test]
-fn check_network_does_not_blame_the_network_for_other_failures() {
+fn check_network_script_says_not_checked_without_a_certified_snapshot_or_the_binary() {
     let mut network = Network::healthy().with("certified", json!([]));
     network.assert_outcome(2, "not checked: there is no certified snapshot");
 

@@ -122,7 +122,7 @@ fn compare_text_suggests_commands_that_find_the_differing_field() {
 }
 
 #[test]
-fn compare_reads_a_snapshot_at_the_key_range_of_a_fingerprint() {
+fn compare_finds_differing_key_ranges_between_a_snapshot_and_a_one_table_fingerprint() {
     let dir = temp_dir();
     snapshots(dir.path());
     let args = ["fingerprint", "s.bin", "--table", "per_object_blob_info"];
@@ -252,7 +252,7 @@ fn compare_and_diff_ignore_an_event_cursor_that_one_input_lacks() {
 
 #[cfg(feature = "database")]
 #[test]
-fn compare_reports_different_epochs_first() {
+fn compare_starts_its_output_with_a_notice_if_the_inputs_are_from_different_epochs() {
     let dir = temp_dir();
     snapshots(dir.path());
     make_large_database(&dir.path().join("checkpoint_epoch_12"), 3);

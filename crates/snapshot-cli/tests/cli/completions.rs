@@ -142,7 +142,7 @@ fn man_writes_reproducible_manual_pages_for_commands() {
 }
 
 #[test]
-fn count_options_reject_zero_in_plain_words() {
+fn keep_and_epochs_options_reject_zero_and_ask_for_at_least_one() {
     for line in [
         "prune store --keep 0",
         "publish s.bin --to store --epochs 0",

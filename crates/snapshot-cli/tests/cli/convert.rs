@@ -77,7 +77,7 @@ fn convert_rejects_bad_options_or_input_and_writes_nothing() {
 
 #[cfg(feature = "database")]
 #[test]
-fn convert_gives_the_bytes_of_the_other_framing() {
+fn convert_between_sealed_and_counted_framing_writes_the_expected_bytes() {
     let dir = prepared();
     checkpoint(dir.path());
     let cursor = cursor();

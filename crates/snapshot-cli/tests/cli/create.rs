@@ -15,7 +15,7 @@ fn create_in(dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn create_writes_exact_bytes_in_both_framings_from_checkpoint_or_wal() {
+fn create_writes_expected_snapshot_bytes_from_a_checkpoint_or_unflushed_database() {
     let dir = temp_dir();
     checkpoint(dir.path());
     database_with_wal(dir.path());
@@ -148,7 +148,7 @@ fn create_json_reports_the_result_in_one_object() {
 }
 
 #[test]
-fn create_skips_verification_with_no_verify_or_a_special_file() {
+fn create_does_not_read_its_output_back_with_no_verify_option_or_dev_null() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let args = ["--db", "checkpoint_epoch_11", "--no-verify"];
@@ -168,7 +168,7 @@ fn create_skips_verification_with_no_verify_or_a_special_file() {
 }
 
 #[test]
-fn create_takes_epoch_from_option_directory_name_or_symlink_target() {
+fn create_takes_the_epoch_from_the_epoch_option_or_the_checkpoint_directory_name() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     symlink(&db, dir.path().join("link")).expect("symlink");
@@ -247,7 +247,7 @@ fn create_and_digest_report_a_missing_database_without_warnings() {
 }
 
 #[test]
-fn create_rejects_invalid_or_inconsistent_header_options() {
+fn create_rejects_invalid_or_inconsistent_epoch_cursor_and_framing_options() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let [tx, digest, seq, number, index, next] = cursor();
@@ -282,7 +282,7 @@ fn create_rejects_invalid_or_inconsistent_header_options() {
 }
 
 #[test]
-fn create_fills_the_sealed_header_from_options() {
+fn create_writes_the_given_cursor_and_previous_blob_id_into_the_snapshot_header() {
     let dir = temp_dir();
     checkpoint(dir.path());
     // URL-safe base64 may look like an option.

@@ -139,7 +139,7 @@ fn diff_names_likely_causes_of_a_missing_row() {
 
 #[cfg(feature = "database")]
 #[test]
-fn diff_finds_equal_rows_across_framings_and_databases() {
+fn diff_finds_no_difference_between_a_database_and_its_snapshots_in_both_framings() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());
@@ -189,7 +189,7 @@ fn diff_names_the_field_with_a_flipped_bit() {
 
 #[cfg(feature = "database")]
 #[test]
-fn diff_limit_applies_to_rows_but_not_to_the_summary() {
+fn diff_limit_option_caps_the_printed_rows_but_not_the_counts_in_the_summary() {
     let dir = temp_dir();
     snapshots(dir.path());
     make_large_database(&dir.path().join("checkpoint_epoch_11"), 200);
@@ -248,7 +248,7 @@ fn diff_reports_different_epochs_before_any_row() {
 
 #[cfg(feature = "database")]
 #[test]
-fn diff_recognizes_a_wrong_epoch_instead_of_blaming_the_node() {
+fn diff_reports_that_a_database_appears_older_than_the_epoch_option_says() {
     let dir = temp_dir();
     unpack("../real-node/behind", dir.path());
     let snapshot = fixture("../real-node/snapshot.bin").display().to_string();
@@ -286,7 +286,7 @@ fn diff_reads_either_input_from_stdin_in_both_framings() {
 }
 
 #[test]
-fn diff_between_epochs_calls_rows_equal_only_if_they_are() {
+fn diff_of_snapshots_from_two_epochs_reports_equal_rows_only_if_no_row_changed() {
     let dir = temp_dir();
     let mut later = fixture_bytes("counted.bin");
     fs::write(dir.path().join("a.bin"), &later).expect("written");

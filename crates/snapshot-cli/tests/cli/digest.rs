@@ -54,7 +54,7 @@ fn digest_reads_stdin() {
 }
 
 #[test]
-fn digest_compares_only_chunks_at_the_same_position() {
+fn digest_compares_snapshot_chunks_with_each_other_only_if_their_indexes_are_equal() {
     let dir = temp_dir();
     write_chunk(&dir.path().join("chunk.bin"));
     digest_in(dir.path(), &["chunk.bin"]).refused(3, &["chunk 1 of 3"]);
@@ -80,7 +80,7 @@ fn digest_compares_only_chunks_at_the_same_position() {
 }
 
 #[test]
-fn digest_warns_of_header_options_that_have_no_effect() {
+fn digest_warns_that_the_epoch_option_has_no_effect_on_a_snapshot_file() {
     let dir = temp_dir();
     fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copy");
     let outcome = digest_in(dir.path(), &["s.bin", "--epoch", "12"]).exits(0);
@@ -109,7 +109,7 @@ fn digest_escapes_control_characters_in_file_names() {
 
 #[cfg(feature = "database")]
 #[test]
-fn digest_of_content_is_equal_across_framings_and_databases() {
+fn content_digest_is_equal_for_a_database_and_its_snapshots_in_both_framings() {
     let dir = temp_dir();
     checkpoint(dir.path());
     database_with_wal(dir.path());

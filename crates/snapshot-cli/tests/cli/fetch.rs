@@ -33,7 +33,7 @@ fn fetch(from: &[&Server], made: &Made, output: &Path) -> Command {
 }
 
 #[test]
-fn fetch_skips_a_mirror_with_wrong_bytes_or_fails_and_names_it() {
+fn fetch_never_accepts_wrong_snapshot_bytes_from_a_mirror() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let liar = Server::start(made.files.clone(), |request: &Request| {
@@ -62,7 +62,7 @@ fn fetch_skips_a_mirror_with_wrong_bytes_or_fails_and_names_it() {
 }
 
 #[test]
-fn fetch_suggests_threshold_if_the_committee_has_fewer_shards() {
+fn fetch_suggests_threshold_option_if_committee_has_fewer_shards_than_certificate() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let mut friends: serde_json::Value = serde_json::from_str(&committee(made)).expect("JSON");
@@ -96,7 +96,7 @@ pub(crate) fn committee(made: &Made) -> String {
 }
 
 #[test]
-fn fetch_accepts_pasted_blob_ids_and_non_utf8_paths() {
+fn fetch_accepts_a_quoted_blob_id_and_a_mirror_path_that_is_not_utf8() {
     let (made, dir) = (made(), temp_dir());
     // A path that is no text.
     let mirror = dir.path().join(OsStr::from_bytes(b"m\xfcnchen"));
@@ -269,7 +269,7 @@ fn fetch_names_an_unreachable_proxy_and_its_environment_variable() {
 }
 
 #[test]
-fn fetch_supports_socks_and_explains_proxy_authentication() {
+fn fetch_through_a_proxy_succeeds_or_explains_how_to_pass_the_proxy_password() {
     let (made, dir) = (made(), temp_dir());
     let proxy = Server::start(made.files.clone(), |_| Fault::Nothing);
     let strict = Server::start(BTreeMap::new(), |_| {
@@ -415,7 +415,7 @@ fn fetch_does_not_blame_the_mirror_for_a_wrong_shard_count() {
 }
 
 #[test]
-fn fetch_reports_a_failing_mirror_once_for_snapshot_and_list() {
+fn fetch_reports_each_failing_mirror_only_once() {
     let (made, dir) = (made(), temp_dir());
     let busy = Server::start(made.files.clone(), |request: &Request| {
         match request.before {
@@ -479,7 +479,7 @@ fn fetch_groups_epochs_that_fail_for_the_same_reason() {
 }
 
 #[test]
-fn fetch_dry_run_accepts_a_certificate_and_writes_nothing() {
+fn fetch_dry_run_reports_the_certified_snapshot_without_writing_a_file() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     // As an editor on Windows saves it.

@@ -3,7 +3,7 @@
 use crate::support::{blob_snapshot, fixture, run, temp_dir};
 
 #[test]
-fn files_only_build_explains_how_to_install_missing_features() {
+fn build_without_database_and_parquet_features_explains_how_to_install_them() {
     let dir = temp_dir();
     let install = ["cargo install --path crates/snapshot-cli"];
     for args in [

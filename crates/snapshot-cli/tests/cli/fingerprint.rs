@@ -21,7 +21,7 @@ pub(crate) fn fingerprint_in(dir: &std::path::Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn fingerprint_narrows_to_a_table_a_key_prefix_or_one_key() {
+fn fingerprint_details_can_be_limited_to_a_table_a_key_prefix_or_one_key() {
     let dir = temp_dir();
     snapshots(dir.path());
     let range = |args: &[&str]| {
@@ -108,7 +108,7 @@ fn fingerprint_rejects_unusable_inputs_and_invalid_options() {
 
 #[cfg(feature = "database")]
 #[test]
-fn fingerprint_is_equal_across_framings_and_databases() {
+fn fingerprint_hashes_are_equal_for_a_database_and_its_snapshots_in_both_framings() {
     let dir = temp_dir();
     snapshots(dir.path());
     checkpoint(dir.path());

@@ -35,7 +35,7 @@ pub(crate) const COMMANDS: [&str; 27] = [
 ];
 
 #[test]
-fn help_matches_the_reviewed_text() {
+fn help_of_every_command_matches_the_saved_expected_text() {
     insta::assert_snapshot!("help", run(blob_snapshot().arg("--help")).exits(0).text());
     for command in COMMANDS {
         let text = run(blob_snapshot().args([command, "--help"]))

@@ -112,7 +112,7 @@ fn inspect_prints_blob_id_only_on_request() {
 }
 
 #[test]
-fn inspect_suggests_blob_id_only_for_a_checkpoint_with_a_cursor() {
+fn inspect_suggests_the_blob_id_command_only_if_the_checkpoint_has_an_event_cursor() {
     let dir = temp_dir();
     let archive = fixture("../private-network/checkpoint-mode-boundary.tar.zst");
     test_support::unpack(&archive, dir.path());
@@ -129,7 +129,7 @@ fn inspect_suggests_blob_id_only_for_a_checkpoint_with_a_cursor() {
 }
 
 #[test]
-fn inspect_rejects_other_files() {
+fn inspect_rejects_a_text_file_or_a_missing_file() {
     let outcome =
         inspect(&["info.txt"]).refused(3, &["info.txt", "is a text file, not a snapshot"]);
     assert_eq!(outcome.text(), "");

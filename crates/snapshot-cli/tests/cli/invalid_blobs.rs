@@ -75,7 +75,7 @@ fn invalid_blobs_list_is_not_mistaken_for_a_snapshot() {
 }
 
 #[test]
-fn verify_rejects_corrupt_and_unexpected_lists() {
+fn verify_rejects_an_invalid_blob_list_that_is_corrupt_or_has_wrong_digest_or_epoch() {
     let dir = prepared();
     let dir = dir.path();
     let digest = list(11).digest().to_string();
@@ -107,7 +107,7 @@ fn verify_rejects_corrupt_and_unexpected_lists() {
 }
 
 #[test]
-fn digest_compares_only_lists_of_the_same_epoch() {
+fn digest_compares_two_invalid_blob_lists_only_if_their_epochs_are_equal() {
     let dir = prepared();
     let dir = dir.path();
     fs::copy(dir.join("list"), dir.join("same")).expect("copied");
@@ -118,7 +118,7 @@ fn digest_compares_only_lists_of_the_same_epoch() {
 }
 
 #[test]
-fn certificates_of_lists_and_snapshots_are_not_interchangeable() {
+fn certificates_of_invalid_blob_lists_and_of_snapshots_are_not_interchangeable() {
     let dir = prepared();
     let dir = dir.path();
     for key in 0..2 {
@@ -161,7 +161,7 @@ fn certificates_of_lists_and_snapshots_are_not_interchangeable() {
 }
 
 #[test]
-fn publish_and_fetch_transfer_the_list_with_its_snapshot() {
+fn publish_and_fetch_transfer_the_list_of_invalid_blobs_with_its_snapshot() {
     let dir = prepared();
     let dir = dir.path();
     fs::create_dir(dir.join("store")).expect("created");
@@ -267,7 +267,7 @@ fn with_databases() -> TempDir {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_writes_the_same_list_with_or_without_a_snapshot() {
+fn invalid_blobs_command_writes_the_same_list_with_or_without_the_snapshot_option() {
     let dir = with_databases();
     let dir = dir.path();
     let text = command(dir, "invalid-blobs healthy -o own").exits(0).text();
@@ -307,7 +307,7 @@ fn invalid_blobs_writes_the_same_list_with_or_without_a_snapshot() {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_takes_the_epoch_from_the_checkpoint_or_an_option() {
+fn invalid_blobs_command_takes_the_epoch_from_the_checkpoint_or_the_epoch_option() {
     let dir = temp_dir();
     let dir = dir.path();
     checkpoint(dir);
@@ -323,7 +323,7 @@ fn invalid_blobs_takes_the_epoch_from_the_checkpoint_or_an_option() {
 
 #[cfg(feature = "database")]
 #[test]
-fn restore_marks_the_listed_blobs_as_invalid() {
+fn restore_marks_exactly_the_blobs_in_the_given_list_of_invalid_blobs() {
     let dir = with_databases();
     let dir = dir.path();
     command(dir, "invalid-blobs healthy -o list").exits(0);
@@ -342,7 +342,7 @@ fn restore_marks_the_listed_blobs_as_invalid() {
 
 #[cfg(feature = "database")]
 #[test]
-fn restore_of_a_verified_snapshot_requires_a_verified_list() {
+fn restore_of_a_verified_snapshot_requires_a_verified_list_of_invalid_blobs() {
     let dir = temp_dir();
     attested(dir.path());
     let dir = dir.path();
@@ -383,7 +383,7 @@ fn restore_of_a_verified_snapshot_requires_a_verified_list() {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_warns_of_catching_up_unless_a_restore_gave_all_marks() {
+fn invalid_blobs_command_warns_of_a_node_catching_up_unless_restored_with_all_marks() {
     let dir = with_databases();
     let dir = dir.path();
     let warning = "has not caught up after a restore";
@@ -421,7 +421,7 @@ fn invalid_blobs_warns_of_catching_up_unless_a_restore_gave_all_marks() {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_warns_of_incomplete_event_history() {
+fn invalid_blobs_command_warns_if_the_node_missed_old_events() {
     let dir = with_databases();
     let dir = dir.path();
     command(dir, "restore snapshot.bin --db new").exits(0);
@@ -446,7 +446,7 @@ fn invalid_blobs_warns_of_incomplete_event_history() {
 
 #[cfg(feature = "database")]
 #[test]
-fn restore_without_a_list_suggests_a_command_that_writes_the_list() {
+fn restore_without_a_list_of_invalid_blobs_suggests_a_command_that_writes_one() {
     let dir = with_databases();
     let dir = dir.path();
     let told = command(dir, "restore snapshot.bin --db db").exits(0).stderr;
@@ -468,7 +468,7 @@ fn restore_without_a_list_suggests_a_command_that_writes_the_list() {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_warns_of_a_snapshot_from_another_network() {
+fn invalid_blobs_command_warns_if_snapshot_and_database_are_from_different_networks() {
     let dir = with_databases();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("other.bin")).expect("copied");

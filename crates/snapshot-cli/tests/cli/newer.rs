@@ -228,7 +228,7 @@ const KINDS: &[Kind] = &[
 ];
 
 #[test]
-fn newer_file_of_each_kind_is_reported_as_newer_and_preserved() {
+fn commands_leave_each_kind_of_file_from_a_future_release_unchanged() {
     let host = Host::new();
     let saved = temp_dir();
     copy_tree(host.0.path(), saved.path());
@@ -263,7 +263,7 @@ fn newer_file_of_each_kind_is_reported_as_newer_and_preserved() {
 }
 
 #[test]
-fn newer_file_cases_cover_every_stored_file() {
+fn forward_compatibility_tests_cover_every_store_state_and_restore_file() {
     let host = Host::new();
     for dir in ["store", "store/11", "state", "restored/blob_info_snapshots"] {
         for name in names(&host.path(dir)) {

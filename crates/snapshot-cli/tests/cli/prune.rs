@@ -63,7 +63,7 @@ fn script(dir: &Path, wrapper: &[&str], script: &str) -> Outcome {
 }
 
 #[test]
-fn publish_never_loses_a_signature() {
+fn publishing_a_certificate_keeps_the_signatures_that_the_store_already_has() {
     let dir = with_store(&[]);
     let dir = dir.path();
     attested(dir);
@@ -98,7 +98,7 @@ fn publish_never_loses_a_signature() {
 }
 
 #[test]
-fn prune_does_not_trust_a_weak_certificate() {
+fn prune_keeps_a_certified_snapshot_if_the_next_certificate_is_forged_or_incomplete() {
     for kind in ["attestation", "one signature", "two signatures", "forged"] {
         let dir = with_store(&[11, 12, 13]);
         let dir = dir.path();
@@ -172,7 +172,7 @@ fn prune_keeps_a_certified_snapshot_until_its_signers_sign_a_newer_one() {
 }
 
 #[test]
-fn prune_keeps_new_epochs_of_a_reset_network() {
+fn prune_keeps_low_epochs_published_after_a_network_restarted_its_epoch_numbers() {
     let dir = with_store(&[500, 501, 502]);
     let dir = dir.path();
     // Publishing an epoch again, as for its certificate, is no sign of a reset.
@@ -201,7 +201,7 @@ fn prune_keeps_new_epochs_of_a_reset_network() {
 }
 
 #[test]
-fn prune_remembers_a_reset_without_the_catalog() {
+fn prune_keeps_epochs_published_after_a_network_reset_even_if_the_catalog_is_lost() {
     for event in [
         "lost",
         "blank",
@@ -233,7 +233,7 @@ fn prune_remembers_a_reset_without_the_catalog() {
 }
 
 #[test]
-fn prune_keeps_the_last_valid_snapshot() {
+fn prune_keeps_the_last_valid_snapshot_if_the_newest_snapshot_is_corrupt() {
     // The valid certified snapshot of epoch 11 does not stand in for the newer one.
     let dir = with_certified();
     let dir = dir.path();
@@ -285,7 +285,7 @@ fn with_certified() -> TempDir {
 }
 
 #[test]
-fn publish_protects_a_certified_snapshot_that_was_copied_in() {
+fn publish_needs_force_option_to_replace_a_certified_snapshot_not_in_the_catalog() {
     let dir = with_certified();
     let dir = dir.path();
     for name in ["store/catalog.json", "store/11/snapshot_epoch_11.meta"] {
@@ -302,7 +302,7 @@ fn can_mount() -> bool {
 }
 
 #[test]
-fn publish_on_a_full_disk_keeps_what_it_would_replace() {
+fn publish_leaves_the_store_unchanged_if_the_disk_is_too_full_to_replace_a_snapshot() {
     let dir = with_certified();
     if !can_mount() {
         return test_support::skip("no file system can be mounted");
@@ -318,7 +318,7 @@ fn publish_on_a_full_disk_keeps_what_it_would_replace() {
 }
 
 #[test]
-fn prune_frees_a_full_disk() {
+fn prune_removes_old_snapshots_even_if_the_disk_is_full() {
     let dir = with_store(&[11, 12, 13]);
     if !can_mount() {
         return test_support::skip("no file system can be mounted");
@@ -337,7 +337,7 @@ fn prune_frees_a_full_disk() {
 }
 
 #[test]
-fn publish_prints_a_list_command_that_works_inside_a_database() {
+fn publish_of_a_snapshot_inside_a_database_suggests_a_working_invalid_blobs_command() {
     let dir = with_store(&[]);
     let dir = dir.path();
     let db = crate::support::checkpoint(dir);

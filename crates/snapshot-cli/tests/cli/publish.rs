@@ -30,7 +30,7 @@ fn publish(file: &str, store: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn publish_writes_snapshot_metadata_and_catalog_once() {
+fn publish_writes_snapshot_metadata_and_catalog_only_on_the_first_of_two_runs() {
     let dir = temp_dir();
     let would = publish("counted.bin", dir.path(), &["--dry-run"]).exits(0);
     assert!(would.text().contains("would send"), "{}", would.text());
@@ -122,7 +122,7 @@ fn publish_suggests_chmod_if_parent_directory_blocks_other_users() {
 }
 
 #[test]
-fn publish_rejects_epoch_directory_of_another_store() {
+fn publish_rejects_the_epoch_subdirectory_of_a_store_as_its_destination() {
     let dir = temp_dir();
     publish("counted.bin", dir.path(), &[]).exits(0);
     let inside = dir.path().join("11");
@@ -143,7 +143,7 @@ fn publish_replaces_corrupt_copy_in_store() {
 }
 
 #[test]
-fn publish_replaces_other_snapshot_of_epoch_only_with_force() {
+fn publish_replaces_a_conflicting_snapshot_in_the_store_only_with_force_option() {
     let dir = temp_dir();
     publish("counted.bin", dir.path(), &[]).exits(0);
     publish("sealed.bin", dir.path(), &[]).refused(1, &[COUNTED, "--force"]);

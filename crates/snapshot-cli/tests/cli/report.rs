@@ -195,7 +195,7 @@ fn report_shows_the_blob_id() {
 }
 
 #[test]
-fn report_truncates_many_differences_and_suggests_diff() {
+fn html_report_truncates_a_long_list_of_differing_rows() {
     let dir = with_fixture();
     let half = altered(11, |index, row| (index % 2 == 0).then_some(*row));
     fs::write(dir.path().join("half of it.bin"), half).expect("written");
@@ -219,7 +219,7 @@ fn report_truncates_many_differences_and_suggests_diff() {
 
 #[test]
 #[cfg(feature = "database")]
-fn report_suggests_a_diff_that_reads_databases_in_the_same_way() {
+fn html_report_repeats_its_database_options_in_the_diff_command_that_it_suggests() {
     let dir = with_fixture();
     let command = |line: &str| crate::support::command(dir.path(), line);
     let half = altered(11, |index, row| (index % 2 == 0).then_some(*row));
@@ -372,7 +372,7 @@ fn report_lists_an_unreadable_input_and_escapes_its_name() {
 }
 
 #[test]
-fn report_keeps_an_existing_page_and_can_write_to_stdout() {
+fn html_report_refuses_to_overwrite_an_existing_output_file() {
     let dir = with_fixture();
     report(dir.path(), &["sealed.bin"]).exits(0);
     report(dir.path(), &["sealed.bin"]).refused(3, &["page.html already exists", "--force"]);
@@ -514,7 +514,7 @@ impl Outcome {
 }
 
 #[test]
-fn report_json_has_the_verdict_and_the_checks() {
+fn report_json_output_has_the_verdict_and_the_checks_run_on_the_snapshot() {
     let dir = with_fixture();
     let json: Value = report(dir.path(), &["sealed.bin", "--json"])
         .exits(0)
@@ -611,7 +611,7 @@ fn report_finds_equal_rows_across_framings_and_databases() {
 
 #[cfg(feature = "database")]
 #[test]
-fn report_flags_chunks_and_expired_future_or_orphaned_rows() {
+fn html_report_flags_an_input_that_is_only_a_chunk_or_has_impossible_rows() {
     let dir = temp_dir();
     let expired = dir.path().join("checkpoint_epoch_60");
     make_large_database(&expired, 5);
@@ -656,7 +656,7 @@ fn with_blob_registered_in(epoch: u32) -> Vec<u8> {
 }
 
 #[test]
-fn report_never_advises_copying_a_minority() {
+fn html_report_advises_replacing_a_nodes_tables_only_if_the_majority_disagrees() {
     let ends_early = altered(11, |index, row| {
         (!(224..234).contains(&index)).then_some(*row)
     });
@@ -695,7 +695,7 @@ fn report_never_advises_copying_a_minority() {
 }
 
 #[test]
-fn report_marks_up_code_and_keeps_backticks_in_a_path() {
+fn html_report_does_not_treat_a_backtick_in_a_file_name_as_code_markup() {
     let dir = temp_dir();
     fs::write(dir.path().join("a`b"), with_blob_registered_in(5)).expect("written");
     fs::write(dir.path().join("c"), with_blob_registered_in(3)).expect("written");
@@ -707,7 +707,7 @@ fn report_marks_up_code_and_keeps_backticks_in_a_path() {
 }
 
 #[test]
-fn report_names_framings_and_uses_the_singular_for_one_item() {
+fn html_report_uses_singular_nouns_for_a_count_of_one() {
     let dir = temp_dir();
     let last = rows().len() - 1;
     let two_rows = altered(11, |index, row| [0, last].contains(&index).then_some(*row));

@@ -104,7 +104,7 @@ fn restore_json_reports_action_row_counts_and_timings() {
 }
 
 #[test]
-fn restore_creates_nothing_from_an_unexpected_or_truncated_snapshot() {
+fn restore_creates_nothing_if_the_snapshot_is_truncated_or_has_wrong_digest_or_epoch() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     let (sealed, counted) = (sealed_digest(), counted_digest());
@@ -493,7 +493,7 @@ fn restore_reports_exactly_how_the_snapshot_was_checked() {
 }
 
 #[test]
-fn restore_keep_old_saves_the_previous_database() {
+fn restore_with_the_keep_old_option_saves_the_previous_database() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let mut command = restore(&fixture("counted.bin"), &db);
@@ -632,7 +632,7 @@ fn restore_gives_the_same_database_when_killed_and_rerun() {
 }
 
 #[test]
-fn restore_rejects_an_impossible_row_without_an_expected_digest() {
+fn restore_rejects_a_row_with_impossible_epochs_unless_given_the_expected_digest() {
     let dir = temp_dir();
     let mut bytes = fixture_bytes("counted.bin");
     // Magic, version and framing, header, tag and count of the first table, and the key of its

@@ -53,7 +53,7 @@ fn split_and_join_reject_invalid_input_and_write_nothing() {
 
 #[cfg(feature = "database")]
 #[test]
-fn split_fills_chunks_to_the_limit_and_join_restores_the_bytes() {
+fn split_then_join_reproduces_the_snapshot_for_several_chunk_size_limits() {
     let dir = prepared();
     checkpoint(dir.path());
     for limit in ["300", "5000", "10KiB", "41206"] {
@@ -122,7 +122,7 @@ fn split_fills_chunks_to_the_limit_and_join_restores_the_bytes() {
 
 #[cfg(feature = "database")]
 #[test]
-fn split_keeps_a_small_snapshot_in_one_file_and_pads_chunk_numbers() {
+fn split_writes_numbered_chunks_only_if_the_snapshot_exceeds_the_size_limit() {
     let dir = prepared();
     let split = |limit: &str, output: &str| {
         let args = [

@@ -178,7 +178,7 @@ impl Node {
 }
 
 #[test]
-fn status_agrees_with_certified_snapshot_and_only_reads_the_node() {
+fn status_reports_agreement_if_the_nodes_snapshot_is_the_certified_one() {
     let node = Node::new();
     let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
     // The chain decides, whatever the reference lists.
@@ -213,7 +213,7 @@ fn status_agrees_with_certified_snapshot_and_only_reads_the_node() {
 }
 
 #[test]
-fn status_uses_the_n_shards_option_only_without_a_chain() {
+fn status_prefers_the_shard_count_on_chain_to_the_n_shards_option() {
     let node = Node::assuming_shards();
     node.write("reference", format!("11 {}", node.blob_id("11.bin", 10)));
     let text = node.status("--reference reference").exits(1).text();
@@ -233,7 +233,7 @@ fn status_uses_the_n_shards_option_only_without_a_chain() {
 }
 
 #[test]
-fn status_shows_row_and_repair_and_downloads_once() {
+fn status_shows_the_row_in_which_the_node_differs_from_the_certified_snapshot() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let mut description = node.chain(11, &[(11, "11.bin")]);
@@ -258,7 +258,7 @@ fn status_shows_row_and_repair_and_downloads_once() {
 }
 
 #[test]
-fn status_keeps_verdict_if_download_is_wrong() {
+fn status_still_reports_a_mismatch_if_the_download_of_the_certified_snapshot_is_wrong() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let mut description = node.chain(11, &[(11, "11.bin")]);
@@ -292,7 +292,7 @@ fn status_verdict_depends_on_the_current_and_certified_epochs() {
 }
 
 #[test]
-fn status_tally_distinguishes_no_quorum_from_difference() {
+fn status_uses_on_chain_votes_to_distinguish_an_outvoted_node_from_a_failed_quorum() {
     let node = Node::new();
     let (own, other) = (node.blob_id("11.bin", 10), node.blob_id("wrong.bin", 10));
     let (servers, chain) = node.serve(node.chain(11, &[]));
@@ -359,7 +359,7 @@ fn status_is_unchecked_if_a_required_input_is_missing_or_unreadable() {
 }
 
 #[test]
-fn status_does_not_guess_the_shards_of_an_unreadable_private_chain() {
+fn status_does_not_guess_the_shard_count_if_a_private_chain_cannot_be_read() {
     let node = Node::new();
     node.write("reference", format!("11 {}\n", node.blob_id("11.bin", 10)));
     let (servers, _) = node.serve(json!({ "epoch": 11, "certified": [], "fail": 3 }));
@@ -383,7 +383,7 @@ fn status_gives_the_next_step_for_a_node_without_snapshots() {
 }
 
 #[test]
-fn status_names_each_peer_that_differs_and_ignores_framing() {
+fn status_counts_a_peer_as_differing_only_for_its_rows_and_not_for_its_framing() {
     let node = Node::new();
     node.run("convert 11.bin --without-digest -o same-rows.bin")
         .exits(0);
@@ -402,7 +402,7 @@ fn status_names_each_peer_that_differs_and_ignores_framing() {
 }
 
 #[test]
-fn status_suggests_no_repair_for_another_format_version() {
+fn status_suggests_no_repair_if_snapshots_differ_only_in_format_version() {
     let node = Node::new();
     let mut bytes = fixture_bytes("counted.bin");
     bytes[7] = 2;
@@ -430,7 +430,7 @@ fn status_suggests_no_repair_for_another_format_version() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_notices_an_edit_of_the_boundary_file() {
+fn status_notices_an_edit_of_the_event_id_recorded_in_a_checkpoint() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
@@ -447,7 +447,7 @@ fn status_notices_an_edit_of_the_boundary_file() {
 }
 
 #[test]
-fn status_names_the_header_fields_that_one_side_lacks() {
+fn status_warns_if_the_nodes_or_the_peers_snapshot_lacks_the_event_cursor() {
     let node = Node::new();
     node.write("no-cursor.bin", variant(11, None));
     node.publish("no-cursor.bin", "peer");
@@ -492,7 +492,7 @@ fn status_compares_checkpoint_with_certified_snapshot() {
 }
 
 #[test]
-fn status_compares_a_past_epoch_unless_the_node_has_gone_back() {
+fn status_judges_the_nodes_previous_snapshot_unless_the_node_was_rolled_back_since() {
     let node = Node::assuming_shards();
     node.write("reference", "");
     node.is("unchecked", "--reference reference");
@@ -514,7 +514,7 @@ fn status_compares_a_past_epoch_unless_the_node_has_gone_back() {
 }
 
 #[test]
-fn status_state_is_used_until_the_file_changes() {
+fn status_reuses_its_cached_summary_of_a_snapshot_until_the_snapshot_file_changes() {
     let node = Node::new();
     let content = node.content("11.bin");
     node.write("reference", format!("11 {content}"));
@@ -536,7 +536,7 @@ fn status_state_is_used_until_the_file_changes() {
 }
 
 #[test]
-fn status_reads_every_column_of_a_reference() {
+fn status_compares_the_digests_in_every_column_of_a_reference_file() {
     let node = Node::assuming_shards();
     let (content, id) = (node.content("11.bin"), node.blob_id("11.bin", 1000));
     for text in [
@@ -569,7 +569,7 @@ fn status_reads_every_column_of_a_reference() {
 }
 
 #[test]
-fn watch_fails_if_the_snapshot_is_missing_wrong_or_behind() {
+fn watch_script_fails_if_the_nodes_snapshot_is_missing_wrong_or_outdated() {
     const DIR: &str = "db/blob_info_snapshots";
     let node = Node::new();
     let right = format!("11 {}\n", node.content("11.bin"));
@@ -616,7 +616,7 @@ fn status_prints_a_repair_command_that_works() {
 }
 
 #[test]
-fn status_does_not_quote_a_file_that_is_not_a_reference() {
+fn status_does_not_leak_the_content_of_a_secrets_file_given_as_the_reference_file() {
     let node = Node::new();
     node.write(
         "status.env",
@@ -649,7 +649,7 @@ fn status_repair_command_shows_what_to_fill_in() {
 }
 
 #[test]
-fn status_repair_command_has_no_token() {
+fn status_omits_the_secret_in_the_rpc_url_from_the_suggested_repair_command() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let (servers, _) = node.serve(node.chain(11, &[(11, "11.bin")]));
@@ -669,7 +669,7 @@ fn status_repair_command_has_no_token() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_keeps_the_version_that_a_checkpoint_records() {
+fn status_reads_a_checkpoint_in_its_own_format_version_and_not_the_certified_one() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
@@ -692,7 +692,7 @@ fn status_keeps_the_version_that_a_checkpoint_records() {
 }
 
 #[test]
-fn status_replaces_the_metrics_after_a_configuration_error() {
+fn status_writes_the_verdict_unchecked_to_its_metrics_after_a_configuration_error() {
     let node = Node::new();
     let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
     let db = node.dir().join("db");
@@ -729,7 +729,7 @@ fn status_and_watch_notice_a_node_that_stopped_long_ago() {
 }
 
 #[test]
-fn watch_reads_a_spreadsheet_or_names_its_bad_line() {
+fn watch_script_accepts_a_spreadsheet_export_as_the_reference_file() {
     let dir = temp_dir();
     fs::create_dir(dir.path().join("node")).expect("created");
     let snapshot = dir.path().join("node/snapshot_epoch_11.bin");

@@ -68,7 +68,7 @@ fn record_boundary(dir: &Path, version: FormatVersion) {
 }
 
 #[test]
-fn format_version_option_warns_if_it_drops_a_checkpoints_marks() {
+fn reading_a_version_2_checkpoint_as_version_1_warns_of_dropped_invalid_blob_marks() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);
     for line in [
@@ -85,7 +85,7 @@ fn format_version_option_warns_if_it_drops_a_checkpoints_marks() {
 }
 
 #[test]
-fn boundary_file_causes_one_warning_if_corrupt() {
+fn commands_warn_once_if_a_checkpoints_record_of_its_epoch_boundary_is_corrupt() {
     let dir = fixtures();
     fs::write(dir.path().join("checkpoint_epoch_11/BOUNDARY"), "{").expect("written");
     for name in ["check", "create -o out.bin", "digest", "dump"] {
@@ -97,7 +97,7 @@ fn boundary_file_causes_one_warning_if_corrupt() {
 }
 
 #[test]
-fn repair_with_the_same_rows_publishes_the_newer_version() {
+fn publish_uses_format_version_2_after_restores_of_equal_rows_in_versions_1_and_2() {
     for [first, second] in [
         ["counted.bin --invalid-blobs list", "counted-v2.bin"],
         ["counted-v2.bin", "counted.bin"],
@@ -121,7 +121,7 @@ fn repair_with_the_same_rows_publishes_the_newer_version() {
 }
 
 #[test]
-fn restore_without_a_change_warns_if_it_keeps_another_file() {
+fn no_op_restore_warns_if_the_nodes_saved_snapshot_differs_from_the_input_file() {
     let dir = fixtures();
     command(dir.path(), "restore counted-v2.bin --db db").exits(0);
     for (file, is_other) in [("counted-v2.bin", false), ("counted.bin", true)] {
@@ -145,7 +145,7 @@ fn restore_without_a_change_warns_if_it_keeps_another_file() {
 }
 
 #[test]
-fn restore_warns_of_a_boundary_file_that_stays() {
+fn repair_of_a_checkpoint_warns_that_its_old_epoch_boundary_record_remains() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V1);
     let repair = "restore counted-v2.bin --db checkpoint_epoch_11 --replace-tables";
@@ -154,7 +154,7 @@ fn restore_warns_of_a_boundary_file_that_stays() {
 }
 
 #[test]
-fn create_warns_if_options_override_the_recorded_event() {
+fn create_warns_if_the_command_line_overrides_the_event_id_recorded_in_a_checkpoint() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);
     let event = |byte| {
@@ -170,7 +170,7 @@ fn create_warns_if_options_override_the_recorded_event() {
 }
 
 #[test]
-fn create_writes_version_2_byte_for_byte() {
+fn create_in_format_version_2_writes_the_same_bytes_as_an_independent_implementation() {
     let dir = fixtures();
     database_with_wal(dir.path());
     for db in ["checkpoint_epoch_11", "db_boundary_unflushed"] {
@@ -190,7 +190,7 @@ fn create_writes_version_2_byte_for_byte() {
 }
 
 #[test]
-fn create_defaults_to_the_version_in_the_boundary_file() {
+fn create_defaults_to_the_format_version_recorded_in_the_checkpoint() {
     let dir = fixtures();
     let create = "create checkpoint_epoch_11 --framing counted";
     record_boundary(dir.path(), FormatVersion::V1);
@@ -205,7 +205,7 @@ fn create_defaults_to_the_version_in_the_boundary_file() {
 }
 
 #[test]
-fn create_fails_on_an_unreadable_aggregate_row_only_in_version_2() {
+fn create_fails_on_a_corrupt_aggregate_blob_info_row_only_in_format_version_2() {
     let dir = temp_dir();
     let families = [&tables()[..], &[ColumnFamily::AggregateBlobInfo]].concat();
     let db = make_database(&dir.path().join("db"), &families);
@@ -222,7 +222,7 @@ fn create_fails_on_an_unreadable_aggregate_row_only_in_version_2() {
 }
 
 #[test]
-fn convert_split_and_join_keep_the_marks() {
+fn convert_split_and_join_keep_the_marks_of_invalid_blobs() {
     let dir = fixtures();
     command(dir.path(), "convert counted-v2.bin -o whole.bin").exits(0);
     // The limit is so small that the marks are in several chunks.
@@ -254,7 +254,7 @@ fn convert_split_and_join_keep_the_marks() {
 }
 
 #[test]
-fn convert_drops_the_marks_only_on_request() {
+fn convert_from_format_version_2_to_1_drops_the_marks_of_invalid_blobs() {
     let dir = fixtures();
     let json = assert_writes(
         dir.path(),
@@ -279,7 +279,7 @@ fn convert_drops_the_marks_only_on_request() {
 }
 
 #[test]
-fn digest_reads_a_database_in_the_version_of_the_other_inputs() {
+fn digest_reads_a_database_in_the_format_version_of_the_snapshot_it_is_compared_to() {
     let dir = fixtures();
     let from_file = command(dir.path(), "digest checkpoint_epoch_11 counted-v2.bin");
     let mut piped = blob_snapshot();
@@ -297,7 +297,7 @@ fn digest_reads_a_database_in_the_version_of_the_other_inputs() {
 }
 
 #[test]
-fn digest_reports_different_versions_and_compares_the_three_tables() {
+fn digest_compares_the_shared_tables_of_snapshots_that_differ_in_format_version() {
     let dir = fixtures();
     let equal = command(dir.path(), "digest counted.bin sealed-v2.bin")
         .refused(1, &["format versions of epoch 11 differ", "have are equal"]);
@@ -309,7 +309,7 @@ fn digest_reports_different_versions_and_compares_the_three_tables() {
 }
 
 #[test]
-fn invalid_blobs_all_lists_marks_without_objects() {
+fn invalid_blobs_command_with_the_all_option_includes_blobs_that_have_no_blob_object() {
     let dir = fixtures();
     let list = |options: &str| {
         let line = format!("-q invalid-blobs checkpoint_epoch_11 {options} -o -");
@@ -330,7 +330,7 @@ fn invalid_blobs_all_lists_marks_without_objects() {
 }
 
 #[test]
-fn invalid_blobs_all_reads_a_running_node_without_a_warning() {
+fn listing_all_invalid_blobs_of_a_running_node_gives_no_warning() {
     let dir = fixtures();
     let line = "invalid-blobs checkpoint_epoch_11 --all --snapshot counted.bin -o -";
     let stopped = command(dir.path(), line).exits(0);
@@ -342,7 +342,7 @@ fn invalid_blobs_all_reads_a_running_node_without_a_warning() {
 }
 
 #[test]
-fn bench_measures_version_2() {
+fn bench_command_supports_snapshot_format_version_2() {
     let dir = fixtures();
     let json = assert_writes(
         dir.path(),
@@ -353,7 +353,7 @@ fn bench_measures_version_2() {
 }
 
 #[test]
-fn publish_and_fetch_of_version_2_need_no_list() {
+fn publish_and_fetch_of_format_version_2_need_no_list_of_invalid_blobs() {
     let dir = fixtures();
     fs::create_dir(dir.path().join("store")).expect("created");
     let published = command(dir.path(), "--json publish counted-v2.bin --to store").exits(0);

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finish_reports_a_failed_early_sync() -> io::Result<()> {
+    fn failed_background_sync_of_a_file_is_reported_when_writing_finishes() -> io::Result<()> {
         let (_reader, writer) = io::pipe()?;
         // A pipe cannot be synced.
         let pipe = File::from(OwnedFd::from(writer));

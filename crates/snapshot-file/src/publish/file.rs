@@ -463,7 +463,7 @@ mod tests {
 
     /// The kernel reports a failed write to the disk only once, so the final sync would succeed.
     #[test]
-    fn commit_fails_after_a_failed_early_sync() -> Result<(), Box<dyn Error>> {
+    fn atomic_file_commit_fails_after_a_failed_background_sync() -> Result<(), Box<dyn Error>> {
         let interval = usize::try_from(SYNC_INTERVAL_BYTES)?;
         // The error surfaces in the commit, or in the write that starts the next early sync.
         for later_bytes in [1, interval] {

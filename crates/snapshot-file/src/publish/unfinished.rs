@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn leftover_is_opened_for_writing_so_that_nfs_can_lock_it() {
+    fn leftover_temporary_file_is_opened_for_writing_so_that_it_can_be_locked_on_nfs() {
         let dir = tempfile::tempdir().expect("a directory for the test");
         let path = dir.path().join("out.bin");
         let tmp = dir.path().join("out.bin.tmp");
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_file_is_published_or_cleaned_up() {
+    fn hidden_temporary_file_is_either_renamed_to_its_output_path_or_removed() {
         let dir = tempfile::tempdir().expect("a directory for the test");
         let long = "x".repeat(255);
         for name in ["out.bin", long.as_str()] {

@@ -8,7 +8,7 @@ use std::{env, fs, io};
 use snapshot_file::filesystem::{in_temporary_dir, remove_tree};
 
 #[test]
-fn in_temporary_dir_uses_the_first_directory_that_works() {
+fn candidate_temporary_directories_are_tried_in_order_until_one_works() {
     let others = || ["a", "b", "c"].map(PathBuf::from);
     let full = || io::Error::from(io::ErrorKind::StorageFull);
     let only = |name: &'static str| {

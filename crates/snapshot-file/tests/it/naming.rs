@@ -13,7 +13,7 @@ fn name(kind: ArtifactKind, epoch: u32, unfinished: bool) -> ArtifactName {
 }
 
 #[test]
-fn artifact_names_parse_and_print_as_documented() {
+fn checkpoint_snapshot_and_attestation_file_names_parse_and_print_as_documented() {
     let cases = [
         (
             "checkpoint_epoch_0",
@@ -47,7 +47,7 @@ fn artifact_names_parse_and_print_as_documented() {
 }
 
 #[test]
-fn artifact_name_rejects_near_matches() {
+fn file_name_parser_rejects_slightly_misspelled_snapshot_and_checkpoint_names() {
     let near = [
         "",
         ".tmp",
@@ -88,13 +88,17 @@ fn artifact_name_rejects_near_matches() {
 
 proptest! {
     #[test]
-    fn artifact_name_round_trips(kind in 0..ArtifactKind::ALL.len(), epoch: u32, unfinished: bool) {
+    fn checkpoint_snapshot_and_attestation_file_names_round_trip_through_text(
+        kind in 0..ArtifactKind::ALL.len(),
+        epoch: u32,
+        unfinished: bool,
+    ) {
         let name = name(ArtifactKind::ALL[kind], epoch, unfinished);
         prop_assert_eq!(ArtifactName::parse(&name.to_string()), Some(name));
     }
 
     #[test]
-    fn artifact_name_accepts_only_its_canonical_spelling(
+    fn file_name_parser_accepts_only_canonical_snapshot_and_checkpoint_names(
         text in "(checkpoint|snapshot)_epoch_[0-9+ ]{0,11}(\\.bin|\\.attestation\\.json)?(\\.tmp)?",
     ) {
         if let Some(name) = ArtifactName::parse(&text) {

@@ -116,7 +116,7 @@ fn atomic_file_commit_rejects_a_concurrently_created_output() {
 }
 
 #[test]
-fn atomic_file_replaces_the_output_at_commit_if_allowed() {
+fn atomic_file_with_overwriting_allowed_replaces_an_existing_file_only_at_commit() {
     let (dir, path) = output();
     fs::write(&path, "old").unwrap();
     let mut file = AtomicFile::create(&path, Replace::Allow).unwrap();
@@ -173,7 +173,7 @@ fn atomic_file_leaves_nothing_when_dropped() {
 }
 
 #[test]
-fn atomic_file_reports_a_missing_parent_or_a_directory_as_output() {
+fn atomic_file_rejects_an_output_path_that_is_a_directory_or_in_a_missing_directory() {
     let (dir, path) = output();
     let below = path.join("file");
     let error = AtomicFile::create(&below, Replace::Refuse).unwrap_err();
@@ -215,7 +215,7 @@ fn atomic_file_writes_directly_to_a_device_or_pipe() {
 }
 
 #[test]
-fn publish_dir_renames_only_to_an_unused_name() {
+fn temporary_directory_is_renamed_to_its_final_path_only_if_that_path_is_unused() {
     let dir = tempfile::tempdir().unwrap();
     let (tmp, path) = (
         dir.path().join("checkpoint.tmp"),
@@ -255,7 +255,7 @@ fn publish_dir_renames_only_to_an_unused_name() {
 }
 
 #[test]
-fn space_check_uses_the_parent_directory_of_a_new_file() {
+fn free_space_check_uses_the_parent_directory_of_a_file_that_does_not_exist_yet() {
     let (dir, path) = output();
     assert!(space::available(&path).unwrap() > 0);
     space::require(&path, 1).unwrap();
@@ -282,7 +282,7 @@ const STEPS: [PublishStep; 3] = [
 ];
 
 #[test]
-fn commit_reports_each_step_before_it_runs() {
+fn atomic_file_commit_notifies_its_callback_before_each_sync_and_rename() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"whole").unwrap();
@@ -323,7 +323,7 @@ fn failing(at: PublishStep) -> impl FnMut(PublishStep) -> io::Result<()> {
 }
 
 #[test]
-fn commit_failure_leaves_a_complete_output_or_none() {
+fn failed_atomic_file_commit_leaves_a_complete_file_or_none() {
     for (step, left) in STEPS.into_iter().zip([None, None, Some("whole")]) {
         let (dir, path) = output();
         let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
@@ -350,7 +350,7 @@ fn commit_failure_leaves_a_complete_output_or_none() {
 }
 
 #[test]
-fn leave_unfinished_keeps_the_temporary_file_on_drop() {
+fn atomic_file_can_be_told_to_keep_its_temporary_file_when_dropped() {
     let (dir, path) = output();
     let tmp = dir.path().join("out.bin.tmp");
     let mut file = AtomicFile::create_as(&path, &tmp, Replace::Refuse).unwrap();
@@ -391,7 +391,7 @@ fn atomic_file_keeps_unrelated_tmp_files() {
 }
 
 #[test]
-fn atomic_file_removes_an_unlocked_leftover_named_after_its_inode() {
+fn atomic_file_removes_the_temporary_file_of_an_earlier_run_unless_it_is_locked() {
     let (dir, path) = output();
     let made = dir.path().join("made");
     fs::write(&made, "half").unwrap();
@@ -500,7 +500,7 @@ fn atomic_file_is_readable_after_sync_and_before_commit() {
 }
 
 #[test]
-fn commit_only_warns_if_directory_sync_is_unsupported() {
+fn atomic_file_commit_succeeds_with_a_warning_if_directory_sync_is_unsupported() {
     // A directory there answers EINVAL.
     assert!(File::open("/proc").unwrap().sync_all().is_err());
     sync_dir(Path::new("/proc")).unwrap();
@@ -526,7 +526,7 @@ fn commit_only_warns_if_directory_sync_is_unsupported() {
 }
 
 #[test]
-fn reserve_keeps_the_bytes_of_write_at() {
+fn atomic_file_with_preallocated_space_keeps_bytes_written_at_explicit_offsets() {
     let (_dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.reserve(1 << 20).unwrap();
@@ -538,7 +538,7 @@ fn reserve_keeps_the_bytes_of_write_at() {
 }
 
 #[test]
-fn reserve_keeps_the_bytes_of_a_resumed_file() {
+fn preallocating_space_for_a_resumed_partial_file_keeps_its_existing_bytes() {
     let (_dir, path) = output();
     fs::write(path.with_extension("bin.part"), "....shot").unwrap();
     let mut file = AtomicFile::resume(&path, ".part", Replace::Refuse).unwrap();

@@ -23,7 +23,7 @@ fn snapshot(epoch: u32) -> (Vec<u8>, SnapshotSummary) {
 }
 
 #[test]
-fn verify_progress_counts_bytes_on_disk_even_if_compressed() {
+fn snapshot_verification_counts_progress_in_bytes_on_disk_even_for_a_compressed_file() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, _) = snapshot(1);
     for name in ["a.bin", "a.bin.zst"] {
@@ -39,7 +39,7 @@ fn verify_progress_counts_bytes_on_disk_even_if_compressed() {
 }
 
 #[test]
-fn read_back_rejects_different_corrupt_or_truncated_output() {
+fn verification_after_writing_rejects_a_wrong_corrupt_or_truncated_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, summary) = snapshot(1);
     let (other, _) = snapshot(2);
@@ -71,7 +71,7 @@ fn read_back_rejects_different_corrupt_or_truncated_output() {
 }
 
 #[test]
-fn read_back_reads_by_descriptor_and_io_error_is_not_corruption() {
+fn verification_after_writing_reads_the_open_file_and_not_a_file_at_its_final_path() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, summary) = snapshot(1);
     let mut file = AtomicFile::create(&dir.path().join("a.bin"), Replace::Refuse).unwrap();
@@ -87,7 +87,7 @@ fn read_back_reads_by_descriptor_and_io_error_is_not_corruption() {
 }
 
 #[test]
-fn join_writes_no_valid_snapshot_if_a_chunk_is_replaced() {
+fn join_writes_no_valid_snapshot_if_a_chunk_file_is_replaced_during_the_join() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, _) = snapshot(1);
     let chunk = dir.path().join("a.bin");

@@ -54,7 +54,7 @@ fn current_writer(whole: &Path) -> ChunkWriter {
 }
 
 #[test]
-fn released_decode_functions_give_the_same_events_and_summary() {
+fn legacy_and_current_apis_decode_a_snapshot_identically() {
     let file = snapshot_file();
     let bytes = fs::read(&file).unwrap();
     let hashing = Hashing::FileAndContent;
@@ -87,7 +87,7 @@ fn released_decode_functions_give_the_same_events_and_summary() {
 }
 
 #[test]
-fn released_verify_file_gives_the_same_summary() {
+fn legacy_and_current_apis_return_equal_summaries_when_verifying_a_snapshot() {
     let file = snapshot_file();
     let old = verify_file(file.path(), &Progress::new()).unwrap();
     let current = verify_file_versioned(file.path(), &Progress::new()).unwrap();
@@ -96,7 +96,7 @@ fn released_verify_file_gives_the_same_summary() {
 
 #[cfg(feature = "blob-id")]
 #[test]
-fn released_statement_matches_version_1() {
+fn legacy_and_current_apis_build_identical_attestation_contents_for_a_snapshot() {
     use std::num::NonZeroUsize;
 
     use snapshot_file::{encode_blob, statement, statement_versioned};
@@ -117,7 +117,7 @@ fn released_statement_matches_version_1() {
 }
 
 #[test]
-fn released_boundary_record_matches_version_1() {
+fn legacy_and_current_apis_encode_a_checkpoints_epoch_boundary_record_identically() {
     let record = BoundaryRecord {
         epoch: Epoch(7),
         event_id: rows::event(1),
@@ -137,7 +137,7 @@ fn released_boundary_record_matches_version_1() {
 }
 
 #[test]
-fn released_chunk_writer_writes_the_same_chunks() {
+fn legacy_and_current_apis_write_identical_snapshot_chunks() {
     let dir = tempfile::tempdir().unwrap();
     let whole = dir.path().join("a.bin");
     let old = ChunkWriter::new(&header(), CHUNKS, &whole, CHUNK_OPTIONS).unwrap();
@@ -151,7 +151,7 @@ fn released_chunk_writer_writes_the_same_chunks() {
 }
 
 #[test]
-fn released_join_functions_give_the_same_snapshot() {
+fn legacy_and_current_apis_join_chunks_into_identical_snapshots() {
     let dir = tempfile::tempdir().unwrap();
     let writer = write_pools(current_writer(&dir.path().join("a.bin")));
     let (chunks, _warnings) = writer.finish_versioned().unwrap();

@@ -139,7 +139,7 @@ mod tests {
 
     /// No value is longer than 127 bytes yet, so encoding a snapshot does not cover this case.
     #[test]
-    fn numbers_above_127_take_more_than_a_byte() {
+    fn uleb128_encodes_numbers_above_127_in_more_than_one_byte() {
         for (number, expected) in [
             (0, &b"\x00"[..]),
             (127, b"\x7f"),

@@ -59,7 +59,7 @@ fn join(chunks: &[Vec<u8>]) -> Result<SealedHeader, ChunkError> {
 }
 
 #[test]
-fn chunk_set_joins_complete_set() {
+fn joining_all_chunks_gives_the_header_of_the_whole_snapshot() {
     let whole = SealedHeader {
         chunk: ChunkPosition::WHOLE,
         ..HEADER
@@ -70,7 +70,7 @@ fn chunk_set_joins_complete_set() {
 }
 
 #[test]
-fn chunk_set_rejects_missing_repeated_and_mismatched_chunks() {
+fn joining_chunks_fails_if_one_is_missing_repeated_or_from_an_unrelated_snapshot() {
     let zero = || chunk(0, HEADER, &[1, 2]);
     let one = || chunk(1, HEADER, &[3]);
     let missing = |got| Err(ChunkError::Missing { expected: 2, got });
@@ -131,7 +131,7 @@ fn chunk_set_rejects_missing_repeated_and_mismatched_chunks() {
 }
 
 #[test]
-fn chunk_set_rejects_counted_files_and_tables_out_of_order() {
+fn joining_chunks_rejects_the_counted_framing_and_tables_out_of_order() {
     let header = Header::Counted(CountedHeader {
         epoch: Epoch(7),
         event_id: EventId {
@@ -167,7 +167,7 @@ fn chunk_set_rejects_counted_files_and_tables_out_of_order() {
 }
 
 #[test]
-fn decoder_clone_resumes_at_same_offset() {
+fn cloned_snapshot_decoder_continues_where_the_original_stopped() {
     for name in ["sealed-typical", "counted-typical"] {
         let bytes = file(name);
         let mut whole = Vec::new();
@@ -195,7 +195,7 @@ fn decoder_clone_resumes_at_same_offset() {
 }
 
 #[test]
-fn chunk_plan_starts_new_chunk_when_entry_would_exceed_limit() {
+fn splitting_a_snapshot_starts_a_new_chunk_when_a_row_would_exceed_the_size_limit() {
     // How many chunks there will be is not known yet.
     let header = SealedHeader {
         chunk: ChunkPosition { index: 0, count: 0 },

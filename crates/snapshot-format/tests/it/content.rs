@@ -43,7 +43,7 @@ fn content_digest_matches_documented_vector() {
 
 // SF-122: the expected digests were computed outside this crate, from the definition.
 #[test]
-fn content_digest_of_both_versions_matches_known_values() {
+fn content_digests_of_format_versions_1_and_2_match_known_values() {
     let file = vectors::bytes_v2("accept/counted-node.bin");
     let v2 = "08f4d7292c6d43248969b16d3e3297d1238e2d5e25d9cca0ccf9402ec3d42c9b";
     assert_eq!(digest(&file).to_string(), v2);
@@ -115,7 +115,7 @@ fn range(
 
 proptest! {
     #[test]
-    fn content_digest_ignores_missing_section_counts(
+    fn content_digest_is_unaffected_if_a_snapshots_row_counts_are_not_filled_in(
         content in content(),
         counted in counted_header(),
     ) {
@@ -126,7 +126,7 @@ proptest! {
     }
 
     #[test]
-    fn of_validated_finds_all_items_without_counts(
+    fn decoder_for_validated_input_finds_all_rows_even_if_row_counts_are_not_filled_in(
         content in content(),
         counted in counted_header(),
         slice in 1..200_usize
@@ -147,7 +147,10 @@ proptest! {
     }
 
     #[test]
-    fn content_digest_covers_version_and_every_mark(content in content(), marks in marks()) {
+    fn content_digest_depends_on_the_format_version_and_on_every_invalid_blob_mark(
+        content in content(),
+        marks in marks(),
+    ) {
         let of = |marks| digest(&Content { marks, ..content.clone() }.bytes());
         let all = of(Some(marks.clone()));
         prop_assert_ne!(all, of(None));
@@ -161,7 +164,9 @@ proptest! {
     }
 
     #[test]
-    fn content_digest_equals_digest_of_its_ranges(content in content()) {
+    fn content_digest_built_from_per_table_hashes_equals_that_of_the_whole_snapshot(
+        content in content(),
+    ) {
         let tables = PerTable::from_fn(|table| {
             let rows = content.tables[table].iter().map(|(key, record)| (*key, record.encode()));
             range(RangeHasher::new(table, &[]), rows)

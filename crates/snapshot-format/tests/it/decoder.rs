@@ -13,7 +13,7 @@ fn file(name: &str) -> Vec<u8> {
 
 // SF-010
 #[test]
-fn framing_is_detected_from_byte_8() {
+fn snapshot_framing_is_detected_from_the_byte_at_offset_8() {
     assert_eq!(Framing::from_byte_8(0), Framing::Sealed);
     for byte in 1..=255 {
         assert_eq!(Framing::from_byte_8(byte), Framing::Counted);
@@ -47,7 +47,7 @@ fn decoder_rejects_unexpected_framing() {
 }
 
 #[test]
-fn decoder_emits_events_in_file_order() {
+fn snapshot_decoder_emits_the_header_tables_and_rows_in_file_order() {
     let cases = [
         (
             "sealed-typical",
@@ -109,7 +109,7 @@ fn decoder_emits_start_and_end_of_empty_section() {
 
 // SF-083, SF-084
 #[test]
-fn decoder_reports_complete_exactly_at_last_byte() {
+fn decoder_reports_that_a_snapshot_is_complete_exactly_at_its_last_byte() {
     for vector in vectors::accepted() {
         let (last, head) = vector.bytes.split_last().unwrap();
         let mut decoder = VersionedDecoder::new();
@@ -160,7 +160,7 @@ fn decoder_repeats_its_error_after_failure() {
 
 // SF-091
 #[test]
-fn decoder_result_for_vectors_does_not_depend_on_slice_size() {
+fn decoding_a_golden_vector_in_slices_gives_the_same_result_as_in_one_piece() {
     for vector in vectors::all() {
         let whole = transcript([vector.bytes.as_slice()]);
         for len in [1, 2, 3, 7, 31, 64, 1000, 1064] {
@@ -200,7 +200,7 @@ fn decoder_rejects_oversized_length_before_reading_data() {
 
 // SF-050
 #[test]
-fn require_whole_rejects_one_chunk_of_several() {
+fn check_for_a_complete_snapshot_rejects_the_header_of_one_chunk_of_several() {
     let decoded = decode(&file("sealed-chunk")).unwrap();
     let chunk = ChunkPosition { index: 1, count: 3 };
     assert_eq!(decoded.header.chunk(), chunk);
@@ -233,7 +233,7 @@ fn header_has_same_epoch_and_cursor_in_both_framings() {
 }
 
 #[test]
-fn fallible_callback_is_not_called_after_failure() {
+fn decoder_callback_is_not_called_again_after_it_returns_an_error() {
     let mut calls = 0;
     let mut callback = FallibleCallback::of_items(|_item| {
         calls += 1;
@@ -246,7 +246,7 @@ fn fallible_callback_is_not_called_after_failure() {
 }
 
 #[test]
-fn entry_decodes_to_typed_record() {
+fn storage_pool_row_of_a_snapshot_decodes_to_its_start_and_end_epochs() {
     let mut pools = Vec::new();
     let mut decoder = VersionedDecoder::new();
     let on_item = |item: Item<'_>| {

@@ -94,7 +94,7 @@ fn encoder_rejects_unsorted_and_duplicate_keys() {
 
 // SF-093: order, across blocks and from blocks to entries
 #[test]
-fn encoder_rejects_unsorted_and_duplicate_keys_across_blocks() {
+fn encoder_rejects_unsorted_and_duplicate_keys_across_batches_of_rows() {
     let block = |keys: [u8; 2]| {
         let mut block = EntryBlock::new(Framing::Sealed, POOLS);
         for byte in keys {
@@ -124,7 +124,7 @@ fn encoder_rejects_unsorted_and_duplicate_keys_across_blocks() {
 }
 
 #[test]
-fn entry_block_is_unchanged_after_rejected_entry() {
+fn batch_of_encoded_rows_is_unchanged_after_it_rejects_a_row() {
     let mut block = EntryBlock::new(Framing::Counted, POOLS);
     block.push(&key(5), &pool()).unwrap();
     let before = block.clone();
@@ -140,7 +140,7 @@ fn entry_block_is_unchanged_after_rejected_entry() {
 }
 
 #[test]
-fn entry_block_enforces_key_order_across_clear_but_not_reset() {
+fn row_batch_still_rejects_a_repeated_key_after_it_is_cleared() {
     let mut block = EntryBlock::with_capacity(Framing::Sealed, POOLS, 100);
     block.push(&key(5), &pool()).unwrap();
     block.clear();
@@ -154,7 +154,7 @@ fn entry_block_enforces_key_order_across_clear_but_not_reset() {
 
 // SF-093: keys of another length
 #[test]
-fn entry_block_iterates_over_pushed_entries() {
+fn iterating_over_a_batch_of_encoded_rows_yields_the_added_rows_in_order() {
     for framing in [Framing::Sealed, Framing::Counted] {
         let mut block = EntryBlock::new(framing, OBJECTS);
         assert_eq!(block.entries().next(), None);
@@ -237,7 +237,7 @@ fn encoder_rejects_tables_out_of_order() {
 
 // SF-093: counts that do not hold
 #[test]
-fn encoder_rejects_wrong_row_counts() {
+fn encoder_fails_if_a_table_has_more_or_fewer_rows_than_announced() {
     for (announced, given) in [(2, 1), (0, 1), (u64::MAX, 1)] {
         let mut encoder = counted(pools(announced));
         for byte in 0..given {
@@ -261,7 +261,7 @@ fn encoder_rejects_wrong_row_counts() {
 }
 
 #[test]
-fn encoder_rejects_block_of_other_framing() {
+fn encoder_of_a_sealed_snapshot_rejects_rows_encoded_in_the_counted_framing() {
     let mut encoder = sealed();
     let refused = encoder
         .append(&EntryBlock::new(Framing::Counted, POOLS))
@@ -307,7 +307,7 @@ impl Sink for Full {
 }
 
 #[test]
-fn encoder_is_poisoned_after_sink_failure() {
+fn encoder_refuses_to_finish_a_snapshot_after_a_write_error() {
     let mut failures = 0;
     for writes_left in 0..20 {
         let mut sink = Full { writes_left };
@@ -463,7 +463,7 @@ fn counted_later(
 }
 
 #[test]
-fn counted_later_writes_same_snapshot_as_counted() {
+fn encoder_writes_the_same_snapshot_with_or_without_row_counts_known_in_advance() {
     let counts = PerTable::from_fn(|table| match table {
         OBJECTS => 1,
         POOLS => 300,
@@ -489,7 +489,7 @@ fn counted_later_writes_same_snapshot_as_counted() {
 }
 
 #[test]
-fn read_back_detects_corrupt_byte() {
+fn encoder_detects_a_corrupt_byte_when_it_reads_its_output_back() {
     let size = counted_later(None, 100).unwrap().sink.bytes.len();
     // The first 250 bytes have two counts, and the last 8 are the third.
     let offsets = (0..250)
@@ -507,7 +507,7 @@ fn read_back_detects_corrupt_byte() {
 }
 
 #[test]
-fn read_back_detects_a_lost_count_in_every_section() {
+fn encoder_detects_that_the_row_count_of_any_section_did_not_reach_the_disk() {
     let typical = vectors::bytes_v2("accept/counted-typical.bin");
     for section in FormatVersion::V2.sections(Framing::Counted) {
         let disk = Disk {

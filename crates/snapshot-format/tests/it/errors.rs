@@ -39,7 +39,7 @@ fn lines<E: std::error::Error>(errors: &[E]) -> String {
 }
 
 #[test]
-fn display_prints_expected_decode_errors() {
+fn messages_match_the_recorded_text_for_snapshot_decoding_errors() {
     let section = |offset| at(Section::Table(TABLE), offset);
     let errors = [
         DecodeError::WrongMagic {
@@ -122,7 +122,7 @@ fn display_prints_expected_decode_errors() {
 }
 
 #[test]
-fn display_prints_expected_value_errors() {
+fn messages_match_the_recorded_text_for_malformed_value_errors() {
     let errors = [
         ValueError::TooShort {
             field: "blob_id",
@@ -155,7 +155,7 @@ fn display_prints_expected_value_errors() {
 }
 
 #[test]
-fn display_prints_expected_entry_errors() {
+fn messages_match_the_recorded_text_for_invalid_row_errors() {
     let errors = [
         EntryError::KeyLength {
             table: TABLE,
@@ -176,7 +176,7 @@ fn display_prints_expected_entry_errors() {
 }
 
 #[test]
-fn display_prints_expected_encode_errors() {
+fn messages_match_the_recorded_text_for_snapshot_encoding_errors() {
     let errors: [EncodeError<std::io::Error>; 7] = [
         EncodeError::InvalidHeader(ValueError::Invalid {
             what: "chunk_index must be below chunk_count",
@@ -205,7 +205,7 @@ fn display_prints_expected_encode_errors() {
 }
 
 #[test]
-fn error_source_returns_cause() {
+fn errors_of_the_snapshot_encoder_and_decoder_expose_their_underlying_cause() {
     fn cause(error: &impl std::error::Error) -> String {
         error.source().map(ToString::to_string).unwrap_or_default()
     }
@@ -221,7 +221,7 @@ fn error_source_returns_cause() {
 }
 
 #[test]
-fn not_whole_error_names_chunk_position() {
+fn error_for_a_chunk_used_as_a_whole_snapshot_names_the_chunk_index_and_count() {
     let error = NotWhole {
         chunk: ChunkPosition { index: 1, count: 3 },
     };

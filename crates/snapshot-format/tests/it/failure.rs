@@ -3,7 +3,7 @@
 use crate::common::vectors;
 
 #[test]
-fn golden_failure_says_that_the_bytes_are_released() {
+fn golden_vector_test_failure_warns_that_the_bytes_are_released() {
     const FAIL_AFTER: &str = "FAIL_AFTER";
     if let Ok(step) = std::env::var(FAIL_AFTER) {
         if step == "reading" {
@@ -13,8 +13,9 @@ fn golden_failure_says_that_the_bytes_are_released() {
     }
 
     for (step, is_explained) in [("reading", true), ("nothing", false)] {
-        let mut child =
-            test_support::child("failure::golden_failure_says_that_the_bytes_are_released");
+        let mut child = test_support::child(
+            "failure::golden_vector_test_failure_warns_that_the_bytes_are_released",
+        );
         let output = child.env(FAIL_AFTER, step).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert!(stderr.contains("the child fails"), "{stderr}");

@@ -63,7 +63,7 @@ fn list() -> impl Strategy<Value = InvalidBlobs> {
 proptest! {
     // SF-112
     #[test]
-    fn list_round_trips(list in list()) {
+    fn list_of_invalid_blobs_is_unchanged_by_encoding_and_decoding(list in list()) {
         let file = list.encode();
         prop_assert_eq!(&InvalidBlobs::decode(&file).unwrap(), &list);
         prop_assert!(file.ends_with(&list.digest().0));
@@ -71,7 +71,7 @@ proptest! {
 
     // SF-112: what is accepted is the one file of its list, whatever was done to the bytes.
     #[test]
-    fn list_decoder_rejects_random_mutations(
+    fn list_of_invalid_blobs_fails_to_decode_after_random_changes_to_its_bytes(
         (list, bytes) in list().prop_flat_map(|list| {
             let file = mutated(list.encode());
             (Just(list), file)
@@ -87,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn list_decoder_rejects_arbitrary_bytes_without_panic(
+    fn decoding_random_bytes_as_a_list_of_invalid_blobs_fails_without_a_panic(
         rest in vec(any::<u8>(), 0..400),
         count in any::<u64>(),
     ) {
@@ -101,7 +101,7 @@ proptest! {
 }
 
 #[test]
-fn list_vectors_round_trip_with_manifest_digest() {
+fn golden_lists_of_invalid_blobs_round_trip_with_their_recorded_digests() {
     let accepted = golden().into_iter().filter(Vector::is_accepted);
     let checked = accepted.map(|vector| {
         let list = InvalidBlobs::decode(&vector.bytes).expect(&vector.file);
@@ -112,7 +112,7 @@ fn list_vectors_round_trip_with_manifest_digest() {
 }
 
 #[test]
-fn list_decoder_rejects_vectors_with_manifest_error_and_offset() {
+fn malformed_golden_lists_of_invalid_blobs_fail_with_their_recorded_error_and_offset() {
     let rejected = golden().into_iter().filter(|vector| !vector.is_accepted());
     let checked = rejected.map(|vector| {
         let error = InvalidBlobs::decode(&vector.bytes).expect_err(&vector.file);
@@ -129,7 +129,7 @@ fn list_decoder_rejects_vectors_with_manifest_error_and_offset() {
 
 // SF-110, SF-111: these bytes were written by hand, their digest computed by another program.
 #[test]
-fn list_encoder_reproduces_hand_assembled_file() {
+fn list_of_invalid_blobs_encodes_to_the_bytes_of_a_hand_assembled_file() {
     let blob = |fill: u8, epoch, event_seq| InvalidBlob {
         blob_id: BlobId::new([0xb0 | fill; 32]),
         epoch: Epoch(epoch),
@@ -149,7 +149,7 @@ fn list_encoder_reproduces_hand_assembled_file() {
 
 // SF-119
 #[test]
-fn complete_list_differs_only_in_version_and_digest() {
+fn complete_and_partial_lists_of_invalid_blobs_differ_only_in_version_and_digest() {
     let (partial, complete) = (
         golden_file("accept/typical.bin"),
         golden_file("reject/version-2.bin"),
@@ -164,7 +164,7 @@ fn complete_list_differs_only_in_version_and_digest() {
 
 // SF-114, SF-115, SF-119
 #[test]
-fn complete_list_rejects_unsorted_and_late_marks() {
+fn complete_invalid_blob_list_requires_sorted_marks_from_before_its_epoch() {
     let new = |blobs| InvalidBlobs::complete(Epoch(25), blobs).unwrap_err();
     let error = new(vec![blob(2, 3), blob(1, 3)]);
     assert!(
@@ -179,7 +179,7 @@ fn complete_list_rejects_unsorted_and_late_marks() {
 }
 
 #[test]
-fn list_decoder_rejects_every_small_mutation() {
+fn list_of_invalid_blobs_fails_to_decode_after_any_small_change_to_its_bytes() {
     let file = typical().encode();
     let entries = vec![
         (0..3)
@@ -195,7 +195,7 @@ fn list_decoder_rejects_every_small_mutation() {
 
 // SF-114, SF-115
 #[test]
-fn list_rejects_unsorted_and_late_marks() {
+fn list_of_invalid_blobs_requires_sorted_marks_from_before_its_epoch() {
     let new = |blobs| InvalidBlobs::new(Epoch(25), blobs).unwrap_err();
     for (first, second) in [(2, 1), (1, 1)] {
         let error = new(vec![blob(first, 3), blob(second, 4)]);
@@ -218,7 +218,7 @@ fn list_rejects_unsorted_and_late_marks() {
 
 // SF-112, SF-116: the header claims more entries than memory could hold.
 #[test]
-fn list_decoder_does_not_allocate_for_huge_count() {
+fn list_of_invalid_blobs_that_claims_a_huge_entry_count_is_rejected_as_truncated() {
     let mut file = typical().encode();
     file[12..20].copy_from_slice(&u64::MAX.to_be_bytes());
     let error = InvalidBlobs::decode(&file).unwrap_err();
@@ -231,7 +231,7 @@ fn list_decoder_does_not_allocate_for_huge_count() {
 }
 
 #[test]
-fn list_and_snapshot_decoders_reject_each_others_files() {
+fn decoders_of_snapshots_and_of_invalid_blob_lists_reject_each_others_files() {
     let list = typical().encode();
     let error = decode(&list).unwrap_err();
     assert!(matches!(error, DecodeError::WrongMagic { .. }), "{error}");
@@ -248,7 +248,7 @@ fn list_and_snapshot_decoders_reject_each_others_files() {
 
 // SF-111: a key of their own, so the same bytes have another digest as rows.
 #[test]
-fn list_digest_uses_different_key_than_content_digest() {
+fn digest_of_an_invalid_blob_list_uses_another_hash_key_than_the_content_digest() {
     let empty = InvalidBlobs::new(Epoch(1), Vec::new()).unwrap();
     let file = empty.encode();
     let (body, digest) = file.split_last_chunk::<32>().unwrap();
@@ -260,7 +260,7 @@ fn list_digest_uses_different_key_than_content_digest() {
 }
 
 #[test]
-fn list_digest_round_trips_as_text() {
+fn digest_of_a_list_of_invalid_blobs_round_trips_as_text() {
     let digest = typical().digest();
     let text = digest.to_string();
     assert_eq!(text.len(), 64);

@@ -43,7 +43,7 @@ fn encoder(
 }
 
 #[test]
-fn errors_in_section_4_name_section_and_blob() {
+fn decode_error_in_the_invalid_blobs_section_names_the_section_and_the_offset() {
     let mut messages = String::new();
     for vector in vectors::rejected() {
         if vector.section == InvalidBlob::TABLE {
@@ -59,7 +59,7 @@ fn errors_in_section_4_name_section_and_blob() {
 
 // SF-093, SF-120
 #[test]
-fn mark_fails_in_version_1() {
+fn encoder_rejects_an_invalid_blob_mark_in_format_version_1() {
     let headers = typical().map(|content| content.header);
     for header in &headers {
         let mut encoder = encoder(header, FormatVersion::V1, 0).unwrap();
@@ -76,7 +76,7 @@ fn mark_fails_in_version_1() {
 
 // SF-093
 #[test]
-fn mark_rejects_unsorted_and_duplicate_blob_ids() {
+fn encoder_rejects_marks_with_unsorted_or_duplicate_blob_ids() {
     for content in typical() {
         for id in [1, 2] {
             let mut encoder = encoder(&content.header, FormatVersion::V2, 2).unwrap();
@@ -94,7 +94,7 @@ fn mark_rejects_unsorted_and_duplicate_blob_ids() {
 
 // SF-093, SF-120
 #[test]
-fn encoder_rejects_rows_after_marks() {
+fn encoder_rejects_table_rows_after_the_marks_of_invalid_blobs() {
     for content in typical() {
         for table in Table::ALL {
             let mut encoder = encoder(&content.header, FormatVersion::V2, 1).unwrap();
@@ -110,7 +110,7 @@ fn encoder_rejects_rows_after_marks() {
 
 // SF-093
 #[test]
-fn counted_encoder_rejects_wrong_number_of_marks() {
+fn encoder_fails_if_it_gets_more_or_fewer_invalid_blob_marks_than_announced() {
     let [_, counted] = typical();
     for (expected, got) in [(0, 1), (1, 0), (2, 1), (1, 2)] {
         let mut encoder = encoder(&counted.header, FormatVersion::V2, expected).unwrap();
@@ -191,7 +191,7 @@ fn join(
 
 // SF-051
 #[test]
-fn chunk_set_rejects_mixed_versions_and_misplaced_marks() {
+fn joining_chunks_rejects_mixed_format_versions_and_marks_out_of_order() {
     let [rows, _] = typical();
     let only = |marks| Content {
         header: rows.header,
@@ -221,7 +221,7 @@ fn chunk_set_rejects_mixed_versions_and_misplaced_marks() {
 proptest! {
     // SF-051
     #[test]
-    fn chunks_with_marks_are_full_and_join_again(
+    fn snapshot_with_marks_keeps_its_content_digest_when_split_into_chunks_and_joined(
         content in content(), marks in marks(), header in sealed_header(), limit in 320..900_u64,
     ) {
         let header = SealedHeader { chunk: ChunkPosition::WHOLE, ..header };
@@ -234,7 +234,10 @@ proptest! {
 
     // SF-120, SF-121
     #[test]
-    fn version_2_is_version_1_and_section_4(content in content(), marks in marks()) {
+    fn format_version_2_only_adds_a_section_of_invalid_blob_marks_to_version_1(
+        content in content(),
+        marks in marks(),
+    ) {
         let is_sealed = content.framing() == Framing::Sealed;
         let body = |marks| {
             let mut file = Content { marks, ..content.clone() }.bytes();
@@ -262,7 +265,10 @@ proptest! {
     }
 
     #[test]
-    fn counted_later_equals_counted(content in content(), header in counted_header()) {
+    fn encoder_writes_the_same_bytes_with_or_without_row_counts_in_advance(
+        content in content(),
+        header in counted_header(),
+    ) {
         let content = Content { header: Header::Counted(header), ..content };
         let encoder =
             Encoder::counted_later_versioned(Vec::new(), &header, content.counts().version);

@@ -102,7 +102,7 @@ impl<'a> Trial<'a> {
 }
 
 #[test]
-fn decoder_rejects_mutated_file_or_reports_different_digest() {
+fn snapshot_with_a_small_change_is_rejected_or_gets_another_file_digest() {
     let mut report = String::new();
     let mut totals = BTreeMap::<_, (u64, u64)>::new();
     for vector in vectors::accepted() {
@@ -131,7 +131,7 @@ fn decoder_rejects_mutated_file_or_reports_different_digest() {
 }
 
 #[test]
-fn header_json_mutation_is_rejected_or_round_trips() {
+fn mutated_json_of_a_snapshot_header_is_rejected_or_round_trips() {
     for name in ["sealed-with-cursor", "counted-typical"] {
         let header = decode(&vectors::bytes(&format!("accept/{name}.bin")))
             .unwrap()

@@ -94,7 +94,9 @@ proptest! {
 
     // SF-091
     #[test]
-    fn decoder_result_does_not_depend_on_slice_boundaries((file, cuts) in sliced_file()) {
+    fn snapshot_decoder_gives_the_same_result_however_its_input_is_split(
+        (file, cuts) in sliced_file(),
+    ) {
         let whole = transcript([file.as_slice()]);
         prop_assert_eq!(&transcript(slices(&file, cuts)), &whole);
         prop_assert_eq!(&transcript(file.chunks(1)), &whole);
@@ -102,7 +104,7 @@ proptest! {
 
     // SF-092
     #[test]
-    fn decoder_never_panics_and_repeats_its_error(
+    fn snapshot_decoder_never_panics_on_random_bytes(
         framing in framing(),
         version in proptest::option::of(1..=2_u32),
         bytes in vec(any::<u8>(), 0..200),
@@ -126,7 +128,9 @@ proptest! {
 
     // SF-060, SF-061: the strict reader and the `bcs` crate vouch for each other.
     #[test]
-    fn value_decoding_agrees_with_bcs((table, value) in value_bytes()) {
+    fn row_values_decode_exactly_as_with_the_bcs_serialization_library(
+        (table, value) in value_bytes(),
+    ) {
         let read = Record::decode(table, &value);
         // `Record` knows only the first variant.
         let later_variants = 1..SectionId::Table(table).variants().count();
@@ -141,7 +145,7 @@ proptest! {
 
     // SF-061
     #[test]
-    fn validate_distinguishes_known_unknown_and_corrupt_variant_indexes(
+    fn row_validation_distinguishes_known_unknown_and_malformed_enum_variant_indexes(
         table in table(),
         index in vec(any::<u8>(), 1..7)
     ) {
@@ -163,7 +167,7 @@ proptest! {
 
     // SF-040, SF-041
     #[test]
-    fn sealed_header_decoding_agrees_with_bcs(
+    fn header_of_a_sealed_snapshot_decodes_as_with_the_bcs_serialization_library(
         bytes in sealed_header().prop_flat_map(|header| mutated(header.encode())),
     ) {
         let by_bcs = bcs::from_bytes::<SealedHeader>(&bytes).ok();
@@ -176,7 +180,7 @@ proptest! {
 
     // SF-040
     #[test]
-    fn counted_header_decoding_agrees_with_bcs(
+    fn header_of_a_counted_snapshot_decodes_as_with_the_bcs_serialization_library(
         bytes in counted_header().prop_flat_map(|header| mutated(header.encode())),
     ) {
         let expected = counted_by_bcs(&bytes);
@@ -187,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn size_functions_predict_encoded_size(content in content()) {
+    fn predicted_size_of_a_snapshot_equals_its_encoded_size(content in content()) {
         let encoded = content.encode();
         let lengths = content.rows().map(|(_, record)| record.encode().len());
         let marks = content.marks.as_ref().map(Vec::len);
@@ -203,7 +207,7 @@ proptest! {
     }
 
     #[test]
-    fn encoder_output_does_not_depend_on_block_boundaries(
+    fn encoder_writes_the_same_snapshot_however_the_rows_are_split_into_batches(
         content in content(),
         mut runs in vec((0..4_usize, any::<bool>()), 1..8),
     ) {

@@ -28,7 +28,7 @@ const UNKNOWN_VERSION: DecodeError = DecodeError::UnknownVersion {
 
 // SF-072
 #[test]
-fn released_decoder_rejects_version_2_before_any_event() {
+fn legacy_decoder_api_rejects_format_version_2_before_it_emits_anything() {
     let mut files = vectors::all();
     files.retain(|vector| vector.bytes.get(4..8) == Some(&[0, 0, 0, 2]));
     assert!(
@@ -48,7 +48,9 @@ fn released_decoder_rejects_version_2_before_any_event() {
 
 proptest! {
     #[test]
-    fn released_decoder_agrees_unless_version_is_2((file, _cuts) in sliced_file()) {
+    fn legacy_and_current_decoder_apis_give_the_same_result_except_for_format_version_2(
+        (file, _cuts) in sliced_file(),
+    ) {
         let (mut decoder, mut events) = (Decoder::new(), Vec::new());
         let _ = decoder.push(&file, |event| events.push(Owned::from(event)));
         let (items, outcome) = transcript([file.as_slice()]);
@@ -62,7 +64,7 @@ proptest! {
 }
 
 #[test]
-fn released_decoder_constructors_give_the_same_outcome() {
+fn legacy_and_current_decoders_agree_on_a_v1_snapshot_with_every_constructor() {
     let expecting = |framing| {
         (
             Decoder::expecting(framing),
@@ -84,7 +86,7 @@ fn released_decoder_constructors_give_the_same_outcome() {
 }
 
 #[test]
-fn released_callback_is_not_called_after_it_failed() {
+fn callback_of_the_legacy_decoder_api_is_not_called_again_after_it_fails() {
     let mut calls = 0;
     let mut callback = FallibleCallback::new(|_event| {
         calls += 1;
@@ -97,7 +99,7 @@ fn released_callback_is_not_called_after_it_failed() {
 }
 
 #[test]
-fn released_encoders_write_the_same_bytes() {
+fn legacy_and_current_encoder_apis_write_identical_snapshots() {
     for file in typical() {
         let content = Content::decode(&file).unwrap();
         let encoders = match &content.header {
@@ -125,7 +127,7 @@ fn released_encoders_write_the_same_bytes() {
 }
 
 #[test]
-fn released_chunk_plan_ends_chunks_at_the_same_entries() {
+fn legacy_and_current_apis_split_a_snapshot_into_chunks_at_the_same_rows() {
     let header = SealedHeader::offline(Epoch(7));
     // The range is longer than an entry, so a difference of one byte in a chunk would show.
     for limit in 400..500 {
@@ -138,7 +140,7 @@ fn released_chunk_plan_ends_chunks_at_the_same_entries() {
 }
 
 #[test]
-fn released_content_hasher_gives_the_same_digest() {
+fn legacy_and_current_hashing_apis_give_the_same_content_digest() {
     for file in typical() {
         let mut old = ContentHasher::new();
         Decoder::new()

@@ -9,7 +9,7 @@ use snapshot_format::{
 use crate::common::vectors;
 
 #[test]
-fn sections_match_specification() {
+fn sections_of_a_snapshot_have_the_names_and_tags_in_the_format_specification() {
     let specification = include_str!("../../../../docs/format.md");
     let (_, table) = specification
         .split_once("\n## Sections\n")
@@ -38,7 +38,7 @@ fn sections_match_specification() {
 
 /// `FormatVersion::sections` ends at the first unused tag.
 #[test]
-fn sections_have_consecutive_tags_in_every_version() {
+fn sections_of_a_snapshot_are_numbered_without_gaps_in_every_format_version() {
     for version in FormatVersion::ALL {
         let mut expected = SectionId::ALL.to_vec();
         expected.retain(|section| version.has(*section));
@@ -58,7 +58,7 @@ fn sections_added_after_v1_have_same_tag_in_both_framings() {
 }
 
 #[test]
-fn sections_reject_a_raw_row_with_an_invalid_value() {
+fn encoder_rejects_a_row_with_an_invalid_value_in_all_sections_of_a_snapshot() {
     let header = SealedHeader::offline(Epoch(7));
     let key = ObjectId::new([1; 32]);
     for &section in SectionId::ALL {
@@ -78,7 +78,7 @@ fn sections_reject_a_raw_row_with_an_invalid_value() {
 }
 
 #[test]
-fn sections_of_newer_version_are_omitted_from_older_digest() {
+fn sections_added_in_format_v2_are_left_out_of_the_v1_content_digest() {
     let hashed = |file: &[u8]| {
         let mut hasher = ContentHasher::new();
         let pushed = VersionedDecoder::new().push(file, |item| hasher.item(&item));
@@ -110,7 +110,7 @@ fn unknown_version_errors_name_all_known_versions() {
 }
 
 #[test]
-fn sections_have_no_golden_value_that_exceeds_max_size() {
+fn table_sections_of_golden_vectors_have_no_row_above_the_predicted_maximum_size() {
     // In the counted framing, a row takes its key, its value, and at least a byte for each length.
     let size_of = |counts: &PerTable<u64>| max_size(Framing::Counted, counts);
     let mut rows = 0;
@@ -133,7 +133,7 @@ fn sections_have_no_golden_value_that_exceeds_max_size() {
 }
 
 #[test]
-fn sections_are_written_via_row_block_which_rejects_invalid_rows() {
+fn row_batches_accept_only_valid_rows_in_all_sections_of_a_snapshot() {
     let newest = *FormatVersion::ALL.last().expect("a version");
     let file = test_support::golden::read(&format!("v{newest}/accept/sealed-typical.bin"));
     let mut rows = Vec::new();
@@ -170,7 +170,7 @@ fn sections_are_written_via_row_block_which_rejects_invalid_rows() {
 }
 
 #[test]
-fn sections_can_reuse_one_row_block_after_reset() {
+fn row_batch_can_be_reset_and_reused_across_sections_of_a_snapshot() {
     let table = SectionId::Table(Table::StoragePoolInfo);
     let key = ObjectId::new([1; 32]);
     let pool = [0; 9];
@@ -187,7 +187,7 @@ fn sections_can_reuse_one_row_block_after_reset() {
 }
 
 #[test]
-fn sections_added_after_v1_are_zeroed_by_without_counts() {
+fn clearing_row_counts_of_sections_added_after_v1_keeps_the_counts_of_the_tables() {
     let counts = Versioned::from_counts(FormatVersion::V2, |_| 5);
     assert_eq!(counts.rows_in(SectionId::Marks), 5);
 
@@ -203,13 +203,13 @@ fn rejection(vector: &str) -> DecodeError {
 }
 
 #[test]
-fn decode_error_in_the_marks_has_its_released_variant() {
+fn duplicate_mark_fails_to_decode_with_the_same_error_variant_as_in_released_code() {
     let error = rejection("v2/reject/counted-keys-equal-mark.bin");
     assert!(matches!(error, DecodeError::Marks { .. }), "{error:?}");
 }
 
 #[test]
-fn decode_error_is_newer_only_for_a_later_version_or_variant() {
+fn decode_error_blames_newer_software_only_for_a_later_format_version_or_row_variant() {
     assert!(rejection("v1/reject/counted-version-reversed.bin").is_newer());
     assert!(!rejection("v1/reject/counted-version-0.bin").is_newer());
     assert!(!rejection("v2/reject/counted-keys-equal-mark.bin").is_newer());

@@ -42,7 +42,9 @@ proptest! {
 
     // SF-001: one text for one identifier, upper-case hex and leading zeros aside.
     #[test]
-    fn identifiers_print_exactly_as_parsed(text in "[0-9A-Za-z_-]{40,45}") {
+    fn blob_ids_and_transaction_digests_print_as_the_text_they_were_parsed_from(
+        text in "[0-9A-Za-z_-]{40,45}",
+    ) {
         if let Ok(id) = text.parse::<BlobId>() {
             prop_assert_eq!(id.to_string(), text.clone());
         }
@@ -172,7 +174,7 @@ fn identifiers_reject_malformed_text() {
 }
 
 #[test]
-fn parse_error_names_expected_format_and_stays_short() {
+fn parsing_a_huge_text_as_a_blob_id_gives_a_short_error_with_the_expected_format() {
     let error = "x".repeat(10_000).parse::<BlobId>().unwrap_err();
     let message = error.to_string();
     assert!(
@@ -201,7 +203,7 @@ fn identifiers_have_same_debug_and_display_output() {
 }
 
 #[test]
-fn digest_parse_error_hints_at_other_kind_of_digest() {
+fn digest_parse_error_gives_a_hint_if_file_digest_and_content_digest_are_mixed_up() {
     let (file, content) = ("0".repeat(16), "0".repeat(64));
     let errors = [
         (
@@ -246,7 +248,7 @@ fn framings_and_tables_serialize_as_their_names() {
 
 // SF-001: as JSON, identifiers are text; SF-100: a digest has 16 lower-case digits.
 #[test]
-fn json_of_header_digest_and_counts_is_stable() {
+fn json_of_a_snapshot_header_file_digest_and_row_counts_matches_the_recorded_text() {
     let mut header = SealedHeader::offline(Epoch(12));
     header.event_cursor = EventCursor {
         event_id: Some(

@@ -17,7 +17,7 @@ fn scan(file: &[u8], slice: usize) -> (Vec<Owned>, Result<Versioned<Decoded>, De
 }
 
 #[test]
-fn of_validated_agrees_with_strict_decoder_on_valid_files() {
+fn decoder_that_skips_validation_agrees_with_the_strict_decoder_on_valid_snapshots() {
     for vector in vectors::accepted() {
         let (expected_items, expected) = transcript([vector.bytes.as_slice()]);
         for slice in [1, 7, 100, 3_000, usize::MAX] {
@@ -36,7 +36,7 @@ fn of_validated_agrees_with_strict_decoder_on_valid_files() {
 }
 
 #[test]
-fn of_validated_rejects_truncated_input_and_trailing_bytes() {
+fn decoder_that_skips_validation_still_rejects_truncated_input_and_trailing_bytes() {
     for name in ["accept/sealed-typical.bin", "accept/counted-typical.bin"] {
         for file in [vectors::bytes(name), vectors::bytes_v2(name)] {
             for len in 0..file.len() {
@@ -53,7 +53,7 @@ fn of_validated_rejects_truncated_input_and_trailing_bytes() {
 
 /// The strict decoder knows no second variant yet, but it passes rows on with the same code.
 #[test]
-fn mark_of_a_later_variant_keeps_its_bytes() {
+fn decoder_that_skips_validation_keeps_the_bytes_of_a_mark_of_an_unknown_variant() {
     let released = vectors::bytes_v2("accept/counted-one-mark.bin");
     let value_at = released.len() - InvalidBlob::VALUE_LEN;
     let mut later = released.clone();

@@ -7,7 +7,7 @@ use snapshot_format::{
 
 // SF-061
 #[test]
-fn variant_index_must_be_minimal_uleb128_of_32_bits() {
+fn enum_variant_index_decodes_only_from_the_shortest_uleb128_of_a_32_bit_number() {
     let invalid = Err(ValueError::InvalidVariantIndex);
     let cases: [(&[u8], _); 12] = [
         (&[0x00], Ok(0)),
@@ -29,7 +29,7 @@ fn variant_index_must_be_minimal_uleb128_of_32_bits() {
 }
 
 #[test]
-fn value_error_names_field_and_offset_of_truncation() {
+fn error_for_a_truncated_row_value_names_the_field_and_its_offset() {
     let expected = ValueError::TooShort {
         field: "end_epoch",
         offset: 5,
@@ -47,7 +47,7 @@ fn first_fields(section: SectionId) -> &'static [FieldSpec] {
 
 /// `check`, `restore`, `report` and the filters tell by `CommonFields` what a row is.
 #[test]
-fn variants_have_the_common_fields_of_their_first_variant() {
+fn row_types_keep_the_common_fields_of_their_first_version_in_every_version() {
     let common = FormatVersion::V2
         .sections(Framing::Sealed)
         .flat_map(first_fields);
@@ -73,7 +73,7 @@ fn variants_have_the_common_fields_of_their_first_variant() {
 
 /// `dump` has one column for each name, and `diff` pairs fields by name.
 #[test]
-fn variants_have_one_type_for_each_field_name() {
+fn row_fields_with_the_same_name_have_the_same_type_in_all_tables_and_row_versions() {
     let variants = SectionId::ALL.iter().flat_map(|section| section.variants());
     let fields: Vec<&FieldSpec> = variants.flatten().collect();
     for field in &fields {

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suggest_database_picks_the_newest_checkpoint() {
+    fn hint_for_a_wrong_database_path_suggests_the_newest_of_several_checkpoints() {
         let dir = tempfile::tempdir().unwrap();
         let checkpoint = |epoch: u32| dir.path().join(format!("checkpoint_epoch_{epoch}"));
         let checkpoints = [8, 10, 9].map(checkpoint);

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn find_damaged_file_ignores_files_deleted_by_compaction() {
+    fn search_for_damaged_sst_files_ignores_files_deleted_by_compaction() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let mut options = Options::default();

@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn items_round_trip_and_truncated_items_are_rejected() {
+    fn records_of_the_external_blob_sort_round_trip_unless_they_are_truncated() {
         let blob_id = BlobId::new([9; 32]);
         let event = EventId {
             tx_digest: TransactionDigest::new([3; 32]),

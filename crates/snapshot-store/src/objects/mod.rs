@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_gives_the_same_order_for_any_number_of_runs_and_parts() {
+    fn external_sort_orders_blob_ids_with_any_number_of_temporary_files_and_key_ranges() {
         // The blob IDs are spread over all parts, crowded into one part, or all equal.
         for spread in [u64::MAX / 2500, 0x0100_0000, 0] {
             let blob_ids = (0..5000).map(|number| blob_id(number % 2500, spread));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_orders_blob_ids_that_differ_only_in_their_last_bytes() {
+    fn external_sort_orders_blob_ids_that_differ_only_in_their_last_bytes() {
         // With 0xff, the blob IDs share their first eight bytes with the highest possible blob ID,
         // which the merge uses as its final upper bound.
         for fill in [0, 7, 0xff] {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_complete_when_a_blob_spans_buffers_and_runs() {
+    fn external_sort_groups_all_objects_of_a_blob_across_buffers_and_temporary_files() {
         let dir = tempfile::tempdir().unwrap();
         let certified_epoch = Some(Epoch(3));
         let end_epoch = Epoch(9);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_rejects_a_truncated_run() {
+    fn external_sort_fails_if_its_temporary_file_is_truncated() {
         let sorted = sort((0..10).map(|number| blob_id(number, 5)), 1 << 16);
         // The run has 10 items of 37 bytes.
         for length in (0..370).rev() {
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_rejects_a_run_with_a_flipped_bit() {
+    fn external_sort_fails_if_its_temporary_file_has_a_flipped_bit() {
         // The run is longer than its read buffer, so that some flipped bits hit the buffer's last
         // blob ID, which decides how far the merge advances.
         let sorted = sort((0..300).map(|number| blob_id(number, 5)), 1 << 16);

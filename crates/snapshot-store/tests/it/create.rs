@@ -45,7 +45,7 @@ fn bytes(database: &Database, header: &Header, options: &CreateOptions) -> Vec<u
 }
 
 #[test]
-fn create_writes_the_same_bytes_as_a_real_node() {
+fn snapshot_creation_writes_the_same_bytes_as_a_real_node() {
     let fixture = Fixture::node_b();
     let sealed = Header::Sealed(SealedHeader::offline(fixture.epoch));
     let counted = Header::Counted(CountedHeader {
@@ -71,7 +71,7 @@ fn create_writes_the_same_bytes_as_a_real_node() {
 // The counts of the counted framing are filled in afterwards where that can be done, and stand
 // first where not.
 #[test]
-fn create_writes_the_same_bytes_to_a_file_and_a_stream() {
+fn snapshot_creation_writes_the_same_bytes_to_a_file_and_to_a_stream() {
     let fixture = Fixture::node_b();
     let database = open(&fixture.checkpoint());
     let dir = tempfile::tempdir().expect("a directory");
@@ -106,7 +106,7 @@ fn create_writes_the_same_bytes_to_a_file_and_a_stream() {
 }
 
 #[test]
-fn create_file_writes_a_valid_file_and_overwrites_only_if_allowed() {
+fn snapshot_creation_overwrites_an_existing_file_only_if_allowed() {
     let fixture = Fixture::node_b();
     let database = open(&fixture.checkpoint());
     let dir = tempfile::tempdir().expect("a directory");
@@ -135,7 +135,7 @@ fn create_file_writes_a_valid_file_and_overwrites_only_if_allowed() {
 }
 
 #[test]
-fn create_leaves_the_database_unchanged() {
+fn snapshot_creation_leaves_the_database_unchanged() {
     let fixture = Fixture::node_b();
     let listing = |path: &Path| {
         let mut files: Vec<_> = fs::read_dir(path)
@@ -175,7 +175,7 @@ impl io::Write for Full {
 }
 
 #[test]
-fn create_reports_a_write_error_at_any_offset() {
+fn snapshot_creation_reports_a_write_error_at_any_offset_of_the_output() {
     let dir = tempfile::tempdir().expect("a directory");
     let rows = (0..60_000).map(|n| epoch_row(n, u64::from(n).wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     write_database(dir.path(), rows);
@@ -196,7 +196,7 @@ fn create_reports_a_write_error_at_any_offset() {
 }
 
 #[test]
-fn create_v2_stops_scanning_marks_when_the_output_fails() {
+fn snapshot_creation_stops_scanning_for_invalid_blobs_after_a_write_error() {
     use node_tables::{BlobInfo, BlobInfoV1, ValidBlobInfoV1};
     use snapshot_format::PerTable;
     use snapshot_store::{Extent, KeyRange, Row, RowCursor, TableView, create_versioned};
@@ -259,7 +259,7 @@ fn create_v2_stops_scanning_marks_when_the_output_fails() {
 }
 
 #[test]
-fn create_fails_if_any_or_every_scan_thread_panics() {
+fn snapshot_creation_returns_an_error_if_a_thread_panics_while_scanning_a_table() {
     use snapshot_format::{PerTable, SectionId};
     use snapshot_store::{Extent, KeyRange, RowCursor, TableView, create_versioned};
 
@@ -315,7 +315,7 @@ fn create_fails_if_any_or_every_scan_thread_panics() {
 }
 
 #[test]
-fn create_names_the_row_with_a_non_canonical_value() {
+fn snapshot_creation_error_names_the_row_whose_value_has_a_trailing_byte() {
     let dir = tempfile::tempdir().expect("a directory");
     let (table, key, mut value) = epoch_row(7, 7);
     value.push(0);
@@ -329,7 +329,7 @@ fn create_names_the_row_with_a_non_canonical_value() {
 }
 
 #[test]
-fn create_fails_if_a_table_was_not_opened() {
+fn snapshot_creation_fails_if_a_required_column_family_was_not_opened() {
     let fixture = Fixture::node_b();
     let families = [Table::StoragePoolInfo.into()];
     let options = OpenOptions::default();
@@ -355,7 +355,7 @@ proptest! {
     /// Keys spread evenly, crowded or all alike but for the end: any number of threads gives the
     /// same bytes, those of one encoder that takes row by row.
     #[test]
-    fn create_writes_the_same_bytes_with_any_thread_count(
+    fn snapshot_creation_writes_the_same_bytes_with_any_thread_count(
         rows in 0_u32..40_000,
         pools in 0_u32..2_000,
         spread in prop_oneof![

@@ -126,7 +126,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn extract_gives_the_same_rows_as_the_wal(steps in steps()) {
+    fn filtered_copy_of_the_wal_gives_selected_tables_the_same_rows_as_the_full_wal(
+        steps in steps(),
+    ) {
         let db = tempfile::tempdir().expect("a directory");
         let logs = tempfile::tempdir().expect("a directory");
         create(db.path(), db_options(), &steps);
@@ -141,7 +143,7 @@ proptest! {
 }
 
 #[test]
-fn extract_omits_slivers_unwanted_values_and_flushed_writes() {
+fn filtered_copy_of_the_wal_omits_flushed_writes_and_data_that_was_not_requested() {
     let db = tempfile::tempdir().expect("a directory");
     let logs = tempfile::tempdir().expect("a directory");
     let large = |family| (family, 0, Operation::Put(1 << 20));
@@ -166,7 +168,7 @@ fn extract_omits_slivers_unwanted_values_and_flushed_writes() {
 }
 
 #[test]
-fn extract_is_not_built_from_compressed_logs() {
+fn filtered_copy_of_the_wal_is_not_made_if_the_wal_is_compressed() {
     let db = tempfile::tempdir().expect("a directory");
     let mut options = db_options();
     options.set_wal_compression_type(DBCompressionType::Zstd);

@@ -128,7 +128,7 @@ fn snapshot(database: &Database, path: PathBuf, chunk: ChunkPosition) -> PathBuf
 
 // SF-110
 #[test]
-fn invalid_blobs_lists_only_blobs_with_a_certified_object() {
+fn scan_for_invalid_blobs_lists_only_those_with_a_certified_object() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     drop(at_boundary(&path));
@@ -142,7 +142,7 @@ fn invalid_blobs_lists_only_blobs_with_a_certified_object() {
 
 // SF-110: whatever a node does later, with the snapshot it writes the same bytes.
 #[test]
-fn invalid_blobs_of_snapshot_ignores_changes_after_the_boundary() {
+fn list_of_invalid_blobs_for_a_snapshot_ignores_changes_after_its_epoch_boundary() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let db = at_boundary(&path);
@@ -175,7 +175,7 @@ fn reopened(path: &Path) -> Db {
 }
 
 #[test]
-fn invalid_blobs_from_a_view_ignores_later_writes() {
+fn scan_for_invalid_blobs_ignores_writes_made_after_its_database_view_was_taken() {
     let dir = tempfile::tempdir().expect("a directory");
     let db = Arc::new(at_boundary(&dir.path().join("db")));
     let store = RocksDbStore::new(Arc::clone(&db));
@@ -191,7 +191,7 @@ fn invalid_blobs_from_a_view_ignores_later_writes() {
 }
 
 #[test]
-fn invalid_blobs_is_complete_when_it_needs_several_passes() {
+fn scan_for_invalid_blobs_misses_none_even_if_it_needs_several_passes() {
     const BLOBS: u32 = 300_000;
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
@@ -245,7 +245,7 @@ fn invalid_blobs_is_complete_when_it_needs_several_passes() {
 }
 
 #[test]
-fn invalid_blobs_rejects_an_unopened_table_a_chunk_and_corrupt_input() {
+fn scan_for_invalid_blobs_fails_on_incomplete_or_corrupt_input() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let db = at_boundary(&path);
@@ -296,7 +296,7 @@ fn invalid_blobs_rejects_an_unopened_table_a_chunk_and_corrupt_input() {
 }
 
 #[test]
-fn invalid_blobs_fails_on_a_view_without_the_aggregate_table() {
+fn scan_for_invalid_blobs_fails_without_access_to_the_aggregate_blob_info_table() {
     struct Bare(Database);
     impl TableView for Bare {
         fn path(&self) -> &Path {

@@ -41,7 +41,7 @@ fn sst_files(path: &Path) -> usize {
 }
 
 #[test]
-fn bulk_load_round_trips_both_framings() {
+fn database_loaded_from_a_snapshot_reproduces_that_snapshot_in_both_framings() {
     for name in ["sealed.bin", "counted.bin"] {
         let dir = tempfile::tempdir().expect("a directory");
         let db = dir.path().join("db");

@@ -134,7 +134,7 @@ fn truncated_manifest_of_a_database_with_a_wal_is_rejected() {
 }
 
 #[test]
-fn truncated_manifest_error_names_the_first_unreferenced_files() {
+fn error_for_a_truncated_manifest_names_the_first_three_unlisted_sst_files() {
     let fixture = Fixture::node_b();
     // The manifest before the checkpoint's own flush.
     let manifest = cut(&fixture.checkpoint(), 5027);
@@ -153,7 +153,7 @@ fn truncated_manifest_error_names_the_first_unreferenced_files() {
 }
 
 #[test]
-fn unreferenced_sst_file_is_only_a_warning_for_a_killed_node() {
+fn sst_file_missing_from_the_manifest_causes_only_a_warning_for_a_killed_node() {
     let fixture = Fixture::node_b();
     let left = "000099.sst";
     for path in [fixture.checkpoint(), fixture.unflushed()] {
@@ -225,7 +225,7 @@ fn open_reports_a_missing_sst_file_only_if_a_snapshot_needs_it() {
 }
 
 #[test]
-fn manifest_with_a_torn_long_record_is_accepted_exactly_as_by_rocksdb() {
+fn manifest_truncated_inside_a_long_record_is_accepted_only_if_rocksdb_accepts_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let mut db = create_database(&path);

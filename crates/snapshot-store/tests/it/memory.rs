@@ -37,12 +37,12 @@ const ALLOWED_KIB: u64 = 32 * 1024;
 const ALLOWED_RESTORE_KIB: u64 = 56 * 1024;
 
 #[test]
-fn create_uses_bounded_memory_with_a_slow_output() {
+fn snapshot_creation_uses_bounded_memory_even_if_the_output_is_slow() {
     let dir = tempfile::tempdir().expect("a directory");
     write_flushed(dir.path());
     for threads in ["1", "2", "16"] {
         let grown = grown_kib(
-            "child_process_measures_memory_of_create",
+            "child_process_measures_the_memory_used_by_snapshot_creation",
             dir.path(),
             threads,
         );
@@ -193,7 +193,7 @@ fn write_flushed(path: &Path) {
 
 /// The child: nothing without a database to read.
 #[test]
-fn child_process_measures_memory_of_create() {
+fn child_process_measures_the_memory_used_by_snapshot_creation() {
     let Ok(path) = env::var(DATABASE) else { return };
     let threads = env::var(THREADS)
         .expect("given with it")

@@ -99,7 +99,7 @@ on!(
 );
 
 #[test]
-fn store_names_the_missing_column_family_of_the_event_index() {
+fn error_reading_the_latest_handled_event_index_names_the_missing_column_family() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = db_options();
     options.create_if_missing(true);
@@ -116,7 +116,7 @@ fn store_names_the_missing_column_family_of_the_event_index() {
 }
 
 #[test]
-fn create_checkpoint_rejects_another_file_system() {
+fn checkpoint_creation_rejects_a_path_outside_the_file_system_of_the_database() {
     let (dir, other) = (database(), tempfile::tempdir_in("/dev/shm"));
     let device = |path: &Path| fs::metadata(path).expect("there").dev();
     let Some(other) = other
@@ -153,7 +153,7 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn check_checkpoint_rejects_missing_or_truncated_files() {
+fn checkpoint_verification_rejects_missing_or_truncated_sst_files() {
     let (_dir, path) = checkpoint();
     check_checkpoint(&path).expect("whole");
     let tables = files(&path, "sst");
@@ -181,7 +181,7 @@ fn check_checkpoint_rejects_missing_or_truncated_files() {
 }
 
 #[test]
-fn check_checkpoint_accepts_merge_operands_in_the_wal() {
+fn checkpoint_verification_accepts_merge_operands_in_the_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("checkpoint");
     let db = create_database(&path);
@@ -198,7 +198,7 @@ fn check_checkpoint_accepts_merge_operands_in_the_wal() {
 }
 
 #[test]
-fn check_checkpoint_only_warns_of_a_torn_wal() {
+fn checkpoint_verification_only_warns_if_the_last_wal_record_is_incomplete() {
     let (_dir, path) = checkpoint();
     // What RocksDB has copied of a record that was being written: a header, and half of what it
     // announces.
@@ -226,7 +226,7 @@ fn check_checkpoint_only_warns_of_a_torn_wal() {
 }
 
 #[test]
-fn check_checkpoint_writes_nothing() {
+fn checkpoint_verification_leaves_all_files_of_the_checkpoint_unchanged() {
     let (_dir, path) = checkpoint();
     let listing = || {
         let mut names: Vec<_> = fs::read_dir(&path)

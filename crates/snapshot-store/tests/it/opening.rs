@@ -174,7 +174,7 @@ fn open_accepts_a_cleanly_closed_database() {
 }
 
 #[test]
-fn open_rejects_wals_and_sst_files_in_other_directories() {
+fn opening_a_database_fails_if_its_wal_or_sst_files_are_outside_its_directory() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let options = path.join("OPTIONS-000007");
@@ -214,7 +214,7 @@ fn open_rejects_wals_and_sst_files_in_other_directories() {
 }
 
 #[test]
-fn open_rejects_several_db_paths_without_reporting_corruption() {
+fn database_spread_over_several_directories_is_refused_but_not_reported_as_corrupt() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     drop(create_database(&path));
@@ -276,7 +276,7 @@ fn start(path: &Path) -> Db {
 }
 
 #[test]
-fn open_detects_a_node_that_starts_concurrently() {
+fn opening_a_database_detects_a_node_that_starts_on_it_at_the_same_time() {
     for when in [OpenStep::Examined, OpenStep::Opened] {
         for stops in [false, true] {
             for allow_live in [false, true] {
@@ -313,7 +313,7 @@ fn open_detects_a_node_that_starts_concurrently() {
 }
 
 #[test]
-fn open_database_is_unaffected_by_a_node_that_starts_later() {
+fn database_opened_for_reading_keeps_its_rows_when_a_node_starts_and_compacts_it() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let database = open(&path).expect("whole");
@@ -327,7 +327,7 @@ fn open_database_is_unaffected_by_a_node_that_starts_later() {
 }
 
 #[test]
-fn tolerate_torn_tail_accepts_only_an_incomplete_last_record() {
+fn option_to_tolerate_a_torn_wal_accepts_no_damage_but_an_incomplete_last_record() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);
@@ -362,7 +362,7 @@ fn tolerate_torn_tail_accepts_only_an_incomplete_last_record() {
 }
 
 #[test]
-fn open_drops_the_torn_last_record_of_a_killed_node() {
+fn opening_the_database_of_a_killed_node_skips_its_incomplete_last_wal_record() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);
@@ -418,7 +418,7 @@ fn open_ignores_trailing_zeroes_in_the_wal_and_manifest() {
 }
 
 #[test]
-fn open_does_not_delete_trash_files() {
+fn opening_a_database_keeps_files_that_rocksdb_has_scheduled_for_deletion() {
     let fixture = Fixture::node_b();
     fs::write(fixture.checkpoint().join(TRASH), "deleted slowly").expect("written");
     for path in [fixture.tracked(), fixture.checkpoint()] {
@@ -434,13 +434,13 @@ fn open_does_not_delete_trash_files() {
 const WITHOUT_TMPDIR: &str = "OPENING_WITHOUT_TMPDIR";
 
 #[test]
-fn open_works_without_a_temporary_directory() {
+fn opening_a_database_works_even_if_the_system_has_no_temporary_directory() {
     if let Some(path) = env::var_os(WITHOUT_TMPDIR) {
         assert!(!env::temp_dir().exists());
         return println!("opened: {:?}", open(path.as_ref()));
     }
     let fixture = Fixture::node_b();
-    let test = "opening::open_works_without_a_temporary_directory";
+    let test = "opening::opening_a_database_works_even_if_the_system_has_no_temporary_directory";
     let output = test_support::child(test)
         .env("TMPDIR", "/nonexistent")
         .env(WITHOUT_TMPDIR, fixture.tracked())
@@ -451,7 +451,7 @@ fn open_works_without_a_temporary_directory() {
 }
 
 #[test]
-fn tolerate_torn_tail_rejects_a_corrupt_record_length() {
+fn corrupt_wal_record_length_is_rejected_even_if_a_truncated_wal_is_tolerated() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);

@@ -25,7 +25,7 @@ use crate::common::{Fixture, check_v1, create_v1, epoch_row, write_database};
 const HEADER: Header = Header::Counted(rows::header(Epoch(11)));
 
 #[test]
-fn released_create_functions_write_version_1() {
+fn legacy_api_for_snapshot_creation_writes_format_version_1() {
     let fixture = Fixture::node_b();
     let database = Database::open(&fixture.checkpoint(), &OpenOptions::default()).unwrap();
     let options = CreateOptions::default();
@@ -52,7 +52,7 @@ fn released_create_functions_write_version_1() {
 }
 
 #[test]
-fn released_check_reports_the_same_violations() {
+fn legacy_and_current_apis_for_checking_a_database_report_the_same_violations() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     // No row of `aggregate_blob_info` counts this object.
@@ -78,7 +78,7 @@ fn released_check_reports_the_same_violations() {
 }
 
 #[test]
-fn released_open_checkpoint_functions_open_the_tables_of_their_version() {
+fn legacy_and_current_apis_open_the_same_tables_of_a_checkpoint() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     let snapshot = |database: &Database| {
@@ -100,7 +100,7 @@ fn released_open_checkpoint_functions_open_the_tables_of_their_version() {
 }
 
 #[test]
-fn released_verified_snapshot_matches_the_versioned_summary() {
+fn legacy_and_current_restore_apis_give_the_same_summary_of_a_verified_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.bin");
     fs::write(&file, rows::snapshot(Epoch(7), 10)).unwrap();

@@ -154,8 +154,8 @@ fn data_files(path: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn open_running_needs_no_retry_if_all_files_are_replaced_concurrently() {
-    let test = "open_running_needs_no_retry_if_all_files_are_replaced_concurrently";
+fn opening_a_live_database_needs_no_retry_even_if_the_node_replaces_all_data_files() {
+    let test = "opening_a_live_database_needs_no_retry_even_if_the_node_replaces_all_data_files";
     let dir = tempfile::tempdir().expect("a directory");
     let Some(mut node) = Node::start(test, dir.path()) else {
         return;
@@ -183,10 +183,10 @@ fn open_running_needs_no_retry_if_all_files_are_replaced_concurrently() {
 }
 
 #[test]
-fn open_running_misses_no_earlier_write_of_a_busy_node() {
+fn opening_the_database_of_a_busy_node_sees_every_write_made_before_the_opening() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(mut node) = Node::start(
-        "open_running_misses_no_earlier_write_of_a_busy_node",
+        "opening_the_database_of_a_busy_node_sees_every_write_made_before_the_opening",
         dir.path(),
     ) else {
         return;

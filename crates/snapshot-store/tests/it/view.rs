@@ -164,7 +164,7 @@ fn open_lenient(path: &Path, note: Option<fn(&[u8])>) -> DBWithThreadMode<MultiT
 }
 
 #[test]
-fn view_scan_fails_if_the_node_reports_a_skipped_operand() {
+fn snapshot_of_a_live_database_fails_if_the_node_reports_a_skipped_merge_operand() {
     let dir = tempfile::tempdir().expect("a directory");
     type Note = fn(&[u8]);
     let notes: [Option<Note>; 3] = [
@@ -207,7 +207,7 @@ fn view_scan_fails_if_the_node_reports_a_skipped_operand() {
 }
 
 #[test]
-fn view_is_unavailable_with_inplace_update_support() {
+fn point_in_time_view_of_a_database_is_refused_if_rocksdb_updates_rows_in_place() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     write_database(&path, (0..10).map(|n| epoch_row(n, u64::from(n))));

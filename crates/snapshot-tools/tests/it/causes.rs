@@ -45,7 +45,7 @@ pub(crate) fn only_cause(a: &Tables, b: &Tables) -> Cause {
 }
 
 #[test]
-fn diff_names_garbage_collection_that_did_not_run() {
+fn diff_attributes_leftover_expired_rows_to_garbage_collection_that_did_not_run() {
     let mut numbers = Numbers(41);
     let a = Tables::at_boundary(41, 2000);
     let mut b = a.clone();
@@ -70,7 +70,7 @@ fn diff_names_garbage_collection_that_did_not_run() {
 }
 
 #[test]
-fn diff_names_disabled_garbage_collection() {
+fn diff_attributes_rows_that_expired_in_past_epochs_to_disabled_garbage_collection() {
     let mut numbers = Numbers(57);
     let a = Tables::at_boundary(55, 2000);
     let mut b = a.clone();
@@ -103,7 +103,7 @@ fn diff_names_disabled_garbage_collection() {
 }
 
 #[test]
-fn diff_names_missing_registrations() {
+fn diff_detects_that_one_node_missed_the_registration_events_of_certified_blobs() {
     let mut a = Tables::at_boundary(56, 2000);
     for (number, key) in (0..).zip(a.keys().into_iter().step_by(100)) {
         let row = a.object(&key);
@@ -133,7 +133,7 @@ fn diff_names_missing_registrations() {
 }
 
 #[test]
-fn diff_names_a_snapshot_taken_after_the_boundary() {
+fn diff_detects_that_one_snapshot_was_taken_after_the_epoch_boundary() {
     let mut numbers = Numbers(42);
     let a = Tables::at_boundary(42, 2000);
     let mut b = a.clone();
@@ -168,7 +168,7 @@ fn diff_names_a_snapshot_taken_after_the_boundary() {
 }
 
 #[test]
-fn diff_names_a_different_event_order() {
+fn diff_attributes_rows_that_differ_only_in_their_event_id_to_reordered_events() {
     let mut numbers = Numbers(43);
     let a = Tables::at_boundary(43, 2000);
     let mut b = a.clone();
@@ -182,7 +182,7 @@ fn diff_names_a_different_event_order() {
 }
 
 #[test]
-fn diff_names_a_missing_range_of_rows() {
+fn diff_detects_that_one_snapshot_lacks_a_contiguous_range_of_rows() {
     let a = Tables::at_boundary(44, 2000);
     for length in [4, 30, 700] {
         let mut b = a.clone();
@@ -218,7 +218,7 @@ fn diff_names_a_missing_range_of_rows() {
 }
 
 #[test]
-fn diff_names_an_empty_table() {
+fn diff_detects_that_a_table_is_empty_in_only_one_snapshot() {
     let a = Tables::at_boundary(45, 800);
     let mut b = a.clone();
     b.pooled.clear();
@@ -233,7 +233,7 @@ fn diff_names_an_empty_table() {
 }
 
 #[test]
-fn diff_names_missing_pools() {
+fn diff_detects_that_one_snapshot_lacks_some_storage_pools() {
     let a = Tables::at_boundary(46, 2000);
     let mut b = a.clone();
     let lost: Vec<ObjectId> = a.pools.keys().copied().step_by(40).collect();
@@ -250,7 +250,7 @@ fn diff_names_missing_pools() {
 }
 
 #[test]
-fn diff_names_the_side_that_missed_events() {
+fn diff_detects_which_of_two_nodes_missed_events() {
     let mut numbers = Numbers(47);
     let a = Tables::at_boundary(47, 2000);
     let mut b = a.clone();
@@ -342,7 +342,7 @@ fn diff_names_a_flipped_bit_as_corruption() {
 }
 
 #[test]
-fn diff_names_snapshots_without_a_common_row() {
+fn diff_detects_that_two_snapshots_have_no_row_in_common() {
     let (a, b) = (Tables::at_boundary(53, 400), Tables::at_boundary(54, 300));
     let rows = 400 + 20 + 300 + 15;
     assert_eq!(only_cause(&a, &b), Cause::NothingInCommon { rows });
@@ -356,7 +356,7 @@ fn diff_names_snapshots_without_a_common_row() {
 }
 
 #[test]
-fn diff_names_different_event_cursors() {
+fn diff_detects_that_two_snapshots_have_different_event_cursors() {
     let tables = Tables::at_boundary(50, 300);
     let cursor = |element_index| {
         Header::Sealed(SealedHeader {
@@ -391,7 +391,7 @@ fn diff_names_different_event_cursors() {
 }
 
 #[test]
-fn diff_names_scattered_missing_rows() {
+fn diff_detects_that_one_snapshot_lacks_rows_scattered_over_a_table() {
     let a = Tables::at_boundary(51, 2000);
     let mut b = a.clone();
     for key in a.keys().iter().step_by(100) {
@@ -404,7 +404,7 @@ fn diff_names_scattered_missing_rows() {
 }
 
 #[test]
-fn diff_distinguishes_several_simultaneous_causes() {
+fn diff_reports_each_cause_if_two_snapshots_differ_for_several_reasons() {
     let mut numbers = Numbers(52);
     let a = Tables::at_boundary(52, 2000);
     let mut b = a.clone();

@@ -57,7 +57,7 @@ pub(crate) fn exchange(one: &[u8], other: &[u8]) -> (VersionedDifference, usize)
 }
 
 #[test]
-fn compare_finds_the_outlier_among_three_in_any_framing() {
+fn compare_finds_the_one_differing_snapshot_among_three_of_mixed_framings() {
     let tables = Tables::at_boundary(21, 2000);
     let mut other = tables.clone();
     let key = tables.keys()[700];
@@ -96,7 +96,7 @@ fn compare_finds_the_outlier_among_three_in_any_framing() {
 }
 
 #[test]
-fn compare_narrows_down_to_the_differing_field() {
+fn repeated_fingerprint_comparison_finds_the_field_in_which_two_snapshots_differ() {
     let tables = Tables::at_boundary(22, 30_000);
     let mut other = tables.clone();
     let key = tables.keys()[12_345];
@@ -115,7 +115,7 @@ fn compare_narrows_down_to_the_differing_field() {
 }
 
 #[test]
-fn compare_narrows_down_to_a_missing_row() {
+fn repeated_fingerprint_comparison_finds_the_row_that_one_snapshot_lacks() {
     let tables = Tables::at_boundary(23, 3000);
     for table in Table::ALL {
         let mut other = tables.clone();
@@ -142,7 +142,7 @@ fn compare_narrows_down_to_a_missing_row() {
 }
 
 #[test]
-fn compare_reports_a_focused_row_that_only_one_side_has() {
+fn comparing_fingerprints_of_a_single_key_reports_that_one_snapshot_lacks_the_row() {
     let tables = Tables::at_boundary(24, 300);
     let mut other = tables.clone();
     let (key, _) = other.pools.pop_first().expect("a pool");
@@ -163,7 +163,7 @@ fn compare_reports_a_focused_row_that_only_one_side_has() {
 }
 
 #[test]
-fn compare_finds_the_range_if_only_one_side_lists_keys() {
+fn compare_finds_the_differing_key_range_even_if_only_one_fingerprint_lists_keys() {
     // One side has the maximum number of rows that are listed by key, and the other has one more.
     let mut numbers = Numbers(25);
     let mut tables = Tables::default();
@@ -187,7 +187,7 @@ fn compare_finds_the_range_if_only_one_side_lists_keys() {
 }
 
 #[test]
-fn compare_reports_a_difference_outside_the_focus() {
+fn compare_reports_a_difference_outside_the_key_range_that_fingerprints_detail() {
     let tables = Tables::at_boundary(26, 3000);
     let mut other = tables.clone();
     let key = tables.keys()[0];
@@ -212,7 +212,7 @@ fn compare_reports_a_difference_outside_the_focus() {
 }
 
 #[test]
-fn compare_reports_a_differing_range_whose_subranges_match() {
+fn compare_reports_a_differing_key_range_even_if_all_its_subrange_digests_match() {
     let tables = Tables::at_boundary(29, 3000);
     let mut other = tables.clone();
     let key = tables.keys()[9];
@@ -236,7 +236,7 @@ fn compare_reports_a_differing_range_whose_subranges_match() {
 }
 
 #[test]
-fn compare_separates_epochs_but_not_a_database_of_unknown_epoch() {
+fn compare_treats_different_epochs_as_disagreement_unless_a_database_has_no_epoch() {
     let tables = Tables::at_boundary(27, 300);
     let at = |epoch| {
         let header = Header::Sealed(SealedHeader::offline(epoch));
@@ -261,7 +261,7 @@ fn compare_separates_epochs_but_not_a_database_of_unknown_epoch() {
 }
 
 #[test]
-fn compare_reports_conflicting_headers_as_disagreement() {
+fn compare_reports_disagreement_if_snapshots_differ_only_in_their_event_cursors() {
     let tables = Tables::at_boundary(28, 300);
     let with_index = |element_index| {
         let header = SealedHeader {
@@ -309,7 +309,7 @@ fn compare_reports_conflicting_headers_as_disagreement() {
 }
 
 #[test]
-fn field_value_displays_epochs_and_flags() {
+fn row_fields_are_displayed_as_a_plain_epoch_number_a_boolean_or_none() {
     let none = FieldValue::Epoch(None).to_string();
     assert_eq!(none, "none");
     assert_eq!(FieldValue::Epoch(Some(Epoch(7))).to_string(), "7");
@@ -317,7 +317,7 @@ fn field_value_displays_epochs_and_flags() {
 }
 
 #[test]
-fn by_epoch_merges_unknown_epochs_into_the_only_known_epoch() {
+fn grouping_by_epoch_adds_inputs_of_unknown_epoch_to_the_only_known_epoch() {
     // 0 stands for an unknown epoch.
     let known = |epoch: &u32| (*epoch > 0).then_some(Epoch(*epoch));
     let groups = |epochs: &[u32]| -> Vec<(Option<Epoch>, Vec<u32>)> {
@@ -332,7 +332,7 @@ fn by_epoch_merges_unknown_epochs_into_the_only_known_epoch() {
 }
 
 #[test]
-fn largest_first_keeps_the_order_of_groups_of_equal_size() {
+fn sorting_groups_of_compared_inputs_by_size_keeps_the_order_of_ties() {
     let mut groups = by_key([3, 1, 1, 2], |number| *number);
     largest_first(&mut groups);
     let keys: Vec<i32> = groups.iter().map(|group| group.key).collect();

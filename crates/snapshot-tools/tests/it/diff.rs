@@ -74,7 +74,7 @@ fn planted(seed: u64) -> (Tables, Tables, Vec<Planted>) {
 }
 
 #[test]
-fn diff_reports_each_difference_once_and_in_order() {
+fn diff_reports_each_differing_row_once_ordered_by_table_and_key() {
     for seed in 0..10 {
         let (a, b, expected) = planted(seed);
         let (sealed, counted) = (b.sealed(), b.counted());
@@ -143,7 +143,7 @@ fn diff_names_and_counts_differing_fields() {
 }
 
 #[test]
-fn diff_handles_empty_snapshots() {
+fn diff_against_an_empty_snapshot_reports_every_row_as_a_difference() {
     let (empty, full) = (Tables::default(), Tables::at_boundary(33, 100));
     let (found, summary) = differences(&empty.sealed(), &full.counted());
     let rows = full.rows(Framing::Sealed).len();
@@ -208,7 +208,7 @@ impl Rows for Damaged {
 }
 
 #[test]
-fn diff_rejects_a_non_canonical_value() {
+fn diff_rejects_a_row_whose_value_is_not_canonically_encoded() {
     let mut damaged = Damaged(false);
     let result = compare(&mut damaged, &mut no_rows(), |_| Ok::<(), Infallible>(()));
     let error = result.expect_err("not canonical").to_string();
@@ -237,7 +237,7 @@ fn diff_stops_when_the_callback_fails() {
 }
 
 #[test]
-fn passes_reads_once_for_equal_framings_and_otherwise_twice() {
+fn diff_needs_a_second_pass_only_if_the_two_snapshots_have_different_framings() {
     let (sealed, counted) = (Framing::Sealed, Framing::Counted);
     assert_eq!(passes(sealed, sealed), [Table::ALL.to_vec()]);
     assert_eq!(passes(counted, counted), [counted.tables().to_vec()]);

@@ -23,7 +23,7 @@ fn refused(value: &Value) -> String {
 }
 
 #[test]
-fn document_round_trips_and_is_below_16_kib() {
+fn fingerprint_round_trips_through_less_than_16_kib_of_json() {
     let tables = Tables::at_boundary(11, 60_000);
     let snapshot = tables.counted();
     let key = tables.keys()[3];
@@ -50,7 +50,7 @@ fn document_round_trips_and_is_below_16_kib() {
 /// The two candidates for the largest document: every table has 100 million rows, or as many as are
 /// listed by key.
 #[test]
-fn document_size_is_bounded_in_the_worst_case() {
+fn fingerprint_json_stays_below_18_kib_even_with_100_million_rows_per_table() {
     let range = |byte| SubRange {
         byte,
         rows: 390_625,
@@ -97,7 +97,7 @@ fn document_size_is_bounded_in_the_worst_case() {
 }
 
 #[test]
-fn document_rejects_inconsistent_or_malformed_fields() {
+fn fingerprint_json_with_inconsistent_or_malformed_fields_is_rejected() {
     let print = fingerprint(&Tables::at_boundary(13, 3000).sealed(), ALL_KEYS);
     let sound: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     let objects = "per_object_blob_info";
@@ -157,7 +157,7 @@ fn document_rejects_inconsistent_or_malformed_fields() {
 }
 
 #[test]
-fn document_rejects_inconsistent_keys_and_rows() {
+fn fingerprint_json_with_a_corrupt_key_list_or_row_value_is_rejected() {
     let tables = Tables::at_boundary(14, 200);
     let snapshot = tables.sealed();
     let table = Table::StoragePoolInfo;
@@ -191,7 +191,7 @@ fn document_rejects_inconsistent_keys_and_rows() {
 }
 
 #[test]
-fn document_error_distinguishes_version_json_and_size() {
+fn fingerprint_parser_distinguishes_unknown_version_bad_json_and_oversized_input() {
     let print = fingerprint(&Tables::at_boundary(15, 10).sealed(), ALL_KEYS);
     let mut value: Value = serde_json::from_slice(&document(&print)).expect("JSON");
     value["fingerprint"] = json!(99);
@@ -212,7 +212,7 @@ fn document_error_distinguishes_version_json_and_size() {
 }
 
 #[test]
-fn document_mutation_is_rejected_or_parses_consistently() {
+fn mutated_fingerprint_json_is_rejected_or_round_trips() {
     let tables = Tables::at_boundary(16, 20);
     let key = *tables.pools.keys().next().expect("a pool");
     for focus in [ALL_KEYS, focus_on(Table::StoragePoolInfo, key.into())] {

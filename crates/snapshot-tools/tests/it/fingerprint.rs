@@ -26,7 +26,7 @@ fn rows(tables: &Tables, table: Table) -> Vec<(ObjectId, Vec<u8>)> {
 }
 
 #[test]
-fn fingerprint_of_the_rows_ignores_framing_and_header() {
+fn fingerprint_digests_of_rows_do_not_depend_on_the_snapshot_framing_or_header() {
     let tables = Tables::at_boundary(1, 3000);
     let (sealed, counted) = (tables.sealed(), tables.counted());
     let one = fingerprint(&sealed, ALL_KEYS);
@@ -67,7 +67,7 @@ fn fingerprint_changes_only_in_the_table_and_range_of_a_changed_row() {
 }
 
 #[test]
-fn fingerprint_digests_match_their_definition() {
+fn fingerprint_digests_match_digests_computed_directly_from_the_rows() {
     let tables = Tables::at_boundary(3, 3000);
     let print = fingerprint(&tables.counted(), ALL_KEYS);
     for table in Table::ALL {
@@ -107,7 +107,7 @@ fn fingerprint_digests_match_their_definition() {
 }
 
 #[test]
-fn subrange_digest_matches_the_fingerprint_focused_on_it() {
+fn key_range_has_the_same_digest_in_a_coarse_and_in_a_detailed_fingerprint() {
     let tables = Tables::at_boundary(4, 40_000);
     let snapshot = tables.sealed();
     let table = Table::PerObjectBlobInfo;
@@ -142,7 +142,7 @@ fn subrange_digest_matches_the_fingerprint_focused_on_it() {
 }
 
 #[test]
-fn fingerprint_lists_keys_only_up_to_the_key_limit() {
+fn fingerprint_lists_individual_keys_only_if_a_key_range_has_few_enough_rows() {
     let mut tables = Tables::at_boundary(5, 400);
     let extra: Vec<ObjectId> = tables.keys().split_off(MOST_KEYS);
     let (last, rest) = extra.split_first().expect("more");
@@ -159,7 +159,7 @@ fn fingerprint_lists_keys_only_up_to_the_key_limit() {
 }
 
 #[test]
-fn fingerprint_covers_empty_ranges_and_tables() {
+fn fingerprint_of_an_empty_table_or_key_range_reports_zero_rows() {
     let empty = Tables::default();
     let print = fingerprint(&empty.sealed(), ALL_KEYS);
     assert_eq!(print.rows(), 0);
@@ -177,7 +177,7 @@ fn fingerprint_covers_empty_ranges_and_tables() {
 }
 
 #[test]
-fn range_digest_depends_on_table_prefix_and_row_boundaries() {
+fn digest_of_a_key_range_depends_on_its_table_its_prefix_and_where_each_row_ends() {
     let key = ObjectId::new([7; 32]);
     let value: &[u8] = &[1, 2, 3];
     let prefix = |text: &str| text.parse::<Prefix>().expect("a prefix");
@@ -203,7 +203,7 @@ fn range_digest_depends_on_table_prefix_and_row_boundaries() {
 }
 
 #[test]
-fn prefix_accepts_only_hex_up_to_the_key_length() {
+fn key_prefix_parses_only_from_hex_of_at_most_32_bytes() {
     for text in ["", "ab", "0xAB", &"f0".repeat(32)] {
         let prefix: Prefix = text.parse().expect(text);
         let digits = text.trim_start_matches("0x").to_lowercase();

@@ -18,7 +18,7 @@ fn missing(rows: u64, epoch: u32) -> impl Fn(Side) -> Cause {
 }
 
 #[test]
-fn diff_names_missing_old_marks() {
+fn diff_reports_that_one_snapshot_lacks_the_older_invalid_blob_marks() {
     let (a, mut b) = (node(), node());
     b.marks().retain(|mark| mark.epoch > Epoch(1));
     assert_cause(&a, &b, missing(2, 1));
@@ -32,7 +32,7 @@ fn diff_names_missing_old_marks() {
 }
 
 #[test]
-fn diff_names_marks_on_one_side_and_a_majority_decides() {
+fn diff_lets_the_majority_decide_whether_an_invalid_blob_mark_is_extra_or_missing() {
     let (a, mut b) = (node(), node());
     b.marks().push(mark(&mut Numbers(61), 9));
     let (rows, epoch) = (1, Epoch(9));
@@ -52,7 +52,7 @@ fn diff_names_marks_on_one_side_and_a_majority_decides() {
 }
 
 #[test]
-fn diff_names_a_missed_first_mark() {
+fn diff_blames_the_node_with_the_later_of_two_marks_for_one_invalid_blob() {
     let mut numbers = Numbers(62);
     let (a, mut b) = (node(), node());
     b.marks()[0].epoch.0 += 3;
@@ -65,7 +65,7 @@ fn diff_names_a_missed_first_mark() {
 }
 
 #[test]
-fn diff_blames_no_side_for_marks_of_unknown_order() {
+fn diff_blames_neither_node_if_it_is_unclear_which_marked_a_blob_invalid_first() {
     let (a, mut b) = (node(), node());
     // Another transaction of the same epoch, the same event in another epoch, and a corrupt digest.
     b.marks()[0].event_id = Numbers(63).event();
@@ -81,7 +81,7 @@ fn diff_blames_no_side_for_marks_of_unknown_order() {
 }
 
 #[test]
-fn diff_counts_a_mark_of_the_new_epoch_as_taken_after_the_boundary() {
+fn diff_infers_a_snapshot_was_taken_late_from_an_invalid_blob_mark_of_its_own_epoch() {
     let (a, mut b) = (node(), node());
     b.marks().push(mark(&mut Numbers(64), EPOCH.0));
     assert_cause(&a, &b, |side| Cause::TakenAfterBoundary {
@@ -93,7 +93,7 @@ fn diff_counts_a_mark_of_the_new_epoch_as_taken_after_the_boundary() {
 }
 
 #[test]
-fn diff_names_different_versions_and_compares_the_three_tables() {
+fn diff_of_snapshots_in_different_format_versions_compares_only_the_shared_tables() {
     let (a, mut b) = (node(), Tables::at_boundary(60, 2000));
     assert_cause(&a, &b, |side| Cause::DifferentVersions { side });
     let (found, summary) = differences(&a.counted(), &b.sealed());
@@ -110,7 +110,7 @@ fn diff_names_different_versions_and_compares_the_three_tables() {
 }
 
 #[test]
-fn diff_across_epochs_accepts_only_new_marks_and_the_switch_to_version_2() {
+fn diff_across_epochs_reports_lost_invalid_blob_marks_but_accepts_new_ones() {
     let causes = |before: &Tables, after: &Tables| {
         let next = Header::Sealed(SealedHeader::offline(Epoch(EPOCH.0 + 1)));
         let reading = differences(&before.sealed(), &after.snapshot(&next))
@@ -136,7 +136,7 @@ fn diff_across_epochs_accepts_only_new_marks_and_the_switch_to_version_2() {
 }
 
 #[test]
-fn diff_names_incomplete_history_for_old_pools() {
+fn diff_blames_incomplete_event_history_if_old_pools_and_their_blobs_are_missing() {
     let mut a = Tables::at_boundary(67, 2000);
     for row in a.pooled.values_mut() {
         row.registered_epoch = row
@@ -161,7 +161,7 @@ fn diff_names_incomplete_history_for_old_pools() {
 }
 
 #[test]
-fn diff_names_a_table_that_ends_early() {
+fn diff_reports_a_truncated_table_if_one_snapshot_lacks_its_last_rows() {
     let a = Tables::at_boundary(68, 2000);
     for table in Table::ALL {
         let mut b = a.clone();
@@ -184,7 +184,7 @@ fn diff_names_a_table_that_ends_early() {
 }
 
 #[test]
-fn diff_does_not_report_an_early_end_if_a_row_follows() {
+fn diff_does_not_report_a_truncated_table_if_a_row_follows_the_missing_rows() {
     let a = Tables::at_boundary(69, 2000);
     let mut b = a.clone();
     let row = b.objects.split_off(&a.keys()[1400]).into_values().next();

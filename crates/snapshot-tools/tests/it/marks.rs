@@ -40,7 +40,7 @@ fn node(marks: u32) -> Tables {
 }
 
 #[test]
-fn fingerprint_has_the_content_digest_of_its_version() {
+fn fingerprint_has_the_content_digest_of_its_snapshot_in_both_format_versions() {
     let all = [Tables::at_boundary(70, 200), node(0), node(3)].map(|tables| {
         let mut content = ContentHasher::new();
         content.file(&tables.counted());
@@ -51,7 +51,7 @@ fn fingerprint_has_the_content_digest_of_its_version() {
 }
 
 #[test]
-fn fingerprint_of_version_2_is_rejected_if_it_contradicts_itself() {
+fn fingerprint_with_invalid_blob_marks_is_rejected_if_its_fields_are_inconsistent() {
     let mut tables = node(1);
     let valid = serde_json::to_value(print(&tables, None)).expect("JSON");
     let key = &valid["tables"]["invalid_blobs"]["range"]["keys"][0];
@@ -83,7 +83,7 @@ fn fingerprint_of_version_2_is_rejected_if_it_contradicts_itself() {
 }
 
 #[test]
-fn fingerprint_of_four_tables_with_listed_keys_is_below_18_kib() {
+fn fingerprint_that_lists_48_keys_for_each_of_four_tables_is_below_18_kib() {
     let mut tables = Tables::at_boundary(71, 1000).with_marks(48);
     tables.objects = tables.objects.into_iter().take(48).collect();
     tables.pooled = tables.pooled.into_iter().take(48).collect();
@@ -95,7 +95,7 @@ fn fingerprint_of_four_tables_with_listed_keys_is_below_18_kib() {
 }
 
 #[test]
-fn fingerprints_narrow_down_to_the_field_of_one_mark() {
+fn repeated_fingerprint_comparison_finds_the_differing_field_of_an_invalid_blob_mark() {
     let (a, mut b) = (node(5000), node(5000));
     b.marks()[1234].epoch = Epoch(24);
     let mut focus = None;
@@ -124,7 +124,7 @@ fn fingerprints_narrow_down_to_the_field_of_one_mark() {
 }
 
 #[test]
-fn compare_votes_on_the_three_tables_if_versions_differ() {
+fn compare_groups_snapshots_of_mixed_format_versions_by_their_shared_tables() {
     let v1 = Tables::at_boundary(70, 200);
     let compared = |nodes: &[&Tables]| {
         let prints: Vec<_> = nodes.iter().map(|node| print(node, None)).collect();
@@ -151,7 +151,7 @@ fn compare_votes_on_the_three_tables_if_versions_differ() {
 }
 
 #[test]
-fn diff_finds_marks_across_batches_and_framings() {
+fn diff_finds_the_missing_invalid_blob_marks_among_thousands_in_mixed_framings() {
     let (mut a, mut b) = (node(9000), node(9000));
     let mut expected = [a.marks().remove(8000), b.marks().remove(10)].map(|mark| mark.key());
     expected.sort();
@@ -167,7 +167,7 @@ fn diff_finds_marks_across_batches_and_framings() {
 }
 
 #[test]
-fn diff_for_version_1_rejects_marks() {
+fn diff_that_expects_format_version_1_rejects_an_input_with_invalid_blob_marks() {
     let (order, header) = (Framing::Sealed, (sealed_header(), Origin::Found));
     let mut collector = Collector::new(
         Sides {

@@ -53,7 +53,7 @@ fn divergence_of(overviews: &[&VersionedOverview]) -> Divergence {
 }
 
 #[test]
-fn overview_counts_pooled_blobs_and_flags_a_missing_pool() {
+fn snapshot_overview_flags_a_blob_whose_storage_pool_does_not_exist() {
     let versioned = overview(7, &[0, 0, 0, 1, 5], 0..3);
     let overview = &versioned.base;
     let counts = overview.pools.largest.iter().map(|pool| pool.blobs);
@@ -76,7 +76,7 @@ fn overview_counts_pooled_blobs_and_flags_a_missing_pool() {
 }
 
 #[test]
-fn overview_finds_the_largest_pool_beyond_the_pool_limit() {
+fn snapshot_overview_finds_the_largest_pool_even_with_too_many_pools_to_track() {
     let many = MOST_POOLS as u64 + 10;
     let mut pools: Vec<u64> = (0..many).collect();
     pools.extend([3; 5000]);
@@ -96,7 +96,7 @@ fn overview_finds_the_largest_pool_beyond_the_pool_limit() {
 }
 
 #[test]
-fn checks_omit_the_boundary_check_if_the_epoch_is_unknown() {
+fn snapshot_overview_skips_the_epoch_boundary_check_if_the_epoch_is_unknown() {
     let passes_boundary_check = |epoch| {
         checks_versioned(&overview(epoch, &[0], 0..1))
             .iter()
@@ -108,7 +108,7 @@ fn checks_omit_the_boundary_check_if_the_epoch_is_unknown() {
 }
 
 #[test]
-fn divergence_groups_equal_snapshots_and_finds_the_differing_range() {
+fn comparing_snapshot_overviews_names_the_snapshot_that_differs_from_the_majority() {
     let (a, b) = (overview(7, &[0, 1], 0..3), overview(7, &[0, 2], 0..3));
     let found = divergence_of(&[&b, &a, &a]);
     assert_eq!(found.groups, [vec![1, 2], vec![0]]);
@@ -129,7 +129,7 @@ fn divergence_groups_equal_snapshots_and_finds_the_differing_range() {
 }
 
 #[test]
-fn divergence_ignores_a_cursor_that_only_one_header_has() {
+fn comparing_snapshot_overviews_ignores_an_event_cursor_that_only_one_of_them_has() {
     let offline = overview(7, &[0], 0..1);
     let with_cursor = |element_index| {
         let mut overview = offline.clone();
@@ -150,7 +150,7 @@ fn divergence_ignores_a_cursor_that_only_one_header_has() {
 }
 
 #[test]
-fn growth_warns_about_a_jump_but_not_a_steady_increase() {
+fn snapshot_growth_check_warns_about_a_jump_in_rows_but_not_a_moderate_increase() {
     let of = |epoch, rows| overview(epoch, &vec![0; rows], 0..1).base;
     let (first, second, jump) = (of(7, 1000), of(8, 1900), of(9, 4000));
     let levels = |series: &[&Overview]| -> Vec<Level> {
@@ -163,7 +163,7 @@ fn growth_warns_about_a_jump_but_not_a_steady_increase() {
 
 /// Columns would drop a field without a column in silence.
 #[test]
-fn columns_cover_every_field_of_every_table() {
+fn tabular_output_of_rows_has_a_column_for_every_field_of_every_table() {
     for (key, record) in Tables::at_boundary(81, 40).rows(Framing::Sealed) {
         let columns = Columns::new(key, &record);
         let filled = columns.cells().iter().filter(|cell| !cell.is_empty());

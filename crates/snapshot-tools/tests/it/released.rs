@@ -78,7 +78,7 @@ fn current_overview(tables: &Tables) -> VersionedOverview {
 }
 
 #[test]
-fn released_fingerprint_of_version_1_is_the_same_document() {
+fn deprecated_and_current_apis_give_equal_fingerprints_for_format_version_1() {
     let snapshot = node().sealed();
     let prefix: Prefix = "ab".parse().expect("a prefix");
     for (old_focus, focus) in [
@@ -108,7 +108,7 @@ fn released_fingerprint_of_version_1_is_the_same_document() {
 }
 
 #[test]
-fn released_focus_names_the_prefixes_that_are_examined() {
+fn deprecated_and_current_fingerprint_apis_select_the_same_key_ranges() {
     let snapshot = node().sealed();
     let prefix: Prefix = "ab".parse().expect("a prefix");
     for (old_focus, focus) in [
@@ -124,7 +124,7 @@ fn released_focus_names_the_prefixes_that_are_examined() {
 }
 
 #[test]
-fn released_fingerprint_rejects_version_2() {
+fn deprecated_fingerprint_parser_rejects_format_version_2() {
     let text = document(&fingerprint(&node().with_marks(0).sealed(), ALL_KEYS));
     assert!(matches!(
         Fingerprint::parse(&text),
@@ -152,7 +152,7 @@ fn old_fingerprints(snapshots: &[&[u8]]) -> Vec<Fingerprint> {
 }
 
 #[test]
-fn released_compare_finds_the_same_difference() {
+fn deprecated_and_current_compare_functions_find_the_same_difference() {
     let snapshots: [&[u8]; 3] = [
         &node().sealed(),
         &node().counted(),
@@ -169,7 +169,7 @@ fn released_compare_finds_the_same_difference() {
 }
 
 #[test]
-fn released_comparison_agrees_only_on_one_epoch_with_equal_rows_and_headers() {
+fn deprecated_compare_reports_agreement_only_if_epoch_rows_and_event_cursor_match() {
     let agrees_with =
         |other: &[u8]| compare(&old_fingerprints(&[&node().counted(), other])).agree();
     assert!(agrees_with(&node().sealed()));
@@ -187,7 +187,7 @@ fn released_comparison_agrees_only_on_one_epoch_with_equal_rows_and_headers() {
 }
 
 #[test]
-fn released_diff_finds_the_same_rows() {
+fn deprecated_and_current_diff_functions_find_the_same_differing_rows() {
     let (a, b) = (node().sealed(), diverged_node().sealed());
     let send_events = |snapshot: &[u8], mut sender: RowSender| {
         for_each_event(snapshot, |event| sender.event(event, &Table::ALL));
@@ -223,7 +223,7 @@ fn released_diff_finds_the_same_rows() {
 }
 
 #[test]
-fn released_diff_rejects_marks() {
+fn deprecated_diff_function_rejects_a_snapshot_with_invalid_blob_marks() {
     let order = Framing::Sealed;
     let mut collector = diff_collector();
     let (_, result) = side_by_side(
@@ -236,7 +236,7 @@ fn released_diff_rejects_marks() {
 }
 
 #[test]
-fn released_statistics_are_the_same() {
+fn deprecated_and_current_apis_give_equal_snapshot_statistics() {
     let snapshot = node().sealed();
     let mut old = Statistics::default();
     for_each_event(&snapshot, |event| old.event(event));
@@ -246,7 +246,7 @@ fn released_statistics_are_the_same() {
 }
 
 #[test]
-fn released_overview_and_its_checks_are_the_same() {
+fn deprecated_and_current_apis_give_equal_snapshot_overviews() {
     let mut collector = overview::Collector::new(Origin::Found);
     for_each_event(&node().sealed(), |event| collector.event(event));
     let old = collector.finish().expect("a header");
@@ -256,7 +256,7 @@ fn released_overview_and_its_checks_are_the_same() {
 }
 
 #[test]
-fn released_divergence_is_the_same() {
+fn deprecated_and_current_apis_find_the_same_differences_between_snapshot_overviews() {
     let (a, b) = (
         current_overview(&node()),
         current_overview(&diverged_node()),

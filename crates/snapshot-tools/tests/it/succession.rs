@@ -77,7 +77,7 @@ fn irregular(tables: &Tables, next: &Tables) -> Vec<Cause> {
 }
 
 #[test]
-fn diff_across_epochs_accepts_events_and_garbage_collection() {
+fn diff_across_epochs_accepts_row_changes_caused_by_events_or_garbage_collection() {
     let tables = Tables::at_boundary(71, 2000);
     let next = later(&tables);
     assert_eq!(irregular(&tables, &next), []);
@@ -119,7 +119,7 @@ fn diff_across_epochs_reports_rows_lost_before_they_expire() {
 }
 
 #[test]
-fn diff_across_epochs_reports_a_new_row_with_an_old_registration() {
+fn diff_across_epochs_reports_a_new_row_registered_before_the_older_snapshot() {
     let tables = Tables::at_boundary(73, 2000);
     let mut next = later(&tables);
     let mut numbers = Numbers(78);
@@ -179,7 +179,7 @@ fn diff_across_epochs_reports_changes_that_no_event_causes() {
 }
 
 #[test]
-fn diff_across_epochs_reports_two_networks_as_unrelated() {
+fn diff_across_epochs_reports_snapshots_with_few_rows_in_common_as_unrelated() {
     let tables = Tables::at_boundary(75, 400);
     let other = Tables::at_boundary(76, 300);
     let is_unrelated = |next: &Tables| match &causes(&tables, next)[..] {
@@ -198,7 +198,7 @@ fn diff_across_epochs_reports_two_networks_as_unrelated() {
 
 /// `diff` calls a change impossible unless `further` in `diff/class.rs` knows an event for it.
 #[test]
-fn diff_classifies_every_field_of_every_row_variant() {
+fn diff_classifies_every_row_field_as_constant_or_changeable_by_events() {
     let changed_by_events = ["certified_epoch", "deleted", "end_epoch", "event"];
     let never_changed = [
         "blob_id",

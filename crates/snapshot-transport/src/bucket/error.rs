@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn bucket_is_full_only_if_the_provider_says_so() {
+    fn bucket_counts_as_full_only_if_the_error_reports_exhausted_storage_or_quota() {
         assert!(says_full("507 Insufficient Storage"));
         assert!(says_full("403 Forbidden: Storage quota exceeded."));
         assert!(says_full(&forbidden("QuotaExceeded", "")));

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn profile_sections_are_parsed_as_the_aws_cli_writes_them() {
+    fn aws_profile_sections_are_parsed_in_the_format_that_the_aws_cli_writes() {
         let file = b"[default]\r\nkey = A#1\r\n#token = old\r\ns3 =\r\n  endpoint_url = x\r\n\
             secret=s/e=c+r\r\n\r\n\
             [profile  backup]\n  region=us-west-2 # Oregon\n[backup]\nregion = none\n";
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn profile_group_ends_even_if_the_whole_section_is_indented() {
+    fn aws_profile_parser_finds_the_end_of_nested_settings_even_in_an_indented_section() {
         let file = b"[default]\n  s3 =\n    endpoint_url = x\n  region = eu-west-1\n";
         assert_eq!(
             format!("{:?}", section(file, "default")),

@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_would_panic_are_rejected() {
+    fn bucket_settings_with_a_malformed_endpoint_or_credential_are_rejected() {
         for (name, value, expected) in [
             ("aws_endpoint_url", "http://127.0.0.1:9000", true),
             ("aws_endpoint_url", "localhost:9000", false),

@@ -123,7 +123,7 @@ mod tests {
         })]
 
         #[test]
-        fn content_range_accepts_exactly_the_ranges_inside_the_file(
+        fn content_range_header_is_accepted_only_if_its_range_is_inside_the_file(
             first in offset(),
             last in offset(),
             length in offset(),
@@ -135,7 +135,7 @@ mod tests {
         }
 
         #[test]
-        fn content_range_never_yields_bytes_from_another_offset(
+        fn http_range_response_is_rejected_or_yields_bytes_from_the_requested_offset(
             header in header(),
             status in prop::sample::select(&[200_u16, 206]),
             body_length in 0_u64..12,
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn content_range_rejects_malformed_headers() {
+    fn malformed_content_range_header_is_rejected() {
         assert_eq!(parse_content_range("bytes 0-9/20"), Some((0..10, Some(20))));
         assert_eq!(parse_content_range("bytes 5-9/*"), Some((5..10, None)));
         for wrong in [

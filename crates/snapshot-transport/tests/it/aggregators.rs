@@ -56,7 +56,7 @@ fn try_fetch(
 }
 
 #[test]
-fn aggregator_may_take_longer_than_a_mirror_for_its_first_byte() {
+fn fetch_waits_for_an_aggregator_that_takes_30_seconds_to_start_answering() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -82,7 +82,7 @@ fn aggregator_may_take_longer_than_a_mirror_for_its_first_byte() {
 }
 
 #[test]
-fn aggregator_behind_nginx_sends_each_byte_once() {
+fn fetch_through_an_nginx_cache_requests_each_byte_from_the_aggregator_only_once() {
     let made = large();
     let slice = "slice 8m; proxy_cache_key $uri$slice_range; proxy_set_header Range $slice_range;";
     let slices = made.bytes.len().div_ceil(8 << 20);
@@ -108,7 +108,7 @@ fn aggregator_behind_nginx_sends_each_byte_once() {
 }
 
 #[test]
-fn aggregator_delivers_before_a_silent_source_times_out() {
+fn fetch_uses_a_working_aggregator_without_waiting_for_a_silent_source_to_time_out() {
     for_each_parallel(&["walrus+", ""], |prefix| {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let live = aggregator(made(), |_| Fault::Nothing);
@@ -130,7 +130,7 @@ fn aggregator_delivers_before_a_silent_source_times_out() {
 }
 
 #[test]
-fn aggregator_with_size_limit_is_asked_for_smaller_ranges() {
+fn fetch_requests_smaller_byte_ranges_if_an_aggregator_limits_the_response_size() {
     let made = made();
     let mut files = made.files.clone();
     files.retain(|name, _| !name.ends_with(".bin"));
@@ -158,7 +158,7 @@ fn aggregator_with_size_limit_is_asked_for_smaller_ranges() {
 }
 
 #[test]
-fn fetch_rejects_an_oversized_body_before_writing_it() {
+fn fetch_rejects_a_response_with_extra_bytes_after_the_snapshot() {
     let made = make(9, 1000);
     let long = [made.bytes.clone(), vec![0; 1 << 20]].concat();
     let (sized, trailing) = ("but the blob has", "did not send a snapshot");

@@ -33,7 +33,7 @@ fn catalog_with_age(catalog: Vec<u8>, seconds: u32) -> Answer {
 }
 
 #[test]
-fn cache_is_asked_to_revalidate_every_file_but_the_snapshot() {
+fn fetch_asks_http_caches_to_revalidate_every_file_but_the_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     write_store(dir.path(), &made().files);
     let store = origin(dir.path());
@@ -49,7 +49,7 @@ fn cache_is_asked_to_revalidate_every_file_but_the_snapshot() {
 }
 
 #[test]
-fn cache_with_an_old_catalog_is_bypassed() {
+fn reading_a_catalog_bypasses_an_http_cache_that_serves_a_stale_copy() {
     let current = &made().files["catalog.json"];
     let cache = Scripted::start(|request| match request.query.as_str() {
         "" => catalog_with_age(Catalog::default().to_json(), 600),
@@ -62,7 +62,7 @@ fn cache_with_an_old_catalog_is_bypassed() {
 }
 
 #[test]
-fn cache_that_always_serves_an_old_catalog_is_reported() {
+fn reading_a_catalog_fails_if_an_http_cache_keeps_serving_a_stale_copy() {
     let cache = Scripted::start(|_| catalog_with_age(Catalog::default().to_json(), 864_000));
 
     let catalog = read_catalog(&cache.url().parse().expect("a URL"), &Progress::new());
@@ -75,7 +75,7 @@ fn cache_that_always_serves_an_old_catalog_is_reported() {
 }
 
 #[test]
-fn cache_with_a_replaced_snapshot_does_not_block_a_fetch() {
+fn fetch_gets_the_current_snapshot_even_if_an_http_cache_has_a_stale_copy() {
     let (shorter, longer) = (make(9, 2000), make(9, 3000));
     let metadata = Names::of(Epoch(9)).metadata;
     for (old, new) in [(&shorter, &longer), (&longer, &shorter)] {
@@ -104,7 +104,7 @@ fn cache_with_a_replaced_snapshot_does_not_block_a_fetch() {
 }
 
 #[test]
-fn cache_with_a_replaced_list_does_not_hide_the_expected_one() {
+fn fetch_gets_the_current_invalid_blob_list_even_if_an_http_cache_has_a_stale_copy() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = origin(dir.path());
     let Some(cache) = nginx_cache(&store.url(), "") else {

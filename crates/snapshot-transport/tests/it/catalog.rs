@@ -55,7 +55,7 @@ fn catalog_with_invalid_blob_lists_is_readable_by_release_0_1() {
 }
 
 #[test]
-fn catalog_keeps_the_exact_numbers_of_unknown_fields() {
+fn rewriting_a_catalog_does_not_round_numbers_in_unknown_json_fields() {
     for number in [
         "0.9856906946328695",
         "1.8222222222222221e+19",
@@ -87,7 +87,7 @@ fn written_nodes(catalog: &Catalog) -> Value {
 }
 
 #[test]
-fn catalog_keeps_unknown_fields_with_their_node() {
+fn renaming_a_node_in_a_catalog_keeps_the_unknown_json_fields_of_that_node() {
     let nodes = json!({
         "a": {"9": {"version": 99, "later": 1}},
         "b": {"9": {"version": 99, "later": 2}},
@@ -103,7 +103,7 @@ fn catalog_keeps_unknown_fields_with_their_node() {
 }
 
 #[test]
-fn catalog_keeps_unknown_fields_beside_an_uppercase_digest() {
+fn rewriting_a_catalog_keeps_unknown_fields_even_in_an_entry_with_an_uppercase_digest() {
     let nodes = |byte: &str| {
         let origin = json!({"version": 1, "modified": 5, "content": byte.repeat(32), "later": 1});
         json!({"a": {"9": origin}})
@@ -113,7 +113,7 @@ fn catalog_keeps_unknown_fields_beside_an_uppercase_digest() {
 }
 
 #[test]
-fn catalog_rejects_invalid_documents() {
+fn catalog_is_rejected_if_it_is_oversized_malformed_or_lists_an_epoch_twice() {
     let mut catalog = Catalog::default();
     catalog.insert(entry(9));
     let one = String::from_utf8(catalog.to_json()).unwrap();
@@ -133,7 +133,7 @@ fn catalog_rejects_invalid_documents() {
 }
 
 #[test]
-fn read_catalog_follows_no_redirect_to_a_forgeable_url() {
+fn reading_a_catalog_refuses_a_redirect_to_a_remote_url_without_tls() {
     let store = Scripted::start(|_| Answer(200, String::new(), Catalog::default().to_json()));
     // This is not a loopback address, but a connection to it reaches the same server.
     let remote = store.url().replace("127.0.0.1", "0.0.0.0");
@@ -151,7 +151,7 @@ fn read_catalog_follows_no_redirect_to_a_forgeable_url() {
 }
 
 #[test]
-fn read_catalog_and_location_names_the_store_that_answered() {
+fn reading_a_catalog_reports_the_final_store_url_after_redirects() {
     let server = Scripted::start(|request| match request.path.as_str() {
         "twice/catalog.json" => with_header(301, "Location: /moved/catalog.json"),
         "moved/catalog.json" => with_header(302, "Location: /store/catalog.json"),

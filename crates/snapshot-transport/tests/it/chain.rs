@@ -63,7 +63,7 @@ fn testnet(endpoints: &[String]) -> Chain {
 }
 
 #[test]
-fn chain_defaults_are_the_public_services() {
+fn chain_client_defaults_to_the_public_endpoints_on_mainnet_and_testnet() {
     for (network, name) in [(Network::MAINNET, "mainnet"), (Network::TESTNET, "testnet")] {
         let chain = Chain::new(network, &[]).expect("a public network");
         assert_eq!(
@@ -84,7 +84,7 @@ fn chain_defaults_are_the_public_services() {
 }
 
 #[test]
-fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
+fn chain_client_does_not_leak_the_api_key_to_error_messages_or_fallback_endpoints() {
     let (first, to_first) = server(
         200,
         &[("grpc-status", "16"), ("grpc-message", "bad%20SECRET")],
@@ -115,7 +115,7 @@ fn chain_sends_tokens_only_to_their_endpoint_and_never_prints_them() {
 }
 
 #[test]
-fn chain_retries_only_temporary_http_statuses() {
+fn chain_client_retries_only_after_temporary_http_errors() {
     use ChainFault::{Denied, NoService, Unavailable};
 
     if fast_clock::ran_in_child() {
@@ -141,7 +141,7 @@ fn chain_retries_only_temporary_http_statuses() {
 }
 
 #[test]
-fn chain_does_not_pause_beyond_its_deadline() {
+fn chain_client_gives_up_if_the_retry_delay_would_exceed_its_deadline() {
     let (url, requests) = server(503, &[("retry-after", "7200")], 0);
     let mut chain = testnet(&[url]);
     chain.timeout = Duration::MAX;
@@ -151,7 +151,7 @@ fn chain_does_not_pause_beyond_its_deadline() {
 }
 
 #[test]
-fn chain_tries_an_endpoint_with_and_without_its_path() {
+fn chain_client_retries_a_rejected_request_without_the_path_of_the_endpoint_url() {
     for (status, grpc) in [(200, "12"), (200, "5"), (404, ""), (403, "")] {
         let (url, requests) = server(status, &[("grpc-status", grpc)], 0);
         error_of(&testnet(&[format!("{url}/v1")]));
@@ -162,7 +162,7 @@ fn chain_tries_an_endpoint_with_and_without_its_path() {
 }
 
 #[test]
-fn chain_header_may_be_quoted() {
+fn chain_client_strips_quotes_from_a_configured_http_header() {
     for line in [
         "'x-key: a'",
         "\"x-key: a\"\r",
@@ -179,7 +179,7 @@ fn chain_header_may_be_quoted() {
 }
 
 #[test]
-fn chain_follows_no_redirect() {
+fn chain_client_does_not_follow_http_redirects() {
     let (target, to_target) = server(200, &[], 0);
     let (url, _) = server(307, &[("location", &target)], 0);
     assert!(error_of(&testnet(&[url])).contains("HTTP status 307"));
@@ -187,7 +187,7 @@ fn chain_follows_no_redirect() {
 }
 
 #[test]
-fn chain_rejects_answers_that_are_not_grpc_or_too_long() {
+fn chain_client_rejects_malformed_or_oversized_grpc_responses() {
     let ok = [("grpc-status", "0")];
     for (headers, length, cause) in [
         (&[][..], 5, "no gRPC status"),
@@ -201,14 +201,14 @@ fn chain_rejects_answers_that_are_not_grpc_or_too_long() {
 }
 
 #[test]
-fn chain_explains_a_server_without_http_2() {
+fn chain_client_says_that_it_needs_http_2_if_the_server_answers_in_http_1() {
     let host = listen(|mut socket| socket.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n"));
     let error = error_of(&testnet(&[format!("http://{host}")]));
     assert!(error.contains("needs HTTP/2"), "{error}");
 }
 
 #[test]
-fn chain_gives_up_on_a_silent_server() {
+fn chain_client_times_out_if_the_server_never_answers() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let mut chain = testnet(&[format!("http://{}", listener.local_addr().expect("bound"))]);
     chain.timeout = Duration::from_millis(50);

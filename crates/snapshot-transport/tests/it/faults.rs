@@ -218,7 +218,7 @@ fn without_metadata(fault: Fault) -> Server {
 }
 
 #[test]
-fn fetch_without_metadata_bypasses_an_endless_or_slow_mirror() {
+fn fetch_switches_away_from_a_slow_or_endless_response_even_without_blob_metadata() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -272,7 +272,7 @@ fn fetch_explains_a_connection_failure_without_retrying() {
 }
 
 #[test]
-fn fetch_reports_retries_during_the_main_download() {
+fn fetch_reports_a_delay_if_a_mirror_becomes_busy_during_the_snapshot_download() {
     let made = made();
     let busy = Server::start(made.files.clone(), |request: &Request| {
         match Phase::Rows.has(request) && request.before < 8 {

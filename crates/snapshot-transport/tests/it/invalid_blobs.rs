@@ -64,7 +64,7 @@ fn fetch(
 }
 
 #[test]
-fn fetch_invalid_blobs_prefers_the_verified_list() {
+fn fetch_prefers_the_invalid_blob_list_that_matches_a_certificate_or_expected_digest() {
     let (right, wrong) = (list(1), list(2));
     let good = store(&right, Some(&certificate(&right)));
     let liar = store(&wrong, Some(&certificate(&right)));
@@ -87,7 +87,7 @@ fn fetch_invalid_blobs_prefers_the_verified_list() {
 }
 
 #[test]
-fn fetch_invalid_blobs_ignores_missing_corrupt_or_wrong_epoch_lists() {
+fn fetch_ignores_an_invalid_blob_list_that_is_missing_corrupt_or_of_the_wrong_epoch() {
     let without = Server::start(made().files.clone(), |_| Fault::Nothing);
     assert_eq!(
         fetch(&[&without], made().certified(), None).expect("asked"),
@@ -108,7 +108,7 @@ fn fetch_invalid_blobs_ignores_missing_corrupt_or_wrong_epoch_lists() {
 }
 
 #[test]
-fn fetch_invalid_blobs_treats_access_denied_as_a_missing_list() {
+fn fetch_treats_the_invalid_blob_list_as_missing_if_access_to_it_is_denied() {
     let closed = Server::start(Files::new(), |_| {
         Fault::Says("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>")
     });
@@ -119,7 +119,7 @@ fn fetch_invalid_blobs_treats_access_denied_as_a_missing_list() {
 }
 
 #[test]
-fn fetch_invalid_blobs_accepts_the_expected_list_if_its_certificate_is_unreadable() {
+fn fetch_accepts_an_invalid_blob_list_by_digest_even_if_its_certificate_is_unreadable() {
     let list = list(1);
     let files = Files::from([(Names::of(EPOCH).list, list.encode())]);
     let server = Server::start(files, |request| {
@@ -134,7 +134,7 @@ fn fetch_invalid_blobs_accepts_the_expected_list_if_its_certificate_is_unreadabl
 }
 
 #[test]
-fn foreign_blobs_finds_marks_without_a_certified_object() {
+fn invalid_blob_list_check_finds_blobs_without_a_certified_object_in_the_snapshot() {
     let mut counts = PerTable::default();
     counts[Table::PerObjectBlobInfo] = 2;
     let mut encoder = Encoder::counted_versioned(Vec::new(), &header(EPOCH), counts_v1(counts))

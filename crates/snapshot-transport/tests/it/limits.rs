@@ -22,7 +22,7 @@ fn mirror_with_padded(made: &Made, name: &str, size: usize) -> Server {
 }
 
 #[test]
-fn limit_of_a_catalog_or_certificate_from_a_mirror_is_4_mib() {
+fn fetch_rejects_a_catalog_or_certificate_larger_than_4_mib() {
     let made = make(EPOCH.0, 10);
     let certificate = Files::of(EPOCH).certificate;
     for (name, proof) in [(CATALOG, made.pinned()), (&certificate, made.certified())] {
@@ -42,7 +42,7 @@ fn limit_of_a_catalog_or_certificate_from_a_mirror_is_4_mib() {
 }
 
 #[test]
-fn limit_of_metadata_from_a_mirror_is_5_mib() {
+fn fetch_ignores_a_blob_metadata_file_larger_than_5_mib() {
     let made = make(EPOCH.0, 10);
     let find_with = |size| {
         let mirror = mirror_with_padded(&made, &Files::of(EPOCH).metadata, size);
@@ -56,7 +56,7 @@ fn limit_of_metadata_from_a_mirror_is_5_mib() {
 }
 
 #[test]
-fn limit_of_a_list_from_a_mirror_is_16_mib_and_of_its_certificate_4_mib() {
+fn fetch_limits_an_invalid_blob_list_to_16_mib_and_its_certificate_to_4_mib() {
     let made = make(EPOCH.0, 10);
     let names = Files::of(EPOCH);
     for (name, limit) in [(names.list, 16 << 20), (names.list_certificate, 4 << 20)] {

@@ -3,7 +3,7 @@
 use snapshot_transport::{Location, Url};
 
 #[test]
-fn location_parses_every_kind_and_displays_no_credentials() {
+fn store_url_or_path_is_displayed_in_normalized_form_without_credentials() {
     let blob = "v1/blobs/M4hsZGQ1oCktdzegB6HnI6Mi28S2nqOPHxK-W7_4BUk";
     for (text, expected) in [
         ("store", "store"),
@@ -51,7 +51,7 @@ fn location_parses_every_kind_and_displays_no_credentials() {
 }
 
 #[test]
-fn location_of_a_file_in_the_root_directory_stays_absolute() {
+fn store_path_derived_from_a_file_in_the_root_directory_stays_absolute() {
     for text in ["/catalog.json", "/11/snapshot_epoch_11.bin"] {
         let location: Location = text.parse().expect("a location");
         assert_eq!(location, Location::Directory("/".into()), "{text}");
@@ -59,7 +59,7 @@ fn location_of_a_file_in_the_root_directory_stays_absolute() {
 }
 
 #[test]
-fn location_rejects_invalid_input_with_a_reason() {
+fn invalid_store_url_is_rejected_with_a_reason() {
     for (text, reason) in [
         ("", "expected a directory or a URL"),
         ("file://host/a", "file:// takes an absolute path"),
@@ -77,7 +77,7 @@ fn location_rejects_invalid_input_with_a_reason() {
 }
 
 #[test]
-fn location_is_authenticated_only_with_tls_or_on_this_machine() {
+fn store_counts_as_authenticated_only_if_it_uses_tls_or_is_on_the_local_machine() {
     for (text, expected) in [
         ("store", true),
         ("s3://bucket", true),

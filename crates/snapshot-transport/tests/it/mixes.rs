@@ -187,7 +187,7 @@ fn certified_options(urls: &[String], older: &Made, newest: &Made) -> FetchOptio
 }
 
 #[test]
-fn fetch_takes_the_same_epoch_whatever_failing_sources_are_added() {
+fn fetch_gets_the_newest_available_snapshot_from_any_mix_of_good_and_failing_sources() {
     // Each snapshot takes two range requests.
     let older = make(OLDER, 400);
     let newest = make(NEWEST, 400);
@@ -254,7 +254,7 @@ fn start_all(sources: &[(Kind, State)]) -> (FetchOptions, Vec<Server>) {
 }
 
 #[test]
-fn fetch_keeps_its_partial_download_if_the_fallback_fails_too() {
+fn fetch_keeps_its_partial_download_if_falling_back_to_an_older_snapshot_fails() {
     let (options, _servers) = start_all(&[
         (Kind::Store, State::FailsAfterHeader(Fault::Busy(503))),
         (Kind::Store, State::FailsForSnapshots(Fault::Missing)),
@@ -268,7 +268,7 @@ fn fetch_keeps_its_partial_download_if_the_fallback_fails_too() {
 }
 
 #[test]
-fn fetch_does_not_wait_for_a_snapshot_that_a_store_does_not_list() {
+fn fetch_falls_back_an_epoch_if_the_newest_snapshot_is_missing_or_unlisted_everywhere() {
     let (options, _servers) = start_all(&[
         (Kind::Store, State::LacksNewestBehindGateway),
         (Kind::Store, State::FailsForSnapshots(Fault::Missing)),
@@ -295,7 +295,7 @@ fn fetch_finds_a_blob_in_a_directory_despite_a_failing_aggregator() {
 }
 
 #[test]
-fn fetch_reports_a_too_old_snapshot_even_if_another_source_lacks_it() {
+fn fetch_reports_a_snapshot_as_too_old_even_if_one_of_two_sources_lacks_it() {
     let (mut options, _servers) = start_all(&[
         (Kind::UnmarkedAggregator, State::Healthy),
         (Kind::Aggregator, State::FailsAlways(Fault::Missing)),
@@ -312,7 +312,7 @@ fn fetch_reports_a_too_old_snapshot_even_if_another_source_lacks_it() {
 }
 
 #[test]
-fn fetch_names_the_size_limit_of_an_unmarked_aggregator() {
+fn fetch_error_names_the_size_limit_of_an_aggregator_given_as_a_plain_http_url() {
     let too_large = State::FailsForSnapshots(Fault::Says("403 Forbidden", "BLOB_TOO_LARGE"));
     let (options, _servers) = start_all(&[(Kind::UnmarkedAggregator, too_large)]);
 

@@ -84,7 +84,7 @@ fn fetch_accepts_a_blob_without_content_length() {
 }
 
 #[test]
-fn fetch_sends_the_url_query_for_every_file_and_never_prints_it() {
+fn fetch_sends_the_query_string_of_a_signed_url_without_leaking_it_in_errors() {
     let made = made();
     let server = Server::start(made.files.clone(), |request| match &*request.query {
         "sig=s3cret" => Fault::Nothing,
@@ -111,7 +111,7 @@ fn fetch_sends_the_url_query_for_every_file_and_never_prints_it() {
 }
 
 #[test]
-fn fetch_error_quotes_a_web_page_in_any_format() {
+fn fetch_error_quotes_the_text_html_or_json_that_was_sent_instead_of_a_snapshot() {
     let made = made();
     let mut utf16 = vec![0xff, 0xfe];
     utf16.extend(
@@ -164,7 +164,7 @@ fn fetch_reports_a_login_page_and_tries_the_next_mirror() {
 }
 
 #[test]
-fn fetch_from_a_store_without_ranges_survives_a_misleading_probe() {
+fn fetch_succeeds_even_if_a_probe_misses_that_the_server_ignores_range_requests() {
     // The snapshot takes more than one range.
     let made = make(9, 2000);
     for fault in [Fault::Busy(503), Fault::Missing, Fault::Nothing] {

@@ -48,7 +48,7 @@ fn fetch_requests_ranges_concurrently() {
 }
 
 #[test]
-fn fetch_resumes_only_incomplete_ranges() {
+fn resumed_fetch_requests_only_the_byte_ranges_that_are_still_missing() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
     // A killed run has written half of the first piece, the second piece, and 100 bytes of the
     // third.
@@ -72,7 +72,7 @@ fn fetch_resumes_only_incomplete_ranges() {
 }
 
 #[test]
-fn fetch_takes_the_end_of_a_slow_stream_in_ranges() {
+fn fetch_uses_range_requests_for_the_end_of_a_file_that_downloads_slowly() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
     // The stream takes at least 10 seconds to reach the last piece.
     let server = aggregator(&made, |request| match request.range {
@@ -89,7 +89,7 @@ fn fetch_takes_the_end_of_a_slow_stream_in_ranges() {
 }
 
 #[test]
-fn fetch_continues_a_truncated_stream_in_ranges() {
+fn fetch_completes_a_truncated_download_with_range_requests() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
     let server = aggregator(&made, |request| match request.range {
         None => Fault::Cut,
@@ -109,7 +109,7 @@ fn fetch_continues_a_truncated_stream_in_ranges() {
 }
 
 #[test]
-fn fetch_finishes_on_one_connection_after_late_rejections() {
+fn fetch_finishes_on_an_idle_connection_if_the_server_rejects_the_parallel_ones() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
     let (asked, changed, progress) = (
         Mutex::new(Vec::new()),

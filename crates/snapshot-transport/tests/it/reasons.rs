@@ -18,7 +18,7 @@ fn error_for(headers: &'static str, body: impl Into<Vec<u8>>) -> String {
 }
 
 #[test]
-fn reason_is_shown_in_any_encoding() {
+fn server_error_message_is_shown_even_if_it_is_compressed_escaped_or_utf16() {
     let document = |message: &str| {
         format!(
             r#"<?xml version="1.0"?><Error><Code>No</Code><Message>{message}</Message></Error>"#
@@ -48,7 +48,7 @@ fn reason_is_shown_in_any_encoding() {
 }
 
 #[test]
-fn reason_hides_a_token_with_any_escapes() {
+fn access_token_is_redacted_from_a_server_error_message_even_if_it_is_escaped() {
     for token in [
         r"MadeUp\/Token+42=",
         r"MadeUp\\\/Token+42=",

@@ -28,7 +28,7 @@ fn sent(server: &Server) -> usize {
 }
 
 #[test]
-fn resume_verifies_and_reuses_the_partial_download() {
+fn resumed_fetch_reuses_only_the_correct_parts_of_a_partial_download() {
     let made = made();
     let length = made.bytes.len();
     let mut half = made.bytes[..length / 2].to_vec();
@@ -68,7 +68,7 @@ fn resume_verifies_and_reuses_the_partial_download() {
 }
 
 #[test]
-fn fetch_reuses_a_matching_output_and_replaces_others_only_if_allowed() {
+fn fetch_overwrites_an_output_file_only_if_it_is_wrong_and_replacing_is_allowed() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -92,7 +92,7 @@ fn fetch_reuses_a_matching_output_and_replaces_others_only_if_allowed() {
 }
 
 #[test]
-fn fetch_without_metadata_verifies_the_complete_download() {
+fn fetch_detects_a_corrupt_download_even_if_the_mirror_has_no_blob_metadata() {
     let made = made();
     let mut files = made.files.clone();
     files.retain(|name, _| !name.ends_with(".meta"));
@@ -123,7 +123,7 @@ fn fetch_without_metadata_verifies_the_complete_download() {
 }
 
 #[test]
-fn resume_starts_over_if_the_server_does_not_support_ranges() {
+fn resumed_fetch_starts_over_if_the_server_does_not_support_range_requests() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Whole);
     for there in [0, made.bytes.len() / 2] {
@@ -160,7 +160,7 @@ fn fetch_slowly(path: &Path, meanwhile: impl Fn()) -> Result<(), FetchError> {
 }
 
 #[test]
-fn resume_reuses_all_bytes_after_cancellation_during_verification() {
+fn fetch_reuses_the_whole_download_of_a_run_cancelled_during_verification() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.bin");
@@ -181,7 +181,7 @@ fn resume_reuses_all_bytes_after_cancellation_during_verification() {
 }
 
 #[test]
-fn fetch_locks_its_partial_file_and_keeps_it_when_cancelled() {
+fn fetch_locks_its_partial_download_against_a_concurrent_fetch() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.bin");
@@ -227,7 +227,7 @@ fn fetch_times_out_on_a_slow_mirror() {
 }
 
 #[test]
-fn prefix_reader_reads_the_snapshot_during_the_download() {
+fn snapshot_can_be_read_while_it_is_still_downloading() {
     let made = made();
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -283,7 +283,7 @@ fn prefix_reader_reads_the_snapshot_during_the_download() {
 }
 
 #[test]
-fn prefix_reader_fails_if_the_download_changes_after_verification() {
+fn reading_a_downloaded_snapshot_fails_if_the_file_changed_after_verification() {
     let made = made();
     for missing in ["nothing", ".meta"] {
         let mut files = made.files.clone();

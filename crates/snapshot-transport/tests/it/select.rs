@@ -13,7 +13,7 @@ use crate::snapshots::{NEXT_EVENT, made, make, shards};
 use crate::{fetch_to, options};
 
 #[test]
-fn find_selects_the_newest_certified_epoch_and_explains_rejections() {
+fn snapshot_search_selects_the_newest_epoch_with_a_valid_certificate() {
     let (old, new) = (make(7, 100), make(8, 100));
     let mut files = old.files.clone();
     files.extend(new.files.clone());
@@ -69,7 +69,7 @@ fn find_selects_the_newest_certified_epoch_and_explains_rejections() {
 }
 
 #[test]
-fn fetch_rejects_a_too_old_snapshot_before_downloading_it() {
+fn fetch_rejects_a_snapshot_before_downloading_it_if_the_events_after_it_expired() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -125,7 +125,7 @@ fn fetch_works_from_a_directory_and_from_an_aggregator() {
 }
 
 #[test]
-fn fetch_fails_and_leaves_no_file_for_an_unlisted_blob() {
+fn fetch_fails_without_leaving_a_file_if_no_catalog_lists_the_requested_blob_id() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -144,7 +144,7 @@ fn fetch_fails_and_leaves_no_file_for_an_unlisted_blob() {
 }
 
 #[test]
-fn fetch_takes_the_epoch_from_the_header_and_not_from_the_catalog() {
+fn fetch_takes_the_epoch_from_the_snapshot_header_and_not_from_the_catalog() {
     // The store lists the snapshot of epoch 7 as epoch 9.
     let old = make(7, 100);
     let mut catalog = Catalog::from_json(&old.files[CATALOG]).expect("a catalog");
@@ -180,7 +180,7 @@ fn fetch_takes_the_epoch_from_the_header_and_not_from_the_catalog() {
 }
 
 #[test]
-fn find_reports_a_mirror_that_becomes_unreachable_after_its_catalog() {
+fn snapshot_search_reports_a_mirror_that_is_unreachable_after_serving_its_catalog() {
     let made = make(9, 10);
     let unreachable = Server::start(made.files.clone(), |request| match request.path.as_str() {
         CATALOG => Fault::Nothing,

@@ -141,7 +141,7 @@ fn tls_failure_names_its_cause_and_who_can_fix_it() {
 }
 
 #[test]
-fn tls_unknown_ca_error_names_an_ssl_cert_variable_only_if_set() {
+fn tls_unknown_ca_error_mentions_ssl_cert_file_or_dir_only_if_that_variable_is_set() {
     let (Some(dir), Some(other)) = (certificates(), certificates()) else {
         return;
     };
@@ -162,7 +162,7 @@ fn tls_unknown_ca_error_names_an_ssl_cert_variable_only_if_set() {
 }
 
 #[test]
-fn tls_client_certificate_is_explained() {
+fn tls_error_explains_that_the_server_requires_a_client_certificate() {
     let Some(dir) = certificates() else { return };
     let ca = dir.path().join("ca.pem");
     let mut roots = RootCertStore::empty();
@@ -184,7 +184,7 @@ fn tls_client_certificate_is_explained() {
 }
 
 #[test]
-fn tls_alert_is_explained() {
+fn tls_alert_from_the_server_is_reported_with_its_likely_cause() {
     for (alert, cause) in [
         (AlertDescription::UnrecognisedName, "for this host name"),
         (AlertDescription::InternalError, "for this host name"),
@@ -215,7 +215,7 @@ fn tls_handshake_that_the_server_closes_is_retried() {
 }
 
 #[test]
-fn tls_variable_without_certificates_is_named() {
+fn tls_error_suggests_unsetting_an_ssl_cert_variable_that_points_to_no_certificates() {
     let Some(dir) = certificates() else { return };
     let address = serve(dir.path(), "valid");
     for (variable, value) in [("SSL_CERT_DIR", "missing"), ("SSL_CERT_FILE", "")] {
@@ -225,7 +225,7 @@ fn tls_variable_without_certificates_is_named() {
 }
 
 #[test]
-fn tls_client_certificate_page_of_nginx_is_explained() {
+fn nginx_error_page_about_a_missing_tls_client_certificate_is_recognized() {
     let Some(dir) = certificates() else { return };
     let config = settings(dir.path(), "valid", WebPkiClientVerifier::no_client_auth());
     let address = serve_page(
@@ -306,7 +306,7 @@ fn tls_certificate_of_a_peer_or_full_node_is_verified() {
 }
 
 #[test]
-fn limit_of_the_file_with_ca_certificates_is_16_mib() {
+fn ca_certificate_file_larger_than_16_mib_is_rejected() {
     let Some(dir) = certificates() else { return };
     let ca = dir.path().join("ca.pem");
     let file = File::options().write(true).open(&ca).expect("opened");

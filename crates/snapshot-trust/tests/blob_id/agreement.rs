@@ -41,7 +41,7 @@ fn symbols(count: u16) -> usize {
 }
 
 #[test]
-fn blob_id_matches_simple_encoder_where_symbol_size_grows() {
+fn blob_id_matches_a_reference_encoder_at_lengths_where_erasure_code_symbols_grow() {
     for count in 4..=40 {
         for symbol in [2, 62, 64, 66, 128] {
             let full = symbols(count) * symbol;
@@ -54,7 +54,7 @@ fn blob_id_matches_simple_encoder_where_symbol_size_grows() {
 
 /// This covers blobs that end at, before and behind every border of a symbol and of a row.
 #[test]
-fn blob_id_matches_simple_encoder_for_every_small_length() {
+fn blob_id_matches_a_reference_encoder_for_every_small_blob_length() {
     for count in [4, 5, 6, 7, 10, 13] {
         for length in 0..=symbols(count) * 4 + 1 {
             check(count, length, length);
@@ -63,7 +63,7 @@ fn blob_id_matches_simple_encoder_for_every_small_length() {
 }
 
 #[test]
-fn blob_id_matches_simple_encoder_for_large_symbols() {
+fn blob_id_matches_a_reference_encoder_for_large_erasure_code_symbols() {
     for count in [4, 5, 7, 12] {
         for symbol in [4096, 4098, 8192, 8256, 65_534] {
             check(count, symbols(count) * symbol - 3, 77_777);
@@ -72,7 +72,7 @@ fn blob_id_matches_simple_encoder_for_large_symbols() {
 }
 
 #[test]
-fn blob_id_matches_simple_encoder_for_shard_counts_near_powers_of_two() {
+fn blob_id_matches_a_reference_encoder_for_shard_counts_near_powers_of_two() {
     for count in [63, 64, 65, 100, 127, 128, 129, 255, 257] {
         check(count, symbols(count) + 5, 99);
     }
@@ -82,7 +82,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn blob_id_matches_simple_encoder_for_random_lengths(
+    fn blob_id_matches_a_reference_encoder_for_random_blob_lengths(
         count in 4u16..=40,
         length in 0usize..40_000,
         flipped: usize,
@@ -92,7 +92,7 @@ proptest! {
 }
 
 #[test]
-fn row_verifier_rejects_wrong_index_or_length() {
+fn verifying_a_piece_of_a_blob_fails_if_its_position_or_length_is_wrong() {
     let blob = pattern(1000);
     let mut verifier = RowVerifier::new(&metadata(&blob, 10));
     let range = verifier.range(0).unwrap();

@@ -101,7 +101,7 @@ impl Spill for Narrow {
 }
 
 #[test]
-fn blob_encoder_reports_spill_failure() {
+fn blob_encoder_fails_if_its_temporary_storage_is_full_or_truncated() {
     let blob = pattern(5000);
     let all = u64::MAX;
     for (room, kept, expected) in [
@@ -125,7 +125,7 @@ fn blob_encoder_reports_spill_failure() {
 }
 
 #[test]
-fn blob_encoder_progress_sums_to_length_and_can_cancel() {
+fn blob_encoder_reports_progress_for_every_byte_unless_the_callback_cancels() {
     let spill = Mutex::new(Vec::new());
     for length in [0, 1, 999, 123_457] {
         let blob = pattern(length);
@@ -156,7 +156,7 @@ fn blob_encoder_progress_sums_to_length_and_can_cancel() {
 }
 
 #[test]
-fn blob_encoder_reports_quarter_of_progress_for_row_pass() {
+fn blob_encoder_counts_its_first_pass_as_a_quarter_of_the_total_progress() {
     let parts = Mutex::new(Vec::new());
     let keep = |bytes| {
         parts.lock().unwrap().push(bytes);
@@ -173,7 +173,7 @@ fn blob_encoder_reports_quarter_of_progress_for_row_pass() {
 }
 
 #[test]
-fn blob_encoder_result_does_not_depend_on_threads() {
+fn blob_encoder_result_does_not_depend_on_the_number_of_threads() {
     let blob = pattern(5000);
     let several = |work: &(dyn Fn() + Sync)| {
         thread::scope(|scope| (0..3).for_each(|_| _ = scope.spawn(work)));
@@ -192,7 +192,7 @@ fn blob_encoder_result_does_not_depend_on_threads() {
 
 /// Callers provide threads, and temporary space for half of the blob.
 #[test]
-fn blob_encoder_uses_given_threads_and_spills_at_most_half_of_blob() {
+fn blob_encoder_needs_temporary_storage_of_at_most_half_the_blob_size() {
     let calls = AtomicUsize::new(0);
     let threads = |work: &(dyn Fn() + Sync)| {
         calls.fetch_add(1, Ordering::Relaxed);

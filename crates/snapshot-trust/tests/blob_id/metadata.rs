@@ -6,7 +6,7 @@ use snapshot_trust::{BlobMetadata, MetadataError};
 use crate::{metadata, pattern};
 
 #[test]
-fn metadata_encoding_matches_documented_layout() {
+fn serialized_blob_metadata_matches_the_documented_byte_layout() {
     for (count, encoded_count) in [
         (4, &[4][..]),
         (127, &[127]),
@@ -37,7 +37,7 @@ fn metadata_encoding_matches_documented_layout() {
 }
 
 #[test]
-fn metadata_rejects_flipped_bits_and_wrong_length() {
+fn blob_metadata_with_a_flipped_bit_or_a_wrong_length_is_rejected() {
     let metadata = metadata(&pattern(300), 7);
     let bytes = metadata.to_bytes();
     let read = |bytes: &[u8]| BlobMetadata::from_bytes(bytes, metadata.blob_id());
@@ -68,7 +68,7 @@ fn metadata_rejects_flipped_bits_and_wrong_length() {
 }
 
 #[test]
-fn metadata_error_messages_name_the_defect() {
+fn error_message_for_corrupt_blob_metadata_names_the_defect() {
     let metadata = metadata(&pattern(300), 7);
     let bytes = metadata.to_bytes();
     let with = |offset: usize, removed: usize, added: &[u8]| {

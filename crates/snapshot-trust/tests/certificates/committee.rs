@@ -11,7 +11,7 @@ fn refused(n_shards: u16, members: Vec<Member>) -> CommitteeError {
 }
 
 #[test]
-fn committee_finds_members_by_key() {
+fn committee_member_can_be_looked_up_by_public_key() {
     let committee = committee(&[5, 3, 2]);
     assert_eq!(committee.n_shards(), 10);
     for index in 0..3 {
@@ -22,7 +22,7 @@ fn committee_finds_members_by_key() {
 }
 
 #[test]
-fn committee_error_says_that_there_are_no_members() {
+fn empty_committee_is_rejected_with_an_error_saying_that_it_has_no_members() {
     for n_shards in [0, 10] {
         let error = refused(n_shards, Vec::new());
         assert_eq!(error.to_string(), "the committee has no members");
@@ -30,7 +30,7 @@ fn committee_error_says_that_there_are_no_members() {
 }
 
 #[test]
-fn committee_weights_must_be_positive_and_sum_to_shard_count() {
+fn voting_weights_of_committee_members_must_be_positive_and_sum_to_the_shard_count() {
     assert!(matches!(
         refused(1000, members(&[400, 599])),
         CommitteeError::Sum {
@@ -55,7 +55,7 @@ fn committee_weights_must_be_positive_and_sum_to_shard_count() {
 }
 
 #[test]
-fn committee_merges_members_that_share_a_key() {
+fn committee_members_that_share_a_public_key_are_merged_into_one() {
     let mut twice = members(&[333, 333, 334]);
     let key = twice[0].public_key;
     twice[2].public_key = key;
@@ -69,7 +69,7 @@ fn committee_merges_members_that_share_a_key() {
 }
 
 #[test]
-fn committee_allows_duplicate_names() {
+fn committee_members_may_have_the_same_name() {
     let mut members = members(&[5, 5]);
     members[1].name = members[0].name.clone();
     Committee::new(NETWORK, Epoch(25), 10, members).unwrap();
@@ -121,7 +121,7 @@ fn import(info: &Value) -> Result<Committee, CommitteeError> {
 }
 
 #[test]
-fn committee_is_imported_from_walrus_info() {
+fn committee_is_imported_from_the_json_output_of_the_walrus_info_command() {
     let mut info = info(&[&[0, 1, 2, 7, 8], &[3, 9, 4], &[], &[5, 6]]);
     let mut expected = members(&[5, 3, 1, 2]);
     expected.remove(2);

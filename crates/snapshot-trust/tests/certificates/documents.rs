@@ -49,7 +49,7 @@ fn attestation_parses_as_certificate_with_one_signature() {
 
 /// The examples of `docs/trust.md` are real, and prove what the page says.
 #[test]
-fn documented_json_examples_are_valid() {
+fn certificate_and_committee_json_examples_in_the_documentation_are_valid() {
     let page = include_str!("../../../../docs/trust.md");
     let blocks = page.split("```json\n").skip(1);
     let examples: Vec<&str> = blocks
@@ -128,7 +128,7 @@ fn certificate_parse_errors_name_position_and_cause() {
 }
 
 #[test]
-fn document_must_be_either_attestation_or_certificate() {
+fn certificate_json_must_have_either_a_single_signature_or_a_signature_list() {
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
     let mut both = document();
     both["public_key"] = json!(attestation.public_key);
@@ -143,7 +143,7 @@ fn document_must_be_either_attestation_or_certificate() {
 }
 
 #[test]
-fn certificate_rejects_duplicate_key() {
+fn certificate_that_lists_a_public_key_twice_is_rejected() {
     let mut twice = document();
     let pair = twice["signatures"][0].clone();
     twice["signatures"].as_array_mut().unwrap().push(pair);
@@ -160,7 +160,7 @@ fn certificate_rejects_duplicate_key() {
 }
 
 #[test]
-fn document_is_rejected_above_size_limit() {
+fn certificate_json_above_the_size_limit_is_rejected() {
     let certificate = certificate(statement(1000), &[0]);
     let mut document = certificate.to_json();
     document.resize(MAX_DOCUMENT, b' ');

@@ -24,7 +24,7 @@ fn statement(framing: Framing) -> Statement {
 }
 
 #[test]
-fn blob_encoder_reproduces_golden_metadata() {
+fn blob_encoder_reproduces_the_blob_metadata_in_the_golden_files() {
     for framing in [Framing::Counted, Framing::Sealed] {
         let bytes = read(&format!("trust/{framing}-metadata.bin"));
         let snapshot = read(&format!("v1/accept/{framing}-typical.bin"));
@@ -62,7 +62,7 @@ fn signing_reproduces_golden_attestations() {
 }
 
 #[test]
-fn judge_reproduces_golden_certificates() {
+fn combining_the_golden_attestations_reproduces_the_golden_certificates() {
     let document = read("trust/committee.json");
     let committee = Committee::from_json(&document).unwrap();
     assert_eq!(written(&committee), document);

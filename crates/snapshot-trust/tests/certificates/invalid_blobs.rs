@@ -24,7 +24,7 @@ fn says(digest: u8, signer: usize) -> InvalidBlobsCertificate {
 }
 
 #[test]
-fn judge_invalid_blobs_accepts_quorum_but_not_one_shard_less() {
+fn invalid_blob_list_certificate_is_accepted_with_a_quorum_but_not_one_shard_less() {
     let committee = committee(&[334, 333, 333]);
     let quorum = |inputs: &[_]| judge_invalid_blobs(&committee, Threshold::Quorum, inputs);
     let tally = quorum(&[says(1, 0), says(1, 1)]).unwrap();
@@ -53,7 +53,7 @@ fn judge_invalid_blobs_accepts_quorum_but_not_one_shard_less() {
 }
 
 #[test]
-fn judge_invalid_blobs_raises_alarm_for_conflicting_lists() {
+fn certificate_check_reports_a_conflict_if_nodes_sign_different_invalid_blob_lists() {
     let inputs = [says(1, 0), says(2, 1), says(2, 2)];
     let error = judge_invalid_blobs(&committee(&[1, 1, 1]), Threshold::AtLeast(2), &inputs);
     let error = error.unwrap_err();
@@ -69,7 +69,7 @@ fn judge_invalid_blobs_raises_alarm_for_conflicting_lists() {
 }
 
 #[test]
-fn judge_invalid_blobs_rejects_other_epoch_or_network() {
+fn invalid_blob_list_certificate_must_match_the_epoch_and_network_of_the_committee() {
     let committee = committee(&[4]);
     let (mut epoch, mut network) = (about(1), about(1));
     epoch.epoch = Epoch(26);
@@ -85,7 +85,7 @@ fn judge_invalid_blobs_rejects_other_epoch_or_network() {
 }
 
 #[test]
-fn list_and_snapshot_certificates_are_not_interchangeable() {
+fn certificates_of_invalid_blob_lists_and_of_snapshots_are_not_interchangeable() {
     let committee = committee(&[4]);
     let Ok(snapshot) = Attestation::sign(statement(4), &key(0));
     let mut taken = says(1, 0).signatures()[0];
@@ -107,7 +107,7 @@ fn list_and_snapshot_certificates_are_not_interchangeable() {
 }
 
 #[test]
-fn list_statement_and_certificate_match_golden_files() {
+fn signed_bytes_and_certificate_of_an_invalid_blob_list_match_the_golden_files() {
     let list = InvalidBlobs::decode(&read("invalid-blobs/accept/typical.bin")).unwrap();
     let committee = Committee::from_json(&read("trust/committee.json")).unwrap();
     let statement = InvalidBlobsStatement::of(committee.network(), &list);

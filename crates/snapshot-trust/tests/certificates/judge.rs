@@ -28,7 +28,7 @@ fn alarm(result: Result<Tally, JudgeError>) -> Alarm {
 }
 
 #[test]
-fn quorum_is_more_than_two_thirds() {
+fn certificate_quorum_is_more_than_two_thirds_of_the_shards() {
     for (total, needed) in [
         (4, 3),
         (5, 4),
@@ -48,7 +48,7 @@ fn quorum_is_more_than_two_thirds() {
 }
 
 #[test]
-fn judge_accepts_quorum_but_not_one_shard_less() {
+fn snapshot_certificate_is_accepted_with_a_quorum_but_not_one_shard_less() {
     for total in [4, 5, 6, 7, 10, 100, 1000] {
         let needed = QUORUM.weight(total).unwrap();
         let certificate = [certificate(statement(total), &[0])];
@@ -67,7 +67,7 @@ fn judge_accepts_quorum_but_not_one_shard_less() {
 }
 
 #[test]
-fn judge_merges_inputs_and_names_missing_signers() {
+fn certificate_check_combines_the_signatures_of_several_certificates() {
     let committee = committee(&[334, 333, 199, 134]);
     let says = |signers| certificate(statement(1000), signers);
     let tally = judge(&committee, QUORUM, &[says(&[0]), says(&[1])]).unwrap();
@@ -94,7 +94,7 @@ fn judge_merges_inputs_and_names_missing_signers() {
 }
 
 #[test]
-fn judge_counts_repeated_signature_once() {
+fn certificate_check_counts_a_repeated_signature_once() {
     let committee = committee(&[500, 500]);
     let inputs = vec![certificate(statement(1000), &[0]); 5];
     let tally = no_quorum(judge(&committee, QUORUM, &inputs));
@@ -102,7 +102,7 @@ fn judge_counts_repeated_signature_once() {
 }
 
 #[test]
-fn custom_threshold_counts_votes_and_must_exceed_one_third() {
+fn custom_signature_threshold_must_exceed_one_third_of_the_committee_votes() {
     // The 5 members have one vote each, although the file is encoded for 1000 shards.
     let friends = committee(&[1; 5]);
     let says = |signers| [certificate(statement(1000), signers)];
@@ -135,7 +135,7 @@ fn custom_threshold_counts_votes_and_must_exceed_one_third() {
 }
 
 #[test]
-fn judge_reports_unknown_signers_without_counting_them() {
+fn certificate_check_does_not_count_signers_outside_the_committee() {
     let committee = committee(&[666, 334]);
     let tally = no_quorum(judge(
         &committee,
@@ -151,7 +151,7 @@ fn judge_reports_unknown_signers_without_counting_them() {
 /// A certificate with many foreign keys must not be slow to judge. These keys are not even valid
 /// points. If their signatures were checked, they would be reported as wrong.
 #[test]
-fn judge_does_not_verify_signatures_of_unknown_signers() {
+fn certificate_check_does_not_verify_signatures_from_outside_the_committee() {
     let ours = signature(statement(1000), 0);
     let mut signatures = vec![ours];
     signatures.extend((0..10_000_u32).map(|number| {
@@ -174,7 +174,7 @@ fn judge_does_not_verify_signatures_of_unknown_signers() {
 }
 
 #[test]
-fn judge_requires_67_of_100_equal_nodes() {
+fn certificate_needs_67_signatures_from_100_nodes_with_one_shard_each() {
     let committee = committee(&[1; 100]);
     let signers: Vec<usize> = (0..67).collect();
     let enough = certificate(statement(100), &signers);
@@ -186,7 +186,7 @@ fn judge_requires_67_of_100_equal_nodes() {
 }
 
 #[test]
-fn judge_rejects_invalid_signature_despite_quorum() {
+fn certificate_check_fails_on_an_invalid_signature_even_if_valid_ones_form_a_quorum() {
     let committee = committee(&[667, 333]);
     let mut forged = signature(statement(1000), 1);
     forged.signature = signature(statement(1000), 0).signature;
@@ -204,7 +204,7 @@ fn judge_rejects_invalid_signature_despite_quorum() {
 
 /// Puts the signature of one statement under another.
 #[test]
-fn judge_rejects_signature_of_other_statement() {
+fn certificate_check_rejects_a_signature_made_for_the_wrong_snapshot() {
     let committee = committee(&[1000]);
     let signature = signature(statement(1000), 0);
     let other = Certificate::new(other_statement(1000), vec![signature]).unwrap();
@@ -213,7 +213,7 @@ fn judge_rejects_signature_of_other_statement() {
 }
 
 #[test]
-fn judge_rejects_mismatched_network_epoch_shards_or_framing() {
+fn certificate_with_the_wrong_network_epoch_shard_count_or_framing_is_rejected() {
     let committee = committee(&[1000]);
     let base = statement(1000);
     for (field, statement) in [
@@ -241,7 +241,7 @@ fn judge_rejects_mismatched_network_epoch_shards_or_framing() {
 }
 
 #[test]
-fn certificate_of_sealed_file_does_not_match_counted_file() {
+fn certificate_for_the_sealed_framing_does_not_match_a_snapshot_in_counted_framing() {
     let counted = statement(1000);
     let sealed = with(counted, |it| {
         (it.framing, it.size) = (Framing::Sealed, 223_346_700);
@@ -256,7 +256,7 @@ fn certificate_of_sealed_file_does_not_match_counted_file() {
 }
 
 #[test]
-fn judge_raises_alarm_for_conflicting_statements() {
+fn certificate_check_reports_a_conflict_if_nodes_sign_different_snapshots_of_an_epoch() {
     let committee = committee(&[900, 60, 40]);
     let (ours, theirs) = (statement(1000), other_statement(1000));
     let inputs = [certificate(theirs, &[2, 1]), certificate(ours, &[0, 1])];
@@ -276,7 +276,7 @@ fn judge_raises_alarm_for_conflicting_statements() {
 /// Statements about the sealed and the counted file do not contradict each other. If both files
 /// have contradictory statements, the alarm is about the sealed one.
 #[test]
-fn alarm_covers_only_one_framing() {
+fn certificate_check_reports_only_the_sealed_framing_if_both_framings_have_conflicts() {
     let says = |framing, statement| certificate(with(statement, |it| it.framing = framing), &[0]);
     let inputs = [Framing::Counted, Framing::Sealed].map(|framing| {
         [statement(1000), other_statement(1000)].map(|statement| says(framing, statement))
@@ -287,7 +287,7 @@ fn alarm_covers_only_one_framing() {
 }
 
 #[test]
-fn judge_errors_name_members_and_their_shards() {
+fn certificate_check_errors_name_committee_members_with_their_shard_counts() {
     let weights: Vec<u16> = (1..=12).rev().collect();
     let committee = committee(&weights);
     let (ours, theirs) = (statement(78), other_statement(78));
@@ -313,7 +313,7 @@ fn judge_errors_name_members_and_their_shards() {
 
 /// A forger must not be able to hide a contradiction behind another error.
 #[test]
-fn alarm_takes_precedence_over_quorum_and_other_failures() {
+fn conflict_between_certificates_is_reported_despite_a_quorum_or_an_invalid_signature() {
     let committee = committee(&[999, 1]);
     let quorum = certificate(statement(1000), &[0]);
     let nobody = Certificate::new(other_statement(1000), Vec::new()).unwrap();

@@ -32,7 +32,7 @@ fn bytes<const N: usize>(hex: &str) -> [u8; N] {
 }
 
 #[test]
-fn secret_key_reproduces_signature_of_real_node() {
+fn signing_with_the_key_of_a_real_walrus_node_reproduces_its_recorded_signature() {
     let key = SecretKey::from_key_file(FILE.as_bytes()).unwrap();
     assert_eq!(key_file(bytes(NUMBER)), FILE);
     assert_eq!(key.public_key(), PublicKey::new(bytes(PUBLIC_KEY)));
@@ -44,7 +44,7 @@ fn secret_key_reproduces_signature_of_real_node() {
 }
 
 #[test]
-fn verify_rejects_other_message_or_key() {
+fn signature_verification_fails_with_the_wrong_message_or_public_key() {
     let signature = Signature::new(bytes(SIGNATURE));
     let message = hex::decode(MESSAGE).unwrap();
     let public_key = PublicKey::new(bytes(PUBLIC_KEY));
@@ -72,7 +72,7 @@ fn keys_and_signatures_reject_point_at_infinity() {
 /// Of the points of the curve, one in 2^125 is of the group. That of the others is not seen by
 /// decompressing them.
 #[test]
-fn public_key_rejects_points_outside_group() {
+fn public_key_outside_the_elliptic_curve_subgroup_is_rejected() {
     let points = (1..=20).map(|x| {
         let mut bytes = [0; 48];
         (bytes[0], bytes[47]) = (0x80, x);
@@ -93,7 +93,7 @@ fn public_key_rejects_points_outside_group() {
 /// About half of these are points of the curve, and would be a mismatch if the group were not
 /// checked. A signature plus a point of small order would match.
 #[test]
-fn signature_rejects_points_outside_group() {
+fn signature_outside_the_elliptic_curve_subgroup_is_rejected() {
     for x in 1..=20 {
         let mut bytes = [0; 96];
         (bytes[0], bytes[95]) = (0x80, x);
@@ -105,7 +105,7 @@ fn signature_rejects_points_outside_group() {
 }
 
 #[test]
-fn attestation_verifies_only_with_signed_statement() {
+fn attestation_fails_verification_if_its_content_changes_after_signing() {
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
     attestation.verify().unwrap();
     let other = Attestation {
@@ -116,13 +116,13 @@ fn attestation_verifies_only_with_signed_statement() {
 }
 
 #[test]
-fn key_files_may_end_with_a_line_break() {
+fn secret_key_file_may_end_with_a_line_break() {
     let contents = format!("{FILE}\r\n");
     SecretKey::from_key_file(contents.as_bytes()).unwrap();
 }
 
 #[test]
-fn key_file_errors_distinguish_scheme_format_and_range() {
+fn secret_key_file_errors_distinguish_wrong_algorithm_bad_format_and_out_of_range_key() {
     let error = |contents: &[u8]| SecretKey::from_key_file(contents).unwrap_err();
     let with_scheme = |scheme| STANDARD.encode([[scheme].as_slice(), &[1; 32]].concat());
     for (scheme, name) in [(0, "Ed25519"), (1, "Secp256k1"), (2, "Secp256r1")] {

@@ -15,7 +15,7 @@ use crate::support::{certificate, committee, key, statement};
 const FRAMINGS: [Framing; 2] = [Framing::Counted, Framing::Sealed];
 
 #[test]
-fn metadata_rejects_every_small_mutation() {
+fn blob_metadata_is_rejected_after_any_small_change_to_its_bytes() {
     for framing in FRAMINGS {
         let name = format!("trust/{framing}-metadata.bin");
         let bytes = read(&name);
@@ -32,7 +32,7 @@ fn metadata_rejects_every_small_mutation() {
 /// A change in the network, epoch, version, digest or number of shards gives another valid
 /// statement, which nobody signed.
 #[test]
-fn statement_mutation_is_rejected_or_round_trips() {
+fn mutated_attestation_payload_is_rejected_or_round_trips() {
     for framing in FRAMINGS {
         let name = format!("trust/{framing}-statement.bin");
         let bytes = read(&name);
@@ -50,7 +50,7 @@ fn statement_mutation_is_rejected_or_round_trips() {
 }
 
 #[test]
-fn document_mutation_is_rejected_or_round_trips() {
+fn mutated_attestation_certificate_or_committee_json_is_rejected_or_round_trips() {
     fn try_all<T: PartialEq + Debug>(
         name: &str,
         parse: impl Fn(&[u8]) -> Option<T>,
@@ -81,7 +81,7 @@ fn document_mutation_is_rejected_or_round_trips() {
 }
 
 #[test]
-fn certificate_mutation_never_proves_another_statement() {
+fn mutated_certificate_is_rejected_or_proves_the_same_snapshot_as_the_original() {
     let committee = committee(&[667, 333]);
     let original = certificate(statement(1000), &[0]);
     let Ok(attestation) = Attestation::sign(statement(1000), &key(0));
@@ -104,7 +104,7 @@ fn certificate_mutation_never_proves_another_statement() {
 }
 
 #[test]
-fn committee_mutation_is_rejected_or_keeps_weights() {
+fn mutated_committee_json_is_rejected_or_keeps_the_shard_counts_of_its_members() {
     let original = committee(&[334, 333, 333]);
     let document = serde_json::to_vec(&original).unwrap();
     let weights = |committee: &Committee| {

@@ -49,7 +49,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn judge_agrees_with_simple_sum_of_weights(weights in weights(), inputs in inputs()) {
+    fn random_certificates_are_accepted_exactly_if_their_signers_hold_a_quorum_of_shards(
+        weights in weights(),
+        inputs in inputs(),
+    ) {
         let committee = committee(&weights);
         let certificates: Vec<Certificate> =
             inputs.iter().map(|signers| certificate(signers)).collect();
@@ -80,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn statement_round_trips_as_bytes_and_json(
+    fn attestation_payload_round_trips_as_bytes_and_as_json(
         (network, root_hash) in any::<([u8; 32], [u8; 32])>(),
         (epoch, version, size, digest) in any::<(u32, u32, u64, u64)>(),
         is_sealed in any::<bool>(),
@@ -103,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn parsers_reject_arbitrary_bytes_without_panic(
+    fn certificate_committee_and_key_file_parsers_reject_random_bytes_without_panicking(
         bytes in any::<Vec<u8>>(),
         text in any::<String>(),
     ) {

@@ -7,7 +7,7 @@ use crate::support::{other_statement, statement, with};
 
 /// The expected bytes were assembled by hand from the table in `docs/trust.md`.
 #[test]
-fn statement_encoding_matches_documented_layout() {
+fn signed_bytes_of_an_attestation_match_the_documented_layout() {
     let blob_id = statement(1000).blob_id();
     let expected = [
         "0000b1",
@@ -63,7 +63,7 @@ fn network_parses_from_name_or_object_id() {
 }
 
 #[test]
-fn statement_differences_name_each_field() {
+fn comparing_two_attestation_payloads_names_each_differing_field() {
     let expected = statement(1000);
     assert_eq!(expected.differences(&expected), []);
     let got = with(expected, |it| {
@@ -84,7 +84,7 @@ fn statement_differences_name_each_field() {
 }
 
 #[test]
-fn statement_rejects_bytes_signed_for_other_purpose() {
+fn attestation_payload_tagged_as_a_storage_protocol_message_is_rejected() {
     // 3 is the application ID of the messages of the storage protocol.
     let mut bytes = statement(1000).to_bytes();
     bytes[2] = 3;
@@ -96,7 +96,7 @@ fn statement_rejects_bytes_signed_for_other_purpose() {
 }
 
 #[test]
-fn statement_rejects_invalid_or_inconsistent_fields() {
+fn attestation_payload_with_invalid_or_inconsistent_fields_is_rejected() {
     let with = |at: usize, byte: u8| {
         let mut bytes = statement(1000).to_bytes();
         bytes[at] = byte;
@@ -120,7 +120,7 @@ fn statement_rejects_invalid_or_inconsistent_fields() {
 }
 
 #[test]
-fn statement_bytes_cover_every_field() {
+fn changing_any_field_of_an_attestation_payload_changes_the_signed_bytes() {
     let base = statement(1000);
     let changes: [fn(&mut Statement); 8] = [
         |it| it.network = Network::MAINNET,

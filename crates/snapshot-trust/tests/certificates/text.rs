@@ -3,7 +3,7 @@
 use snapshot_trust::plain_text;
 
 #[test]
-fn plain_text_decodes_utf16_and_strips_byte_order_mark() {
+fn text_input_with_a_byte_order_mark_is_converted_to_plain_utf8() {
     let text = "{\"name\": \"Zo\u{eb} \u{1f980}\"}\r\n";
     let with_mark = format!("\u{feff}{text}");
     let little: Vec<u8> = with_mark

@@ -17,7 +17,7 @@ fn system() -> System {
 }
 
 #[test]
-fn chain_decodes_the_recorded_testnet_objects() {
+fn walrus_system_objects_recorded_from_testnet_decode_to_their_known_values() {
     let system = system();
     assert_eq!(system.version, 2);
     assert_eq!(
@@ -34,7 +34,7 @@ fn chain_decodes_the_recorded_testnet_objects() {
 }
 
 #[test]
-fn chain_rejects_another_object_and_wrong_weights() {
+fn on_chain_object_with_a_wrong_id_or_inconsistent_shard_counts_is_rejected() {
     assert!(System::decode(*Network::MAINNET.system_object(), SYSTEM).is_err());
     assert!(System::decode(system().id, &[SYSTEM, &[0]].concat()).is_err());
     let mut inner = INNER.to_vec();
@@ -46,7 +46,7 @@ fn chain_rejects_another_object_and_wrong_weights() {
 }
 
 #[test]
-fn chain_rejects_a_padded_length() {
+fn on_chain_object_with_a_zero_padded_length_prefix_is_rejected() {
     let (&length, rest) = SYSTEM.split_last().expect("the recorded object");
     assert_eq!(length, 0);
     let error = System::decode(system().id, &[rest, &[0x80, 0]].concat()).expect_err("padded");
@@ -73,7 +73,7 @@ fn snapshot_state(id: ObjectId, epochs: [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn chain_decodes_the_snapshot_state_to_its_last_byte() {
+fn on_chain_snapshot_voting_state_decodes_only_without_missing_or_extra_bytes() {
     let id = ObjectId::new([3; 32]);
     let bytes = snapshot_state(id, [5, 7]);
     let state = SnapshotState::decode(id, &bytes).expect("a state");
@@ -101,7 +101,7 @@ fn chain_decodes_the_snapshot_state_to_its_last_byte() {
 
 /// The expected ID was computed by `derive_dynamic_child_id` of Mysten's `sui-sdk-types` 0.4.0.
 #[test]
-fn chain_derives_the_id_of_the_snapshot_state() {
+fn derived_object_id_of_the_on_chain_snapshot_voting_state_matches_the_sui_sdk() {
     let system = system();
     assert_eq!(
         system.snapshot_state_id(&system.package_id).to_string(),

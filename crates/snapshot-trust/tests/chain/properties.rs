@@ -118,14 +118,17 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
     #[test]
-    fn chain_decodes_any_snapshot_state_and_rejects_truncation(fields in fields(), cut: Index) {
+    fn random_on_chain_snapshot_voting_state_round_trips_unless_it_is_truncated(
+        fields in fields(),
+        cut: Index,
+    ) {
         let bytes = fields.encode();
         prop_assert_eq!(Fields::decode(&bytes), Some(fields));
         prop_assert_eq!(Fields::decode(&bytes[..cut.index(bytes.len())]), None);
     }
 
     #[test]
-    fn chain_snapshot_state_mutation_is_rejected_or_round_trips(
+    fn mutated_on_chain_snapshot_voting_state_is_rejected_or_round_trips(
         fields in fields(),
         change in changes(),
     ) {
@@ -136,7 +139,7 @@ proptest! {
     }
 
     #[test]
-    fn chain_accepts_a_committee_only_if_its_weights_add_up(
+    fn on_chain_committee_is_accepted_only_if_member_shards_sum_to_the_shard_count(
         weights in prop_oneof![vec(0..20_u16, 0..140), vec(any::<u16>(), 0..4)],
         error in prop_oneof![Just(0), any::<u16>()],
         epoch: u32,
@@ -154,7 +157,9 @@ proptest! {
     }
 
     #[test]
-    fn chain_system_object_mutation_is_rejected_or_decoded_exactly(change in changes()) {
+    fn mutated_walrus_system_object_is_rejected_or_decodes_to_fields_matching_its_bytes(
+        change in changes(),
+    ) {
         let bytes = changed(SYSTEM, change);
         if let Ok(decoded) = System::decode(system().id, &bytes) {
             prop_assert_eq!(&bytes[..32], decoded.id.as_bytes());
@@ -165,7 +170,7 @@ proptest! {
     }
 
     #[test]
-    fn chain_committee_mutation_never_changes_shard_count(change in changes()) {
+    fn mutated_on_chain_committee_is_rejected_or_keeps_its_total_shard_count(change in changes()) {
         if let Ok(decoded) = InnerState::decode(&system(), &changed(INNER, change)) {
             prop_assert_eq!(decoded.shards.get(), 1000);
         }

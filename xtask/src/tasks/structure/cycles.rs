@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn cycle_of_parent_and_child_is_found() {
+    fn import_cycle_between_a_parent_module_and_its_child_is_detected() {
         for (a, b) in [
             ("use b::B;", "use super::A;"),
             ("fn f() { b::g() }", "use crate::{a::A as Other};"),
@@ -113,13 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn cycle_through_a_directory_is_found() {
+    fn import_cycle_through_a_submodule_of_an_imported_module_is_detected() {
         let found = files_on_cycle("", "", "use crate::c::C;", "use crate::a::A;");
         assert_eq!(found, ["a/b.rs", "c.rs"]);
     }
 
     #[test]
-    fn cycle_through_a_re_export_is_found() {
+    fn import_cycle_through_a_re_export_is_detected() {
         let found = files_on_cycle(
             "pub use c::C as D;",
             "use crate::D;",
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn cycle_check_ignores_re_exports_tests_and_comments() {
+    fn import_cycle_check_does_not_count_re_exports_tests_or_comments_as_imports() {
         let root = "pub use a::{A, B};";
         assert!(files_on_cycle(root, "pub use b::B;", "use crate::A;", "").is_empty());
 

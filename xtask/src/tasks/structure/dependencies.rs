@@ -149,7 +149,7 @@ the bytes      snapshot-format
     }
 
     #[test]
-    fn dependency_check_enforces_the_map_and_the_restrictions() {
+    fn crate_dependency_check_allows_only_what_the_architecture_rules_permit() {
         let normal = None;
         let dev = Some("dev");
         for (from, to, kind, expected) in [

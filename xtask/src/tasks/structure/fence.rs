@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn fence_rejects_every_way_to_import_auxiliary_code() {
+    fn format_crate_lint_rejects_imports_of_unaudited_code_into_audited_modules() {
         for a in [
             "use crate::auxiliary::text::Text;",
             "use crate::auxiliary::text;",
@@ -175,13 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn fence_allows_imports_of_audited_code_and_links() {
+    fn format_crate_lint_allows_imports_of_audited_code_and_doc_links_to_unaudited_code() {
         let a = "/// [`crate::Text`]\nuse crate::B; use crate::b::B as C; use core::fmt;";
         assert_eq!(found(LIST, a, "use crate::a::A;", ""), [""; 0]);
     }
 
     #[test]
-    fn fence_keeps_the_front_page_complete() {
+    fn format_crate_lint_requires_the_crate_docs_to_list_exactly_the_audited_files() {
         for (old, new, expected) in [
             (", `b.rs`", "", "src/b.rs is not listed"),
             ("`b.rs`", "`b.rs` `c.rs`", "c.rs, which is not audited"),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn fence_requires_each_requirement_id_in_the_code() {
+    fn format_crate_lint_requires_the_code_to_cite_each_specification_requirement() {
         let id = "// SF-001";
         let page = format!("{LIST}//! SF-001");
         assert_eq!(found(LIST, id, "", id), [""; 0]);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn fence_rejects_a_glob_re_export_of_auxiliary_code() {
+    fn format_crate_lint_rejects_a_glob_re_export_of_unaudited_code() {
         let a = "pub use crate::auxiliary::text::*; pub use crate::b::*;";
         assert_one(&found(LIST, a, "", ""), "uses crate::auxiliary::text::*");
     }

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn interface_check_follows_re_exports_and_signatures() {
+    fn hook_api_lint_finds_rocksdb_types_exposed_through_a_dependency() {
         for store in [
             "pub fn store::node::View::scan(&self) -> core::result::Result<(), store::ScanError>\n\
              pub store::ScanError::RocksDb::source: rocksdb::Error\n",
@@ -131,13 +131,13 @@ mod tests {
     }
 
     #[test]
-    fn interface_check_finds_a_type_in_the_hook_itself() {
+    fn hook_api_lint_finds_a_rocksdb_type_returned_by_a_public_hook_method() {
         let listing = "pub fn node_hook::Hook::db(&self) -> &rocksdb::DB\n";
         assert_eq!(mistakes(check, &[("api/node-hook.txt", listing)]).len(), 1);
     }
 
     #[test]
-    fn interface_check_ignores_unreachable_items() {
+    fn hook_api_lint_ignores_rocksdb_types_that_users_of_the_hook_cannot_reach() {
         let store = "pub fn store::node::View::path(&self) -> &std::path::Path\n\
             pub store::OpenError::RocksDb::source: rocksdb::Error\n\
             pub store::Arc::inner: rocksdb::Error\n\

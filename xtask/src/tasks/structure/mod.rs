@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn line_of_more_than_100_columns_is_found() {
+    fn source_lint_reports_a_line_longer_than_100_columns() {
         let text = format!("//! {}\n//! {}\n", "a".repeat(96), "b".repeat(97));
         let found = mistakes(check_lines, &[("a.rs", &text)]);
         assert_eq!(found.len(), 1, "{found:?}");
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn security_promise_about_the_code_is_enforced() {
+    fn source_lint_reports_violations_of_the_bans_on_unsafe_code_std_files_and_sockets() {
         for (path, text) in [
             ("Cargo.toml", "unsafe_code = \"warn\""),
             ("crates/node-hook/Cargo.toml", "edition.workspace = true"),
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn forbidden_lines_are_reported_with_their_line_numbers() {
+    fn source_lint_reports_forbidden_patterns_with_their_line_numbers() {
         let wrong = "//! a \u{2013} b\n#[ignore]\n    #[should_panic(expected = \"x\")]\n \
             matches!(x, Some(_));\n\
             let a = \"use --force\";\n --db is\n";

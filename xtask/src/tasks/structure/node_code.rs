@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn writing_path_must_not_import_restore_or_check() {
+    fn import_lint_forbids_the_snapshot_writer_to_use_database_restore_or_check_code() {
         for writer in [
             "use crate::restore::Plan;",
             "use crate::check;",
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn hook_must_not_import_restore_or_check() {
+    fn import_lint_forbids_the_hook_to_use_database_restore_or_check_code() {
         for hook in [
             "use snapshot_store::restore::Plan;",
             "use snapshot_store::check;",
@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn hook_may_import_the_writing_path_and_reuse_excluded_names() {
+    fn import_lint_allows_local_names_that_only_resemble_a_forbidden_module() {
         let hook = "use snapshot_store::writer::write; use crate::checkpoint; fn f() { check(); }";
         let writer = "/// [`crate::Report`]\npub fn write(check: bool) { drop(check); }";
         assert_eq!(found(hook, writer), [""; 0]);
     }
 
     #[test]
-    fn glob_re_export_of_an_excluded_module_is_found() {
+    fn import_lint_rejects_a_glob_re_export_of_restore_code_in_the_hook_or_writer() {
         assert_eq!(found("pub use snapshot_store::restore::*;", "").len(), 1);
         assert_eq!(found("", "pub use crate::restore::*;").len(), 1);
         assert_eq!(found("pub use snapshot_store::writer::*;", ""), [""; 0]);

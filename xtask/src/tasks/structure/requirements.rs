@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requirement_check_finds_untested_and_undefined_ids() {
+    fn format_specification_lint_finds_untested_and_undefined_requirement_ids() {
         // The IDs are assembled, since the check would otherwise find them in this file.
         let text = |text: &str| text.replace("ID-", "SF-").replace("id_", "sf_");
         let document = text("ID-001, ID-002, (ID-003), ID-004, ID-0012, XID-005");

@@ -72,7 +72,7 @@ fn create_from_a_checkpoint_matches_the_nodes_snapshot() {
 }
 
 #[test]
-fn create_warns_about_an_unreadable_boundary_file() {
+fn create_command_warns_if_a_checkpoints_boundary_file_is_unreadable() {
     let dir = dir();
     let checkpoint = artifact(dir.path(), "checkpoint");
     fs::write(checkpoint.join("BOUNDARY"), "{").expect("written");

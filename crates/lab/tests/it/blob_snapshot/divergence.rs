@@ -102,7 +102,7 @@ fn diff_diagnoses_a_skipped_garbage_collection() {
 }
 
 #[test]
-fn diff_names_the_setting_if_garbage_is_never_collected() {
+fn diff_names_the_cleanup_setting_if_a_node_never_collects_garbage() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, epoch) = sound(one.path(), &events);

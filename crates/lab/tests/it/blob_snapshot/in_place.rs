@@ -88,7 +88,7 @@ fn tree(dir: &Path) -> BTreeSet<PathBuf> {
 }
 
 #[test]
-fn bench_of_three_running_nodes_shows_which_has_lost_a_row() {
+fn bench_command_prints_digests_that_show_which_of_three_running_nodes_lost_a_row() {
     let dir = dir();
     let nodes = [
         RunningNode::start(&dir.path().join("a"), &[]),
@@ -189,7 +189,7 @@ fn assert_mislabeled(db: &Path, reason: &str) {
 }
 
 #[test]
-fn create_rejects_checkpoint_on_which_a_node_has_run() {
+fn create_command_rejects_a_checkpoint_that_a_node_has_used_as_its_database() {
     let dir = dir();
     let db = dir.path().join("rolled-back");
     let checkpoint = RunningNode::start(dir.path(), &[]).checkpoint();

@@ -175,7 +175,7 @@ fn publish_leaves_the_store_unchanged_after_a_database_loss() {
 }
 
 #[test]
-fn publish_withdraws_a_later_epoch_after_a_repair_is_undone() {
+fn publish_unlists_the_epoch_that_a_repair_restored_once_the_repair_is_undone() {
     let nodes = Nodes::new();
     nodes.repair_to(7);
     nodes.go_back("a");
@@ -185,7 +185,7 @@ fn publish_withdraws_a_later_epoch_after_a_repair_is_undone() {
 }
 
 #[test]
-fn publish_keeps_a_later_epoch_if_the_database_was_lost() {
+fn publish_refuses_to_change_a_store_that_is_ahead_of_a_recreated_database() {
     let nodes = Nodes::new();
     nodes.repair_to(7);
     nodes.lose_database("a");
@@ -279,7 +279,7 @@ fn status_does_not_pass_if_the_database_is_unreadable_or_missing() {
 }
 
 #[test]
-fn header_options_cause_a_warning_if_the_database_contradicts_them() {
+fn commands_warn_if_the_epoch_or_event_index_option_contradicts_the_database() {
     let nodes = Nodes::new();
     nodes.follow("a", "--mode=snapshot --epochs=3");
     nodes.follow("b", "--mode=snapshot --epochs=3");
@@ -308,7 +308,7 @@ fn header_options_cause_a_warning_if_the_database_contradicts_them() {
 }
 
 #[test]
-fn diff_reports_different_events_for_a_database_past_its_snapshot() {
+fn diff_reports_that_a_database_and_its_older_snapshot_are_at_different_events() {
     let nodes = Nodes::new();
     nodes.follow("a", "--mode=snapshot --epochs=3");
     nodes.run("create a --epoch 4 -o without-cursor.bin", 0);
@@ -326,7 +326,7 @@ fn diff_reports_different_events_for_a_database_past_its_snapshot() {
 }
 
 #[test]
-fn status_reports_behind_for_a_recreated_database() {
+fn status_reports_that_a_node_is_behind_after_it_restarts_with_an_empty_database() {
     // Only in version 1 does `status` read the marks.
     for activation_epoch in [1, 100] {
         let options = format!("--mode=snapshot --epochs=3 --activation-epoch={activation_epoch}");
@@ -371,7 +371,7 @@ fn publish_detects_that_the_node_stopped_writing_snapshots() {
 }
 
 #[test]
-fn comparisons_do_not_blame_a_node_that_stopped_earlier() {
+fn comparison_commands_explain_that_two_databases_stopped_at_different_events() {
     const APART: &str = "the databases are at different events";
     let nodes = Nodes::new();
     nodes.follow("a", "--epochs=3");
@@ -405,7 +405,7 @@ fn comparisons_do_not_blame_a_node_that_stopped_earlier() {
 }
 
 #[test]
-fn diff_reports_different_events_across_a_garbage_collection() {
+fn diff_reports_that_nodes_before_and_after_an_epoch_change_are_at_different_events() {
     let nodes = Nodes::new();
     for (name, point) in [
         ("a", "boundary"),
@@ -430,7 +430,7 @@ fn diff_reports_different_events_across_a_garbage_collection() {
 }
 
 #[test]
-fn create_rejects_a_checkpoint_restored_to_another_epoch() {
+fn create_command_rejects_a_checkpoint_overwritten_by_a_restore_of_an_earlier_epoch() {
     let nodes = Nodes::new();
     let restore = |epoch: u32| {
         let snapshot = format!("b/blob_info_snapshots/snapshot_epoch_{epoch}.bin");
@@ -494,7 +494,7 @@ fn commands_reject_a_boundary_file_from_newer_software() {
 }
 
 #[test]
-fn create_names_what_to_compare_if_the_node_is_past_its_boundary() {
+fn create_command_suggests_the_nodes_snapshot_if_the_database_is_past_its_boundary() {
     const PAST: &str = "a is past the boundary of epoch 4";
     const OWN: &str = "a/blob_info_snapshots/snapshot_epoch_4.bin";
     let nodes = Nodes::new();
@@ -531,7 +531,7 @@ fn create_names_what_to_compare_if_the_node_is_past_its_boundary() {
 }
 
 #[test]
-fn create_does_not_warn_of_a_checkpoint_or_of_a_node_at_its_boundary() {
+fn create_command_prints_no_warning_for_a_database_exactly_at_an_epoch_boundary() {
     const CHECKPOINT: &str = "a/blob_info_snapshots/checkpoint_epoch_4";
     let nodes = Nodes::new();
     nodes.follow("a", "--epochs=3");
@@ -547,7 +547,7 @@ fn create_does_not_warn_of_a_checkpoint_or_of_a_node_at_its_boundary() {
 }
 
 #[test]
-fn comparisons_blame_no_node_if_a_file_has_the_placeholder_epoch() {
+fn comparison_commands_blame_no_node_if_a_snapshot_was_created_without_an_epoch() {
     const RIGHT: &str = "b/blob_info_snapshots/snapshot_epoch_4.bin";
     let nodes = Nodes::new();
     nodes.follow("b", "--released-writer --epochs=3");

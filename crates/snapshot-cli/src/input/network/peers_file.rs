@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peers_file_line_means_the_same_as_the_option() {
+    fn peers_file_line_resolves_to_the_same_location_as_the_equivalent_peer_option() {
         for (line, option) in [
             (" \thttps://b.example/x \u{a0}", "https://b.example/x"),
             ("\u{feff}s3://b/x\t# Ren\u{fffd}'s", "s3://b/x"),
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_file_rejects_lines_that_are_not_one_location() {
+    fn peers_file_line_is_rejected_unless_it_is_exactly_one_url_or_path() {
         for line in [
             "https://b.example https://c.example",
             "https://b.example,https://c.example",

@@ -282,7 +282,7 @@ mod tests {
     /// This is a unit test, because the binary would go on to read the default path, where this
     /// machine may have a real node's database.
     #[test]
-    fn node_config_without_storage_path_uses_the_default() {
+    fn node_config_without_a_storage_path_implies_the_default_database_directory() {
         let file = tempfile::NamedTempFile::new().expect("created");
         std::fs::write(&file, "sui:\n  rpc: http://127.0.0.1:1\n").expect("written");
 

@@ -58,7 +58,7 @@ fn assert_locks_first(dir: &TempDir, bootstrap: &str) {
 }
 
 #[test]
-fn bootstrap_locks_the_directory_before_it_asks_a_peer() {
+fn bootstrap_locks_the_database_directory_before_it_contacts_a_peer() {
     assert_locks_first(&with_store(), BOOTSTRAP);
 }
 
@@ -71,14 +71,14 @@ fn bootstrap_locks_a_database_that_has_lost_its_lock_file() {
 }
 
 #[test]
-fn bootstrap_removes_its_lock_if_no_peer_answers() {
+fn bootstrap_removes_its_lock_file_if_no_peer_answers() {
     let dir = temp_dir();
     command(dir.path(), BOOTSTRAP).exits(3);
     assert_eq!(names(dir.path()), [""; 0]);
 }
 
 #[test]
-fn bootstrap_names_a_node_that_is_still_creating_its_database() {
+fn bootstrap_fails_with_the_process_id_of_a_node_that_is_creating_the_database() {
     let dir = with_store();
     fs::create_dir(dir.path().join("db")).expect("created");
     fs::write(dir.path().join("db/LOG"), "").expect("written");
@@ -92,14 +92,14 @@ fn bootstrap_names_a_node_that_is_still_creating_its_database() {
 }
 
 #[test]
-fn bootstrap_replaces_the_database_of_a_node_that_started_first() {
+fn bootstrap_suggests_a_working_fix_if_the_node_has_already_created_a_new_database() {
     let dir = with_store();
     assert!(node_starts(dir.path()));
     assert_advice_works(dir.path());
 }
 
 #[test]
-fn bootstrap_recovers_from_a_node_that_started_after_an_interruption() {
+fn bootstrap_suggests_a_working_fix_if_the_node_was_started_on_an_unfinished_restore() {
     let dir = with_store();
     // This is the state just before the switch: all new files are in place, except `CURRENT`.
     command(dir.path(), BOOTSTRAP).exits(0);

@@ -114,7 +114,7 @@ impl Fleet {
 }
 
 #[test]
-fn bootstrap_installs_winning_marks_and_reports_disputed_marks() {
+fn bootstrap_marks_a_blob_invalid_only_if_most_peers_list_it_as_invalid() {
     let fleet = Fleet::new();
     fleet.peer("old", &[0, 1]);
     fleet.peer("late", &[1]);
@@ -136,7 +136,7 @@ fn bootstrap_installs_winning_marks_and_reports_disputed_marks() {
 }
 
 #[test]
-fn status_detects_a_missing_mark_and_its_repair_removes_no_marks() {
+fn repair_suggested_by_status_adds_a_missing_invalid_blob_mark_without_removing_any() {
     let fleet = Fleet::new();
     fleet.node(&[1, 2]);
     fleet.peer("b", &[0, 1]);
@@ -172,7 +172,7 @@ fn status_detects_a_missing_mark_and_its_repair_removes_no_marks() {
 }
 
 #[test]
-fn status_repairs_marks_if_the_rows_win_only_with_its_own_vote() {
+fn status_suggests_adding_missing_marks_even_if_peers_are_tied_on_the_snapshot() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -188,7 +188,7 @@ fn status_repairs_marks_if_the_rows_win_only_with_its_own_vote() {
 }
 
 #[test]
-fn status_says_that_a_repair_would_fail_if_the_download_fails() {
+fn status_warns_that_a_repair_would_fail_if_no_peer_delivers_the_snapshot() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     for peer in ["b", "c"] {
@@ -220,7 +220,7 @@ fn status_advises_waiting_if_the_snapshot_is_too_old_for_a_repair() {
 }
 
 #[test]
-fn status_repairs_no_marks_if_the_rows_win_only_with_a_remembered_vote() {
+fn status_suggests_no_repair_of_marks_if_the_snapshots_majority_needs_a_cached_vote() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -238,7 +238,7 @@ fn status_repairs_no_marks_if_the_rows_win_only_with_a_remembered_vote() {
 }
 
 #[test]
-fn status_reads_the_marks_once() {
+fn status_caches_the_nodes_invalid_blob_marks_between_runs() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -255,7 +255,7 @@ fn status_reads_the_marks_once() {
 }
 
 #[test]
-fn status_warns_of_a_restore_without_a_list() {
+fn status_warns_if_the_database_was_restored_without_a_list_of_invalid_blobs() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.run("restore 6.bin --db db").exits(0);
@@ -277,7 +277,7 @@ fn status_warns_of_a_restore_without_a_list() {
 }
 
 #[test]
-fn status_says_if_its_repair_alone_adds_no_list() {
+fn status_says_so_if_installing_the_list_of_invalid_blobs_takes_a_second_command() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer_without_list("c", "6.bin");
@@ -294,7 +294,7 @@ fn status_says_if_its_repair_alone_adds_no_list() {
 }
 
 #[test]
-fn status_suggests_no_repair_if_the_lists_of_peers_conflict() {
+fn status_suggests_no_repair_if_the_peers_lists_of_invalid_blobs_conflict() {
     let mut fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     // Two lists that contradict each other cannot be offered.
@@ -310,7 +310,7 @@ fn status_suggests_no_repair_if_the_lists_of_peers_conflict() {
 }
 
 #[test]
-fn status_advice_installs_a_list_despite_a_conflicting_local_mark() {
+fn following_status_advice_installs_a_peers_marks_even_if_a_local_mark_conflicts() {
     let fleet = Fleet::new();
     let mut own = fleet.marks[0];
     fleet.peer("b", &[0, 1]);
@@ -334,7 +334,7 @@ fn status_advice_installs_a_list_despite_a_conflicting_local_mark() {
 }
 
 #[test]
-fn invalid_blobs_of_a_node_that_lacks_marks_are_not_labelled_complete() {
+fn exported_invalid_blob_list_is_labelled_incomplete_after_a_restore_without_marks() {
     let fleet = Fleet::new();
     let is_complete = |db: &str| {
         fleet
@@ -363,7 +363,7 @@ fn invalid_blobs_of_a_node_that_lacks_marks_are_not_labelled_complete() {
 }
 
 #[test]
-fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
+fn publish_updates_the_invalid_blob_list_of_a_certified_snapshot_after_a_repair() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fs::create_dir(fleet.path("store")).expect("created");
@@ -399,7 +399,7 @@ fn publish_config_replaces_the_list_of_a_certified_snapshot_after_a_repair() {
 }
 
 #[test]
-fn status_reports_recoverable_exactly_if_bootstrap_gets_the_marks() {
+fn status_reports_a_node_as_recoverable_exactly_if_bootstrap_would_restore_its_marks() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     for peer in ["b", "c", "lost"] {
@@ -447,7 +447,7 @@ fn status_reports_recoverable_exactly_if_bootstrap_gets_the_marks() {
 }
 
 #[test]
-fn status_does_not_agree_while_an_unreadable_list_could_decide() {
+fn status_reports_unchecked_if_the_verdict_depends_on_an_unreadable_invalid_blob_list() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -463,7 +463,7 @@ fn status_does_not_agree_while_an_unreadable_list_could_decide() {
 }
 
 #[test]
-fn status_repairs_marks_with_the_blob_id_of_its_own_file() {
+fn command_suggested_for_repairing_marks_uses_the_blob_id_of_the_nodes_own_snapshot() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer_without_list(
@@ -490,7 +490,7 @@ fn status_repairs_marks_with_the_blob_id_of_its_own_file() {
 }
 
 #[test]
-fn bootstrap_names_every_disputed_mark_in_json() {
+fn bootstrap_json_lists_every_invalid_blob_on_which_the_peers_disagree() {
     let fleet = Fleet::new();
     let marks = (0..15).map(|byte| InvalidBlob {
         blob_id: BlobId::new([byte; 32]),
@@ -523,7 +523,7 @@ fn bootstrap_names_every_disputed_mark_in_json() {
 }
 
 #[test]
-fn bootstrap_leaves_a_publishable_list_despite_wrong_and_absent_peers() {
+fn bootstrapped_node_publishes_correct_marks_despite_a_lying_and_an_unreachable_peer() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer("liar", &[0, 1, 2]);
@@ -542,7 +542,7 @@ fn bootstrap_leaves_a_publishable_list_despite_wrong_and_absent_peers() {
 }
 
 #[test]
-fn bootstrap_suggests_a_mark_that_an_absent_peer_would_decide() {
+fn bootstrap_explains_how_to_add_a_mark_whose_vote_is_tied_while_a_peer_is_down() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer("late", &[1]);
@@ -563,7 +563,7 @@ fn bootstrap_suggests_a_mark_that_an_absent_peer_would_decide() {
 }
 
 #[test]
-fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
+fn replace_marks_option_removes_a_mark_only_if_a_complete_list_or_most_nodes_lack_it() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1, 2]);
     fleet.peer("b", &[0, 1]);
@@ -621,7 +621,7 @@ fn replace_marks_removes_a_false_mark_only_on_complete_evidence() {
 
 /// A blob can be declared invalid twice, and nodes that joined late saw only the second event.
 #[test]
-fn status_repairs_the_event_of_a_mark_only_if_another_event_wins() {
+fn status_suggests_changing_the_event_id_in_a_mark_only_if_the_node_is_outvoted() {
     let mut fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("early", &[0, 1]);
@@ -643,7 +643,7 @@ fn status_repairs_the_event_of_a_mark_only_if_another_event_wins() {
 }
 
 #[test]
-fn bootstrap_suggests_no_list_if_peers_disagree_on_the_event_of_a_mark() {
+fn bootstrap_recommends_no_invalid_blob_list_if_peers_disagree_on_an_event_id_in_it() {
     let mut fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -659,7 +659,7 @@ fn bootstrap_suggests_no_list_if_peers_disagree_on_the_event_of_a_mark() {
 }
 
 #[test]
-fn bootstrap_does_not_advise_trusting_a_peer_for_its_later_epoch() {
+fn bootstrap_does_not_advise_trusting_a_peer_just_because_it_has_the_newest_epoch() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     crate::prune::of_epoch(fleet.dir.path(), 8);
@@ -671,7 +671,7 @@ fn bootstrap_does_not_advise_trusting_a_peer_for_its_later_epoch() {
 }
 
 #[test]
-fn bootstrap_warns_of_a_disputed_mark_in_incomplete_lists() {
+fn bootstrap_warns_if_the_peers_lists_of_invalid_blobs_are_incomplete_and_disagree() {
     let fleet = Fleet::new();
     for (name, marks) in [("b", &fleet.marks[..2]), ("late", &fleet.marks[1..2])] {
         let list = InvalidBlobs::new(Epoch(6), marks.to_vec()).expect("a list");
@@ -688,7 +688,7 @@ fn bootstrap_warns_of_a_disputed_mark_in_incomplete_lists() {
 }
 
 #[test]
-fn status_reports_recoverable_only_if_a_peer_delivers_the_snapshot() {
+fn status_reports_a_node_as_recoverable_only_if_a_peer_delivers_the_snapshot() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -709,7 +709,7 @@ fn status_reports_recoverable_only_if_a_peer_delivers_the_snapshot() {
 }
 
 #[test]
-fn status_disputes_a_mark_of_the_node_only_if_a_readable_list_lacks_it() {
+fn status_reports_a_local_mark_as_disputed_only_if_a_peer_is_known_to_lack_it() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1, 2]);
@@ -725,7 +725,7 @@ fn status_disputes_a_mark_of_the_node_only_if_a_readable_list_lacks_it() {
 }
 
 #[test]
-fn bootstrap_and_status_advise_an_upgrade_for_a_newer_list_format() {
+fn bootstrap_and_status_advise_an_upgrade_if_the_invalid_blob_list_format_is_too_new() {
     const UPGRADE: &str = "hint: upgrade blob-snapshot";
     let fleet = Fleet::new();
     fleet.node(&[0]);

@@ -71,7 +71,7 @@ fn assert_complete(dir: &Path, outcome: Outcome) -> Outcome {
 }
 
 #[test]
-fn peers_in_the_majority_prove_snapshot_and_list() {
+fn bootstrap_restores_the_snapshot_and_invalid_blob_list_that_most_peers_have() {
     let dir = &stores();
     for (peers, trusted, warning) in [
         ("b c", "2 of 2 peers: b, c", None),
@@ -113,7 +113,7 @@ fn peers_in_the_majority_prove_snapshot_and_list() {
 }
 
 #[test]
-fn peers_without_a_majority_prove_nothing() {
+fn bootstrap_trusts_no_snapshot_or_invalid_blob_list_without_a_majority_of_peers() {
     let dir = &stores();
     std::os::unix::fs::symlink("liar", dir.path().join("link")).expect("linked");
     for peers in ["b liar", "b liar ./liar/ link", "liar gone gone-2"] {
@@ -147,7 +147,7 @@ pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
 }
 
 #[test]
-fn bootstrap_without_a_majority_advises_waiting_only_for_missing_votes() {
+fn bootstrap_without_a_majority_advises_waiting_only_if_some_peers_have_not_voted() {
     let dir = &stores();
     bootstrap(dir.path(), "ahead b", " --min-epoch 7")
         .refused(1, &["not published yet by b", "two hours"]);
@@ -180,7 +180,7 @@ fn bootstrap_without_a_majority_advises_waiting_only_for_missing_votes() {
 }
 
 #[test]
-fn peers_count_once_if_one_redirects_to_the_other() {
+fn peer_urls_get_one_vote_if_one_redirects_to_the_other() {
     let dir = &stores();
     let store = dir.path().join("liar");
     let new = Scripted::start(move |request| file(request, &store.join(&request.path)));
@@ -193,7 +193,7 @@ fn peers_count_once_if_one_redirects_to_the_other() {
 }
 
 #[test]
-fn peers_in_one_option_are_rejected_with_advice() {
+fn peer_option_rejects_a_comma_separated_list_with_a_hint_to_repeat_the_option() {
     let dir = &stores();
     for list in [
         "b,c",
@@ -207,14 +207,14 @@ fn peers_in_one_option_are_rejected_with_advice() {
 }
 
 #[test]
-fn peers_need_an_authenticated_channel() {
+fn bootstrap_rejects_a_remote_http_url_or_an_aggregator_as_a_peer() {
     let dir = &stores();
     bootstrap(dir.path(), "b c http://peer.invalid", "").refused(2, &["https://"]);
     bootstrap(dir.path(), "walrus+http://localhost:9", "").refused(2, &["--from"]);
 }
 
 #[test]
-fn peers_that_hang_or_send_wrong_bytes_do_not_stop_a_majority() {
+fn bootstrap_succeeds_even_if_one_peer_hangs_and_another_sends_corrupt_files() {
     let dir = &stores();
     for name in ["bin", "invalid-blobs"] {
         let file = dir.path().join(format!("b/6/snapshot_epoch_6.{name}"));
@@ -233,7 +233,7 @@ fn peers_that_hang_or_send_wrong_bytes_do_not_stop_a_majority() {
 }
 
 #[test]
-fn peers_supply_only_the_list_for_a_certified_epoch() {
+fn bootstrap_trusts_peers_only_for_invalid_blobs_if_the_chain_certifies_the_snapshot() {
     let dir = &stores();
     let path = dir.path();
     let blob_id =
@@ -297,7 +297,7 @@ fn peers_supply_only_the_list_for_a_certified_epoch() {
 }
 
 #[test]
-fn fetch_from_peers_writes_snapshot_and_verified_list() {
+fn fetch_from_peers_writes_the_snapshot_and_its_verified_list_of_invalid_blobs() {
     let dir = &stores();
     let outcome = command(dir.path(), "fetch --peer b --peer c -o new.bin").exits(0);
     assert!(
@@ -313,7 +313,7 @@ fn fetch_from_peers_writes_snapshot_and_verified_list() {
 }
 
 #[test]
-fn peers_count_once_for_each_node_and_never_for_the_own_node() {
+fn peer_vote_counts_each_node_once_and_excludes_the_local_node() {
     let dir = &stores();
     let path = dir.path();
     let snapshots = path.join("healthy/blob_info_snapshots");
@@ -371,7 +371,7 @@ fn peers_on_loopback_are_not_asked_through_a_proxy() {
 }
 
 #[test]
-fn bootstrap_names_lagging_peers_if_a_newer_epoch_has_no_winner() {
+fn bootstrap_names_the_lagging_peers_if_the_newest_epoch_has_no_majority() {
     let dir = &stores();
     let mut newest = fs::read(dir.path().join("good.bin")).expect("read");
     newest[9] = 8;
@@ -387,7 +387,7 @@ fn bootstrap_names_lagging_peers_if_a_newer_epoch_has_no_winner() {
 }
 
 #[test]
-fn bootstrap_suggests_the_agreeing_peers_over_a_peer_that_is_ahead() {
+fn bootstrap_suggests_trusting_two_agreeing_peers_rather_than_one_that_is_ahead() {
     let dir = &stores();
     command(dir.path(), "publish later.bin --n-shards 10 --to liar").exits(0);
     let outcome = bootstrap(dir.path(), "liar b c gone gone-2 gone-3", "")
@@ -409,7 +409,7 @@ fn bootstrap_advice_has_placeholders_for_secrets_in_peer_urls() {
 }
 
 #[test]
-fn bootstrap_compares_the_first_available_event_with_a_given_cursor() {
+fn bootstrap_fails_if_the_event_cursor_given_by_the_user_is_too_old_to_replay_from() {
     let dir = &stores();
     command(dir.path(), "create healthy --epoch 6 -o bare.bin").exits(0);
     command(
@@ -435,7 +435,7 @@ fn bootstrap_compares_the_first_available_event_with_a_given_cursor() {
 }
 
 #[test]
-fn fetch_uses_the_own_store_only_for_files_that_it_can_verify() {
+fn fetch_takes_a_file_from_the_nodes_own_store_only_if_it_can_verify_it_independently() {
     let host = Host::new(1);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);

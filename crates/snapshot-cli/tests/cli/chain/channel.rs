@@ -14,7 +14,7 @@ fn as_remote(url: &str) -> String {
 }
 
 #[test]
-fn chain_proof_does_not_fall_back_to_a_full_node_without_tls() {
+fn verify_does_not_fall_back_from_a_lagging_sui_full_node_to_a_remote_one_without_tls() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -34,7 +34,7 @@ fn chain_proof_does_not_fall_back_to_a_full_node_without_tls() {
 }
 
 #[test]
-fn chain_on_loopback_is_not_asked_through_a_proxy() {
+fn requests_to_a_sui_full_node_on_localhost_bypass_the_http_proxy() {
     let network = Network::new();
     let proxy = Scripted::start(|_| answer(403, ""));
 

@@ -49,7 +49,7 @@ fn fetch_from(mirror: &str) -> Outcome {
 }
 
 #[test]
-fn fetch_gives_reason_and_hint_for_recorded_aggregator_failures() {
+fn fetch_explains_each_error_response_recorded_from_a_real_aggregator() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -84,7 +84,7 @@ fn fetch_gives_reason_and_hint_for_recorded_aggregator_failures() {
 }
 
 #[test]
-fn publish_quotes_a_recorded_error_and_rejects_an_aggregator() {
+fn publish_to_walrus_says_why_it_fails_on_a_server_error_or_an_aggregator_url() {
     let network = Network::new();
     let publisher = format!("walrus+{}", failing_with("INTERNAL_ERROR").url());
     for (target, words) in [
@@ -97,7 +97,7 @@ fn publish_quotes_a_recorded_error_and_rejects_an_aggregator() {
 }
 
 #[test]
-fn stand_in_aggregator_matches_recorded_responses() {
+fn mock_aggregator_gives_the_responses_recorded_from_a_real_aggregator() {
     let dir = temp_dir();
     fs::write(dir.path().join("blob"), [0; 3397]).expect("written");
     let servers = StandIn::start(dir.path(), json!({}));
@@ -154,7 +154,7 @@ fn fetch_escapes_and_redacts_the_error_message_of_a_server() {
 }
 
 #[test]
-fn fetch_of_a_snapshot_that_is_too_old_asks_for_a_newer_one() {
+fn fetch_rejects_a_snapshot_that_is_older_than_the_first_available_event() {
     let network = Network::new();
     let by_blob_id = format!("--n-shards 10 --expect-blob-id={}", network.good);
     for proof in ["--certified", &by_blob_id] {

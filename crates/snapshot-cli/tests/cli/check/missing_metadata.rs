@@ -58,7 +58,7 @@ fn repaired_node() -> Host {
 }
 
 #[test]
-fn missing_metadata_lists_the_blobs_for_which_the_real_node_answered_404() {
+fn missing_metadata_check_lists_the_blobs_for_which_a_real_node_answered_404() {
     let host = repaired_node();
     let before = contents(&host.path("db"));
     let outcome = host.run(LIST).exits(1);
@@ -82,7 +82,7 @@ fn missing_metadata_lists_the_blobs_for_which_the_real_node_answered_404() {
 }
 
 #[test]
-fn missing_metadata_sees_the_writes_of_a_running_node() {
+fn missing_metadata_check_sees_the_writes_of_a_running_node() {
     let host = repaired_node();
     let node = host.open("db");
     let missing = blobs_without_metadata();
@@ -103,7 +103,7 @@ fn missing_metadata_sees_the_writes_of_a_running_node() {
 }
 
 #[test]
-fn missing_metadata_reads_neither_metadata_nor_slivers() {
+fn missing_metadata_check_works_without_the_sst_files_of_metadata_and_slivers() {
     let host = repaired_node();
     let mut removed = 0;
     for family in read_manifest(&host.path("db"))
@@ -123,7 +123,7 @@ fn missing_metadata_reads_neither_metadata_nor_slivers() {
 }
 
 #[test]
-fn missing_metadata_says_why_the_list_of_an_inactive_node_is_too_long() {
+fn missing_metadata_check_warns_of_false_positives_on_a_standby_or_recovering_node() {
     let host = repaired_node();
     for (status, reason) in [
         (NodeStatus::Standby, "in Standby"),
@@ -146,7 +146,7 @@ fn missing_metadata_says_why_the_list_of_an_inactive_node_is_too_long() {
 }
 
 #[test]
-fn missing_metadata_omits_expired_blobs_but_not_blobs_after_the_recorded_epoch() {
+fn missing_metadata_check_omits_only_blobs_expired_at_the_last_garbage_collection() {
     let host = repaired_node();
     let list_in = |epoch: u32| {
         host.put(
@@ -165,14 +165,14 @@ fn missing_metadata_omits_expired_blobs_but_not_blobs_after_the_recorded_epoch()
 }
 
 #[test]
-fn missing_metadata_fails_on_an_unreadable_row() {
+fn missing_metadata_check_fails_on_a_malformed_aggregate_row() {
     let host = repaired_node();
     host.put("db", AGGREGATE, &[0; 32], &[0]);
     host.run(LIST).refused(3, &[AGGREGATE, "cannot be read"]);
 }
 
 #[test]
-fn missing_metadata_prints_a_long_list_completely_and_limits_its_json() {
+fn missing_metadata_check_truncates_a_long_list_of_blobs_in_json_but_not_in_text() {
     const ADDED: u32 = 12_000;
 
     let host = repaired_node();
@@ -198,7 +198,7 @@ fn missing_metadata_prints_a_long_list_completely_and_limits_its_json() {
 }
 
 #[test]
-fn missing_metadata_is_listed_by_the_command_that_a_repair_prints() {
+fn repair_after_a_lost_wal_prints_a_command_that_lists_blobs_with_missing_metadata() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     let repair = "restore peer.bin --db db --replace-tables --wal-recovery point-in-time";

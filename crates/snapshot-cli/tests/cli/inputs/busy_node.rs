@@ -184,7 +184,7 @@ fn stopped_node() -> TempDir {
 }
 
 #[test]
-fn busy_node_gives_exact_lists_while_it_writes_at_full_rate() {
+fn invalid_blobs_are_listed_correctly_while_the_node_writes_at_full_rate() {
     /// The node flushes all column families and archives its logs every few epochs.
     const WAL_BYTES: u64 = 4 << 20;
     const LEAST_RUNS: u32 = 40;
@@ -213,7 +213,7 @@ fn busy_node_gives_exact_lists_while_it_writes_at_full_rate() {
 }
 
 #[test]
-fn busy_node_is_read_in_one_pass() {
+fn invalid_blobs_and_publish_commands_read_the_wal_of_a_running_node_only_once() {
     let dir = temp_dir();
     let dir = dir.path();
     let _node = Node::with_wal(dir, 23);
@@ -234,7 +234,7 @@ fn busy_node_is_read_in_one_pass() {
 }
 
 #[test]
-fn busy_node_with_compressed_or_tracked_logs_gives_an_exact_list() {
+fn invalid_blobs_are_listed_correctly_if_wal_is_compressed_or_tracked_in_manifest() {
     for option in [
         "wal_compression=kZSTD",
         "track_and_verify_wals_in_manifest=true",
@@ -272,7 +272,7 @@ fn busy_node_with_compressed_or_tracked_logs_gives_an_exact_list() {
 }
 
 #[test]
-fn busy_node_may_have_more_logs_than_the_soft_limit_on_open_files() {
+fn invalid_blobs_are_listed_even_if_wal_files_exceed_the_soft_open_file_limit() {
     let dir = temp_dir();
     let node = Node::start(dir.path(), 64 << 20, u64::MAX);
     node.live_one_epoch();
@@ -293,7 +293,7 @@ fn busy_node_may_have_more_logs_than_the_soft_limit_on_open_files() {
 }
 
 #[test]
-fn busy_node_with_a_corrupt_or_missing_log_is_reported() {
+fn listing_invalid_blobs_fails_if_a_running_node_has_a_corrupt_or_missing_wal() {
     let dir = temp_dir();
     let dir = dir.path();
     let _node = Node::with_wal(dir, 12);
@@ -323,7 +323,7 @@ fn busy_node_with_a_corrupt_or_missing_log_is_reported() {
 }
 
 #[test]
-fn stopped_node_is_read_in_at_most_two_passes() {
+fn commands_read_the_wal_of_a_stopped_node_at_most_twice() {
     let dir = stopped_node();
     let dir = dir.path();
     assert_passes(dir, LIST, 0, 1);
@@ -338,7 +338,7 @@ fn stopped_node_is_read_in_at_most_two_passes() {
 }
 
 #[test]
-fn stopped_node_with_a_torn_log_is_repaired_in_two_passes() {
+fn repair_reads_a_truncated_wal_at_most_twice() {
     let dir = stopped_node();
     let dir = dir.path();
     let last = logs(dir).pop().expect("a log");
@@ -356,7 +356,7 @@ fn stopped_node_with_a_torn_log_is_repaired_in_two_passes() {
 }
 
 #[test]
-fn stopped_node_with_zeroes_after_a_torn_record_is_read_in_two_passes() {
+fn digest_reads_a_wal_with_zeroes_after_a_truncated_record_at_most_twice() {
     let dir = stopped_node();
     let dir = dir.path();
     let last = logs(dir).pop().expect("a log");
@@ -372,7 +372,7 @@ fn stopped_node_with_zeroes_after_a_torn_record_is_read_in_two_passes() {
 }
 
 #[test]
-fn stopped_node_keeps_a_torn_log_that_has_grown_during_the_repair() {
+fn repair_fails_without_changing_a_truncated_wal_that_grows_during_the_repair() {
     let dir = stopped_node();
     let last = logs(dir.path()).pop().expect("a log");
     let complete = fs::read(&last).expect("read");
@@ -408,7 +408,7 @@ fn stopped_node_keeps_a_torn_log_that_has_grown_during_the_repair() {
 }
 
 #[test]
-fn stopped_node_with_a_corrupt_log_is_repaired_in_two_passes() {
+fn repair_reads_a_corrupt_wal_at_most_twice() {
     let dir = stopped_node();
     let dir = dir.path();
     let last = logs(dir).pop().expect("a log");

@@ -87,7 +87,7 @@ fn zstd_input_is_read_from_stdin() {
 }
 
 #[test]
-fn zstd_frames_are_concatenated_and_skippable_frames_ignored() {
+fn zstd_input_with_several_frames_and_a_skippable_frame_is_read_as_one_snapshot() {
     let dir = temp_dir();
     let bytes = fixture_bytes("sealed.bin");
     let (begin, end) = bytes.split_at(1000);

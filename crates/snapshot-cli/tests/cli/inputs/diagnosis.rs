@@ -213,7 +213,7 @@ fn assert_diagnosis(host: &Host, case: &[(File, Damage)]) {
 }
 
 #[test]
-fn diagnosis_of_one_damaged_file_agrees_with_rocksdb() {
+fn commands_agree_with_rocksdb_on_whether_a_database_with_one_damaged_file_opens() {
     let files = [
         File::Current,
         File::Manifest,
@@ -246,7 +246,7 @@ fn diagnosis_of_one_damaged_file_agrees_with_rocksdb() {
 }
 
 #[test]
-fn diagnosis_of_two_damaged_files_agrees_with_rocksdb() {
+fn commands_agree_with_rocksdb_on_whether_a_database_with_two_damaged_files_opens() {
     let host = stopped_node();
     for case in [
         // RocksDB remembers only the later corruption.
@@ -272,7 +272,7 @@ fn diagnosis_of_two_damaged_files_agrees_with_rocksdb() {
 }
 
 #[test]
-fn status_only_warns_of_missing_blob_file() {
+fn status_succeeds_with_a_warning_if_a_rocksdb_blob_file_is_missing() {
     let host = stopped_node();
     damage(&host, File::Blob, Damage::Missing);
     let warning = host.run(STATUS).exits(0).stderr;
@@ -284,7 +284,7 @@ fn status_only_warns_of_missing_blob_file() {
 }
 
 #[test]
-fn diagnosis_reports_missing_sst_file_only_after_node_stops() {
+fn status_reports_a_missing_sst_file_of_slivers_only_after_the_node_stops() {
     let host = stopped_node();
     let node = host.open("db");
     damage(&host, File::KeptTable(SLIVERS), Damage::Missing);
@@ -305,7 +305,7 @@ fn diagnosis_reports_missing_sst_file_only_after_node_stops() {
 }
 
 #[test]
-fn diagnosis_suggests_a_dry_run_that_works_as_printed() {
+fn missing_sst_file_error_suggests_a_bootstrap_dry_run_that_works_as_printed() {
     let host = stopped_node();
     fs::write(host.path("blob-snapshot-peers"), host.prefix() + "peer\n").expect("written");
     let table = File::ReplacedTable(ColumnFamily::AggregateBlobInfo.name());
@@ -332,7 +332,7 @@ fn diagnosis_suggests_a_dry_run_that_works_as_printed() {
 }
 
 #[test]
-fn diagnosis_reports_lost_current_file_only_if_it_is_missing() {
+fn rocksdb_current_file_is_reported_as_lost_only_if_it_is_absent_from_the_disk() {
     let host = Host::without_peer(2);
     let path = host.path("CURRENT");
     let error = OpenError::Unreadable {
@@ -346,7 +346,7 @@ fn diagnosis_reports_lost_current_file_only_if_it_is_missing() {
 }
 
 #[test]
-fn diagnosis_advises_starting_node_if_only_wal_padding_is_corrupt() {
+fn repair_dry_run_advises_starting_the_node_if_only_wal_padding_is_corrupt() {
     /// The first record leaves three bytes of its block, which are padding.
     const BLOCK: usize = 32 << 10;
     const OVERHEAD: usize = 7 + 12 + 1 + 2 + 3;
@@ -370,7 +370,7 @@ fn diagnosis_advises_starting_node_if_only_wal_padding_is_corrupt() {
 }
 
 #[test]
-fn diagnosis_of_corrupt_older_wal_warns_of_lost_metadata() {
+fn repair_warns_of_lost_blob_metadata_if_a_wal_file_before_the_newest_is_damaged() {
     for kind in [Damage::FlippedEnd, Damage::Missing, Damage::Empty] {
         let host = stopped_node();
         damage(&host, File::OlderLog, kind);

@@ -18,7 +18,7 @@ const CATCHING_UP: NodeStatus = NodeStatus::RecoveryCatchUpWithIncompleteHistory
 };
 
 #[test]
-fn incomplete_history_is_reported_until_bootstrap_repairs_it() {
+fn commands_report_that_a_node_missed_old_events_until_bootstrap_repairs_it() {
     for fixture in ["incomplete-history", "incomplete-history-restarted"] {
         let host = Host::new(2);
         host.unpack(fixture, "db");
@@ -52,7 +52,7 @@ fn incomplete_history_is_reported_until_bootstrap_repairs_it() {
 }
 
 #[test]
-fn incomplete_history_is_a_bootstrap_warning_if_all_pools_are_known() {
+fn bootstrap_if_absent_option_only_warns_of_missed_events_if_no_pool_is_missing() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.put(
@@ -87,7 +87,7 @@ fn incomplete_history_is_a_bootstrap_warning_if_all_pools_are_known() {
 }
 
 #[test]
-fn incomplete_history_is_detected_by_unknown_pool_after_catch_up() {
+fn commands_detect_missed_events_from_a_missing_pool_even_after_the_node_caught_up() {
     let host = Host::new(2);
     host.unpack("incomplete-history-restarted", "db");
     host.put(
@@ -112,7 +112,7 @@ fn incomplete_history_is_detected_by_unknown_pool_after_catch_up() {
 }
 
 #[test]
-fn incomplete_history_is_found_while_the_node_runs() {
+fn bootstrap_if_absent_option_reports_missed_old_events_even_while_the_node_runs() {
     let host = Host::without_peer(2);
     let if_absent = |db| host.run(&format!("bootstrap --db {db} --peer store --if-absent"));
 
@@ -132,7 +132,7 @@ fn incomplete_history_is_found_while_the_node_runs() {
 }
 
 #[test]
-fn incomplete_history_is_not_suspected_without_a_table_of_pools() {
+fn status_does_not_report_missed_events_if_the_database_has_no_storage_pool_table() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);

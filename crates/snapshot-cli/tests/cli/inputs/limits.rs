@@ -25,7 +25,7 @@ fn zstd_window_is_limited_to_8_mib() {
 }
 
 #[test]
-fn boundary_file_is_limited_to_4_kib() {
+fn epoch_boundary_file_of_a_checkpoint_is_rejected_above_4_kib() {
     let dir = temp_dir();
     let record = BoundaryRecord {
         epoch: Epoch(11),
@@ -44,7 +44,7 @@ fn boundary_file_is_limited_to_4_kib() {
 }
 
 #[test]
-fn reference_line_is_limited_to_16_kib() {
+fn status_rejects_a_reference_file_line_longer_than_16_kib() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::create_dir(dir.join("node")).expect("created");

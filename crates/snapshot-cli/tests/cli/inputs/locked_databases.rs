@@ -10,7 +10,7 @@ use crate::support::databases::{database_with_wal, make_database, object_id, row
 use crate::support::{blob_snapshot, run, temp_dir};
 
 #[test]
-fn locked_database_is_rejected_with_pid_unless_allow_live() {
+fn database_locked_by_a_running_process_is_rejected_without_the_allow_live_option() {
     let dir = temp_dir();
     let path = dir.path().join("checkpoint_epoch_7");
     // This process is the node; the binary is another one.

@@ -37,7 +37,7 @@ fn variants(right: &str) -> [(String, i32); 3] {
 }
 
 #[test]
-fn expected_digest_must_match_in_every_character() {
+fn verify_and_restore_fail_if_one_character_of_the_expected_digest_is_wrong() {
     let (dir, blob_id) = node();
     for (option, right) in [
         ("--expect-content", content_digest()),
@@ -53,7 +53,7 @@ fn expected_digest_must_match_in_every_character() {
 }
 
 #[test]
-fn reference_must_match_in_every_character() {
+fn status_fails_if_one_character_of_the_digest_in_the_reference_file_is_wrong() {
     let (dir, blob_id) = node();
     for (value, code) in [variants(&content_digest()), variants(&blob_id)].concat() {
         fs::write(dir.path().join("reference"), format!("11 {value}\n")).expect("written");

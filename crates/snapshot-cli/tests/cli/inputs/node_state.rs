@@ -41,7 +41,7 @@ fn corrupt_first_blocks(host: &Host, family: &str) {
 }
 
 #[test]
-fn status_and_bootstrap_if_absent_fail_on_checksum_mismatch() {
+fn sst_checksum_mismatch_fails_status_and_bootstrap_with_if_absent_option() {
     for family in [
         NODE_STATUS_FAMILY,
         "event_cursor",
@@ -64,7 +64,7 @@ fn status_and_bootstrap_if_absent_fail_on_checksum_mismatch() {
 }
 
 #[test]
-fn status_and_bootstrap_if_absent_accept_unknown_node_status() {
+fn unknown_node_state_value_does_not_fail_status_or_bootstrap_with_if_absent_option() {
     let host = healthy_node(2);
     host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &[99]);
     host.run(STATUS).exits(0);
@@ -72,7 +72,7 @@ fn status_and_bootstrap_if_absent_accept_unknown_node_status() {
 }
 
 #[test]
-fn bootstrap_if_absent_fails_on_corrupt_event_index() {
+fn bootstrap_with_if_absent_option_fails_if_the_stored_event_index_is_corrupt() {
     let host = healthy_node(2);
     let family = "latest_handled_event_index";
     host.put("db", family, LATEST_HANDLED_EVENT_INDEX_KEY, &[1, 2, 3]);
@@ -84,7 +84,7 @@ fn bootstrap_if_absent_fails_on_corrupt_event_index() {
 }
 
 #[test]
-fn dropped_tables_error_suggests_repair() {
+fn commands_suggest_a_repair_if_tables_were_dropped_from_the_database() {
     let as_in_walrus = [
         "per_object_blob_info",
         "aggregate_blob_info",

@@ -41,7 +41,7 @@ fn assert_hint_creates(dir: &TempDir, outcome: &Outcome, file: &str) {
 }
 
 #[test]
-fn archive_hint_unpacks_each_kind_of_archive() {
+fn error_for_a_tar_or_zip_input_suggests_a_command_that_unpacks_it() {
     for (program, names) in [
         ("cat", ["my a.tar", "09:00.tar"]),
         ("gzip", ["a.tar.gz", "a.tgz"]),
@@ -140,7 +140,7 @@ fn url_or_store_given_as_file_is_rejected_with_working_hint() {
 }
 
 #[test]
-fn digest_mismatch_error_recognizes_sha256_of_file() {
+fn digest_mismatch_error_says_when_the_user_passed_the_sha256_of_the_file() {
     let dir = with_snapshot();
     let bytes = fixture_bytes("counted.bin");
     let compressed = zstd::encode_all(&bytes[..], 1).expect("compressed");

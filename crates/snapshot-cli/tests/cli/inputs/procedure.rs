@@ -52,7 +52,7 @@ fn manifest_of(host: &Host) -> String {
 }
 
 #[test]
-fn recovery_advice_for_readable_database_is_repair() {
+fn commands_suggest_a_repair_for_an_outdated_or_empty_database() {
     let host = Host::new(2);
     host.unpack("behind", "db");
     assert_advice(&host, &[STATUS, BOOTSTRAP], DRY_RUN);
@@ -70,7 +70,7 @@ fn recovery_advice_for_readable_database_is_repair() {
 }
 
 #[test]
-fn recovery_advice_for_lost_current_file_is_to_rewrite_it() {
+fn commands_suggest_rewriting_a_missing_or_invalid_rocksdb_current_file() {
     let host = Host::new(2);
     reset_node(&host);
     let current = host.path("db/CURRENT");
@@ -131,7 +131,7 @@ fn rocksdb_refuses_wal(host: &Host) -> bool {
 }
 
 #[test]
-fn recovery_advice_for_wal_that_rocksdb_rejects_is_repair_dry_run() {
+fn status_suggests_a_repair_dry_run_if_rocksdb_rejects_the_wal() {
     let host = Host::new(2);
     let replaced = ColumnFamily::AggregateBlobInfo.name();
     for (family, is_truncated) in [
@@ -167,7 +167,7 @@ fn recovery_advice_for_wal_that_rocksdb_rejects_is_repair_dry_run() {
 }
 
 #[test]
-fn check_files_fails_on_a_torn_wal_only_if_rocksdb_refuses_it() {
+fn check_with_files_option_fails_on_a_truncated_wal_only_if_rocksdb_rejects_it() {
     let host = Host::without_peer(2);
     reset_node(&host);
     let older = host.path("db").join(flush_one_family(&host, "metadata"));

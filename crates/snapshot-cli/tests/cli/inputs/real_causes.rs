@@ -46,7 +46,7 @@ fn corrupt_table_error_suggests_repair_that_keeps_slivers() {
 }
 
 #[test]
-fn corrupt_table_gets_the_same_advice_wherever_the_file_is_damaged() {
+fn check_suggests_a_repair_wherever_it_finds_corruption_in_an_sst_file() {
     let dir = node_at("db");
     let path = dir.path().join("db/000086.sst");
     let intact = fs::read(&path).expect("read");
@@ -72,7 +72,7 @@ fn corrupt_table_gets_the_same_advice_wherever_the_file_is_damaged() {
 }
 
 #[test]
-fn corrupt_table_gets_the_same_advice_from_every_command() {
+fn commands_suggest_a_repair_that_keeps_slivers_if_an_sst_file_is_truncated() {
     let dir = node_at("db");
     fs::write(dir.path().join("db/000086.sst"), "truncated").expect("written");
     for line in [
@@ -87,7 +87,7 @@ fn corrupt_table_gets_the_same_advice_from_every_command() {
 }
 
 #[test]
-fn digest_suggests_repair_for_corrupt_row_but_not_for_newer_row() {
+fn digest_suggests_repair_for_a_corrupt_row_but_not_for_a_row_of_unknown_version() {
     for (value, is_corrupt) in [([0, 0], true), ([127, 0], false)] {
         for family in [
             ColumnFamily::StoragePoolInfo,
@@ -110,7 +110,7 @@ fn digest_suggests_repair_for_corrupt_row_but_not_for_newer_row() {
 }
 
 #[test]
-fn mixed_database_files_error_suggests_copying_to_empty_directory() {
+fn error_for_mixed_files_of_two_databases_suggests_copying_to_an_empty_directory() {
     let databases = [
         ("", "db_boundary_unflushed"),
         ("", "checkpoint_epoch_11"),
@@ -148,7 +148,7 @@ fn mixed_database_files_error_suggests_copying_to_empty_directory() {
 }
 
 #[test]
-fn hint_names_the_database_and_not_its_copies() {
+fn check_of_a_parent_directory_suggests_the_database_in_it_and_not_backup_copies() {
     let dir = node_at("walrus/db");
     for copy in ["db.old", "db-backup", "wiped-1"] {
         let copy = dir.path().join("walrus").join(copy);
@@ -159,7 +159,7 @@ fn hint_names_the_database_and_not_its_copies() {
 }
 
 #[test]
-fn create_fails_if_boundary_file_is_unreadable() {
+fn create_fails_if_the_epoch_boundary_file_of_the_checkpoint_is_unreadable() {
     let dir = node_at("checkpoint_epoch_6");
     // Unlike a missing permission, a symlink loop also stops root.
     let boundary = dir.path().join("checkpoint_epoch_6/BOUNDARY");
@@ -184,14 +184,14 @@ fn check_and_restore_suggest_database_in_subdirectory() {
 }
 
 #[test]
-fn restore_does_not_warn_of_database_moved_aside_as_manual_advises() {
+fn restore_does_not_warn_of_a_broken_database_moved_aside_as_the_manual_advises() {
     let dir = node_at("db/broken-1700000000");
     let outcome = command(dir.path(), "restore s.bin --db db").exits(0);
     assert!(!outcome.stderr.contains("broken-"), "{outcome:?}");
 }
 
 #[test]
-fn backup_repository_is_recognized_from_its_subdirectories() {
+fn check_and_restore_reject_a_rocksdb_backup_repository_and_its_subdirectories() {
     let dir = node_at("backups/private/2");
     fs::create_dir(dir.path().join("backups/meta")).expect("created");
     for db in ["backups", "backups/private", "backups/private/2"] {
@@ -205,7 +205,7 @@ fn backup_repository_is_recognized_from_its_subdirectories() {
 }
 
 #[test]
-fn backup_repository_is_recognized_when_given_as_input() {
+fn commands_report_that_an_input_path_is_part_of_a_rocksdb_backup_repository() {
     let dir = node_at("backups/private/2");
     for part in ["meta", "shared_checksum"] {
         fs::create_dir(dir.path().join("backups").join(part)).expect("created");
@@ -239,7 +239,7 @@ fn backup_repository_is_recognized_when_given_as_input() {
 }
 
 #[test]
-fn backup_repository_is_rejected_as_storage_path() {
+fn publish_and_status_reject_a_rocksdb_backup_repository_as_the_node_database() {
     let dir = node_at("backups/private/2");
     for name in ["backups/meta", "store"] {
         fs::create_dir(dir.path().join(name)).expect("created");
@@ -258,14 +258,14 @@ fn backup_repository_is_rejected_as_storage_path() {
 }
 
 #[test]
-fn check_accepts_database_named_like_backup_subdirectory() {
+fn check_does_not_mistake_a_database_named_shared_for_part_of_a_rocksdb_backup() {
     let dir = node_at("shared");
     fs::create_dir(dir.path().join("meta")).expect("created");
     command(dir.path(), "check shared").exits(0);
 }
 
 #[test]
-fn check_files_fails_after_an_unfinished_repair_by_rocksdb() {
+fn check_with_files_option_fails_after_an_unfinished_repair_by_rocksdb() {
     let dir = node_at("db");
     let db = dir.path().join("db");
     fs::create_dir(db.join("lost")).expect("created");
@@ -318,7 +318,7 @@ fn create_suggests_unzip_for_zip_file() {
 }
 
 #[test]
-fn unknown_variant_or_version_error_mentions_possible_corruption() {
+fn error_for_an_unknown_row_or_format_version_says_the_snapshot_may_be_corrupt() {
     let dir = temp_dir();
     let original = fixture_bytes("counted.bin");
     let mut in_text_mode = Vec::new();

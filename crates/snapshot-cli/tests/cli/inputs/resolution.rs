@@ -39,7 +39,7 @@ fn set_collected_epoch(host: &Host, db: &str, epoch: u32) {
 }
 
 #[test]
-fn checkpoint_keeps_its_recorded_format_version_in_comparisons() {
+fn comparison_commands_read_a_checkpoint_in_the_format_version_that_it_records() {
     let host = with_checkpoints();
     fs::copy(real_fixture("counted-v2.bin"), host.path("v2.bin")).expect("copied");
 
@@ -68,7 +68,7 @@ fn checkpoint_keeps_its_recorded_format_version_in_comparisons() {
 }
 
 #[test]
-fn boundary_file_is_opened_once_per_command() {
+fn epoch_boundary_file_of_a_checkpoint_is_opened_once_per_command() {
     if !can_trace_or_skip() {
         return;
     }
@@ -96,7 +96,7 @@ fn boundary_file_is_opened_once_per_command() {
 }
 
 #[test]
-fn epoch_one_ahead_of_database_causes_warning_or_error() {
+fn commands_warn_or_fail_if_the_requested_epoch_is_one_ahead_of_the_database() {
     let host = with_checkpoints();
     let stderr = host.run("create db --epoch 7").exits(0).stderr;
     assert!(
@@ -146,7 +146,7 @@ fn get_prints_invalid_blob_mark_from_database_or_checkpoint() {
 }
 
 #[test]
-fn checkpoint_reproduces_node_snapshot_and_rejects_changed_database() {
+fn checkpoint_reproduces_the_node_snapshot_unless_a_node_has_run_on_the_checkpoint() {
     let host = with_checkpoints();
     for (name, expected) in [("v1", "snapshot.bin"), ("v2", "counted-v2.bin")] {
         let checkpoint = Checkpoint::open(host.path(name)).expect("untouched");
@@ -176,7 +176,7 @@ fn checkpoint_reproduces_node_snapshot_and_rejects_changed_database() {
 }
 
 #[test]
-fn status_reports_behind_by_event_index_if_database_has_no_epoch() {
+fn status_detects_a_lagging_node_by_its_event_index_if_its_database_has_no_epoch() {
     let host = Host::new(1);
     host.unpack("healthy", CHECKPOINT);
     host.unpack("behind", "db");
@@ -189,7 +189,7 @@ fn status_reports_behind_by_event_index_if_database_has_no_epoch() {
 }
 
 #[test]
-fn status_reports_lost_database_as_behind_with_or_without_snapshots() {
+fn status_reports_a_node_that_lost_its_database_as_behind_even_if_snapshots_remain() {
     let host = with_node();
     host.run(STATUS).exits(0);
     for (name, _) in contents(&host.path("db")) {

@@ -156,7 +156,7 @@ fn comparison_commands_give_same_answer_for_every_input_form() {
 }
 
 #[test]
-fn digest_uses_sealed_framing_for_checkpoint_by_default_or_request() {
+fn digest_uses_sealed_framing_for_a_checkpoint_by_default_or_when_asked_to() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     let dir = &dir.path().join("base");
@@ -175,7 +175,7 @@ fn digest_uses_sealed_framing_for_checkpoint_by_default_or_request() {
 }
 
 #[test]
-fn digest_files_compares_checkpoint_with_files_of_both_framings() {
+fn digest_files_option_compares_a_checkpoint_with_snapshots_of_both_framings() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     create_node(dir.path(), "row");
@@ -194,7 +194,7 @@ fn digest_files_compares_checkpoint_with_files_of_both_framings() {
 }
 
 #[test]
-fn digest_files_compares_rows_of_database_without_epoch_in_name() {
+fn digest_files_option_compares_by_rows_if_a_database_has_no_epoch_in_its_name() {
     let host = Host::without_peer(1);
     host.copy_snapshot_to("node.bin");
     host.unpack("healthy", "copy");
@@ -217,7 +217,7 @@ fn digest_files_compares_rows_of_database_without_epoch_in_name() {
 }
 
 #[test]
-fn digest_warns_of_different_cursors_only_if_they_are_known() {
+fn digest_warns_that_event_cursors_of_inputs_differ_only_if_the_cursors_are_known() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     let dir = &dir.path().join("base");
@@ -236,7 +236,7 @@ fn digest_warns_of_different_cursors_only_if_they_are_known() {
 }
 
 #[test]
-fn comparison_prints_same_cause_for_pipe_and_file() {
+fn comparison_commands_print_the_same_text_for_a_snapshot_from_a_pipe_or_a_file() {
     let host = Host::without_peer(1);
     host.unpack("behind", "stopped");
     fs::copy(real_fixture("snapshot.bin"), host.path("current.bin")).expect("copied");
@@ -304,7 +304,7 @@ fn checkpoint_gives_blob_id_digest_and_size_that_real_node_logged() {
 }
 
 #[test]
-fn expect_digest_accepts_either_framing_for_checkpoint() {
+fn expect_digest_option_accepts_the_file_digest_of_either_framing_for_a_checkpoint() {
     let dir = real_boundary();
     let dir = dir.path();
     let printed = command(dir, "digest --files checkpoint_epoch_7")
@@ -335,7 +335,7 @@ fn expect_digest_accepts_either_framing_for_checkpoint() {
 }
 
 #[test]
-fn missing_cursor_error_suggests_compare() {
+fn error_for_a_checkpoint_without_an_event_cursor_suggests_the_compare_command() {
     let dir = real_boundary();
     let dir = dir.path();
     fs::remove_file(dir.join("checkpoint_epoch_7/BOUNDARY")).expect("removed");
@@ -353,7 +353,7 @@ fn missing_cursor_error_suggests_compare() {
 }
 
 #[test]
-fn checkpoint_hints_suggest_commands_that_reproduce_node_blob_id() {
+fn errors_for_a_checkpoint_input_suggest_commands_that_compute_its_snapshot_blob_id() {
     let dir = real_boundary();
     let dir = dir.path();
     command(dir, "verify checkpoint_epoch_7").refused(

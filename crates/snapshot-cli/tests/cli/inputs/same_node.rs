@@ -33,7 +33,7 @@ fn nodes() -> TempDir {
 }
 
 #[test]
-fn file_with_several_names_counts_as_one_node() {
+fn comparison_commands_count_several_paths_to_one_snapshot_file_as_one_vote() {
     let dir = nodes();
     let dir = dir.path();
     symlink("bad.bin", dir.join("symlink")).expect("linked");
@@ -57,7 +57,7 @@ fn file_with_several_names_counts_as_one_node() {
 }
 
 #[test]
-fn status_counts_peer_with_two_names_once() {
+fn status_counts_a_peer_once_even_if_it_is_given_under_two_paths() {
     let dir = nodes();
     let dir = dir.path();
     fs::create_dir(dir.join("node")).expect("created");
@@ -77,7 +77,7 @@ fn status_counts_peer_with_two_names_once() {
 }
 
 #[test]
-fn report_asks_for_third_node_only_with_two_inputs() {
+fn report_suggests_comparing_with_a_third_node_only_if_it_has_exactly_two_inputs() {
     let dir = nodes();
     for (inputs, advice) in [
         ("a.bin bad.bin", "third node"),
@@ -96,7 +96,7 @@ fn report_asks_for_third_node_only_with_two_inputs() {
 }
 
 #[test]
-fn compare_counts_snapshot_and_its_fingerprint_once() {
+fn compare_counts_a_snapshot_and_its_fingerprint_as_one_vote() {
     let dir = nodes();
     let dir = dir.path();
     let fingerprint = |of: &str| {
@@ -132,7 +132,7 @@ fn fingerprint_at_common_path(dir: &Path, file: &str) -> Vec<u8> {
 }
 
 #[test]
-fn compare_finds_no_false_majority_if_all_nodes_use_same_path() {
+fn compare_finds_no_false_majority_even_if_all_fingerprints_name_one_snapshot_path() {
     let dir = nodes();
     let dir = dir.path();
     let other = fingerprint_at_common_path(dir, "bad.bin");
@@ -166,7 +166,7 @@ fn compare_finds_no_false_majority_if_all_nodes_use_same_path() {
 }
 
 #[test]
-fn compare_counts_fingerprint_with_other_cursor_as_separate_node() {
+fn compare_counts_a_snapshot_and_a_fingerprint_as_two_nodes_if_their_cursors_differ() {
     let dir = nodes();
     let dir = dir.path();
     for index in [5, 6] {

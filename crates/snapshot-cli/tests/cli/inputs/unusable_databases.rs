@@ -64,7 +64,7 @@ fn non_database_directory_causes_only_one_error_line() {
 }
 
 #[test]
-fn create_rejects_empty_current_file_with_working_advice() {
+fn create_explains_how_to_fix_an_empty_rocksdb_current_file() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     fs::write(db.join("CURRENT"), "").expect("write");
@@ -86,14 +86,14 @@ fn create_rejects_missing_path_or_regular_file_as_database() {
 }
 
 #[test]
-fn checkpoint_parent_directory_is_rejected_with_hint() {
+fn error_for_the_parent_directory_of_a_checkpoint_suggests_the_checkpoint_path() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     refused_by_all(dir.path(), &["did you mean", db.to_str().expect("UTF-8")]);
 }
 
 #[test]
-fn backup_repository_is_rejected_with_hint() {
+fn error_for_a_rocksdb_backup_repository_suggests_restoring_the_backup() {
     let dir = temp_dir();
     for name in ["meta", "private", "shared_checksum"] {
         fs::create_dir(dir.path().join(name)).expect("mkdir");
@@ -258,7 +258,7 @@ fn create_fails_if_needed_sst_file_is_missing() {
 }
 
 #[test]
-fn create_accepts_damaged_wal_only_with_wal_recovery_and_warns() {
+fn create_accepts_a_damaged_wal_only_with_the_wal_recovery_option() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let wal = db.join("000022.log");

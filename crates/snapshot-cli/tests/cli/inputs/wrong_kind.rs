@@ -96,7 +96,7 @@ fn assert_named(needed: &str, valid: &[&str], lines: &[&str]) {
 }
 
 #[test]
-fn file_type_is_named_when_snapshot_is_expected() {
+fn error_names_the_actual_file_type_if_an_input_is_not_a_snapshot() {
     let lines = [
         "dump X",
         "fingerprint X",
@@ -120,7 +120,7 @@ fn file_type_is_named_when_snapshot_is_expected() {
 }
 
 #[test]
-fn file_type_is_named_when_database_is_expected() {
+fn error_names_the_actual_file_type_if_an_input_is_not_a_database() {
     let lines = [
         "create X",
         "check X",
@@ -131,7 +131,7 @@ fn file_type_is_named_when_database_is_expected() {
 }
 
 #[test]
-fn file_type_is_named_when_list_key_or_json_document_is_expected() {
+fn error_names_the_actual_type_of_a_wrong_key_certificate_or_invalid_blob_list_file() {
     assert_named(LIST, &[], &["restore s.bin --db new --invalid-blobs X"]);
     assert_named(
         "a committee",
@@ -180,7 +180,7 @@ fn status_and_publish_name_type_of_wrong_input_file() {
 }
 
 #[test]
-fn status_accepts_bom_and_utf16_and_explains_other_editor_artifacts() {
+fn status_accepts_or_explains_unusual_text_encodings_in_config_and_reference_files() {
     let dir = temp_dir();
     let write =
         |name: &str, bytes: &[u8]| fs::write(dir.path().join(name), bytes).expect("written");
@@ -245,7 +245,7 @@ fn status_accepts_bom_and_utf16_and_explains_other_editor_artifacts() {
 }
 
 #[test]
-fn verify_names_type_of_other_binary_files() {
+fn verify_names_the_type_of_a_binary_file_that_is_not_a_snapshot() {
     let dir = files();
     let script = "head -c 4096 /dev/zero > zeros; cp $(ls db/*.sst | head -n 1) 1.sst; cp \
     db/MANIFEST-* MANIFEST-1
@@ -266,7 +266,7 @@ fn verify_names_type_of_other_binary_files() {
 }
 
 #[test]
-fn verify_and_restore_name_type_of_wrong_stdin() {
+fn verify_and_restore_report_that_stdin_is_empty_or_a_web_page_and_not_a_snapshot() {
     let dir = temp_dir();
     for (input, kind) in [("<html>502</html>", "a web page"), ("", "empty")] {
         for line in ["verify -", "restore - --db new"] {

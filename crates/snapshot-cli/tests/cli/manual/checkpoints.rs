@@ -45,7 +45,7 @@ fn lose_first_row(checkpoint: &Path) {
 }
 
 #[test]
-fn manual_readme_works_on_a_real_checkpoint_with_and_without_boundary() {
+fn manual_readme_commands_work_on_real_checkpoints_even_without_epoch_boundary_file() {
     let commands = readme_commands();
     let [compare, diff, bench, ..] = &commands[..] else {
         panic!("the README has too few commands: {commands:?}");

@@ -21,7 +21,7 @@ fn play(name: &'static str, layouts: Vec<Layout>, scenario: impl Fn(&mut Page, L
 }
 
 #[test]
-fn manual_pages_without_a_scenario_have_no_commands() {
+fn manual_pages_that_no_test_runs_contain_no_commands() {
     let source = include_str!("runbooks.rs");
     for name in PAGES {
         if !source.contains(&format!("play({name:?}")) {

@@ -9,7 +9,7 @@ use crate::support::{
 };
 
 #[test]
-fn watch_script_caches_digest_and_compares_it_on_every_run() {
+fn watch_script_compares_its_cached_digest_with_the_reference_file_on_every_run() {
     let dir = temp_dir();
     let snapshots = dir.path().join("snapshots");
     fs::create_dir_all(snapshots.join("checkpoint_epoch_12.tmp")).expect("made");
@@ -128,7 +128,7 @@ fn watch_script_caches_digest_and_compares_it_on_every_run() {
 }
 
 #[test]
-fn ops_script_names_do_not_collide_with_manual_pages() {
+fn operator_scripts_do_not_share_a_name_with_the_manual_page_of_a_command() {
     let pages = temp_dir();
     run(blob_snapshot().arg("man").arg("--out").arg(pages.path())).exits(0);
     let pages = names(pages.path());

@@ -68,7 +68,7 @@ fn newer_origin() -> Value {
 }
 
 #[test]
-fn fetch_and_bootstrap_reject_newer_format_but_accept_older_epoch() {
+fn fetch_and_bootstrap_suggest_an_earlier_epoch_if_the_latest_has_a_future_format() {
     let host = Host::new();
     host.publish_newer("store", 12);
 
@@ -121,7 +121,7 @@ fn status_reports_peer_snapshot_with_newer_format() {
 }
 
 #[test]
-fn prune_keeps_newer_format_epochs_without_counting_them() {
+fn prune_keeps_snapshots_in_a_future_format_without_counting_them_toward_its_limit() {
     let host = Host::new();
     for epoch in [12, 13] {
         host.write("next.bin", snapshot(epoch));
@@ -144,7 +144,7 @@ fn prune_keeps_newer_format_epochs_without_counting_them() {
 }
 
 #[test]
-fn publish_does_not_withdraw_newer_format_epoch_after_restore() {
+fn publish_leaves_a_snapshot_in_a_future_format_in_the_store_even_after_a_repair() {
     let host = Host::new();
     host.publish_newer("store", 10);
     let files = contents(&host.path("store/10"));
@@ -164,7 +164,7 @@ fn publish_does_not_withdraw_newer_format_epoch_after_restore() {
 }
 
 #[test]
-fn publish_moves_newer_format_epoch_to_new_node_key() {
+fn catalog_still_assigns_a_future_format_snapshot_to_its_node_after_a_host_change() {
     let host = Host::new();
     host.publish_newer("store", 10);
     let former_keys = host.keys_of_newer(10);
@@ -185,7 +185,7 @@ fn publish_moves_newer_format_epoch_to_new_node_key() {
 }
 
 #[test]
-fn status_preserves_newer_format_record_in_state_file() {
+fn status_preserves_a_record_from_a_future_release_in_its_state_file() {
     let host = Host::new();
     let mut state = host.json("state/status.json");
     *field_at(&mut state, "*/12") = field_at(&mut state, "*/11").clone();

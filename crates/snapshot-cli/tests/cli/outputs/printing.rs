@@ -110,7 +110,7 @@ fn printing_result_to_full_device_fails() {
 }
 
 #[test]
-fn broken_pipe_fails_document_output_but_not_line_output() {
+fn broken_stdout_pipe_is_an_error_only_for_fingerprint_parquet_and_html_output() {
     let dir = prepared();
     for args in COMMANDS {
         let (reader, writer) = io::pipe().expect("a pipe");

@@ -69,7 +69,7 @@ fn output_to_unopened_descriptor_fails_and_leaves_database_intact() {
 }
 
 #[test]
-fn output_to_dev_stderr_does_not_replace_log_file() {
+fn output_to_dev_stderr_is_rejected_if_stderr_is_redirected_to_a_file() {
     let dir = prepared();
     for args in WRITERS {
         let log = dir.path().join("log");
@@ -120,7 +120,7 @@ fn output_inside_any_database_is_rejected() {
 }
 
 #[test]
-fn output_follows_dangling_symlink() {
+fn output_to_a_dangling_symlink_creates_the_target_of_the_symlink() {
     let dir = prepared();
     fs::create_dir(dir.path().join("there")).expect("mkdir");
     symlink("there/s.bin", dir.path().join("link")).expect("link");
@@ -132,7 +132,7 @@ fn output_follows_dangling_symlink() {
 }
 
 #[test]
-fn output_cannot_be_a_directory_and_chunks_cannot_go_to_a_device() {
+fn output_path_is_rejected_if_it_is_a_directory_or_would_send_chunks_to_a_device() {
     let dir = prepared();
     fs::create_dir(dir.path().join("d")).expect("mkdir");
     for args in WRITERS {
@@ -146,7 +146,7 @@ fn output_cannot_be_a_directory_and_chunks_cannot_go_to_a_device() {
 }
 
 #[test]
-fn output_with_extension_of_other_file_type_is_rejected() {
+fn output_path_is_rejected_if_its_extension_does_not_match_the_output_format() {
     let dir = prepared();
     for args in [WRITERS[0], WRITERS[1], WRITERS[2], WRITERS[3], WRITERS[4]] {
         for name in [
@@ -171,7 +171,7 @@ fn output_with_extension_of_other_file_type_is_rejected() {
 }
 
 #[test]
-fn split_force_replaces_chunk_set_with_different_count() {
+fn split_with_force_option_removes_all_old_chunks_even_if_the_chunk_count_changes() {
     let dir = prepared();
     let split = |size: &str| {
         let args = ["split", "a.bin", "--max-chunk-size", size, "--force"];
@@ -245,7 +245,7 @@ fn dump_and_get_warn_that_only_one_chunk_was_read() {
 }
 
 #[test]
-fn counted_framing_caveats_are_printed_only_for_counted_files() {
+fn messages_mention_the_limits_of_counted_framing_only_for_counted_snapshots() {
     let dir = prepared();
     fs::copy(fixture("counted.bin"), dir.path().join("counted.bin")).expect("copy");
     let args = ["convert", "counted.bin", "--framing", "counted"];

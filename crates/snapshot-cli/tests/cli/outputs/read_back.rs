@@ -8,7 +8,7 @@ use crate::support::{
 };
 
 #[test]
-fn read_back_discards_corrupt_output() {
+fn convert_and_split_discard_an_output_that_is_corrupt_when_read_back() {
     if !can_trace_or_skip() {
         return;
     }

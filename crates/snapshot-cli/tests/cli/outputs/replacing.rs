@@ -20,7 +20,7 @@ pub(crate) fn tool(dir: &Path, args: &[&str]) -> Command {
 }
 
 #[test]
-fn dump_force_preserves_file_mode_and_unrelated_tmp_file() {
+fn dump_overwrites_its_output_without_changing_its_mode_or_an_unrelated_tmp_file() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::write(dir.join("s.bin"), fixture_bytes("sealed.bin")).expect("write");
@@ -75,7 +75,7 @@ fn joined(dir: &Path) -> Option<Vec<u8>> {
 
 #[cfg(feature = "database")]
 #[test]
-fn split_killed_while_replacing_neither_mixes_nor_loses_chunks() {
+fn split_killed_while_overwriting_chunks_leaves_the_old_or_new_set_recoverable() {
     let dir = temp_dir();
     let dir = dir.path();
     let count = two_sets(dir);
@@ -118,7 +118,7 @@ fn split_killed_while_replacing_neither_mixes_nor_loses_chunks() {
 
 #[cfg(feature = "database")]
 #[test]
-fn split_keeps_existing_chunks_if_staging_path_is_taken() {
+fn split_keeps_existing_chunks_if_a_user_file_blocks_its_temporary_directory() {
     let dir = temp_dir();
     let dir = dir.path();
     two_sets(dir);

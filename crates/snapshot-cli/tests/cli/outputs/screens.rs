@@ -45,7 +45,7 @@ fn lose_first_row(from: &Path, to: &Path) {
 }
 
 #[test]
-fn terminal_output_for_checkpoints_matches_transcript() {
+fn terminal_output_of_commands_on_a_checkpoint_matches_the_saved_transcript() {
     assert_screens("checkpoints", |session| {
         let dir = session.dir();
         test_support::unpack(
@@ -84,7 +84,7 @@ fn set_up_node(session: &Session) {
 }
 
 #[test]
-fn terminal_output_for_both_recoveries_matches_transcript() {
+fn terminal_output_of_repair_and_lost_disk_recovery_matches_the_saved_transcript() {
     assert_screens("recoveries", |session| {
         set_up_node(session);
         let dir = session.dir();
@@ -118,7 +118,7 @@ fn terminal_output_for_both_recoveries_matches_transcript() {
 }
 
 #[test]
-fn terminal_output_for_corrupt_wal_matches_transcript() {
+fn terminal_output_of_repairing_a_corrupt_wal_matches_the_saved_transcript() {
     assert_screens("wal", |session| {
         set_up_node(session);
         let corrupt = [b'X'; 40_000];
@@ -135,7 +135,7 @@ fn terminal_output_for_corrupt_wal_matches_transcript() {
 }
 
 #[test]
-fn terminal_output_for_absent_peers_matches_transcript() {
+fn terminal_output_for_unreachable_peers_matches_the_saved_transcript() {
     assert_screens("peers", |session| {
         set_up_node(session);
         session.show(STATUS);
@@ -159,7 +159,7 @@ fn terminal_output_for_absent_peers_matches_transcript() {
 }
 
 #[test]
-fn terminal_output_for_likely_mistakes_matches_transcript() {
+fn terminal_output_for_common_operator_mistakes_matches_the_saved_transcript() {
     assert_screens("mistakes", |session| {
         unpack_database("behind", &session.dir().join("stopped"));
         unpack_database("healthy", &session.dir().join("healthy"));

@@ -71,7 +71,7 @@ fn output_that_is_also_an_input_is_rejected_and_left_unchanged() {
 }
 
 #[test]
-fn output_extension_is_case_insensitive() {
+fn output_file_extension_selects_format_and_compression_regardless_of_case() {
     let dir = prepared();
     let read = |name: &str| fs::read(dir.path().join(name)).expect("read");
     let unpacked = |name: &str| zstd::stream::decode_all(&read(name)[..]).expect("compressed");
@@ -119,7 +119,7 @@ fn dump_gives_every_row_the_same_columns() {
 }
 
 #[test]
-fn convert_of_counted_file_checks_expected_digest_or_warns() {
+fn convert_from_counted_to_sealed_framing_warns_unless_it_checks_an_expected_digest() {
     let dir = prepared();
     let seal = |args: &[&str]| {
         run_in(
@@ -166,7 +166,7 @@ fn convert_of_counted_file_checks_expected_digest_or_warns() {
 }
 
 #[test]
-fn counted_file_is_reported_as_having_no_checksum() {
+fn commands_report_that_a_snapshot_in_counted_framing_has_no_checksum() {
     let dir = prepared();
     let commands: [&[&str]; 6] = [
         &["verify", "counted.bin"],
@@ -324,7 +324,7 @@ fn pipe_input_is_accepted_unless_it_must_be_read_twice() {
 
 #[cfg(all(feature = "database", feature = "parquet"))]
 #[test]
-fn output_with_unsupported_or_conflicting_extension_is_rejected() {
+fn output_file_extension_is_rejected_if_unsupported_or_contrary_to_format_option() {
     let dir = prepared();
     checkpoint(dir.path());
     let before = names(dir.path());

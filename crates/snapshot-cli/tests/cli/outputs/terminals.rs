@@ -39,7 +39,7 @@ fn dumb_terminal_gets_no_control_sequence() {
 }
 
 #[test]
-fn terminal_without_size_gets_the_layout_of_a_pipe() {
+fn output_on_a_terminal_of_unknown_width_equals_piped_output() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::create_dir(dir.join("store")).expect("created");

@@ -110,7 +110,7 @@ fn interrupted(command: &mut Command, signals: &[&str]) -> (Option<i32>, String)
 }
 
 #[test]
-fn signal_removes_partial_output_and_second_signal_exits_at_once() {
+fn sigint_or_sigterm_makes_commands_remove_their_unfinished_output() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 200_000);
@@ -202,7 +202,7 @@ fn signal_removes_partial_output_and_second_signal_exits_at_once() {
 }
 
 #[test]
-fn restore_reports_interruption_after_database_was_changed() {
+fn interrupted_restore_reports_that_it_has_already_changed_the_database() {
     if !can_trace_or_skip() {
         return;
     }
@@ -241,7 +241,7 @@ fn restore_reports_interruption_after_database_was_changed() {
 }
 
 #[test]
-fn create_keeps_ignoring_inherited_sigint() {
+fn create_ignores_sigint_if_its_parent_process_ignored_it() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 200_000);
@@ -384,7 +384,7 @@ fn signal_ends_command_running_as_pid_1_with_signal_exit_code() {
 }
 
 #[test]
-fn signal_ends_command_in_step_that_cannot_be_cancelled() {
+fn sigterm_ends_create_even_while_it_is_blocked_opening_a_named_pipe() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let pipe = dir.path().join("pipe");

@@ -30,7 +30,7 @@ fn open_file_limit_is_named_in_error() {
 }
 
 #[test]
-fn file_size_limit_fails_restore_preflight_and_create_to_stdout() {
+fn restore_and_create_report_that_the_process_file_size_limit_is_too_low() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let (db, snapshot) = (db.display().to_string(), fixture("sealed.bin"));

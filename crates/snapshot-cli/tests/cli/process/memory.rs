@@ -33,7 +33,7 @@ fn peak_kib(dir: &Path, line: &str, code: i32) -> u64 {
 }
 
 #[test]
-fn memory_of_fingerprint_and_diff_is_constant() {
+fn memory_use_of_fingerprint_and_diff_does_not_grow_with_the_row_count() {
     let dir = temp_dir();
     for (name, rows) in [("one", 1), ("few", FEW_ROWS), ("many", MANY_ROWS)] {
         let snapshot = test_support::rows::snapshot(Epoch(9), rows);

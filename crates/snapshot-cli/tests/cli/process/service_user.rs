@@ -55,7 +55,7 @@ fn follow_chown(dir: &Path, outcome: &Outcome) {
 }
 
 #[test]
-fn restore_dry_run_reports_leftover_of_killed_root_run() {
+fn restore_dry_run_reports_an_unwritable_directory_left_by_a_killed_restore_as_root() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     as_service(dir, "restore s.bin --db db").exits(0);
@@ -78,7 +78,7 @@ fn restore_dry_run_reports_leftover_of_killed_root_run() {
 }
 
 #[test]
-fn restore_removes_what_a_killed_root_run_left() {
+fn unprivileged_restore_removes_temporary_files_left_by_a_killed_restore_as_root() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     as_service(dir, "restore s.bin --db db").exits(0);
@@ -100,7 +100,7 @@ fn restore_removes_what_a_killed_root_run_left() {
 }
 
 #[test]
-fn restore_to_volume_with_group_access_asks_for_no_chown() {
+fn restore_to_a_group_writable_volume_does_not_suggest_chown() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     let restore = "./bin restore s.bin --without-cursor --db volume/db";
@@ -173,7 +173,7 @@ fn outputs_written_by_root_get_owner_of_their_directory() {
 }
 
 #[test]
-fn status_state_of_root_does_not_block_service_user() {
+fn status_works_for_the_service_user_even_after_root_created_its_state_file() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     fs::write(dir.join("ids"), format!("11 {}", content_digest())).expect("written");
@@ -189,7 +189,7 @@ fn status_state_of_root_does_not_block_service_user() {
 }
 
 #[test]
-fn status_keeps_state_for_user_without_home() {
+fn status_keeps_its_state_file_in_var_tmp_if_the_user_has_no_home_directory() {
     let Some(dir) = home() else { return };
     let script = format!(
         "mkdir node tmp; chmod 1777 tmp; cp s.bin node/snapshot_epoch_11.bin; cp \"$0\" bin
@@ -209,7 +209,7 @@ fn status_keeps_state_for_user_without_home() {
 }
 
 #[test]
-fn chown_hint_works_for_leftovers_of_root() {
+fn permission_error_for_files_owned_by_root_suggests_a_chown_command_that_works() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     as_root(
@@ -255,7 +255,7 @@ fn chown_hint_works_for_symlinked_database() {
 }
 
 #[test]
-fn read_only_hint_distinguishes_sandbox_from_disk() {
+fn read_only_file_system_error_distinguishes_a_sandbox_mount_from_a_read_only_disk() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     fs::create_dir(dir.join("ro")).expect("created");

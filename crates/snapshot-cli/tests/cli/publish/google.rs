@@ -128,7 +128,7 @@ fn google_store_works_with_publish_and_fetch() {
 }
 
 #[test]
-fn google_errors_name_the_permission_and_the_key_file() {
+fn google_cloud_storage_errors_name_the_missing_permission_or_the_key_file() {
     let server = Scripted::start(|_| {
         answer(
             403,

@@ -105,7 +105,7 @@ impl Node {
 }
 
 #[test]
-fn publish_config_sends_the_snapshot_and_the_complete_list_of_a_running_node() {
+fn publish_from_a_running_node_sends_its_snapshot_and_complete_invalid_blob_list() {
     let node = Node::new();
     assert!(
         node.run(PUBLISH)
@@ -137,7 +137,7 @@ fn publish_config_sends_the_snapshot_and_the_complete_list_of_a_running_node() {
 }
 
 #[test]
-fn publish_config_reads_no_snapshot_unless_the_store_lacks_something() {
+fn publish_from_a_node_does_not_read_the_snapshot_if_the_store_is_up_to_date() {
     for (name, lost) in [
         ("counted.bin", &["bin", "meta", "invalid-blobs"][..]),
         ("counted-v2.bin", &["bin", "meta"]),
@@ -168,7 +168,7 @@ fn publish_config_reads_no_snapshot_unless_the_store_lacks_something() {
 }
 
 #[test]
-fn publish_config_retries_a_failed_list_in_the_next_run() {
+fn publish_from_a_node_retries_listing_invalid_blobs_in_the_run_after_a_failure() {
     let node = Node::new();
     node.writes(&right(11));
     let current = fs::read(node.path("db/CURRENT")).expect("a database");
@@ -187,7 +187,7 @@ fn publish_config_retries_a_failed_list_in_the_next_run() {
 }
 
 #[test]
-fn publish_config_sends_no_list_of_a_node_that_missed_old_events() {
+fn publish_sends_no_list_of_invalid_blobs_from_a_node_that_missed_old_events() {
     let node = Node::new();
     fs::remove_dir_all(node.path("db")).expect("removed");
     node.restores(&right(11), "");
@@ -211,7 +211,7 @@ fn publish_config_sends_no_list_of_a_node_that_missed_old_events() {
 }
 
 #[test]
-fn publish_config_sends_no_list_of_a_node_that_was_restored_without_one() {
+fn publish_sends_no_list_of_invalid_blobs_from_a_node_that_was_restored_without_one() {
     let node = Node::new();
     let list = node.run("invalid-blobs db --all --epoch 11 -o list --json");
     let digest = list.exits(0).json()["digest"].to_string();
@@ -236,19 +236,19 @@ fn publish_config_sends_no_list_of_a_node_that_was_restored_without_one() {
 }
 
 #[test]
-fn publish_config_rejects_a_store_inside_the_database() {
+fn publish_from_a_node_rejects_a_store_inside_the_database_directory() {
     let outcome = Node::new().run("publish --config node.yaml --to db");
     outcome.refused(2, &["inside the database", "--to"]);
 }
 
 #[test]
-fn publish_config_suggests_creating_a_missing_store() {
+fn publish_from_a_node_suggests_creating_a_missing_store_directory() {
     let outcome = Node::new().run("publish --config node.yaml --to new");
     outcome.refused(3, &["create the directory"]);
 }
 
 #[test]
-fn publish_config_sends_the_new_snapshot_after_a_concurrent_boundary() {
+fn publish_sends_the_next_epoch_snapshot_if_the_node_writes_it_during_the_run() {
     let node = Node::new();
     node.writes(&right(11));
     // The command has chosen its snapshot when it opens the catalog, and waits there until this
@@ -271,7 +271,7 @@ fn publish_config_sends_the_new_snapshot_after_a_concurrent_boundary() {
 }
 
 #[test]
-fn publish_config_replaces_another_snapshot_of_the_epoch_only_with_force() {
+fn publish_from_a_node_replaces_a_conflicting_stored_snapshot_only_with_force_option() {
     let node = Node::new();
     node.publishes(&right(11));
     node.writes(&wrong(11));
@@ -284,7 +284,7 @@ fn publish_config_replaces_another_snapshot_of_the_epoch_only_with_force() {
 }
 
 #[test]
-fn publish_config_withdraws_snapshots_from_before_a_repair() {
+fn publish_from_a_repaired_node_removes_its_pre_repair_snapshots_from_the_store() {
     let node = Node::new();
     node.publishes(&wrong(10));
     node.publishes(&wrong(11));
@@ -311,7 +311,7 @@ fn publish_config_withdraws_snapshots_from_before_a_repair() {
 }
 
 #[test]
-fn publish_config_sends_no_snapshot_from_before_a_restore() {
+fn publish_sends_no_snapshot_that_the_node_wrote_before_a_restore() {
     let node = Node::new();
     let own = node.writes(&wrong(11));
     node.restores(&right(12), " --replace-tables");
@@ -325,7 +325,7 @@ fn publish_config_sends_no_snapshot_from_before_a_restore() {
 }
 
 #[test]
-fn publish_config_works_if_the_restore_time_is_in_the_future() {
+fn publish_from_a_node_works_even_if_its_recorded_restore_time_is_in_the_future() {
     let node = Node::new();
     node.restores(&right(11), " --replace-tables");
     let path = node.path("db/TABLES_ORIGIN");
@@ -336,7 +336,7 @@ fn publish_config_works_if_the_restore_time_is_in_the_future() {
 }
 
 #[test]
-fn publish_config_withdraws_unowned_entries_but_not_another_nodes() {
+fn publish_after_repair_removes_hand_published_snapshots_but_not_those_of_other_nodes() {
     let (node, other) = (Node::new(), Node::new());
     other.writes(&right(9));
     let store = node.path("store");
@@ -358,7 +358,7 @@ fn publish_config_withdraws_unowned_entries_but_not_another_nodes() {
 }
 
 #[test]
-fn publish_config_withdraws_again_after_an_interruption() {
+fn publish_finishes_an_interrupted_removal_of_pre_repair_snapshots_from_the_store() {
     let node = Node::new();
     node.publishes(&wrong(10));
     node.restores(&right(11), " --replace-tables");
@@ -382,7 +382,7 @@ fn publish_config_withdraws_again_after_an_interruption() {
 }
 
 #[test]
-fn publish_config_replaces_a_corrupt_copy() {
+fn publish_from_a_node_replaces_a_corrupt_snapshot_in_the_store() {
     let node = Node::new();
     node.publishes(&right(11));
     fs::write(node.path("store/11/snapshot_epoch_11.bin"), wrong(11)).expect("written");
@@ -397,7 +397,7 @@ fn publish_config_replaces_a_corrupt_copy() {
 }
 
 #[test]
-fn prune_keeps_the_last_list_until_a_snapshot_has_the_marks() {
+fn prune_keeps_the_last_list_of_invalid_blobs_until_a_snapshot_includes_the_marks() {
     let node = Node::new();
     node.publishes(&right(9));
     node.publishes(&right(10));
@@ -412,7 +412,7 @@ fn prune_keeps_the_last_list_until_a_snapshot_has_the_marks() {
 }
 
 #[test]
-fn publish_config_keeps_only_the_restored_snapshot_after_a_lost_disk() {
+fn publish_after_lost_disk_recovery_keeps_only_the_restored_snapshot_in_the_store() {
     let node = Node::new();
     // A wrong row can expire, so a right snapshot says nothing about the earlier ones.
     for snapshot in [wrong(10), right(11), wrong(12)] {
@@ -434,7 +434,7 @@ fn publish_config_keeps_only_the_restored_snapshot_after_a_lost_disk() {
 }
 
 #[test]
-fn publish_config_uses_the_shards_of_the_network() {
+fn publish_from_a_node_reads_the_shard_count_from_the_chain() {
     let node = Node::new();
     let chain = StandIn::start(
         node.0.path(),
@@ -469,7 +469,7 @@ fn publish_config_uses_the_shards_of_the_network() {
 }
 
 #[test]
-fn publish_config_rejects_invalid_options_and_snapshots() {
+fn publish_with_config_option_rejects_conflicting_arguments_and_invalid_snapshots() {
     let node = Node::new();
     for more in [
         "a.bin",
@@ -504,7 +504,7 @@ fn publish_config_rejects_invalid_options_and_snapshots() {
 }
 
 #[test]
-fn publish_config_works_with_a_bucket() {
+fn publish_from_a_node_sends_its_snapshot_to_an_s3_bucket() {
     let node = Node::new();
     let mut rclone = Command::new("rclone");
     rclone.args([
@@ -554,7 +554,7 @@ fn publish_config_works_with_a_bucket() {
 }
 
 #[test]
-fn publish_config_recognizes_its_store_after_the_public_host_has_changed() {
+fn publish_replaces_a_pre_repair_snapshot_even_after_the_node_changed_its_host_name() {
     let node = Node::new();
     node.configure("public_host: old.example.com\n");
     node.publishes(&wrong(11));
@@ -594,7 +594,7 @@ impl Backup {
 }
 
 #[test]
-fn publish_config_and_status_recognize_repaired_tables_from_a_backup() {
+fn publish_and_status_still_detect_a_repair_after_a_database_backup_and_restore() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.writes(&wrong(10));
@@ -616,7 +616,7 @@ fn publish_config_and_status_recognize_repaired_tables_from_a_backup() {
 }
 
 #[test]
-fn publish_config_skips_the_restored_snapshot_after_a_rollback_to_a_backup() {
+fn publish_does_not_send_a_restored_snapshot_after_a_rollback_to_a_pre_restore_backup() {
     let node = Node::new();
     let rebuild = |snapshot: &[u8]| {
         fs::remove_dir_all(node.path("db")).expect("removed");
@@ -632,7 +632,7 @@ fn publish_config_skips_the_restored_snapshot_after_a_rollback_to_a_backup() {
 }
 
 #[test]
-fn publish_config_rejects_a_saved_snapshot_with_another_cursor() {
+fn publish_rejects_the_snapshot_copy_kept_by_restore_if_its_event_cursor_was_altered() {
     let node = Node::new();
     node.restores(&right(11), " --replace-tables");
     let mut other = right(11);
@@ -643,7 +643,7 @@ fn publish_config_rejects_a_saved_snapshot_with_another_cursor() {
 }
 
 #[test]
-fn publish_config_changes_no_store_while_the_database_is_missing() {
+fn publish_changes_no_store_while_the_database_of_the_node_is_missing() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.writes(&wrong(10));
@@ -659,7 +659,7 @@ fn publish_config_changes_no_store_while_the_database_is_missing() {
 }
 
 #[test]
-fn publish_config_changes_no_store_after_the_node_created_an_empty_database() {
+fn publish_changes_no_store_after_the_node_created_an_empty_database() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.restores(&right(11), " --replace-tables");
@@ -686,7 +686,7 @@ fn publish_config_changes_no_store_after_the_node_created_an_empty_database() {
 }
 
 #[test]
-fn publish_config_changes_no_store_while_the_disk_of_the_snapshots_is_missing() {
+fn publish_leaves_the_store_unchanged_if_the_nodes_snapshot_disk_is_not_mounted() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.restores(&right(11), " --replace-tables");
@@ -702,7 +702,7 @@ fn publish_config_changes_no_store_while_the_disk_of_the_snapshots_is_missing() 
 }
 
 #[test]
-fn publish_config_names_the_unreadable_files_of_a_restore() {
+fn publish_error_names_the_corrupt_snapshot_or_record_that_a_restore_saved() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.restores(&right(11), " --replace-tables");
@@ -720,7 +720,7 @@ fn publish_config_names_the_unreadable_files_of_a_restore() {
 }
 
 #[test]
-fn publish_config_replaces_an_oversized_list() {
+fn publish_replaces_an_oversized_list_of_invalid_blobs_in_the_store() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.writes(&right(11));

@@ -306,7 +306,7 @@ fn prune_works_on_a_bucket_without_bulk_delete_or_standard_if_match() {
 }
 
 #[test]
-fn bucket_region_header_is_followed() {
+fn s3_request_is_retried_in_the_region_that_the_error_response_names() {
     let dir = published();
     for (status, line) in [
         (301, format!("{FETCH} s3://bucket")),
@@ -351,7 +351,7 @@ fn bucket_requests_use_the_instance_role_only_if_it_is_available() {
 }
 
 #[test]
-fn aws_virtual_hosted_requests_name_the_bucket() {
+fn s3_virtual_hosted_style_puts_the_bucket_into_the_host_name() {
     let dir = published();
     let profile = "[default]\ns3 =\n  addressing_style = virtual\n";
     fs::write(dir.path().join("config"), profile).expect("written");
@@ -384,7 +384,7 @@ fn aws_virtual_hosted_requests_name_the_bucket() {
 }
 
 #[test]
-fn aws_variables_of_other_tools_are_not_validated() {
+fn fetch_from_s3_tolerates_aws_environment_variables_meant_for_other_tools() {
     let dir = published();
     let server = bucket(&dir, |_| None);
     let variables = "AWS_S3_US_EAST_1_REGIONAL_ENDPOINT=regional AWS_USE_FIPS_ENDPOINT=False \
@@ -401,7 +401,7 @@ fn aws_variables_of_other_tools_are_not_validated() {
 }
 
 #[test]
-fn aws_settings_are_used_or_reported() {
+fn fetch_from_s3_applies_aws_settings_or_names_those_that_it_cannot_apply() {
     let dir = published();
     let server = bucket(&dir, |_| None);
     let url = server.url();
@@ -479,7 +479,7 @@ fn fetch_gives_up_on_a_mirror_or_bucket_after_two_timeouts() {
 }
 
 #[test]
-fn publish_reports_the_failure_that_used_up_a_single_use_token() {
+fn publish_reports_the_first_upload_error_if_the_retry_finds_its_auth_token_used_up() {
     let dir = published();
     let publisher = Scripted::start(|request| match request.number {
         0 => answer(504, "storage nodes are slow"),

@@ -141,7 +141,7 @@ fn assert_page_names_every_member(printed: &BTreeMap<String, Members>) {
 }
 
 #[test]
-fn json_fields_and_exit_codes_match_the_listing() {
+fn json_fields_and_exit_codes_match_the_listing_of_the_released_interface() {
     let (printed, codes) = &run_all();
     let mut listing = String::new();
     for (section, members) in printed {

@@ -50,7 +50,7 @@ fn directories<'a>(all: &'a [(String, TempDir)], begin: &str) -> Vec<(&'a str, P
 }
 
 #[test]
-fn stored_snapshots_are_valid_and_their_chunks_can_be_joined() {
+fn snapshots_and_chunks_written_by_earlier_releases_are_still_readable() {
     for (commit, dir) in stored() {
         for file in ["sealed.bin", "counted.bin"] {
             let path = dir.path().join(file);
@@ -69,7 +69,7 @@ fn stored_snapshots_are_valid_and_their_chunks_can_be_joined() {
 }
 
 #[test]
-fn stored_checkpoints_are_read_with_their_event_cursor() {
+fn checkpoints_taken_by_earlier_releases_are_read_with_their_event_cursor() {
     // No directory of the hook was recorded for release 0.4.0.
     let mut releases = stored();
     releases.retain(|(commit, _)| commit != "2cb26754");
@@ -90,7 +90,7 @@ fn stored_checkpoints_are_read_with_their_event_cursor() {
 }
 
 #[test]
-fn stored_restored_databases_pass_check() {
+fn check_accepts_databases_restored_by_earlier_releases() {
     for (commit, dir) in directories(&stored(), "restored") {
         let db = dir.join("db");
         run(blob_snapshot()
@@ -103,7 +103,7 @@ fn stored_restored_databases_pass_check() {
 }
 
 #[test]
-fn stored_interrupted_restore_is_reported_as_incomplete() {
+fn commands_reject_a_database_that_an_earlier_release_left_half_restored() {
     let mut marked = 0;
     for (commit, dir) in directories(&stored(), "interrupted") {
         let db = dir.join("db");
@@ -135,7 +135,7 @@ fn stored_interrupted_restore_is_reported_as_incomplete() {
 }
 
 #[test]
-fn stored_interrupted_restore_is_finished_by_a_rerun() {
+fn restore_completes_a_database_that_an_earlier_release_left_half_restored() {
     for (commit, dir) in directories(&stored(), "interrupted") {
         let db = dir.join("db");
         let mut restore = blob_snapshot();
@@ -153,7 +153,7 @@ fn stored_interrupted_restore_is_finished_by_a_rerun() {
 }
 
 #[test]
-fn stored_interrupted_fetch_is_resumed() {
+fn fetch_resumes_a_partial_download_left_by_an_earlier_release() {
     let mut resumed = 0;
     for (commit, dir) in stored() {
         if !dir.path().join("fetched.bin.part").exists() {
@@ -193,7 +193,7 @@ fn stored_by(release: &str) -> TempDir {
 
 /// Since release 0.11.0, a repair records in the manifest that the operator has accepted a gap.
 #[test]
-fn stored_repair_of_a_wal_gap_passes_check_until_the_wal_changes() {
+fn check_accepts_a_wal_gap_repaired_by_an_earlier_release_until_the_wal_changes() {
     let dir = stored_by("6e3fddda");
     command(dir.path(), "check repaired-gap/db --files").exits(0);
 
@@ -205,7 +205,7 @@ fn stored_repair_of_a_wal_gap_passes_check_until_the_wal_changes() {
 }
 
 #[test]
-fn stored_fingerprint_is_read_and_reproduced() {
+fn fingerprint_is_byte_identical_to_the_one_written_by_an_earlier_release() {
     let dir = stored_documents();
     command(dir.path(), "compare fingerprint.json counted.bin").exits(0);
     let again = command(dir.path(), "-q fingerprint counted.bin").exits(0);
@@ -216,7 +216,7 @@ fn stored_fingerprint_is_read_and_reproduced() {
 }
 
 #[test]
-fn stored_list_is_read_and_restored() {
+fn restore_accepts_a_list_of_invalid_blobs_written_by_an_earlier_release() {
     let dir = stored_documents();
     let json = command(dir.path(), "--json digest invalid_blobs.bin")
         .exits(0)
@@ -246,7 +246,7 @@ fn stored_list_is_read_and_restored() {
 }
 
 #[test]
-fn stored_store_serves_its_snapshot_and_list() {
+fn fetch_gets_snapshot_and_invalid_blob_list_published_by_an_earlier_release() {
     let dir = stored_documents();
     let fetch = "fetch --from store -o new.bin --expect-blob-id \
         CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
@@ -258,7 +258,7 @@ fn stored_store_serves_its_snapshot_and_list() {
 }
 
 #[test]
-fn stored_bootstrap_is_finished_from_a_stored_store() {
+fn bootstrap_finishes_an_interrupted_bootstrap_of_an_earlier_release() {
     let dir = stored_by("18a0aa6a");
     // A complete download has the name that an operator's own copy may have, so it stays.
     for (name, left) in [
@@ -277,7 +277,7 @@ fn stored_bootstrap_is_finished_from_a_stored_store() {
 }
 
 #[test]
-fn stored_status_state_remembers_a_snapshot_that_differs() {
+fn status_remembers_a_snapshot_mismatch_recorded_by_an_earlier_release() {
     let dir = stored_by("18a0aa6a");
     let path = &dir.path().canonicalize().expect("a directory");
     // The state is kept by the directory of the node's snapshots. The node has moved on to
@@ -346,7 +346,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn stored_store_provides_snapshot_and_list_to_bootstrap() {
+    fn bootstrap_builds_a_database_from_a_store_written_by_an_earlier_release() {
         let dir = stored_by(RELEASE);
         command(dir.path(), "bootstrap --peer store --db new").exits(0);
         let v2 = fixture("counted-v2.bin");
@@ -355,7 +355,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn stored_store_is_not_a_peer_of_the_node_that_wrote_it() {
+    fn status_rejects_the_nodes_own_store_as_a_peer_even_if_an_earlier_release_wrote_it() {
         let Some(dir) = host() else { return };
         let status = "status --config host/node.yaml --peer store --json --state";
 
@@ -368,7 +368,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn stored_store_withdraws_its_snapshot_after_a_repair() {
+    fn publish_after_a_repair_withdraws_the_wrong_snapshot_of_an_earlier_release() {
         let Some(dir) = host() else { return };
         let catalog = || fs::read_to_string(dir.path().join("store/catalog.json")).expect("read");
         assert!(catalog().contains(BLOB_ID));
@@ -386,7 +386,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn stored_status_state_remembers_a_peer_that_now_fails() {
+    fn status_uses_a_peers_answer_saved_by_an_earlier_release_if_the_peer_is_down() {
         let Some(dir) = host() else { return };
         // The node has moved on, so only the state knows about epoch 11.
         let snapshots = dir.path().join("db/blob_info_snapshots");
@@ -403,7 +403,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn stored_restore_record_makes_the_node_pending() {
+    fn status_verdict_is_pending_for_a_database_restored_by_an_earlier_release() {
         let dir = stored_by(RELEASE);
         let db = dir.path().join("restored/db");
         let record = snapshot_file::RestoreRecord::read(&db).expect("valid");
@@ -442,7 +442,7 @@ mod since_release_0_4 {
     }
 
     #[test]
-    fn stored_store_provides_snapshot_and_list_to_bootstrap() {
+    fn bootstrap_builds_a_database_from_a_store_written_by_an_earlier_release() {
         for dir in RELEASES.map(stored_by) {
             command(dir.path(), "bootstrap --peer store --db new").exits(0);
             let compare = format!("digest new {}", fixture("counted-v2.bin").display());
@@ -451,7 +451,7 @@ mod since_release_0_4 {
     }
 
     #[test]
-    fn stored_database_publishes_what_the_release_published() {
+    fn publish_reproduces_an_earlier_releases_catalog_from_that_releases_database() {
         for dir in RELEASES.map(stored_by) {
             let path = dir.path();
             let config = format!(
@@ -476,7 +476,7 @@ mod since_release_0_4 {
     }
 
     #[test]
-    fn stored_status_state_remembers_the_lists_of_peers_that_now_fail() {
+    fn status_uses_invalid_blob_lists_saved_by_an_earlier_release_if_peers_are_down() {
         for dir in RELEASES.map(stored_by) {
             let snapshots = dir.path().canonicalize().expect("a directory").join("node");
             let own = snapshots.join("snapshot_epoch_11.bin");

@@ -205,7 +205,7 @@ impl Site {
 }
 
 #[test]
-fn restore_and_bootstrap_run_every_check_before_the_switch() {
+fn restore_and_bootstrap_run_every_safety_check_before_installing_the_new_tables() {
     let probe = Command::new("unshare")
         .args([
             "--mount",
@@ -306,14 +306,14 @@ fn recovery_accepts_a_node_whose_blobs_have_all_expired() {
 }
 
 #[test]
-fn bootstrap_rejects_a_relative_storage_path_without_db() {
+fn bootstrap_requires_the_db_option_if_the_configured_storage_path_is_relative() {
     let site = Site::new(&NEW);
     site.run("", COMMANDS[1]).refused(3, &["relative"]);
     assert!(!site.path().join("db").exists());
 }
 
 #[test]
-fn bootstrap_rejects_an_expired_snapshot_despite_an_expected_blob_id() {
+fn bootstrap_rejects_a_snapshot_that_expired_on_chain_even_if_given_its_blob_id() {
     let site = Site::new(&Situation {
         epochs: [6, 8, 8],
         ..NEW
@@ -328,7 +328,7 @@ fn bootstrap_rejects_an_expired_snapshot_despite_an_expected_blob_id() {
 }
 
 #[test]
-fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
+fn bootstrap_with_the_if_absent_option_explains_how_to_recover_a_broken_database() {
     let line = format!("{} --db db --if-absent", COMMANDS[1]);
     Site::new(&REPAIR).run("", &line).exits(0);
     for (prepare, advice) in [
@@ -369,7 +369,7 @@ fn bootstrap_if_absent_names_the_command_that_recovers_a_broken_database() {
 }
 
 #[test]
-fn recovery_advice_about_the_missing_list_can_be_followed() {
+fn restore_and_bootstrap_suggest_a_working_command_to_add_missing_invalid_blob_marks() {
     for name in COMMANDS {
         let site = Site::new(&Situation {
             snapshot: V1,
@@ -399,7 +399,7 @@ fn recovery_advice_about_the_missing_list_can_be_followed() {
 }
 
 #[test]
-fn restore_verifies_chunks_of_version_2() {
+fn restore_accepts_chunks_of_format_version_2_that_match_the_expected_blob_id() {
     let site = Site::new(&NEW);
     let path = site.path();
     command(path, "convert s.bin -o sealed.bin").exits(0);
@@ -418,7 +418,7 @@ fn restore_verifies_chunks_of_version_2() {
 }
 
 #[test]
-fn repair_invalidates_a_wrong_snapshot_even_if_the_tables_are_correct() {
+fn repair_invalidates_the_nodes_wrong_snapshot_file_even_if_its_tables_are_correct() {
     let site = Site::new(&NEW);
     let db = site.path().join("db");
     site.run("", &format!("{} --db db", COMMANDS[1])).exits(0);

@@ -62,7 +62,7 @@ fn restore_succeeds_if_the_old_database_cannot_be_renamed() {
 }
 
 #[test]
-fn restore_keeps_the_old_database_of_an_unfinished_cleanup_in_an_emptied_directory() {
+fn restore_into_an_emptied_directory_keeps_the_backup_left_by_an_earlier_repair() {
     let dir = temp_dir();
     let dir = dir.path();
     let working = dir.join("db/.blob-snapshot-restore");
@@ -76,7 +76,7 @@ fn restore_keeps_the_old_database_of_an_unfinished_cleanup_in_an_emptied_directo
 }
 
 #[test]
-fn restore_dry_run_finds_the_old_database_of_an_unfinished_cleanup() {
+fn restore_dry_run_with_keep_old_option_fails_on_a_backup_left_by_an_earlier_repair() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::copy(fixture("counted.bin"), dir.join("first.bin")).expect("copied");

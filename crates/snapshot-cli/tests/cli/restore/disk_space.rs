@@ -20,7 +20,7 @@ fn create_sparse(host: &Host, name: &str, length: u64) {
 }
 
 #[test]
-fn keep_old_links_large_files_that_never_change() {
+fn restore_with_the_keep_old_option_hard_links_large_immutable_files_into_the_backup() {
     let host = stopped_node();
     host.put("db", "default", b"in the WAL", &[7; 10_000]);
     let log = host.newest_log();
@@ -50,7 +50,7 @@ fn keep_old_links_large_files_that_never_change() {
 }
 
 #[test]
-fn dry_run_without_enough_space_does_not_warn_of_marks() {
+fn repair_dry_run_that_fails_for_lack_of_space_does_not_warn_about_invalid_blobs() {
     let host = stopped_node();
     // The target of a symlink is copied, and no disk has the space for all of these.
     create_sparse(&host, "huge", 1 << 40);
@@ -67,7 +67,7 @@ fn dry_run_without_enough_space_does_not_warn_of_marks() {
 }
 
 #[test]
-fn dry_run_on_a_running_node_does_not_warn_of_marks() {
+fn repair_dry_run_that_fails_on_a_running_node_does_not_warn_about_invalid_blobs() {
     let host = stopped_node();
     let _node = host.open("db");
 

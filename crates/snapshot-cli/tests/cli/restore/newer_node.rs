@@ -35,7 +35,7 @@ fn assert_gives_v2(dir: &TempDir, db: &str) {
 }
 
 #[test]
-fn restore_v2_needs_no_list_from_any_source() {
+fn restore_of_format_version_2_needs_no_list_of_invalid_blobs() {
     let dir = snapshots();
     let succeed = |line: &str| command(dir.path(), line).exits(0);
     succeed("convert v2.bin --framing sealed -o v2.bin.zst");
@@ -79,7 +79,7 @@ fn restore_v2_needs_no_list_from_any_source() {
 }
 
 #[test]
-fn restore_v2_warns_that_a_list_is_ignored() {
+fn restore_of_format_version_2_warns_that_it_ignores_a_given_list_of_invalid_blobs() {
     let dir = snapshots();
     let outcome = command(dir.path(), "restore v2.bin --db db --invalid-blobs missing").exits(0);
     assert!(
@@ -91,7 +91,7 @@ fn restore_v2_warns_that_a_list_is_ignored() {
 }
 
 #[test]
-fn restore_v1_warns_about_version_2_unless_the_list_is_complete() {
+fn restore_of_format_version_1_warns_unless_given_a_complete_list_of_invalid_blobs() {
     let dir = snapshots();
     let succeed = |line: &str| command(dir.path(), line).exits(0);
     succeed("invalid-blobs checkpoint_epoch_11 -o partial");
@@ -112,7 +112,7 @@ fn restore_v1_warns_about_version_2_unless_the_list_is_complete() {
 }
 
 #[test]
-fn bootstrap_v2_needs_no_list() {
+fn bootstrap_of_format_version_2_needs_no_list_of_invalid_blobs() {
     let dir = snapshots();
     let succeed = |line: &str| command(dir.path(), line).exits(0);
     fs::create_dir(dir.path().join("mirror")).expect("created");
@@ -135,7 +135,7 @@ fn bootstrap_v2_needs_no_list() {
 }
 
 #[test]
-fn check_takes_the_version_from_the_option_or_the_checkpoint() {
+fn check_uses_the_checkpoints_format_version_unless_the_command_line_overrides_it() {
     let dir = snapshots();
     let content = |line: &str| {
         command(dir.path(), &format!("{line} --json"))
@@ -163,7 +163,7 @@ fn check_takes_the_version_from_the_option_or_the_checkpoint() {
 }
 
 #[test]
-fn check_reports_and_restore_refuses_an_unfinished_wipe() {
+fn check_and_restore_reject_a_partly_wiped_database() {
     let dir = snapshots();
     command(dir.path(), "restore v2.bin --db db").exits(0);
     fs::write(dir.path().join("db/wipe-in-progress"), "").expect("written");
@@ -177,7 +177,7 @@ fn check_reports_and_restore_refuses_an_unfinished_wipe() {
 }
 
 #[test]
-fn restore_reports_a_renamed_snapshot() {
+fn repair_reports_that_it_renames_the_nodes_old_snapshot_file() {
     let dir = snapshots();
     command(dir.path(), "restore v1.bin --db db").exits(0);
     let own = dir.path().join("db/blob_info_snapshots");
@@ -197,7 +197,7 @@ fn restore_reports_a_renamed_snapshot() {
 }
 
 #[test]
-fn restore_reports_that_a_renamed_checkpoint_takes_disk_space() {
+fn repair_reports_that_the_nodes_old_checkpoint_keeps_taking_disk_space() {
     let dir = snapshots();
     command(dir.path(), "restore v1.bin --db db").exits(0);
     checkpoint(&dir.path().join("db/blob_info_snapshots"));

@@ -40,7 +40,7 @@ fn warnings(outcome: &Outcome) -> Vec<&str> {
 }
 
 #[test]
-fn bootstrap_with_violations_installs_nothing() {
+fn bootstrap_installs_nothing_if_the_snapshot_contains_expired_rows() {
     let dir = with_snapshot();
     // Some objects of epoch 11 have ended in epoch 12.
     command(dir.path(), "restore s.bin --db old").exits(0);
@@ -71,7 +71,7 @@ fn bootstrap_with_violations_installs_nothing() {
 }
 
 #[test]
-fn dry_run_summary_counts_warnings_and_matches_exit_code() {
+fn restore_and_bootstrap_dry_runs_end_with_the_result_and_the_number_of_warnings() {
     let dir = with_snapshot();
     let bootstrap = publish(dir.path(), "s.bin");
     for (line, count, summary) in [
@@ -96,7 +96,7 @@ fn dry_run_summary_counts_warnings_and_matches_exit_code() {
 }
 
 #[test]
-fn bootstrap_warns_once_about_missing_list() {
+fn bootstrap_warns_once_about_a_missing_list_of_invalid_blobs() {
     let dir = with_snapshot();
     let outcome = command(dir.path(), &publish(dir.path(), "s.bin")).exits(0);
     assert!(
@@ -107,7 +107,7 @@ fn bootstrap_warns_once_about_missing_list() {
 }
 
 #[test]
-fn bootstrap_if_absent_removes_leftover_download_and_rejects_unfinished_wipe() {
+fn bootstrap_with_the_if_absent_option_removes_a_download_left_by_an_earlier_run() {
     let dir = with_snapshot();
     let bootstrap = publish(dir.path(), "s.bin") + " --if-absent";
     command(dir.path(), &bootstrap).exits(0);
@@ -155,7 +155,7 @@ fn bootstrap_never_keeps_an_incomplete_download_as_the_restored_snapshot() {
 }
 
 #[test]
-fn bootstrap_keeps_a_leftover_download_only_if_it_is_the_restored_file() {
+fn bootstrap_saves_a_leftover_download_only_if_it_equals_the_restored_snapshot() {
     let dir = with_snapshot();
     let path = |name: &str| dir.path().join(name);
     let bootstrap = publish(dir.path(), "s.bin");
@@ -189,7 +189,7 @@ fn bootstrap_keeps_a_leftover_download_only_if_it_is_the_restored_file() {
 }
 
 #[test]
-fn restore_keeps_the_saved_snapshot_if_no_table_changes() {
+fn repair_that_changes_no_table_keeps_the_snapshot_saved_by_the_previous_restore() {
     let dir = with_snapshot();
     let read = |name: &str| fs::read(dir.path().join(name)).expect("read");
     let convert = format!(
@@ -251,7 +251,7 @@ fn restore_onto_root_owned_disk_prints_chown_command() {
 }
 
 #[test]
-fn restore_keeps_no_sst_files_open_and_rejects_low_limit_early() {
+fn restore_under_a_too_low_open_file_limit_names_the_limit_that_it_needs() {
     let dir = temp_dir();
     make_large_database(&dir.path().join("source"), 1000);
     let create = format!("create source --epoch 1 -o s.bin {}", cursor().join(" "));
@@ -284,7 +284,7 @@ fn restore_keeps_no_sst_files_open_and_rejects_low_limit_early() {
 }
 
 #[test]
-fn bootstrap_dry_run_warns_of_snapshots_that_root_owns() {
+fn bootstrap_dry_run_suggests_chown_if_root_owns_the_nodes_snapshot_directory() {
     if !test_support::is_root_or_skip() {
         return;
     }
@@ -309,7 +309,7 @@ fn bootstrap_dry_run_warns_of_snapshots_that_root_owns() {
 }
 
 #[test]
-fn restore_keep_old_omits_download() {
+fn restore_with_the_keep_old_option_omits_a_downloaded_snapshot_from_the_backup() {
     let dir = with_snapshot();
     command(dir.path(), "restore s.bin --db db").exits(0);
     fs::write(dir.path().join("db/.blob-snapshot-bootstrap"), "").expect("written");
@@ -324,7 +324,7 @@ fn restore_keep_old_omits_download() {
 }
 
 #[test]
-fn check_does_not_suggest_event_database() {
+fn check_of_a_missing_database_does_not_suggest_the_nodes_event_database_instead() {
     let dir = with_snapshot();
     fs::create_dir_all(dir.path().join("db/events")).expect("created");
     fs::write(dir.path().join("db/events/CURRENT"), "").expect("written");
@@ -336,7 +336,7 @@ fn check_does_not_suggest_event_database() {
 }
 
 #[test]
-fn database_argument_that_is_a_snapshot_is_recognized() {
+fn commands_that_expect_a_database_say_that_they_were_given_a_snapshot_file() {
     let dir = with_snapshot();
     for (line, code) in [
         ("check s.bin", 3),

@@ -23,7 +23,7 @@ fn last_line(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn bootstrap_elsewhere_names_storage_path_and_does_not_suggest_a_start() {
+fn bootstrap_outside_the_nodes_storage_path_does_not_suggest_starting_the_node() {
     for exists in [true, false] {
         let host = Host::new(2);
         if exists {
@@ -47,7 +47,7 @@ fn bootstrap_elsewhere_names_storage_path_and_does_not_suggest_a_start() {
 }
 
 #[test]
-fn storage_path_that_links_to_the_database_is_not_mentioned() {
+fn bootstrap_does_not_warn_if_the_nodes_storage_path_is_a_symlink_to_the_new_database() {
     for exists in [true, false] {
         let host = Host::new(2);
         fs::create_dir(host.path("disk")).expect("created");
@@ -67,7 +67,7 @@ fn storage_path_that_links_to_the_database_is_not_mentioned() {
 }
 
 #[test]
-fn storage_path_of_a_container_is_not_mentioned() {
+fn bootstrap_does_not_warn_if_the_nodes_storage_path_is_a_path_inside_a_container() {
     let host = Host::new(2);
     let inside = host.path("container/opt/walrus");
     let inside = inside.display();

@@ -19,17 +19,17 @@ use crate::support::ten_shards::command;
 // A full sweep takes minutes, so it is divided among tests that can run in parallel.
 
 #[test]
-fn sections_commands_show_every_changed_byte_of_a_counted_header() {
+fn commands_show_any_changed_header_byte_of_a_counted_snapshot() {
     check_pairs(|pair| pair.place == Place::Header && pair.a.is_counted());
 }
 
 #[test]
-fn sections_commands_show_every_changed_byte_of_a_sealed_header() {
+fn commands_show_any_changed_header_byte_of_a_sealed_snapshot() {
     check_pairs(|pair| pair.place == Place::Header && !pair.a.is_counted());
 }
 
 #[test]
-fn sections_commands_show_every_changed_byte_of_a_row() {
+fn commands_show_any_changed_byte_of_a_row_in_all_sections_of_a_snapshot() {
     check_pairs(|pair| pair.place != Place::Header);
 }
 

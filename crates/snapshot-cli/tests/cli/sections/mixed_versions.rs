@@ -23,7 +23,7 @@ pub(super) fn write_each_version(dir: &Path) -> Vector {
 }
 
 #[test]
-fn sections_of_the_newest_version_are_compared_despite_older_inputs() {
+fn compare_covers_the_newest_formats_sections_even_if_some_inputs_use_older_formats() {
     let dir = temp_dir();
     let vector = write_each_version(dir.path());
     let changed = vector.changed_in(vector.sections.len() - 1);
@@ -46,7 +46,7 @@ fn sections_of_the_newest_version_are_compared_despite_older_inputs() {
 /// A list of invalid blobs can hold only the fields of a mark's first variant.
 #[cfg(feature = "database")]
 #[test]
-fn sections_keep_all_fields_of_marks_when_listed_or_repaired() {
+fn invalid_blob_marks_from_snapshot_sections_lose_no_field_when_listed_or_repaired() {
     use snapshot_format::{BlobId, CommonFields, InvalidBlob, InvalidBlobs, SectionId};
 
     use super::{content_of, for_each_vector};

@@ -29,7 +29,7 @@ fn status_during_boundary(node: &Node, options: &str) -> Outcome {
 }
 
 #[test]
-fn boundary_during_status_gives_the_verdict_of_a_later_run() {
+fn status_run_during_an_epoch_change_gives_the_same_verdict_as_a_run_after_it() {
     let node = Node::new();
     node.publish("11.bin", "b");
     let options = format!("{ONLY_SNAPSHOTS} --peer b --no-diff --json");
@@ -51,7 +51,7 @@ fn boundary_during_status_gives_the_verdict_of_a_later_run() {
 }
 
 #[test]
-fn boundary_during_watch_raises_no_alarm() {
+fn status_in_watch_mode_succeeds_if_the_node_enters_a_new_epoch_during_the_run() {
     let node = Node::new();
     node.write("reference", format!("11 {}", node.content("11.bin")));
     let options = format!("{ONLY_SNAPSHOTS} --as-watch --reference reference");

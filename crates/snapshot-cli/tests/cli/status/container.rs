@@ -56,7 +56,7 @@ fn bootstrap(host: &Host, options: &str) -> Outcome {
 }
 
 #[test]
-fn container_detection_accepts_every_healthy_layout() {
+fn status_and_bootstrap_succeed_on_host_directory_layouts_that_resemble_a_container() {
     let any = &[Disk::Running, Disk::Empty, Disk::Missing][..];
     let layouts = [
         (
@@ -146,7 +146,7 @@ fn prepare(host: &mut Host, db: &str, disk: Disk) {
 }
 
 #[test]
-fn container_path_gets_a_warning_until_a_node_starts_there() {
+fn commands_warn_that_a_storage_path_may_belong_to_a_container_until_a_node_uses_it() {
     let host = Host::new(2);
     let warns = |outcome: Outcome, sign: &str| {
         for part in [WARNING, sign, "Docker Compose"] {
@@ -192,7 +192,7 @@ fn container_path_gets_a_warning_until_a_node_starts_there() {
 }
 
 #[test]
-fn container_hint_needs_evidence_unless_the_storage_path_never_existed() {
+fn status_suspects_a_container_for_a_missing_storage_path_only_if_it_never_existed() {
     let mut host = Host::new(2);
     let config = configure(&host, NODE_FILE, "opt/walrus/config", "db");
     let outcome = status(&host, &config).refused(3, &["in a container"]);

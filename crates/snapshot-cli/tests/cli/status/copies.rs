@@ -17,7 +17,7 @@ fn differing_node() -> Node {
 }
 
 #[test]
-fn status_warns_of_a_replaced_snapshot_until_the_original_is_back() {
+fn status_warns_that_the_nodes_snapshot_was_overwritten_until_the_original_is_back() {
     let node = differing_node();
     let warns = || node.status(REFERENCE).stderr.contains(CHANGED);
 
@@ -36,7 +36,7 @@ fn status_warns_of_a_replaced_snapshot_until_the_original_is_back() {
 }
 
 #[test]
-fn status_stops_warning_of_a_replaced_snapshot_when_a_later_one_is_compared() {
+fn status_stops_warning_of_an_overwritten_snapshot_once_it_compares_a_later_epoch() {
     let node = differing_node();
     node.has(11, "11.bin");
     node.is("agrees", REFERENCE);
@@ -48,7 +48,7 @@ fn status_stops_warning_of_a_replaced_snapshot_when_a_later_one_is_compared() {
 }
 
 #[test]
-fn status_infers_a_restore_from_a_renamed_snapshot_without_a_database() {
+fn status_does_not_warn_of_a_changed_snapshot_if_a_restore_renamed_the_old_file() {
     let node = differing_node();
     node.has(11, "11.bin");
     node.write(
@@ -59,7 +59,7 @@ fn status_infers_a_restore_from_a_renamed_snapshot_without_a_database() {
 }
 
 #[test]
-fn status_does_not_warn_of_the_snapshot_of_a_new_database() {
+fn status_does_not_warn_of_a_changed_snapshot_if_the_database_was_recreated() {
     let node = Node::new();
     node.write("reference", format!("11 {}", node.content("11.bin")));
     for (identity, file, warns) in [
@@ -76,7 +76,7 @@ fn status_does_not_warn_of_the_snapshot_of_a_new_database() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_does_not_warn_of_the_snapshot_of_a_repaired_node() {
+fn status_does_not_warn_of_a_changed_snapshot_if_the_node_was_repaired() {
     use crate::support::databases::{object_id, row};
     use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 
@@ -110,7 +110,7 @@ fn status_does_not_warn_of_the_snapshot_of_a_repaired_node() {
 }
 
 #[test]
-fn status_names_the_files_that_it_skips_and_advises_no_recovery() {
+fn status_lists_the_misnamed_files_that_it_skips_in_the_snapshot_directory() {
     let node = Node::new();
     node.write("reference", format!("11 {}", node.content("11.bin")));
     let saved = node.dir().join("saved");

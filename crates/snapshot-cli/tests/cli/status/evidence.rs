@@ -75,7 +75,7 @@ fn status_follows_the_majority_of_peers() {
 }
 
 #[test]
-fn status_remembers_the_reference_after_a_failed_snapshot_read() {
+fn status_remembers_a_deleted_reference_file_even_after_failing_to_read_the_snapshot() {
     let node = Node::new();
     node.write("reference", format!("11 {WRONG}"));
     node.is("differs", "--reference reference");
@@ -89,7 +89,7 @@ fn status_remembers_the_reference_after_a_failed_snapshot_read() {
 }
 
 #[test]
-fn status_remembers_a_peer_if_its_own_snapshot_is_written_again() {
+fn status_remembers_an_offline_peers_answer_even_if_the_nodes_snapshot_is_rewritten() {
     let node = Node::new();
     node.publish("wrong.bin", "b");
     node.is("differs", "--peer b");
@@ -103,7 +103,7 @@ fn status_remembers_a_peer_if_its_own_snapshot_is_written_again() {
 }
 
 #[test]
-fn status_differs_from_the_reference_even_if_most_peers_agree() {
+fn status_reports_a_mismatch_with_the_reference_file_even_if_most_peers_agree() {
     let node = Node::new();
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
         node.publish(file, peer);
@@ -118,7 +118,7 @@ fn status_differs_from_the_reference_even_if_most_peers_agree() {
 }
 
 #[test]
-fn status_advises_only_an_available_proof_for_a_lost_disk() {
+fn status_suggests_recovery_from_a_certified_snapshot_only_if_the_chain_has_one() {
     let node = Node::new();
     node.publish("11.bin", "peer");
     fs::remove_dir_all(node.dir().join("db")).expect("removed");
@@ -191,7 +191,7 @@ fn status_counts_s3_and_gcs_buckets_of_the_same_name_as_two_peers() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_still_differs_after_a_repair_was_killed_before_its_switch() {
+fn status_still_reports_a_mismatch_if_a_repair_was_killed_before_replacing_the_tables() {
     let node = Node::new();
     node.run("restore wrong.bin --db db").exits(0);
     node.has(11, "wrong.bin");
@@ -208,7 +208,7 @@ fn status_still_differs_after_a_repair_was_killed_before_its_switch() {
 }
 
 #[test]
-fn status_waits_for_a_peer_only_one_epoch() {
+fn status_stops_waiting_for_a_peer_that_is_more_than_one_epoch_behind() {
     let node = Node::new();
     node.publish("10.bin", "peer");
     node.is("pending", "--peer peer");
@@ -221,7 +221,7 @@ fn status_waits_for_a_peer_only_one_epoch() {
 }
 
 #[test]
-fn status_ignores_only_the_epoch_that_is_ahead_of_the_chain() {
+fn status_ignores_a_peers_snapshot_of_a_future_epoch_but_uses_its_current_snapshot() {
     let node = Node::new();
     node.publish("11.bin", "b");
     node.publish("wrong.bin", "ahead");
@@ -236,7 +236,7 @@ fn status_ignores_only_the_epoch_that_is_ahead_of_the_chain() {
 }
 
 #[test]
-fn status_keeps_differs_while_a_source_fails() {
+fn status_keeps_reporting_a_mismatch_while_peer_chain_or_reference_file_is_unreadable() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
@@ -271,7 +271,7 @@ fn status_keeps_differs_while_a_source_fails() {
 }
 
 #[test]
-fn status_is_unchecked_if_the_deciding_peer_fails() {
+fn status_verdict_is_unchecked_if_the_peer_needed_for_a_majority_is_unreachable() {
     let node = Node::new();
     node.publish("11.bin", "b");
     node.publish("wrong.bin", "liar");
@@ -281,7 +281,7 @@ fn status_is_unchecked_if_the_deciding_peer_fails() {
 }
 
 #[test]
-fn status_asks_peers_in_parallel_and_names_the_one_that_fails() {
+fn status_queries_its_peers_in_parallel() {
     let node = Node::new();
     node.publish("11.bin", "store");
     // Each peer answers only after the other one has been asked.
@@ -334,7 +334,7 @@ fn status_warns_of_a_plain_http_peer_and_prints_no_repair() {
 }
 
 #[test]
-fn status_is_unchecked_if_framings_differ_and_rows_are_not_compared() {
+fn status_verdict_is_unchecked_if_node_and_peer_differ_in_framing_and_row_diff_is_off() {
     let node = Node::new();
     node.run("convert 11.bin --without-digest -o same-rows.bin")
         .exits(0);
@@ -351,7 +351,7 @@ fn status_is_unchecked_if_framings_differ_and_rows_are_not_compared() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_forgets_the_tables_that_a_restore_has_replaced() {
+fn status_stops_reporting_a_mismatch_after_a_repair_has_replaced_the_wrong_tables() {
     let node = Node::new();
     node.run("restore wrong.bin --db db").exits(0);
     node.has(11, "wrong.bin");
@@ -387,7 +387,7 @@ fn status_forgets_the_tables_that_a_restore_has_replaced() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_does_not_count_the_store_of_its_own_node() {
+fn status_does_not_count_the_nodes_own_store_as_a_peer() {
     let node = Node::new();
     let v2 = crate::support::fixture("counted-v2.bin");
     node.run(&format!("restore {} --db db", v2.display()))
@@ -424,7 +424,7 @@ fn status_ignores_a_peer_with_more_shards_than_the_network() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_is_unchecked_if_a_catalog_lists_another_format_version() {
+fn status_verdict_is_unchecked_if_node_and_peer_catalog_differ_in_format_version() {
     let (node, peer) = (Node::new(), Node::new());
     let v2 = fs::read(crate::support::fixture("counted-v2.bin")).expect("a fixture");
     fs::write(peer.dir().join("v2.bin"), v2).expect("written");
@@ -447,7 +447,7 @@ fn status_is_unchecked_if_a_catalog_lists_another_format_version() {
 }
 
 #[test]
-fn status_without_a_winner_gives_only_advice_that_applies() {
+fn status_fits_its_advice_to_the_reason_why_no_snapshot_has_a_majority() {
     let node = Node::new();
     for (file, peer) in [("wrong.bin", "b"), ("wrong.bin", "c"), ("11.bin", "same")] {
         node.publish(file, peer);
@@ -465,7 +465,7 @@ fn status_without_a_winner_gives_only_advice_that_applies() {
 }
 
 #[test]
-fn status_ignores_a_peers_format_version_after_certification() {
+fn status_ignores_a_peers_differing_format_version_once_a_snapshot_is_certified() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     fs::create_dir(node.dir().join("liar")).expect("created");
@@ -509,7 +509,7 @@ fn watch_rejects_a_state_directory_in_the_database() {
 }
 
 #[test]
-fn status_prefers_a_trusted_full_node_to_plain_http() {
+fn status_prefers_a_trusted_sui_rpc_server_to_a_remote_one_on_plain_http() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let (_trusted, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
@@ -555,7 +555,7 @@ fn status_prints_no_repair_after_a_failed_download() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_accepts_the_logged_digest_of_a_checkpoint_with_the_state_of_release_0_8() {
+fn status_matches_a_checkpoint_to_its_file_digest_despite_state_saved_by_release_0_8() {
     use crate::support::real_node::{CHECKPOINT, Host};
 
     let host = Host::without_peer(1);

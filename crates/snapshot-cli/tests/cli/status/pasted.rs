@@ -82,7 +82,7 @@ fn printed_lines(node: &Node) -> Vec<String> {
 }
 
 #[test]
-fn reference_compares_or_rejects_every_line_that_commands_print() {
+fn status_never_silently_ignores_command_output_pasted_into_a_reference_file() {
     let node = Node::new();
     for line in printed_lines(&node) {
         node.write("reference", &line);
@@ -98,7 +98,7 @@ fn reference_compares_or_rejects_every_line_that_commands_print() {
 }
 
 #[test]
-fn reference_accepts_the_listing_of_a_store() {
+fn status_accepts_the_listing_of_a_stores_snapshots_as_a_reference_file() {
     let node = Node::new();
     node.publish("11.bin", "store");
     node.write("reference", node.run("inspect store").stdout);
@@ -108,7 +108,7 @@ fn reference_accepts_the_listing_of_a_store() {
 }
 
 #[test]
-fn reference_line_is_remembered_after_removal_until_it_is_corrected() {
+fn status_remembers_a_mismatch_deleted_from_the_reference_file_until_it_is_corrected() {
     let node = Node::new();
     let verdict = || node.status(REFERENCE).exits(1).text();
     node.write("reference", format!("11 {WRONG}"));
@@ -128,7 +128,7 @@ fn reference_line_is_remembered_after_removal_until_it_is_corrected() {
 }
 
 #[test]
-fn reference_accepts_the_sha256_of_the_file_even_after_its_deletion() {
+fn status_checks_a_sha256_in_the_reference_file_even_after_the_snapshot_is_deleted() {
     let node = Node::new();
     let sha256sum = || {
         run(cleaned(Command::new("sha256sum"))
@@ -156,7 +156,7 @@ fn reference_accepts_the_sha256_of_the_file_even_after_its_deletion() {
 }
 
 #[test]
-fn reference_rejects_an_ambiguous_epoch_only_if_it_affects_the_verdict() {
+fn ambiguous_epoch_in_a_reference_file_is_rejected_only_if_it_affects_the_verdict() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (text, verdict) in [
@@ -184,7 +184,7 @@ fn reference_rejects_an_ambiguous_epoch_only_if_it_affects_the_verdict() {
 }
 
 #[test]
-fn reference_uses_the_labeled_epoch_or_rejects_the_line() {
+fn reference_file_line_takes_its_epoch_from_a_label_or_column_heading_if_unambiguous() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (text, verdict) in [
@@ -240,7 +240,7 @@ fn reference_uses_the_labeled_epoch_or_rejects_the_line() {
 }
 
 #[test]
-fn reference_never_guesses_the_epoch_of_a_line() {
+fn status_never_guesses_the_epoch_of_an_ambiguous_line_in_a_reference_file() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (heading, line, verdict) in [
@@ -281,7 +281,7 @@ fn reference_never_guesses_the_epoch_of_a_line() {
 }
 
 #[test]
-fn reference_line_with_two_numbers_keeps_its_epoch_as_the_node_advances() {
+fn reference_file_line_with_two_possible_epochs_keeps_its_epoch_as_the_node_advances() {
     let node = Node::new();
     node.write("reference", format!("11 {} 12 Dec", node.content(OWN)));
     node.is("agrees", REFERENCE);
@@ -298,7 +298,7 @@ fn reference_line_with_two_numbers_keeps_its_epoch_as_the_node_advances() {
 }
 
 #[test]
-fn reference_content_digest_of_an_earlier_epoch_hides_no_difference() {
+fn status_rejects_a_reference_file_line_that_may_assign_an_old_digest_to_a_new_epoch() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let earlier = node.content(OWN);

@@ -31,7 +31,7 @@ fn full_path(node: &Node, name: &str) -> String {
 }
 
 #[test]
-fn peers_file_means_the_same_as_the_options() {
+fn status_gives_the_same_result_for_peers_in_a_file_and_on_the_command_line() {
     let node = node_with_peers();
     let file = full_path(&node, FILE);
     let options = format!(
@@ -60,7 +60,7 @@ fn peers_file_means_the_same_as_the_options() {
 }
 
 #[test]
-fn peers_file_is_replaced_by_the_option_and_named_if_missing() {
+fn peers_on_the_command_line_override_the_peers_file() {
     let node = node_with_peers();
     node.write(FILE, "ftp://invalid");
     let outcome = node.status("--peer b").exits(0);
@@ -118,7 +118,7 @@ fn peers_file_of_another_user_is_rejected_in_a_world_writable_directory() {
 }
 
 #[test]
-fn peers_file_lets_advice_omit_peer_options_unless_a_peer_is_unusable() {
+fn suggested_repair_command_lists_peers_only_if_the_peers_file_has_an_unusable_one() {
     let node = node_with_peers();
     node.has(11, "wrong.bin");
     let repair = node.is("differs", "")["repair"].to_string();
@@ -142,7 +142,7 @@ fn peers_file_lets_advice_omit_peer_options_unless_a_peer_is_unusable() {
 }
 
 #[test]
-fn peers_file_is_not_read_by_bootstrap_if_absent_on_a_healthy_node() {
+fn bootstrap_with_the_if_absent_option_ignores_the_peers_file_on_a_healthy_node() {
     let node = node_with_peers();
     let line = format!("{BOOTSTRAP} --if-absent --json");
     let created = node.run(&line).exits(0).json();
@@ -153,7 +153,7 @@ fn peers_file_is_not_read_by_bootstrap_if_absent_on_a_healthy_node() {
 }
 
 #[test]
-fn peers_file_error_is_treated_like_failing_peers() {
+fn status_treats_a_malformed_peers_file_like_unreachable_peers() {
     let node = node_with_peers();
     let typo = "b\nc\nd Blue Harbor\n";
     node.write(FILE, typo);
@@ -215,7 +215,7 @@ fn peers_file_url_without_scheme_gets_a_hint_that_hides_secrets() {
 }
 
 #[test]
-fn peers_file_directory_that_looks_like_a_host_is_remembered_while_missing() {
+fn status_remembers_the_answer_of_a_missing_peer_directory_named_like_a_host() {
     let node = node_with_peers();
     node.publish("wrong.bin", "d.store");
     node.write(FILE, "d.store");

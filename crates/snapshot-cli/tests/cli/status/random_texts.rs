@@ -121,7 +121,7 @@ fn has_secret_in_path(config: &[u8]) -> bool {
 }
 
 #[test]
-fn config_of_any_yaml_style_gives_its_storage_path() {
+fn status_finds_the_storage_path_in_node_configurations_of_random_yaml_styles() {
     let reference = format!("{EPOCH} {}\n", content_digest());
     let dir = node();
     let names = [
@@ -190,7 +190,7 @@ fn reference_file(numbers: &mut Numbers, entries: &[(usize, String)]) -> String 
 }
 
 #[test]
-fn reference_of_any_layout_gives_each_digest_its_epoch() {
+fn status_finds_the_epoch_of_each_digest_in_reference_files_of_random_layouts() {
     let dir = node();
     let config = format!("storage_path: {}\n", dir.path().join("db").display());
     let (right, wrong) = (content_digest(), "ab".repeat(32));

@@ -65,7 +65,7 @@ impl Node {
 }
 
 #[test]
-fn status_differs_after_a_wrong_restore_until_its_repair_has_run() {
+fn status_reports_a_mismatch_after_restoring_a_wrong_snapshot_until_a_repair() {
     for node in [
         Node::restored_from("wrong.bin"),
         Node::restored_through_pipe("wrong.bin"),
@@ -88,7 +88,7 @@ fn status_differs_after_a_wrong_restore_until_its_repair_has_run() {
 }
 
 #[test]
-fn status_keeps_differs_after_a_wrong_restore_until_a_later_epoch_is_compared() {
+fn status_remembers_that_a_wrong_snapshot_was_restored_until_a_later_epoch_agrees() {
     let node = Node::restored_from("wrong.bin");
     node.is("differs", "--reference reference");
     fs::remove_file(node.dir().join("reference")).expect("removed");
@@ -105,7 +105,7 @@ fn status_keeps_differs_after_a_wrong_restore_until_a_later_epoch_is_compared() 
 }
 
 #[test]
-fn status_is_pending_after_a_correct_restore_from_any_file_format() {
+fn status_verdict_is_pending_after_restoring_a_correct_snapshot_of_any_file_format() {
     for file in [
         "11.bin",
         "other-framing.bin",
@@ -141,7 +141,7 @@ fn status_is_pending_after_a_correct_restore_from_any_file_format() {
 }
 
 #[test]
-fn status_is_pending_after_a_correct_restore_through_a_pipe() {
+fn status_verdict_is_pending_after_restoring_a_correct_snapshot_from_a_pipe() {
     for file in ["11.bin", "v2.bin"] {
         let node = Node::restored_through_pipe(file);
         node.publish("v2.bin", "newer");
@@ -153,7 +153,7 @@ fn status_is_pending_after_a_correct_restore_through_a_pipe() {
 }
 
 #[test]
-fn status_is_pending_after_restoring_an_older_epoch_even_if_pruned() {
+fn status_verdict_is_pending_after_restoring_a_past_epoch_even_if_peers_pruned_it() {
     let node = Node::before_restore();
     for peer in ["b", "c"] {
         node.run(&format!("publish 12.bin --to {peer}")).exits(0);
@@ -171,7 +171,7 @@ fn status_is_pending_after_restoring_an_older_epoch_even_if_pruned() {
 }
 
 #[test]
-fn status_compares_a_legacy_restore_only_if_its_snapshot_was_saved() {
+fn status_judges_a_restore_by_an_earlier_release_only_if_its_snapshot_was_saved() {
     for (file, verdict) in [
         ("11.bin", "pending"),
         ("v2.bin", "pending"),
@@ -191,7 +191,7 @@ fn status_compares_a_legacy_restore_only_if_its_snapshot_was_saved() {
 }
 
 #[test]
-fn status_keeps_its_verdict_if_the_restored_snapshot_is_overwritten() {
+fn status_verdict_is_unaffected_by_overwriting_the_snapshot_that_a_restore_saved() {
     for (restored, other, verdict) in [
         ("11.bin", "wrong.bin", "pending"),
         ("wrong.bin", "11.bin", "differs"),
@@ -207,7 +207,7 @@ fn status_keeps_its_verdict_if_the_restored_snapshot_is_overwritten() {
 }
 
 #[test]
-fn status_compares_a_restore_through_a_pipe_with_the_content_digest_in_a_catalog() {
+fn status_checks_a_snapshot_restored_from_a_pipe_against_a_peers_content_digest() {
     for (file, verdict) in [("11.bin", "pending"), ("wrong.bin", "differs")] {
         let node = Node::restored_through_pipe(file);
         node.is_quietly_pending("--peer b --no-diff");
@@ -222,7 +222,7 @@ fn status_compares_a_restore_through_a_pipe_with_the_content_digest_in_a_catalog
 }
 
 #[test]
-fn status_is_pending_with_a_sha256_reference_after_a_piped_restore() {
+fn status_reports_pending_after_a_piped_restore_if_the_reference_file_has_only_sha256() {
     let node = Node::restored_through_pipe("11.bin");
     let sha256 = run(Command::new("sha256sum").arg(node.dir().join("11.bin"))).text();
     node.write("reference", format!("11 {}", &sha256[..64]));
@@ -230,7 +230,7 @@ fn status_is_pending_with_a_sha256_reference_after_a_piped_restore() {
 }
 
 #[test]
-fn status_remembers_a_missing_reference_across_restores() {
+fn status_remembers_the_digests_of_a_deleted_reference_file_across_restores() {
     let node = Node::before_restore();
     fs::create_dir_all(node.dir().join("db/blob_info_snapshots")).expect("created");
     node.has(11, "wrong.bin");

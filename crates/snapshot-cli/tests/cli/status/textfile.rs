@@ -17,7 +17,7 @@ fn verdict(metrics: &str) -> &str {
 }
 
 #[test]
-fn textfile_clears_old_success_and_is_updated_before_the_download() {
+fn status_updates_the_verdict_in_its_metrics_before_downloading_a_peers_snapshot() {
     let node = Node::new();
     node.publish("11.bin", "store");
     node.is("agrees", "--peer store --textfile node.prom");
@@ -44,7 +44,7 @@ fn textfile_clears_old_success_and_is_updated_before_the_download() {
 }
 
 #[test]
-fn textfile_reports_unchecked_after_an_invalid_command_line() {
+fn status_writes_the_verdict_unchecked_to_its_metrics_after_an_invalid_command_line() {
     let node = Node::new();
     node.publish("11.bin", "store");
     for invalid in [
@@ -65,7 +65,7 @@ fn textfile_reports_unchecked_after_an_invalid_command_line() {
 }
 
 #[test]
-fn textfile_is_readable_under_any_umask() {
+fn status_metrics_file_is_world_readable_even_with_a_strict_umask() {
     let node = Node::new();
     let script = "umask 077; exec \"$0\" status --config node.yaml --state state \
         --textfile node.prom";
@@ -89,7 +89,7 @@ fn node_of_version_2() -> Node {
 }
 
 #[test]
-fn textfiles_of_two_nodes_have_distinct_series() {
+fn status_labels_every_metric_with_the_given_node_name_to_tell_nodes_apart() {
     let node = node_of_version_2();
     node.publish("11.bin", "store");
     node.is("agrees", "--peer store --textfile a.prom");
@@ -113,7 +113,7 @@ fn textfiles_of_two_nodes_have_distinct_series() {
 }
 
 #[test]
-fn textfile_reports_whether_a_lost_disk_could_be_recovered() {
+fn status_metrics_show_whether_the_node_could_recover_from_a_lost_disk() {
     let node = node_of_version_2();
     node.has(12, "12.bin");
     for (file, peer) in [("12.bin", "b"), ("12.bin", "c"), ("10.bin", "retired")] {
@@ -144,7 +144,7 @@ fn textfile_reports_whether_a_lost_disk_could_be_recovered() {
 }
 
 #[test]
-fn textfile_has_each_epoch_and_the_time_in_unix_seconds() {
+fn status_metrics_have_the_node_chain_and_certified_epochs_and_the_time_of_the_run() {
     let node = Node::new();
     let (_servers, chain) = node.serve(node.chain(12, &[(10, "10.bin")]));
     let now = || UNIX_EPOCH.elapsed().expect("after 1970").as_secs();

@@ -83,7 +83,7 @@ fn prints(dir: &TempDir, line: &str, code: i32, parts: &[&str]) -> String {
 }
 
 #[test]
-fn inspect_counts_marks_and_their_bytes() {
+fn inspect_counts_the_invalid_blob_marks_in_a_snapshot_of_format_version_2() {
     let (dir, marks) = prepared();
     let inspect = |line: &str| {
         command(dir.path(), &format!("inspect {line} --json"))
@@ -111,7 +111,7 @@ fn inspect_counts_marks_and_their_bytes() {
 }
 
 #[test]
-fn get_finds_a_mark_by_blob_id() {
+fn get_finds_the_mark_of_an_invalid_blob_by_its_blob_id() {
     let (dir, marks) = prepared();
     prints(
         &dir,
@@ -154,7 +154,7 @@ fn get_finds_a_mark_by_blob_id() {
 }
 
 #[test]
-fn dump_writes_marks_in_every_format() {
+fn dump_writes_invalid_blob_marks_as_json_csv_and_parquet() {
     let (dir, marks) = prepared();
     let (id, event) = (EXTRA.to_string(), marks[0].event_id);
     let text = prints(&dir, "dump extra.bin", 0, &[]);
@@ -192,7 +192,7 @@ fn dump_writes_marks_in_every_format() {
 }
 
 #[test]
-fn dump_filters_marks() {
+fn dump_applies_its_table_and_row_filters_to_invalid_blob_marks() {
     let (dir, _) = prepared();
     let marks = |line: &str| {
         prints(&dir, &format!("dump {line}"), 0, &[])
@@ -216,7 +216,7 @@ fn dump_filters_marks() {
 }
 
 #[test]
-fn table_option_rejects_invalid_blobs_for_a_version_1_file() {
+fn selecting_the_invalid_blobs_table_fails_for_a_snapshot_of_format_version_1() {
     let (dir, _) = prepared();
     let get = format!("get v1.bin --blob-id {EXTRA}");
     for line in [
@@ -232,7 +232,7 @@ fn table_option_rejects_invalid_blobs_for_a_version_1_file() {
 }
 
 #[test]
-fn compare_suggests_unused_file_names_for_numbered_inputs() {
+fn compare_suggests_names_for_new_fingerprint_files_that_do_not_overwrite_its_inputs() {
     let (dir, _) = prepared();
     with_marks(dir.path(), "later.bin", |marks| {
         marks[2].event_id.event_seq += 1;
@@ -251,7 +251,7 @@ fn compare_suggests_unused_file_names_for_numbered_inputs() {
 }
 
 #[test]
-fn compare_suggests_commands_that_lead_to_a_mark() {
+fn compare_suggests_fingerprint_commands_that_pinpoint_a_differing_invalid_blob_mark() {
     let (dir, marks) = prepared();
     with_marks(dir.path(), "later.bin", |marks| {
         marks[2].event_id.event_seq += 1;
@@ -305,7 +305,7 @@ fn compare_suggests_commands_that_lead_to_a_mark() {
 }
 
 #[test]
-fn database_is_compared_in_version_2_without_an_option() {
+fn database_is_read_in_format_version_2_when_compared_with_a_version_2_snapshot() {
     let (dir, _) = prepared();
     let digest = prints(&dir, "-q digest v2.bin", 0, &[]);
     let print = prints(&dir, "fingerprint v2.bin", 0, &[&digest[..64]]);
@@ -327,7 +327,7 @@ fn database_is_compared_in_version_2_without_an_option() {
 }
 
 #[test]
-fn comparisons_do_not_report_different_versions_as_different_rows() {
+fn comparison_commands_do_not_report_a_format_version_mismatch_as_differing_rows() {
     let (dir, _) = prepared();
     fs::copy(dir.path().join("v2.bin"), dir.path().join("copy.bin")).expect("copied");
     let versions = "the format versions differ (version 1: v1.bin; version 2: v2.bin, copy.bin)";
@@ -355,7 +355,7 @@ fn comparisons_do_not_report_different_versions_as_different_rows() {
 }
 
 #[test]
-fn compare_and_report_identify_wrong_marks_by_majority() {
+fn compare_and_report_name_the_input_with_an_invalid_blob_mark_that_most_inputs_lack() {
     let (dir, _) = prepared();
     let wrong = "extra.bin has 1 mark that the majority does not have";
     let row = format!("+ invalid_blobs {EXTRA}  start_epoch 10");
@@ -394,7 +394,7 @@ fn compare_and_report_identify_wrong_marks_by_majority() {
 }
 
 #[test]
-fn report_flags_a_mark_from_after_the_boundary() {
+fn html_report_flags_a_blob_marked_invalid_after_the_snapshots_epoch_boundary() {
     let (dir, _) = prepared();
     prints(
         &dir,

@@ -12,7 +12,7 @@ use super::child::{self, Running};
 use super::{make_fifo, output};
 
 #[test]
-fn destination_distinguishes_files_devices_and_descriptors() {
+fn output_path_is_classified_as_file_device_stdout_or_file_descriptor() {
     let (dir, path) = output();
     assert_eq!(
         Destination::of(Path::new("-")).unwrap(),
@@ -68,7 +68,7 @@ fn destination_distinguishes_files_devices_and_descriptors() {
 }
 
 #[test]
-fn destination_detects_stdout_under_any_path() {
+fn output_path_that_leads_to_stdout_is_recognized_as_stdout() {
     let (dir, path) = output();
     symlink("/proc/self/fd/1", dir.path().join("link")).unwrap();
     for name in ["/dev/stdout", "/dev/fd/1", "link"] {
@@ -87,7 +87,7 @@ fn destination_detects_stdout_under_any_path() {
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[test]
-fn destination_detects_stdout_if_fstat_reports_another_inode() {
+fn dev_stdout_is_recognized_as_stdout_even_if_stat_and_fstat_disagree_on_its_inode() {
     const LIBRARY: &str = r#"
         #include <stdio.h>
         #include <sys/stat.h>

@@ -73,7 +73,7 @@ fn atomic_file_works_without_linkat_and_renameat2() {
 
 #[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
-fn atomic_file_is_anonymous_until_commit() {
+fn atomic_file_creates_no_directory_entry_until_commit() {
     use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 
     let (dir, path) = output();
@@ -173,7 +173,7 @@ fn atomic_file_leaves_one_intact_output_with_concurrent_writers() {
 }
 
 #[test]
-fn commit_fails_if_the_temporary_file_was_replaced() {
+fn atomic_file_commit_fails_if_its_temporary_file_was_replaced() {
     let (dir, path) = output();
     let tmp = dir.path().join("out.bin.tmp");
     let mut file = AtomicFile::create_as(&path, &tmp, Replace::Refuse).unwrap();
@@ -185,7 +185,7 @@ fn commit_fails_if_the_temporary_file_was_replaced() {
 }
 
 #[test]
-fn create_as_rejects_a_leftover_that_is_not_a_regular_file() {
+fn atomic_file_rejects_a_directory_fifo_or_symlink_at_its_temporary_path() {
     let (dir, path) = output();
     let tmp = dir.path().join("out.bin.tmp");
     let refused = || {
@@ -254,7 +254,7 @@ fn atomic_file_reports_free_space_when_the_disk_is_full() {
 }
 
 #[test]
-fn atomic_file_passes_the_disk_full_error_through_io_write() {
+fn atomic_file_write_to_a_full_disk_returns_a_storage_full_io_error() {
     let mut full = AtomicFile::create(Path::new("/dev/full"), Replace::Refuse).unwrap();
     let error = full.write(b"x").unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
@@ -303,7 +303,7 @@ fn atomic_file_reports_a_directory_without_write_permission() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn write_at_after_a_sync_is_synced_before_the_file_appears() {
+fn atomic_file_commit_syncs_again_if_a_write_at_an_offset_followed_the_last_sync() {
     let (dir, path) = output();
     let part = "write at an offset after a sync";
     let mut running = Running::start(child::command(&[], part, &path));
@@ -315,7 +315,7 @@ fn write_at_after_a_sync_is_synced_before_the_file_appears() {
 }
 
 #[test]
-fn write_at_failure_prevents_the_commit() {
+fn atomic_file_commit_fails_after_a_failed_write_at_an_offset() {
     let (dir, path) = output();
     let file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.write_at(b"too far", 1 << 63).unwrap_err();

@@ -11,7 +11,7 @@ use super::child::{self, Running};
 use super::{make_fifo, names};
 
 #[test]
-fn lock_holder_distinguishes_absent_and_free_locks() {
+fn database_lock_check_distinguishes_a_missing_lock_file_from_an_unlocked_one() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(holder(dir.path()).unwrap(), LockState::Absent);
     assert!(names(dir.path()).is_empty(), "nothing is created");
@@ -29,7 +29,7 @@ fn lock_holder_distinguishes_absent_and_free_locks() {
 }
 
 #[test]
-fn lock_holder_reports_the_pid_until_the_process_exits() {
+fn database_lock_check_reports_the_pid_of_the_locking_process_until_it_exits() {
     let dir = tempfile::tempdir().unwrap();
     let lock = dir.path().join("LOCK");
     for killed in [false, true] {
@@ -51,7 +51,7 @@ fn lock_holder_reports_the_pid_until_the_process_exits() {
 }
 
 #[test]
-fn lock_holder_detects_our_own_lock_without_releasing_it() {
+fn database_lock_check_detects_a_lock_of_its_own_process_without_releasing_it() {
     let dir = tempfile::tempdir().unwrap();
     let file = child::lock(&dir.path().join("LOCK"));
     let own = LockState::Held {
@@ -71,7 +71,7 @@ fn lock_holder_detects_our_own_lock_without_releasing_it() {
 }
 
 #[test]
-fn hold_does_not_block_on_a_fifo() {
+fn locking_a_database_does_not_hang_if_its_lock_file_is_a_fifo() {
     let dir = tempfile::tempdir().unwrap();
     let lock = dir.path().join("LOCK");
     make_fifo(&lock);

@@ -65,7 +65,7 @@ const ASIDE: usize = 4;
 const LAST_NAMED: usize = 7;
 
 #[test]
-fn file_set_reports_each_step_once() {
+fn atomic_multi_file_write_notifies_its_callback_once_per_commit_step() {
     let (_dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     let mut steps = Vec::new();
@@ -80,7 +80,7 @@ fn file_set_reports_each_step_once() {
 }
 
 #[test]
-fn file_set_appears_complete_and_replaces_only_if_allowed() {
+fn atomic_multi_file_write_replaces_existing_files_only_if_overwriting_is_allowed() {
     let (dir, path) = output();
     let set = begin(&path, Replace::Refuse, "old").unwrap();
     assert_eq!(names(dir.path()), [".out.bin.chunks.tmp"]);
@@ -99,7 +99,7 @@ fn file_set_appears_complete_and_replaces_only_if_allowed() {
 }
 
 #[test]
-fn file_set_does_not_replace_a_concurrently_created_file() {
+fn atomic_multi_file_write_does_not_replace_a_concurrently_created_file() {
     let (dir, path) = output();
     let set = begin(&path, Replace::Refuse, "new").unwrap();
     fs::write(dir.path().join("b"), "another's").unwrap();
@@ -109,7 +109,7 @@ fn file_set_does_not_replace_a_concurrently_created_file() {
 }
 
 #[test]
-fn file_set_keeps_the_old_files_if_any_step_fails() {
+fn atomic_multi_file_write_keeps_the_old_files_if_any_commit_step_fails() {
     for at in 0..STEPS.len() {
         let (dir, path) = output();
         write(&path, Replace::Refuse, "old").unwrap();
@@ -130,7 +130,7 @@ fn file_set_keeps_the_old_files_if_any_step_fails() {
 }
 
 #[test]
-fn file_set_recovers_the_old_files_after_a_failed_rollback() {
+fn recovery_of_a_multi_file_write_restores_the_old_files_after_a_failed_rollback() {
     let (dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     let obstacle = dir.path().join("a");
@@ -185,7 +185,7 @@ fn killed_at(stop: usize, path: &Path) {
 }
 
 #[test]
-fn file_set_recovers_all_old_or_all_new_files_after_a_kill() {
+fn recovery_of_a_multi_file_write_leaves_all_old_or_all_new_files_after_a_kill() {
     for stop in 0..STEPS.len() {
         let (dir, path) = output();
         write(&path, Replace::Refuse, "old").unwrap();
@@ -206,7 +206,7 @@ fn file_set_recovers_all_old_or_all_new_files_after_a_kill() {
 }
 
 #[test]
-fn file_set_can_be_written_after_its_first_writer_was_killed() {
+fn atomic_multi_file_write_succeeds_after_an_earlier_writer_was_killed() {
     let (dir, path) = output();
     // Two of three are in place.
     killed_at(LAST_NAMED, &path);
@@ -216,7 +216,7 @@ fn file_set_can_be_written_after_its_first_writer_was_killed() {
 }
 
 #[test]
-fn file_set_recovery_keeps_a_file_that_it_did_not_write() {
+fn recovery_of_a_multi_file_write_does_not_overwrite_an_unrelated_programs_file() {
     let (dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     killed_at(LAST_NAMED, &path);
@@ -236,7 +236,7 @@ fn file_set_recovery_keeps_a_file_that_it_did_not_write() {
 }
 
 #[test]
-fn file_set_rejects_a_second_concurrent_writer() {
+fn atomic_multi_file_write_rejects_a_second_concurrent_writer() {
     let (dir, path) = output();
     let first = begin(&path, Replace::Refuse, "first").unwrap();
     let error = write(&path, Replace::Allow, "second").unwrap_err();
@@ -246,7 +246,7 @@ fn file_set_rejects_a_second_concurrent_writer() {
 }
 
 #[test]
-fn file_set_rejects_and_keeps_unrelated_data_at_its_staging_path() {
+fn atomic_multi_file_write_refuses_to_overwrite_unrelated_data_at_its_temporary_path() {
     let stage = |path: &Path| path.with_file_name(".out.bin.chunks.tmp");
     let make: [fn(PathBuf); 5] = [
         |stage| fs::write(stage, "a file").unwrap(),
@@ -284,7 +284,7 @@ fn file_set_rejects_and_keeps_unrelated_data_at_its_staging_path() {
 }
 
 #[test]
-fn file_set_does_not_replace_a_directory_symlink_or_fifo() {
+fn atomic_multi_file_write_does_not_replace_a_directory_symlink_or_fifo() {
     let (dir, path) = output();
     let other = tempfile::NamedTempFile::new().unwrap();
     let make: [&dyn Fn(&Path); 3] = [
@@ -302,7 +302,7 @@ fn file_set_does_not_replace_a_directory_symlink_or_fifo() {
 }
 
 #[test]
-fn replace_too_removes_the_extra_file_only_if_publish_succeeds() {
+fn atomic_multi_file_write_removes_an_obsolete_file_only_if_the_commit_succeeds() {
     let (dir, path) = output();
     write(&path, Replace::Refuse, "old").unwrap();
     let other = dir.path().join("other");

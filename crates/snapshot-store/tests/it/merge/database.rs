@@ -234,32 +234,32 @@ fn assert_merges_alike(family: ColumnFamily, histories: impl Strategy<Value = Ve
 }
 
 #[test]
-fn merge_of_object_rows_is_unaffected_by_flush_and_compaction() {
+fn merge_operator_result_for_blob_objects_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::PerObjectBlobInfo, lives());
 }
 
 #[test]
-fn merge_of_pooled_rows_is_unaffected_by_flush_and_compaction() {
+fn merge_operator_result_for_pooled_blobs_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::PerObjectPooledBlobInfo, pooled_lives());
 }
 
 #[test]
-fn merge_of_storage_pools_is_unaffected_by_flush_and_compaction() {
+fn merge_operator_result_for_storage_pools_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::StoragePoolInfo, pools());
 }
 
 #[test]
-fn merge_of_aggregate_rows_is_unaffected_by_flush_and_compaction() {
+fn merge_operator_result_for_aggregate_rows_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::AggregateBlobInfo, blob_histories());
 }
 
 #[test]
-fn merge_of_cursors_is_unaffected_by_flush_and_compaction() {
+fn merge_operator_result_for_the_event_cursor_is_unaffected_by_flush_and_compaction() {
     assert_merges_alike(ColumnFamily::EventCursor, steps());
 }
 
 #[test]
-fn merge_starts_a_new_row_after_a_deletion() {
+fn merge_operator_starts_a_new_row_for_a_key_that_was_deleted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);

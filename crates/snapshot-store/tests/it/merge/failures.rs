@@ -115,7 +115,7 @@ fn assert_row_2_fails(db: &Db, failures: &MergeFailures, family: ColumnFamily, c
 }
 
 #[test]
-fn merge_fails_on_a_truncated_operand_in_memtable_wal_or_sst_file() {
+fn merge_operator_fails_on_a_truncated_operand_in_memtable_wal_or_sst_file() {
     for family in WITH_OPERANDS {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let failures = MergeFailures::new();
@@ -189,7 +189,7 @@ fn merge_fails_on_a_truncated_operand_in_memtable_wal_or_sst_file() {
 }
 
 #[test]
-fn merge_fails_on_an_operand_that_cannot_be_applied() {
+fn merge_operator_fails_on_an_operand_that_cannot_be_applied_to_its_row() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -239,7 +239,7 @@ fn merge_fails_on_an_operand_that_cannot_be_applied() {
 }
 
 #[test]
-fn merge_fails_on_an_undecodable_stored_value() {
+fn merge_operator_fails_if_the_existing_value_of_the_row_cannot_be_decoded() {
     for family in WITH_OPERANDS {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let failures = MergeFailures::new();
@@ -257,7 +257,7 @@ fn merge_fails_on_an_undecodable_stored_value() {
 }
 
 #[test]
-fn merge_failure_still_lets_an_iterator_seek_past_the_row() {
+fn rocksdb_iterator_can_seek_past_a_row_on_which_the_merge_operator_failed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -286,7 +286,7 @@ fn merge_failure_still_lets_an_iterator_seek_past_the_row() {
 }
 
 #[test]
-fn merge_failures_keep_only_the_latest_rows_without_duplicates() {
+fn list_of_merge_operator_failures_keeps_only_the_latest_16_distinct_rows() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -309,7 +309,7 @@ fn merge_failures_keep_only_the_latest_rows_without_duplicates() {
 }
 
 #[test]
-fn merge_failures_are_shared_between_clones() {
+fn clones_of_the_list_of_merge_operator_failures_share_their_entries() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
     let db = open_writer(dir.path(), &failures);
@@ -368,7 +368,7 @@ fn merge_failure_message_names_the_key_table_and_cause() {
 }
 
 #[test]
-fn merge_does_not_validate_a_row_without_operands() {
+fn merge_operator_does_not_validate_a_row_without_operands() {
     // Values are what the scan checks; the operators see only rows that have operands.
     let dir = tempfile::tempdir().expect("a temporary directory");
     let failures = MergeFailures::new();
@@ -388,7 +388,7 @@ fn merge_does_not_validate_a_row_without_operands() {
 }
 
 #[test]
-fn checksum_mismatch_is_reported_after_a_merge_failure() {
+fn sst_checksum_mismatch_is_not_hidden_by_an_earlier_merge_operator_failure() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let family = ColumnFamily::StoragePoolInfo;
     let db = open_writer(dir.path(), &MergeFailures::new());

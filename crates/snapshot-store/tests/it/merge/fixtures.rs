@@ -72,12 +72,12 @@ fn rows_match_the_node(archive: &str) {
 }
 
 #[test]
-fn merge_matches_a_real_node_on_its_checkpoint() {
+fn merge_operators_give_the_same_rows_as_a_real_node_on_its_checkpoint() {
     rows_match_the_node("checkpoint_epoch_11");
 }
 
 #[test]
-fn merge_matches_a_real_node_on_its_unflushed_database() {
+fn merge_operators_give_the_same_rows_as_a_real_node_on_its_unflushed_database() {
     rows_match_the_node("db_boundary_unflushed");
 }
 
@@ -154,7 +154,7 @@ const WITHOUT_TRACE: [&str; 4] = [
 ];
 
 #[test]
-fn writer_options_match_a_real_node() {
+fn rocksdb_options_for_writing_the_tables_equal_those_of_a_real_node() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let node = options_file(&unpack("checkpoint_epoch_11", dir.path()));
     let path = dir.path().join("ours");

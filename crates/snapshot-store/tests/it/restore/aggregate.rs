@@ -13,7 +13,7 @@ use super::support::{restored, rows, snapshot_file};
 /// The rows that a restore makes of generated tables are those of the model, and each broken rule
 /// gives others on at least one of the tables.
 #[test]
-fn aggregate_rebuild_matches_the_model_but_no_broken_model() {
+fn restored_aggregate_blob_info_matches_a_reference_implementation_on_random_tables() {
     let mut caught: BTreeMap<String, u32> = BTreeMap::new();
     for seed in 0..12 {
         let mut numbers = Numbers(seed);
@@ -76,7 +76,7 @@ fn assert_invariants(blob_id: &BlobId, row: &BlobInfo) {
 
 /// More objects than one run and one part hold, many of them of one blob ID.
 #[test]
-fn aggregate_rebuild_matches_the_model_on_large_tables() {
+fn restored_aggregate_blob_info_matches_a_reference_implementation_on_large_tables() {
     let mut numbers = Numbers(3);
     let mut objects = model::objects(&mut numbers, 300_000);
     let crowd = model::objects(&mut numbers, 1).remove(0).1;

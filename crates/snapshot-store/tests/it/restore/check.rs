@@ -32,7 +32,7 @@ fn checked(path: &Path, epoch: Option<u32>) -> (CheckReport, Vec<Violation>) {
 }
 
 #[test]
-fn check_accepts_the_tables_of_a_real_node_at_their_epoch() {
+fn database_check_accepts_the_tables_of_a_real_node_at_an_epoch_boundary() {
     let node = Fixture::node_b();
     for path in [node.checkpoint(), node.unflushed()] {
         let (report, found) = checked(&path, Some(11));
@@ -200,7 +200,7 @@ fn check_reports_each_object_of_a_missing_or_expired_pool() {
 
 /// The rows of `aggregate_blob_info`, changed one at a time.
 #[test]
-fn check_reports_each_aggregate_field_that_contradicts_the_objects() {
+fn check_reports_each_field_of_aggregate_blob_info_that_contradicts_the_blob_objects() {
     let family = ColumnFamily::AggregateBlobInfo;
     let dir = tempfile::tempdir().unwrap();
     let (target, _) = database(dir.path());
@@ -319,7 +319,7 @@ fn check_reports_missing_and_orphaned_aggregate_rows() {
 }
 
 #[test]
-fn check_accepts_a_cursor_that_lags_the_latest_handled_event() {
+fn database_check_accepts_an_event_cursor_that_lags_the_latest_handled_event() {
     // The cursor waits for the blob, and later events are handled meanwhile.
     let found = found_after(|db, _| {
         let index = 100_u64.to_le_bytes();

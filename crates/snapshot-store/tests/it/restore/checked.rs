@@ -47,7 +47,7 @@ fn full_check(db: &Path, epoch: u32, version: FormatVersion) -> Checked {
 }
 
 #[test]
-fn install_checked_reports_result_of_full_check() {
+fn consistency_check_during_a_repair_reports_the_same_as_a_full_check_afterwards() {
     let replacing = RestoreOptions {
         replace_tables: true,
         ..RestoreOptions::default()
@@ -93,7 +93,7 @@ fn first_object(rows: &mut [Row]) -> &mut PerObjectBlobInfoV1 {
 }
 
 #[test]
-fn install_checked_installs_nothing_after_any_kind_of_violation() {
+fn repair_with_a_consistency_check_keeps_the_old_tables_after_any_violation() {
     let faults: [fn(&mut Vec<Row>); 7] = [
         |rows| first_object(rows).deleted = true,
         |rows| first_object(rows).end_epoch = Epoch(5),

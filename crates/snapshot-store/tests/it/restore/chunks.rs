@@ -32,7 +32,7 @@ fn write_chunks(dir: &Path, rows: &[Row], count: usize) -> Vec<PathBuf> {
 }
 
 #[test]
-fn restore_of_shuffled_chunks_matches_the_single_file() {
+fn restore_gives_the_same_rows_from_shuffled_chunks_as_from_the_unsplit_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let rows = model::objects(&mut Numbers(1), 100);
     let whole = snapshot_file(dir.path(), 5, &rows);

@@ -13,7 +13,7 @@ use crate::common::create_database;
 
 #[cfg(all(target_os = "linux", not(portable_os)))]
 #[test]
-fn deleted_lock_does_not_hide_a_running_node() {
+fn repair_detects_a_running_node_even_if_its_lock_file_was_deleted() {
     for is_recreated in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let file = snapshot(dir.path());
@@ -40,7 +40,7 @@ fn deleted_lock_does_not_hide_a_running_node() {
 }
 
 #[test]
-fn deleted_lock_is_accepted_in_a_hard_linked_copy_of_a_running_node() {
+fn repair_accepts_a_hard_linked_copy_of_a_live_database_made_without_the_lock_file() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);
@@ -56,7 +56,7 @@ fn deleted_lock_is_accepted_in_a_hard_linked_copy_of_a_running_node() {
 }
 
 #[test]
-fn deleted_lock_is_accepted_while_a_backup_reads_the_files() {
+fn repair_accepts_a_database_without_a_lock_file_even_while_a_backup_reads_it() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);
@@ -71,7 +71,7 @@ fn deleted_lock_is_accepted_while_a_backup_reads_the_files() {
 }
 
 #[test]
-fn repair_detects_a_node_without_a_lock_by_its_wal_writes() {
+fn repair_aborts_if_a_node_writes_to_the_wal_without_holding_the_database_lock() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);

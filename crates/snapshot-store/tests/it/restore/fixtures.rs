@@ -49,7 +49,7 @@ fn restore_reproduces_the_original_tables_from_both_framings() {
 }
 
 #[test]
-fn restore_sets_the_cursor_only_from_the_snapshot_or_the_options() {
+fn restore_sets_the_event_cursor_only_if_the_snapshot_or_the_caller_supplies_one() {
     let dir = tempfile::tempdir().unwrap();
     let cursor_rows = |name: &str| {
         let target = dir.path().join(name);
@@ -93,7 +93,7 @@ fn restore_sets_the_cursor_only_from_the_snapshot_or_the_options() {
 
 /// What the rows of the node itself say, and the rebuilt ones, field by field.
 #[test]
-fn aggregate_rebuild_matches_a_real_node_in_all_derivable_fields() {
+fn restored_aggregate_blob_info_matches_a_real_node_in_fields_a_snapshot_determines() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let file = fixture("counted.bin");
@@ -182,7 +182,7 @@ fn exact(row: &ValidBlobInfoV2) -> Exact {
 }
 
 #[test]
-fn restore_warns_of_rows_from_after_the_boundary() {
+fn restore_warns_if_a_snapshot_has_rows_from_after_its_epoch_boundary() {
     let database = Database::open(&Fixture::node_b().checkpoint(), &OpenOptions::default());
     let (database, dir) = (database.expect("sound"), tempfile::tempdir().unwrap());
     // The rows are those of the boundary to epoch 11.

@@ -172,7 +172,7 @@ fn warns_of_metadata(report: &RestoreReport) -> bool {
 }
 
 #[test]
-fn lost_writes_repair_keeps_the_later_log_and_warns_of_missing_metadata() {
+fn repair_of_a_damaged_wal_file_keeps_the_writes_in_the_next_wal_file() {
     for damage in ALL_DAMAGE {
         let node = Node::new();
         node.older.damage(damage);
@@ -193,13 +193,13 @@ fn lost_writes_repair_keeps_the_later_log_and_warns_of_missing_metadata() {
 }
 
 #[test]
-fn lost_writes_warning_is_omitted_if_the_wal_is_intact() {
+fn repair_does_not_warn_of_lost_blob_metadata_if_the_wal_is_intact() {
     assert!(!warns_of_metadata(&Node::new().repair()));
 }
 
 /// Ingested slivers bypass the WAL, so they can be newer than even its last write.
 #[test]
-fn lost_writes_at_the_end_of_the_wal_cause_the_warning_too() {
+fn repair_warns_of_lost_blob_metadata_even_if_only_the_newest_wal_file_is_corrupt() {
     let node = Node::new();
     node.newer.damage(Damage::FlippedBit);
 
@@ -208,7 +208,7 @@ fn lost_writes_at_the_end_of_the_wal_cause_the_warning_too() {
 }
 
 #[test]
-fn lost_writes_warning_is_repeated_until_the_node_has_started() {
+fn repair_repeats_the_warning_of_lost_blob_metadata_until_the_node_has_started() {
     let node = Node::new();
     node.older.damage(Damage::FlippedBit);
     node.repair();
@@ -219,7 +219,7 @@ fn lost_writes_warning_is_repeated_until_the_node_has_started() {
 }
 
 #[test]
-fn lost_writes_repair_corrects_metadata_flags_after_a_node_restart() {
+fn repair_corrects_metadata_stored_flags_after_a_node_restarted_on_a_truncated_wal() {
     let node = Node::flushing(&[AGGREGATE]);
     node.older.damage(Damage::Truncated);
     drop(create_database(&node.db));
@@ -234,7 +234,7 @@ fn lost_writes_repair_corrects_metadata_flags_after_a_node_restart() {
 }
 
 #[test]
-fn lost_writes_repair_reads_no_slivers() {
+fn repair_of_a_corrupt_wal_reads_no_slivers_from_sst_files() {
     let node = Node::new();
     let manifest = read_manifest(&node.db).unwrap();
     for number in manifest.family(SLIVERS[0]).unwrap().tables.keys() {
@@ -250,7 +250,7 @@ fn lost_writes_repair_reads_no_slivers() {
 }
 
 #[test]
-fn lost_writes_repair_keeps_the_start_of_each_corrupt_log() {
+fn repair_keeps_the_writes_before_the_damage_in_each_corrupt_wal_file() {
     let node = Node::new();
     node.older.damage(Damage::FlippedBit);
     node.newer.damage(Damage::FlippedBit);
@@ -262,7 +262,7 @@ fn lost_writes_repair_keeps_the_start_of_each_corrupt_log() {
 }
 
 #[test]
-fn lost_writes_repair_keeps_a_later_log_that_a_node_would_drop() {
+fn repair_keeps_the_wal_file_after_a_corrupt_one_even_if_a_node_would_drop_it() {
     // The node was killed after it had begun a new log, and before its flush was complete.
     let node = Node::flushing(&[]);
     let mut log = fs::read(&node.older.path).unwrap();
@@ -288,7 +288,7 @@ fn lost_writes_repair_keeps_a_later_log_that_a_node_would_drop() {
 }
 
 #[test]
-fn lost_writes_repair_keeps_later_slivers_whose_metadata_is_lost() {
+fn repair_keeps_slivers_written_after_a_corrupt_wal_file_even_without_their_metadata() {
     // The metadata of this blob is lost with the older log.
     let late = AFTER_DAMAGE[0];
     for (flushed, late_slivers, with_slivers) in [
@@ -311,7 +311,7 @@ fn lost_writes_repair_keeps_later_slivers_whose_metadata_is_lost() {
 }
 
 #[test]
-fn lost_writes_repair_discards_later_logs_that_repeat_writes() {
+fn repair_discards_the_wal_files_after_a_corrupt_one_if_they_have_duplicate_writes() {
     let node = Node::new();
     fs::copy(&node.newer.path, node.db.join("000900.log")).unwrap();
     node.older.damage(Damage::FlippedBit);
@@ -323,7 +323,7 @@ fn lost_writes_repair_discards_later_logs_that_repeat_writes() {
 }
 
 #[test]
-fn lost_writes_are_not_reported_again_after_a_repair() {
+fn wal_damage_is_no_longer_reported_as_an_error_after_a_repair() {
     for damage in ALL_DAMAGE {
         let node = Node::new();
         node.older.damage(damage);
@@ -351,7 +351,7 @@ fn lost_writes_are_not_reported_again_after_a_repair() {
 }
 
 #[test]
-fn lost_writes_after_a_repair_are_still_refused() {
+fn health_check_detects_new_wal_damage_that_occurs_after_a_repair() {
     for first in [Damage::FlippedBit, Damage::Missing] {
         for second in ALL_DAMAGE {
             let node = Node::new();
@@ -364,7 +364,7 @@ fn lost_writes_after_a_repair_are_still_refused() {
 }
 
 #[test]
-fn lost_writes_repair_reports_size_and_progress_of_the_metadata_scan() {
+fn repair_of_a_corrupt_wal_reports_the_progress_of_reading_the_blob_metadata() {
     let node = Node::new();
     let plan = |options| {
         let source = Source::open(&[snapshot(node.dir.path())]).unwrap();

@@ -118,7 +118,7 @@ fn restore_with_list(file: PathBuf, db: &Path, list: InvalidBlobs) -> RestoreRep
 }
 
 #[test]
-fn restore_v2_leaves_exactly_the_marks_of_the_snapshot() {
+fn restore_of_a_v2_snapshot_replaces_all_invalid_blob_marks_with_those_it_contains() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let all = some_marks();
@@ -137,7 +137,7 @@ fn restore_v2_leaves_exactly_the_marks_of_the_snapshot() {
 }
 
 #[test]
-fn restore_v2_ignores_a_list() {
+fn restore_of_a_v2_snapshot_ignores_a_separate_list_of_invalid_blobs() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let file = snapshot_v2(dir.path(), &[mark(1)]);
@@ -149,7 +149,7 @@ fn restore_v2_ignores_a_list() {
 }
 
 #[test]
-fn restore_v1_adds_a_complete_list_to_the_old_marks() {
+fn restore_of_a_v1_snapshot_keeps_existing_marks_that_its_invalid_blob_list_lacks() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let restore = |marks: &[InvalidBlob]| {
@@ -209,7 +209,7 @@ fn install_with_aggregate_of(file: &[u8], other: &[u8], row: &[u8; 32]) -> Resto
 }
 
 #[test]
-fn restore_v2_read_back_detects_a_changed_mark() {
+fn restore_fails_if_a_written_invalid_blob_mark_differs_from_the_v2_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let [first, second] = [1 << 40, 1 << 41].map(|number| {
         let event_id = event(number);
@@ -251,7 +251,7 @@ fn counted(version: FormatVersion, rows: &[([u8; 32], Record)], marks: &[Invalid
 }
 
 #[test]
-fn restore_v2_read_back_detects_a_missing_or_extra_mark() {
+fn restore_fails_if_the_new_tables_have_more_or_fewer_marks_than_the_v2_snapshot() {
     let [one, two] =
         [&[mark(1)][..], &[mark(1), mark(2)]].map(|marks| counted(FormatVersion::V2, &[], marks));
     for (file, other) in [(&one, &two), (&two, &one)] {
@@ -264,7 +264,7 @@ fn restore_v2_read_back_detects_a_missing_or_extra_mark() {
 }
 
 #[test]
-fn restore_read_back_detects_a_changed_aggregate_row() {
+fn restore_fails_if_a_row_of_aggregate_blob_info_changes_after_it_was_written() {
     let (key, record) = objects().remove(0);
     let Record::PerObjectBlobInfo(snapshot_format::PerObjectBlobInfo::V1(mut row)) = record else {
         panic!("{record:?}");
@@ -283,7 +283,7 @@ fn restore_read_back_detects_a_changed_aggregate_row() {
 }
 
 #[test]
-fn restore_v2_estimate_covers_many_marks() {
+fn disk_space_estimate_of_a_restore_is_large_enough_for_many_invalid_blobs() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     // Several parts and several runs of the sorter.
@@ -306,7 +306,7 @@ fn restore_v2_estimate_covers_many_marks() {
 }
 
 #[test]
-fn bulk_load_v2_keeps_the_marks() {
+fn loading_a_v2_snapshot_into_a_new_database_keeps_the_marks_of_invalid_blobs() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     bulk_load(
@@ -319,7 +319,7 @@ fn bulk_load_v2_keeps_the_marks() {
 }
 
 #[test]
-fn check_v2_digest_covers_the_marks_and_needs_every_aggregate_row() {
+fn database_check_gives_the_v2_content_digest_only_if_every_aggregate_row_decodes() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let progress = Progress::new();
@@ -358,7 +358,7 @@ fn check_v2_digest_covers_the_marks_and_needs_every_aggregate_row() {
 }
 
 #[test]
-fn checkpoint_lacks_marks_if_its_node_has_only_the_marker() {
+fn marks_missing_file_of_a_node_is_enough_to_flag_its_checkpoint_as_lacking_marks() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     restored(&snapshot(dir.path()), &db, &options(false)).unwrap();

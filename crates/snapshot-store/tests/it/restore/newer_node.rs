@@ -56,7 +56,7 @@ fn put(db: &Path, family: &str, key: &[u8], value: &[u8]) {
 }
 
 #[test]
-fn restore_refuses_an_unfinished_wipe() {
+fn restore_refuses_a_database_that_the_node_has_not_finished_wiping() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("backend-00", dir.path());
     fs::write(db.join("wipe-in-progress"), "").unwrap();
@@ -74,7 +74,7 @@ fn restore_refuses_an_unfinished_wipe() {
 }
 
 #[test]
-fn restore_refuses_slivers_outside_rocksdb() {
+fn restore_refuses_a_node_that_stores_its_slivers_outside_rocksdb() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("backend-01", dir.path());
     let before = contents(&db);
@@ -88,7 +88,7 @@ fn restore_refuses_slivers_outside_rocksdb() {
 }
 
 #[test]
-fn restore_keeps_new_column_families_and_wiped_directories() {
+fn repair_keeps_the_column_families_and_directories_that_newer_walrus_releases_add() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("backend-00", dir.path());
     put(&db, "pending_recover_blobs", &[7; 32], &[1; 13]);
@@ -130,7 +130,7 @@ fn dry_run(db: &Path, snapshot: &str) -> Vec<RestoreWarning> {
 }
 
 #[test]
-fn restore_warns_only_of_unknown_column_families() {
+fn repair_warns_of_unknown_column_families_but_not_of_known_ones() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("backend-00", dir.path());
     put(&db, "pending_recover_blobs", &[7; 32], &[1; 13]);
@@ -147,7 +147,7 @@ fn restore_warns_only_of_unknown_column_families() {
 }
 
 #[test]
-fn restore_counts_unreadable_rows_and_keeps_their_metadata_flags() {
+fn repair_keeps_the_metadata_stored_flag_of_blobs_whose_old_rows_are_unreadable() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("healthy", dir.path());
     let before = with_metadata(&db);
@@ -199,7 +199,7 @@ fn restore_drops_a_corrupt_row_of_the_garbage_collector() {
 }
 
 #[test]
-fn restore_samples_the_metadata_if_the_tables_are_corrupt() {
+fn repair_detects_an_unrelated_snapshot_by_blob_metadata_if_the_tables_are_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("healthy", dir.path());
     for family in rocksdb_logs::read_manifest(&db).unwrap().families.values() {
@@ -220,7 +220,7 @@ fn restore_samples_the_metadata_if_the_tables_are_corrupt() {
 }
 
 #[test]
-fn check_reports_an_unreadable_row_and_derives_nothing_from_it() {
+fn database_check_reports_an_unreadable_row_without_follow_up_violations() {
     for family in [
         ColumnFamily::AggregateBlobInfo,
         ColumnFamily::PerObjectBlobInfo,
@@ -273,7 +273,7 @@ fn with_metadata(db: &Path) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
-fn restore_keeps_is_metadata_stored_on_rows_without_objects() {
+fn repair_keeps_the_metadata_stored_flag_of_blobs_that_have_no_objects() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("unfinished", dir.path());
     let before = with_metadata(&db);
@@ -290,7 +290,7 @@ fn restore_keeps_is_metadata_stored_on_rows_without_objects() {
 }
 
 #[test]
-fn restore_and_check_accept_a_wiped_database() {
+fn restore_and_check_accept_a_database_whose_tables_the_node_has_wiped() {
     let dir = tempfile::tempdir().unwrap();
     let stored = with_metadata(&unpack("healthy", dir.path()));
     let db = dir.path().join("wiped");
@@ -344,7 +344,7 @@ fn names_after_restore(own: &Path) -> Vec<String> {
 }
 
 #[test]
-fn restore_renames_artifacts_of_replayed_boundaries() {
+fn restore_renames_stale_snapshots_and_checkpoints_of_the_restored_and_later_epochs() {
     let dir = tempfile::tempdir().unwrap();
     let kept = [
         "notes.txt",
@@ -388,7 +388,7 @@ fn restore_renames_artifacts_of_replayed_boundaries() {
 }
 
 #[test]
-fn restore_keeps_the_correct_snapshot_and_the_given_list() {
+fn restore_does_not_rename_a_snapshot_or_invalid_blob_list_that_equals_its_input() {
     let dir = tempfile::tempdir().unwrap();
     let (db, own) = node_with(dir.path(), &["snapshot_epoch_6.attestation.json"]);
     let file = own.join("snapshot_epoch_6.bin");
@@ -428,7 +428,7 @@ fn restore_keeps_the_correct_snapshot_and_the_given_list() {
 }
 
 #[test]
-fn restore_renames_a_stale_snapshot_next_to_identical_or_new_tables() {
+fn restore_renames_a_stale_snapshot_only_if_asked_to_create_or_replace_the_tables() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let own = db.join("blob_info_snapshots");
@@ -450,7 +450,7 @@ fn restore_renames_a_stale_snapshot_next_to_identical_or_new_tables() {
 }
 
 #[test]
-fn restore_that_fails_before_the_switch_keeps_the_names_of_snapshots() {
+fn repair_that_fails_before_switching_tables_leaves_no_snapshot_file_renamed() {
     let progress = Progress::new();
     for rename_fails in [true, false] {
         let dir = tempfile::tempdir().unwrap();
@@ -493,7 +493,7 @@ fn restore_that_fails_before_the_switch_keeps_the_names_of_snapshots() {
 }
 
 #[test]
-fn restore_undoes_its_renames_if_the_switch_fails() {
+fn repair_undoes_the_renaming_of_stale_snapshots_if_one_rename_fails() {
     let progress = Progress::new();
     let dir = tempfile::tempdir().unwrap();
     let files = ["snapshot_epoch_6.bin", "snapshot_epoch_7.bin"];

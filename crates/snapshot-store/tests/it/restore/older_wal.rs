@@ -116,7 +116,7 @@ pub(super) fn has_metadata_flag(row: &BlobInfo) -> bool {
 }
 
 #[test]
-fn older_wal_repair_truncates_the_log_and_corrects_metadata_flags() {
+fn repair_corrects_metadata_stored_flags_if_a_partly_flushed_wal_file_is_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     for (number, flushed) in [AGGREGATE, METADATA, SLIVERS].into_iter().enumerate() {
@@ -166,7 +166,7 @@ fn repair_leaves_a_hard_linked_backup_unchanged() {
 }
 
 #[test]
-fn older_wal_repair_corrects_metadata_flags_if_the_log_is_missing() {
+fn repair_corrects_metadata_stored_flags_if_a_partly_flushed_wal_file_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     fs::remove_file(corrupt_before_flush(
@@ -189,7 +189,7 @@ fn build(file: &Path, db: &Path) -> Built {
 }
 
 #[test]
-fn older_wal_corruption_blocks_the_node_until_the_repair_completes() {
+fn rocksdb_refuses_a_corrupt_partly_flushed_wal_until_its_repair_is_complete() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     let db = dir.path().join("db");
@@ -213,7 +213,7 @@ fn older_wal_corruption_blocks_the_node_until_the_repair_completes() {
 }
 
 #[test]
-fn older_wal_repair_resumes_only_if_the_backup_has_the_same_logs() {
+fn interrupted_wal_repair_resumes_only_if_backup_and_database_have_the_same_wal() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     let db = dir.path().join("db");
@@ -243,7 +243,7 @@ fn older_wal_repair_resumes_only_if_the_backup_has_the_same_logs() {
 }
 
 #[test]
-fn older_wal_repair_keeps_the_marks_if_it_discards_compressed_logs() {
+fn repair_keeps_invalid_blob_marks_even_if_it_discards_compressed_wal_files() {
     for flushed in [AGGREGATE, METADATA, SLIVERS] {
         let dir = tempfile::tempdir().unwrap();
         let db = dir.path().join("db");
@@ -253,7 +253,7 @@ fn older_wal_repair_keeps_the_marks_if_it_discards_compressed_logs() {
 }
 
 #[test]
-fn older_wal_repair_keeps_the_marks_if_it_discards_overlapping_logs() {
+fn repair_keeps_invalid_blob_marks_even_if_it_discards_duplicated_wal_files() {
     for flushed in [AGGREGATE, METADATA, SLIVERS] {
         let dir = tempfile::tempdir().unwrap();
         let db = dir.path().join("db");

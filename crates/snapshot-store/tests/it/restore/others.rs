@@ -123,7 +123,7 @@ fn with_own_options() -> RestoreOptions {
 }
 
 #[test]
-fn repair_keeps_the_rows_and_files_of_other_column_families() {
+fn repair_keeps_the_rows_and_files_of_column_families_that_it_does_not_replace() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     fill(&target);
@@ -169,7 +169,7 @@ fn repair_rejects_a_column_family_with_an_unknown_comparator() {
 }
 
 #[test]
-fn check_reports_a_missing_file_of_another_column_family() {
+fn database_check_reports_a_missing_file_even_outside_the_blob_info_tables() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     fill(&target);

@@ -317,7 +317,7 @@ fn assert_repair(seed: u64) {
 }
 
 #[test]
-fn random_wal_repair_keeps_every_intact_write_and_corrects_the_flags() {
+fn repair_of_random_wal_damage_keeps_the_writes_before_the_damage_in_each_file() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("WAL_FIRST", 0);
     for seed in first..first + number("WAL_SEEDS", sweep::size(8, 40)) {

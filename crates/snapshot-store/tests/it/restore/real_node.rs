@@ -127,7 +127,7 @@ fn directory() -> (TempDir, PathBuf) {
 }
 
 #[test]
-fn restore_sets_node_state_and_marks_in_a_new_database() {
+fn restore_writes_node_status_event_cursor_and_invalid_blob_marks_to_a_new_database() {
     let (dir, healthy) = directory();
     let (db, list) = (dir.path().join("db"), list(&healthy));
     assert!(!list.blobs().is_empty());
@@ -154,7 +154,7 @@ fn restore_sets_node_state_and_marks_in_a_new_database() {
 }
 
 #[test]
-fn repair_keeps_all_known_blobs_and_ends_pending_garbage_collection() {
+fn repair_keeps_a_row_in_aggregate_blob_info_for_every_blob_that_had_one() {
     let (dir, healthy) = directory();
     for name in ["behind", "unfinished"] {
         let db = unpack(name, dir.path());
@@ -265,7 +265,7 @@ fn flushed(db: &Path, family: &str) -> PathBuf {
 }
 
 #[test]
-fn restore_records_that_the_marks_in_a_corrupt_table_are_lost() {
+fn repair_records_the_loss_of_invalid_blob_marks_if_their_table_was_corrupt() {
     for is_corrupt in [false, true] {
         let (_dir, db) = directory();
         let table = flushed(&db, "aggregate_blob_info");
@@ -331,7 +331,7 @@ fn repair_replaces_a_table_with_a_missing_sst_file() {
 }
 
 #[test]
-fn repair_warns_of_an_unrelated_snapshot_before_installing_it() {
+fn repair_warns_before_installing_a_snapshot_that_shares_no_blob_with_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let (db, progress) = (unpack("unfinished", dir.path()), Progress::new());
     let plan = |file: PathBuf, options: RestoreOptions| {
@@ -356,7 +356,7 @@ fn repair_warns_of_an_unrelated_snapshot_before_installing_it() {
 }
 
 #[test]
-fn restore_rejects_an_invalid_blob_list_of_another_epoch() {
+fn restore_fails_if_the_snapshot_and_the_list_of_invalid_blobs_differ_in_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let list = InvalidBlobs::new(Epoch(7), Vec::new()).unwrap();
     let refused = restored(&dir.path().join("db"), false, Some(list));

@@ -60,7 +60,7 @@ fn restore_rejects_invalid_test_vectors_without_changing_the_target() {
 }
 
 #[test]
-fn preflight_reports_all_problems_at_once() {
+fn checks_before_a_restore_report_all_problems_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("none/db");
     let options = RestoreOptions {
@@ -108,7 +108,7 @@ fn preflight_reports_all_problems_at_once() {
 }
 
 #[test]
-fn restore_rejects_a_conflicting_or_incomplete_cursor() {
+fn restore_rejects_an_event_cursor_that_is_incomplete_or_contradicts_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let with = |event_id, next_event_index| RestoreOptions {
@@ -135,7 +135,7 @@ fn restore_rejects_a_conflicting_or_incomplete_cursor() {
 }
 
 #[test]
-fn restore_rejects_an_occupied_target_and_leaves_it_unchanged() {
+fn restore_of_a_new_database_rejects_a_path_that_already_holds_data() {
     let node = Fixture::node_b();
     let dir = tempfile::tempdir().unwrap();
     let file = fixture("sealed.bin");
@@ -233,7 +233,7 @@ fn repair_rejects_a_database_in_use() {
 }
 
 #[test]
-fn restore_rejects_streamed_chunks_with_a_hint() {
+fn restore_rejects_chunks_from_a_stream_with_the_advice_to_save_them_to_files() {
     let null = PathBuf::from("/dev/null");
     let error = Source::open(&[null.clone(), null]).unwrap_err();
     assert!(error.to_string().contains("save it to a file"), "{error}");

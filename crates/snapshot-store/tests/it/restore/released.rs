@@ -54,7 +54,7 @@ fn killed_between_renames(target: &Path, file: &Path) {
 }
 
 #[test]
-fn legacy_cleanup_finishes_an_interrupted_rename_with_any_options() {
+fn restore_finishes_a_database_swap_that_an_earlier_release_left_half_done() {
     for replace in [true, false] {
         let (dir, target, file) = node();
         killed_between_renames(&target, &file);
@@ -103,7 +103,7 @@ fn legacy_cleanup_finishes_an_interrupted_rename_with_any_options() {
 }
 
 #[test]
-fn legacy_cleanup_keeps_an_inaccessible_old_database() {
+fn restore_keeps_an_inaccessible_database_that_an_earlier_release_moved_aside() {
     let (dir, target, file) = node();
     killed_between_renames(&target, &file);
     let staging = dir.path().join("db.restore.tmp");
@@ -120,7 +120,7 @@ fn legacy_cleanup_keeps_an_inaccessible_old_database() {
 }
 
 #[test]
-fn legacy_cleanup_keeps_the_old_database_of_a_killed_run_on_request() {
+fn keep_old_option_saves_the_database_replaced_by_a_killed_run_of_an_earlier_release() {
     for two_renames in [false, true] {
         let (dir, target, file) = node();
         let before = contents(&target);
@@ -134,7 +134,7 @@ fn legacy_cleanup_keeps_the_old_database_of_a_killed_run_on_request() {
 }
 
 #[test]
-fn legacy_cleanup_keeps_the_old_database_if_its_path_is_occupied() {
+fn restore_keeps_a_database_moved_by_an_earlier_release_if_its_old_path_is_occupied() {
     for content in [None, Some("CURRENT"), Some("file")] {
         let (dir, target, file) = node();
         let before = contents(&target);
@@ -164,7 +164,7 @@ fn legacy_cleanup_keeps_the_old_database_if_its_path_is_occupied() {
 }
 
 #[test]
-fn legacy_cleanup_discards_a_partly_removed_old_database() {
+fn restore_discards_a_replaced_database_that_an_earlier_release_had_partly_deleted() {
     for two_renames in [false, true] {
         let (dir, target, file) = node();
         killed_at_the_end(&target, &file, false, two_renames);
@@ -181,7 +181,7 @@ fn legacy_cleanup_discards_a_partly_removed_old_database() {
 }
 
 #[test]
-fn legacy_cleanup_saves_the_backup_of_a_killed_run_before_any_check() {
+fn even_a_failing_restore_saves_the_backup_from_a_killed_run_of_an_earlier_release() {
     for two_renames in [false, true] {
         for (kind, next) in [options(true), options(false), keep_old()]
             .iter()
@@ -237,7 +237,7 @@ fn legacy_cleanup_saves_the_backup_of_a_killed_run_before_any_check() {
 }
 
 #[test]
-fn legacy_cleanup_removes_every_kind_of_leftover() {
+fn restore_removes_the_temporary_directory_that_an_earlier_release_left_behind() {
     let clone_of = |target: &Path, staging: &Path| {
         fs::create_dir(staging.join("db")).unwrap();
         for (name, bytes) in contents(target) {
@@ -266,7 +266,7 @@ fn legacy_cleanup_removes_every_kind_of_leftover() {
 }
 
 #[test]
-fn legacy_cleanup_removes_restore_tmp_only_if_it_contains_a_marker() {
+fn restore_removes_a_temporary_directory_only_if_an_earlier_release_created_it() {
     let (_dir, target, file) = node();
     let working = target.join("restore.tmp");
     for (mark, expected) in [

@@ -165,7 +165,7 @@ pub(crate) fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn restore_leaves_a_concurrent_run_and_unrelated_directories_alone() {
+fn restore_does_not_touch_a_working_directory_that_belongs_to_someone_else() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let file = snapshot(dir.path());

@@ -17,7 +17,7 @@ fn creating() -> Options {
 }
 
 #[test]
-fn restore_resets_flushed_and_unflushed_status_of_every_shard() {
+fn repair_resets_the_status_of_every_shard_whether_it_is_in_an_sst_file_or_the_wal() {
     // With two column families each, IDs need more than one byte in the manifest.
     const SHARDS: u16 = 70;
 
@@ -66,7 +66,7 @@ fn restore_does_not_reuse_id_of_dropped_column_family() {
 }
 
 #[test]
-fn restore_recreates_table_that_had_another_comparator() {
+fn repair_recreates_a_shard_status_table_that_had_a_custom_key_comparator() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let mut custom = Options::default();

@@ -13,7 +13,7 @@ use super::replace::{contents, node_database, options, snapshot};
 use super::support::{restored, snapshot_file};
 
 #[test]
-fn restore_keeps_a_database_that_appears_while_it_waits_for_its_snapshot() {
+fn restore_does_not_overwrite_a_database_that_a_node_creates_in_the_meantime() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let destination = Destination::examine(&db, &options(false)).unwrap();
@@ -46,7 +46,7 @@ fn snapshot_of_blobs(dir: &Path, blobs: Range<u8>) -> PathBuf {
 }
 
 #[test]
-fn repair_requires_5_percent_shared_blobs_if_the_node_has_20_or_more() {
+fn repair_needs_a_snapshot_with_5_percent_of_the_blobs_of_a_node_that_has_20_or_more() {
     for (known, shared, is_installed) in [
         (100, 1, false),
         (101, 5, false),

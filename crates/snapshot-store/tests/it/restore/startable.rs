@@ -35,7 +35,7 @@ fn build(file: &Path, db: &Path, options: &RestoreOptions, progress: &Progress) 
 }
 
 #[test]
-fn lock_of_a_read_only_backup_is_writable_by_the_owner_of_its_directory() {
+fn repair_of_a_read_only_backup_creates_a_lock_file_the_directory_owner_can_write() {
     let (_dir, db, file) = node();
     fs::remove_file(db.join("LOCK")).unwrap();
     for name in names(&db) {
@@ -90,7 +90,7 @@ fn recovering() -> RestoreOptions {
 }
 
 #[test]
-fn repair_keeps_a_copy_of_the_wal_if_it_fails_after_truncating_it() {
+fn repair_that_fails_after_truncating_the_wal_keeps_a_copy_of_the_original_wal() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let log = database_with_corrupt_log(&db);
@@ -121,7 +121,7 @@ fn repair_keeps_a_copy_of_the_wal_if_it_fails_after_truncating_it() {
 }
 
 #[test]
-fn repair_keeps_the_original_wal_only_in_the_backup_on_success() {
+fn successful_repair_keeps_the_corrupt_wal_only_in_the_backup_of_the_database() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let log = database_with_corrupt_log(&db);
@@ -134,7 +134,7 @@ fn repair_keeps_the_original_wal_only_in_the_backup_on_success() {
 }
 
 #[test]
-fn repair_keeps_an_old_database_that_has_none_of_the_replaced_tables() {
+fn repair_backs_up_the_old_database_even_if_it_has_no_blob_info_tables() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     database_with_families_and_corrupt_log(&db, &[OTHER]);
@@ -163,7 +163,7 @@ fn repair_ignores_cancellation_after_truncating_the_wal() {
 }
 
 #[test]
-fn cleanup_keeps_a_log_that_a_node_has_read() {
+fn cleanup_of_an_interrupted_restore_keeps_a_wal_file_that_a_node_has_since_read() {
     let (_dir, db, _) = node();
     let staging = db.join(STAGING);
     fs::create_dir(&staging).unwrap();
@@ -184,7 +184,7 @@ fn cleanup_keeps_a_log_that_a_node_has_read() {
 }
 
 #[test]
-fn condition_ignores_a_stale_manifest_in_the_lost_directory() {
+fn database_health_check_ignores_a_corrupt_manifest_in_the_subdirectory_named_lost() {
     let (_dir, db, _) = node();
     fs::create_dir(db.join("lost")).unwrap();
     fs::write(db.join("lost/MANIFEST-900000"), "corrupt").unwrap();
@@ -194,7 +194,7 @@ fn condition_ignores_a_stale_manifest_in_the_lost_directory() {
 }
 
 #[test]
-fn keep_old_copies_the_database_under_a_temporary_name() {
+fn repair_writes_its_backup_of_the_old_database_under_a_temporary_name() {
     let (_dir, db, file) = node();
     let staging = db.join(STAGING);
     // The copy asks for a cancellation before each file.
@@ -208,7 +208,7 @@ fn keep_old_copies_the_database_under_a_temporary_name() {
 }
 
 #[test]
-fn condition_accepts_a_backup_whose_first_start_was_killed() {
+fn health_check_accepts_a_backup_without_a_wal_if_a_node_was_killed_while_opening_it() {
     let (_dir, db, _) = node();
     // A backup has no empty log.
     drop(crate::common::create_database(&db));

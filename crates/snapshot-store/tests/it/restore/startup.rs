@@ -86,7 +86,7 @@ fn startup_check_names_each_file_that_rocksdb_cannot_open() {
 }
 
 #[test]
-fn startup_check_only_warns_of_a_file_that_a_node_does_not_open() {
+fn repair_only_warns_of_a_corrupt_sst_file_that_a_node_does_not_open_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let file = snapshot(dir.path());
@@ -161,7 +161,7 @@ fn startup_check_predicts_whether_a_node_can_open_the_database() {
 }
 
 #[test]
-fn startup_check_accepts_a_corrupt_index_that_a_node_does_not_read() {
+fn repair_accepts_a_corrupt_sst_file_index_that_a_node_does_not_read_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let mut node = create_database(&db);

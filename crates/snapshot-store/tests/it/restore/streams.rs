@@ -69,7 +69,7 @@ fn restore_reads_plain_and_compressed_snapshots_from_a_pipe() {
 }
 
 #[test]
-fn restore_leaves_the_target_unchanged_after_an_error_at_the_last_byte() {
+fn restore_changes_nothing_if_the_last_byte_of_a_piped_snapshot_is_wrong_or_missing() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -139,7 +139,7 @@ fn restore_can_be_cancelled_in_every_stage() {
 }
 
 #[test]
-fn condition_reports_the_state_before_during_and_after_a_restore() {
+fn health_check_distinguishes_a_missing_a_partly_restored_and_a_complete_database() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     assert!(matches!(condition(&target), Ok(Condition::Absent)));

@@ -64,7 +64,7 @@ fn chattr(change: &str, path: &Path) -> bool {
 }
 
 #[test]
-fn preflight_names_an_immutable_file_that_blocks_the_repair() {
+fn checks_before_a_repair_name_an_immutable_file_that_would_block_it() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -110,7 +110,7 @@ fn preflight_names_an_immutable_file_that_blocks_the_repair() {
 }
 
 #[test]
-fn repair_rejects_a_torn_wal_by_default_but_can_recover_it() {
+fn repair_rejects_a_truncated_wal_unless_wal_recovery_is_requested() {
     let node = Fixture::node_b();
     let target = node.unflushed();
     let parent = target.parent().unwrap().to_path_buf();
@@ -183,7 +183,7 @@ fn damage_before_flush(db: &Path, flushed: &str) {
 }
 
 #[test]
-fn repair_rejects_wals_in_another_directory() {
+fn repair_rejects_a_database_whose_wal_is_outside_its_directory() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     node_database(&target);
@@ -202,7 +202,7 @@ fn repair_rejects_wals_in_another_directory() {
 }
 
 #[test]
-fn repair_rejects_sst_files_in_another_directory() {
+fn repair_rejects_a_database_whose_sst_files_are_outside_its_directory() {
     let dir = tempfile::tempdir().unwrap();
     let (target, elsewhere) = (dir.path().join("db"), dir.path().join("elsewhere"));
     fs::create_dir(&elsewhere).unwrap();
@@ -228,7 +228,7 @@ fn repair_rejects_sst_files_in_another_directory() {
 }
 
 #[test]
-fn condition_accepts_a_lost_wal_after_a_repair() {
+fn database_that_lost_wal_files_passes_the_health_check_after_a_repair() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let recovering = RestoreOptions {

@@ -152,7 +152,7 @@ fn repair_leaves_the_old_sst_files_for_the_node_to_remove() {
 }
 
 #[test]
-fn unreferenced_files_warning_ignores_the_files_of_replaced_tables() {
+fn opening_a_repaired_database_does_not_warn_of_leftover_sst_files_of_its_old_tables() {
     let (_dir, target, file) = node();
     let warnings = || {
         let database = Database::open(&target, &OpenOptions::default()).unwrap();
@@ -189,7 +189,7 @@ fn unreferenced_files_warning_ignores_the_files_of_replaced_tables() {
 }
 
 #[test]
-fn cleanup_removes_only_the_leftovers_of_a_killed_run() {
+fn cleanup_of_a_killed_restore_removes_only_the_files_that_the_restore_left() {
     for has_database in [true, false] {
         let (dir, mut target, file) = node();
         if !has_database {
@@ -228,7 +228,7 @@ fn cleanup_removes_only_the_leftovers_of_a_killed_run() {
 }
 
 #[test]
-fn cleanup_keeps_the_files_of_a_node_that_ran_after_the_interruption() {
+fn cleanup_of_an_interrupted_restore_keeps_the_files_that_a_node_has_since_written() {
     let (_dir, target, file) = node();
     let staging = target.join(STAGING);
     fs::create_dir(&staging).unwrap();
@@ -247,7 +247,7 @@ fn contents_of_files(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn cleanup_saves_the_backup_only_if_the_killed_run_had_switched() {
+fn cleanup_of_a_killed_repair_keeps_its_backup_only_if_the_tables_were_replaced() {
     let (dir, target, file) = node();
     let before = read_manifest(&target).unwrap();
     let (id, replaced) = before
@@ -289,7 +289,7 @@ fn cleanup_saves_the_backup_only_if_the_killed_run_had_switched() {
 }
 
 #[test]
-fn restore_rejects_a_database_without_a_current_file() {
+fn restore_rejects_a_database_that_lacks_the_rocksdb_file_named_current() {
     let (_dir, target, file) = node();
     fs::remove_file(target.join("CURRENT")).unwrap();
     let before = contents(&target);
@@ -303,7 +303,7 @@ fn restore_rejects_a_database_without_a_current_file() {
 }
 
 #[test]
-fn restore_does_not_treat_an_unreadable_current_file_as_missing() {
+fn restore_does_not_report_an_unreadable_rocksdb_file_named_current_as_missing() {
     let (_dir, target, file) = node();
     let current = target.join("CURRENT");
     fs::rename(&current, target.join("current")).unwrap();
@@ -339,7 +339,7 @@ fn meanwhile(act: impl Fn() + Send + Sync + 'static) -> RestoreOptions {
 const ASKED: &str = "SNAPSHOT_STORE_TEST_ASKED";
 
 #[test]
-fn keep_old_saves_the_old_database_and_never_overwrites_it() {
+fn keep_old_option_saves_a_database_backup_that_a_later_repair_never_overwrites() {
     let (dir, target, file) = node();
     let before = contents(&target);
     let report = restored(&file, &target, &keep_old()).unwrap();
@@ -363,12 +363,12 @@ fn keep_old_saves_the_old_database_and_never_overwrites_it() {
 }
 
 #[test]
-fn lock_is_held_from_planning_through_installation() {
+fn repair_holds_the_database_lock_from_planning_until_the_tables_are_installed() {
     assert_locked_throughout(|_| {});
 }
 
 #[test]
-fn lock_is_taken_in_a_database_without_a_lock_file() {
+fn repair_locks_the_database_even_if_it_had_no_lock_file() {
     assert_locked_throughout(|db| fs::remove_file(db.join("LOCK")).unwrap());
 }
 
@@ -379,7 +379,7 @@ fn assert_locked_throughout(prepare: impl Fn(&Path)) {
     let locked = move || {
         // As another process sees it: one that asks for the lock of this file is refused.
         let status = test_support::child(
-            "restore::switching::child_process_prints_whether_the_lock_is_held",
+            "restore::switching::child_process_prints_whether_the_database_is_locked",
         )
         .env(ASKED, &db)
         .output()
@@ -412,7 +412,7 @@ fn assert_locked_throughout(prepare: impl Fn(&Path)) {
 
 /// The child: nothing without a database.
 #[test]
-fn child_process_prints_whether_the_lock_is_held() {
+fn child_process_prints_whether_the_database_is_locked() {
     let Ok(target) = std::env::var(ASKED) else {
         return;
     };
@@ -443,7 +443,7 @@ fn restore_changes_nothing_once_its_lock_file_is_deleted() {
 }
 
 #[test]
-fn dry_run_leaves_no_lock_file_in_a_backup() {
+fn dry_run_of_a_repair_leaves_no_lock_file_in_a_database_that_had_none() {
     let (_dir, target, file) = node();
     for name in files(&target) {
         if name.starts_with("LO") || name == "IDENTITY" {
@@ -480,7 +480,7 @@ fn line_with_time(target: &Path, name: &str) -> String {
 }
 
 #[test]
-fn cleanup_removes_only_the_files_in_its_journal() {
+fn cleanup_of_an_interrupted_restore_removes_only_files_that_the_restore_recorded() {
     for line in [line_with_hash, line_with_time] {
         let (_dir, target, _) = node();
         let mut journal = String::new();
@@ -506,7 +506,7 @@ fn cleanup_removes_only_the_files_in_its_journal() {
 }
 
 #[test]
-fn cleanup_keeps_the_files_of_a_node_whose_current_file_is_missing() {
+fn cleanup_of_an_interrupted_restore_keeps_a_database_lacking_the_file_named_current() {
     for has_journal in [true, false] {
         let (_dir, target, file) = node();
         leave_journal(&target, "");
@@ -545,7 +545,7 @@ fn restore_refuses_a_snapshot_without_the_blobs_of_the_node() {
 }
 
 #[test]
-fn restore_gives_new_files_the_existing_owner_and_mode() {
+fn restore_gives_new_files_the_owner_and_permissions_of_the_existing_database() {
     let (_dir, target, file) = node();
     let root = test_support::is_root_or_skip();
     let owner = if root {
@@ -603,7 +603,7 @@ const UNRELATED: RestoreWarning = RestoreWarning::OtherBlobs {
 };
 
 #[test]
-fn restore_record_takes_effect_at_the_switch() {
+fn restore_is_recorded_as_done_only_once_the_database_has_switched_to_the_new_tables() {
     let (_dir, target, file) = node();
     assert_eq!(RestoreRecord::read(&target).unwrap(), None);
     let report = restored(&file, &target, &options(true)).unwrap();

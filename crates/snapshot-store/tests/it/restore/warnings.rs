@@ -7,7 +7,7 @@ use test_support::rows::object_row;
 use super::support::{restored, snapshot_file};
 
 #[test]
-fn restore_warnings_report_contradictory_rows_and_can_be_printed() {
+fn restore_warns_of_a_blob_object_that_was_certified_before_it_was_registered() {
     let contradictory = PerObjectBlobInfoV1 {
         registered_epoch: Epoch(3),
         certified_epoch: Some(Epoch(2)),

@@ -109,7 +109,7 @@ fn publish_to_s3_tells_caches_to_revalidate() {
 }
 
 #[test]
-fn publish_to_s3_sets_and_clears_the_out_of_order_marker() {
+fn publish_to_s3_flags_an_out_of_order_epoch_until_a_newer_epoch_is_published() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     for bucket in [on_disk(KEY), in_memory()].into_iter().flatten() {
@@ -241,7 +241,7 @@ fn s3_permanent_error_is_explained_and_not_retried() {
 }
 
 #[test]
-fn publish_to_s3_keeps_the_entries_of_concurrent_writers() {
+fn publish_to_s3_keeps_the_catalog_entries_of_all_concurrent_publishers() {
     let Some(bucket) = in_memory() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
@@ -260,7 +260,7 @@ fn publish_to_s3_keeps_the_entries_of_concurrent_writers() {
 }
 
 #[test]
-fn publish_to_s3_keeps_the_catalog_valid_and_can_rerun_when_killed() {
+fn publish_to_s3_leaves_a_valid_catalog_even_if_the_process_is_killed() {
     // Like S3, moto discards a truncated request. rclone 1.73 stores it as the object.
     let Some(bucket) = in_memory() else { return };
     let dir = tempfile::tempdir().expect("a directory");

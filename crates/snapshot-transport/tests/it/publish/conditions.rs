@@ -58,7 +58,7 @@ fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
 }
 
 #[test]
-fn conditional_write_is_repeated_after_one_bad_request() {
+fn publish_retries_a_conditional_catalog_write_after_a_single_bad_request_error() {
     for code in ["RequestTimeout", "UnheardOf"] {
         let (output, was_unconditional) = publish_despite(code, 1);
         assert!(output.status.success(), "{output:?}");
@@ -67,14 +67,14 @@ fn conditional_write_is_repeated_after_one_bad_request() {
 }
 
 #[test]
-fn conditional_write_that_keeps_timing_out_fails() {
+fn publish_fails_if_the_conditional_catalog_write_keeps_timing_out() {
     let (output, was_unconditional) = publish_despite("RequestTimeout", usize::MAX);
     assert!(!output.status.success() && !was_unconditional, "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("RequestTimeout"));
 }
 
 #[test]
-fn conditional_write_is_dropped_for_a_store_that_always_rejects_it() {
+fn publish_writes_the_catalog_unconditionally_if_the_bucket_lacks_conditional_writes() {
     for code in ["InvalidArgument", "NotImplemented", "UnsupportedHeader", ""] {
         let (output, was_unconditional) = publish_despite(code, usize::MAX);
         assert!(output.status.success() && was_unconditional, "{output:?}");
@@ -82,7 +82,7 @@ fn conditional_write_is_dropped_for_a_store_that_always_rejects_it() {
 }
 
 #[test]
-fn conditional_write_fails_if_the_store_rejects_it_for_another_cause() {
+fn publish_does_not_write_the_catalog_unconditionally_after_token_or_unknown_errors() {
     for code in ["ExpiredToken", "KMS.ThrottlingException", "UnheardOf"] {
         let (output, was_unconditional) = publish_despite(code, 3);
         assert!(!output.status.success() && !was_unconditional, "{output:?}");

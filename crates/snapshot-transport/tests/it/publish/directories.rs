@@ -15,7 +15,7 @@ use crate::snapshots::made;
 use crate::{fetch_to, options};
 
 #[test]
-fn published_directory_can_be_fetched_through_each_web_server() {
+fn snapshot_published_to_a_directory_can_be_fetched_through_nginx_and_rclone() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("made");
     fs::write(&file, &made().bytes).expect("written");
@@ -55,7 +55,7 @@ fn published_directory_can_be_fetched_through_each_web_server() {
 }
 
 #[test]
-fn fetch_and_publish_quote_the_catch_all_page_of_a_website() {
+fn fetch_and_publish_errors_quote_the_web_page_if_the_url_is_a_website_not_a_store() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(server) = nginx(dir.path()) else {
         return;

@@ -24,7 +24,10 @@ const SOURCE_VAR: &str = "TEST_FETCH_FROM";
 /// A command that publishes `file`. `to` is a bucket of the S3 server at `endpoint`, or a Walrus
 /// publisher.
 pub(crate) fn publish_command(file: &Path, epoch: u32, to: &str, endpoint: &str) -> Command {
-    let mut command = child_command("child_process_publishes", endpoint);
+    let mut command = child_command(
+        "child_process_publishes_a_snapshot_when_a_parent_test_starts_it",
+        endpoint,
+    );
     command.env(STORE_VAR, to).env(FILE_VAR, file);
     command
         .env(EPOCH_VAR, epoch.to_string())
@@ -35,14 +38,20 @@ pub(crate) fn publish_command(file: &Path, epoch: u32, to: &str, endpoint: &str)
 /// A command that fetches the snapshot [`made`] to `path`. If `from` is a bucket, `endpoint` is its
 /// S3 server.
 pub(crate) fn fetch_command(from: &str, path: &Path, endpoint: &str) -> Command {
-    let mut command = child_command("child_process_fetches", endpoint);
+    let mut command = child_command(
+        "child_process_fetches_a_snapshot_when_a_parent_test_starts_it",
+        endpoint,
+    );
     command.env(SOURCE_VAR, from).env(OUTPUT_VAR, path);
     command
 }
 
 /// A command that runs [`verify_daily`] on a bucket of the S3 server at `endpoint`.
 pub(crate) fn verify_command(epoch: u32, bucket: &str, endpoint: &str) -> Command {
-    let mut command = child_command("child_process_verifies", endpoint);
+    let mut command = child_command(
+        "child_process_verifies_a_published_snapshot_when_a_parent_test_starts_it",
+        endpoint,
+    );
     command
         .env(STORE_VAR, bucket)
         .env(EPOCH_VAR, epoch.to_string());
@@ -78,7 +87,7 @@ pub(crate) fn run_publish(command: &mut Command) -> usize {
 
 /// The entry point for [`publish_command`]. It does nothing in an ordinary test run.
 #[test]
-fn child_process_publishes() {
+fn child_process_publishes_a_snapshot_when_a_parent_test_starts_it() {
     let (Ok(to), Ok(file), Ok(epoch)) =
         (env::var(STORE_VAR), env::var(FILE_VAR), env::var(EPOCH_VAR))
     else {
@@ -99,7 +108,7 @@ fn child_process_publishes() {
 
 /// The entry point for [`fetch_command`]. It does nothing in an ordinary test run.
 #[test]
-fn child_process_fetches() {
+fn child_process_fetches_a_snapshot_when_a_parent_test_starts_it() {
     let (Ok(from), Ok(path)) = (env::var(SOURCE_VAR), env::var(OUTPUT_VAR)) else {
         return;
     };
@@ -110,7 +119,7 @@ fn child_process_fetches() {
 
 /// The entry point for [`verify_command`]. It does nothing in an ordinary test run.
 #[test]
-fn child_process_verifies() {
+fn child_process_verifies_a_published_snapshot_when_a_parent_test_starts_it() {
     let (Ok(bucket), Ok(epoch)) = (env::var(STORE_VAR), env::var(EPOCH_VAR)) else {
         return;
     };

@@ -21,7 +21,7 @@ fn certified_sample(dir: &Path, epoch: u32) -> (Sample, Vec<u8>) {
 }
 
 #[test]
-fn prune_keeps_the_newest_pinned_and_last_certified_snapshots() {
+fn prune_keeps_recent_snapshots_pinned_snapshots_and_the_last_certified_one() {
     let dir = tempfile::tempdir().expect("a directory");
     let (sample, certificate) = certified_sample(dir.path(), 4);
     let root = dir.path().join("store");
@@ -111,7 +111,7 @@ fn prune_keeps_an_older_certified_snapshot_if_the_newest_is_corrupt() {
 }
 
 #[test]
-fn prune_counts_the_stored_snapshots_after_the_catalog_is_lost() {
+fn prune_keeps_the_newest_snapshots_even_after_the_catalog_was_lost() {
     let dir = tempfile::tempdir().expect("a directory");
     let (sample, certificate) = certified_sample(dir.path(), 2);
     let progress = Progress::new();
@@ -142,7 +142,7 @@ fn prune_counts_the_stored_snapshots_after_the_catalog_is_lost() {
 }
 
 #[test]
-fn prune_does_not_count_missing_or_truncated_snapshots() {
+fn prune_does_not_count_missing_or_truncated_snapshots_toward_the_number_to_keep() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let root = dir.path().join("store");

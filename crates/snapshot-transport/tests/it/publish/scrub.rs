@@ -32,7 +32,7 @@ fn modified(path: &Path) -> SystemTime {
 }
 
 #[test]
-fn verify_daily_reads_a_snapshot_only_when_it_is_due() {
+fn daily_verification_skips_a_published_snapshot_that_was_recently_verified() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, progress) = (dir.path().join("store"), Progress::new());
     let store = empty_store(root.clone(), &progress);
@@ -64,7 +64,7 @@ fn verify_daily_reads_a_snapshot_only_when_it_is_due() {
 }
 
 #[test]
-fn verify_daily_finds_a_changed_file_at_once() {
+fn daily_verification_detects_a_modified_snapshot_file_without_waiting_a_day() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, progress) = (dir.path().join("store"), Progress::new());
     let store = empty_store(root.clone(), &progress);
@@ -87,7 +87,7 @@ fn verify_daily_finds_a_changed_file_at_once() {
 }
 
 #[test]
-fn verify_daily_finds_silent_corruption_in_a_bucket_after_a_day() {
+fn daily_verification_detects_a_silently_corrupted_snapshot_in_a_bucket_after_a_day() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let files = Files::of(EPOCH);

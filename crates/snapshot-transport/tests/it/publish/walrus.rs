@@ -91,7 +91,7 @@ pub(crate) fn send_file(publisher: &Location, sample: &Sample) -> Result<Stored,
 }
 
 #[test]
-fn store_blob_retries_a_busy_publisher_and_stores_the_blob_once() {
+fn upload_to_a_walrus_publisher_is_retried_while_the_publisher_is_busy() {
     let busy = &[(504, ""), (429, ""), (503, r#"{"error":{"code":503}}"#)];
     let (publisher, asked) = publisher(100, busy);
     let stored = |is_new| Stored {
@@ -106,7 +106,7 @@ fn store_blob_retries_a_busy_publisher_and_stores_the_blob_once() {
 }
 
 #[test]
-fn store_blob_sends_the_token_from_the_environment() {
+fn upload_to_a_walrus_publisher_sends_the_bearer_token_from_the_environment() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let (publisher, asked) = publisher(100, &[]);
@@ -121,7 +121,7 @@ fn store_blob_sends_the_token_from_the_environment() {
 }
 
 #[test]
-fn store_blob_reports_a_refused_connection() {
+fn upload_to_a_walrus_publisher_reports_a_refused_connection() {
     let publisher: Location = "walrus+http://127.0.0.1:1/v1/blobs".parse().expect("one");
     assert_eq!(publisher.to_string(), "walrus+http://127.0.0.1:1");
     let error = send(&publisher, 1000).expect_err("nothing listens");
@@ -130,7 +130,7 @@ fn store_blob_reports_a_refused_connection() {
 }
 
 #[test]
-fn store_blob_explains_each_publisher_failure() {
+fn failed_upload_to_a_walrus_publisher_reports_the_cause() {
     let (limited, _) = publisher(100, &[]);
     let error = send(&limited, 11 << 20).expect_err("too large").to_string();
     assert!(error.contains("does not accept 11534336 bytes"), "{error}");

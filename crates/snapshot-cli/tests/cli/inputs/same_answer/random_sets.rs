@@ -242,7 +242,7 @@ impl Shown {
 }
 
 #[test]
-fn comparison_blames_only_faulty_or_outvoted_nodes_in_random_sets() {
+fn comparison_commands_blame_only_faulty_or_outvoted_nodes_in_random_sets_of_nodes() {
     let fleet = Fleet::new();
     let seeds = env::var("SET_SEEDS").map_or(SEEDS, |text| text.parse().expect("a number"));
     let mut found_majorities = 0;

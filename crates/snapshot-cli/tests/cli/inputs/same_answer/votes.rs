@@ -24,7 +24,7 @@ impl Fleet {
 }
 
 #[test]
-fn vote_excludes_and_reports_inputs_at_other_events() {
+fn comparison_commands_form_no_majority_from_inputs_not_at_the_epoch_boundary() {
     let fleet = Fleet::new();
     for (case, right, state, form, reason) in [
         (1, "without-cursor", State::Old, "db", "in epoch 4"),
@@ -52,7 +52,7 @@ fn vote_excludes_and_reports_inputs_at_other_events() {
 }
 
 #[test]
-fn vote_compares_database_only_with_snapshots_at_same_event() {
+fn report_compares_a_database_only_with_snapshots_taken_at_its_event_cursor() {
     let fleet = Fleet::new();
     let series = fleet.arguments(&[
         ("old", State::Old, "sealed"),
@@ -79,7 +79,7 @@ fn vote_compares_database_only_with_snapshots_at_same_event() {
 }
 
 #[test]
-fn report_warns_of_database_at_other_event_than_all_snapshots() {
+fn report_warns_if_no_snapshot_was_taken_at_the_event_cursor_of_a_database() {
     let fleet = Fleet::new();
     let series = fleet.arguments(&[("old", State::Old, "sealed"), ("a", State::Right, FILE)]);
     let warning = "compared only with snapshots of the same event";
@@ -95,7 +95,7 @@ fn report_warns_of_database_at_other_event_than_all_snapshots() {
 }
 
 #[test]
-fn vote_counts_a_node_once_and_still_compares_its_inputs() {
+fn comparison_commands_count_several_inputs_from_one_node_as_one_vote() {
     let fleet = Fleet::new();
     let right = fleet.add("right", State::Right, FILE);
     let checkpoint = fleet.add("wrong", State::LostRow, CHECKPOINT);
@@ -140,7 +140,7 @@ fn vote_counts_a_node_once_and_still_compares_its_inputs() {
 }
 
 #[test]
-fn vote_of_one_healthy_node_has_no_warning() {
+fn comparing_the_checkpoint_and_snapshot_of_one_healthy_node_prints_no_warning() {
     let fleet = Fleet::new();
     let inputs = fleet.arguments(&[("a", State::Right, CHECKPOINT), ("a", State::Right, FILE)]);
     for command in ["compare", "digest", "digest --files", REPORT] {
@@ -151,7 +151,7 @@ fn vote_of_one_healthy_node_has_no_warning() {
 }
 
 #[test]
-fn vote_has_no_majority_if_two_fingerprints_may_be_from_one_node() {
+fn compare_finds_no_majority_if_two_agreeing_fingerprints_may_be_from_one_node() {
     let fleet = Fleet::new();
     let inputs = fleet.arguments(&[
         ("a", State::LostRow, &format!("{CHECKPOINT}.json")),
@@ -164,7 +164,7 @@ fn vote_has_no_majority_if_two_fingerprints_may_be_from_one_node() {
 }
 
 #[test]
-fn digest_counts_votes_across_versions_and_framings() {
+fn digest_finds_the_majority_among_snapshots_of_mixed_format_versions_or_framings() {
     let fleet = Fleet::new();
     for (command, form) in [("digest", "version-2"), ("digest --files", "sealed")] {
         let inputs = fleet.arguments(&[
@@ -182,7 +182,7 @@ fn digest_counts_votes_across_versions_and_framings() {
 }
 
 #[test]
-fn digest_warns_of_different_previous_snapshot_ids() {
+fn digest_warns_if_two_snapshots_differ_only_in_their_previous_snapshot_blob_id() {
     let fleet = Fleet::new();
     for (name, previous) in [("a", super::LOGGED_BLOB_ID), ("b", crate::certify::BLOB_ID)] {
         let line =
@@ -199,7 +199,7 @@ fn digest_warns_of_different_previous_snapshot_ids() {
 }
 
 #[test]
-fn report_advises_repairing_the_node_of_a_checkpoint() {
+fn report_advises_repairing_the_node_whose_checkpoint_differs_from_the_majority() {
     let fleet = Fleet::new();
     let inputs = fleet.arguments(&[
         ("a", State::Right, FILE),

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_ignores_unrelated_numbers_and_ids() {
+    fn reference_file_parser_finds_epoch_and_blob_id_among_unrelated_numbers_and_ids() {
         for line in [
             "INFO blob_id=@ size=41207 epoch=11",
             "INFO rows=318 blob_id=@ walrus.epoch=11",
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_ignores_the_epoch_of_a_remark() {
+    fn reference_file_parser_ignores_an_epoch_mentioned_in_a_comment() {
         for line in [
             "11 @ # epoch=10 differed",
             "11,@,# epoch=10 agreed",
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_reads_the_only_number_wherever_it_stands() {
+    fn reference_file_parser_takes_the_only_plausible_number_in_a_line_as_the_epoch() {
         for line in [
             "11. @",
             "11) @",
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_keeps_each_number_that_could_be_the_epoch() {
+    fn reference_file_parser_returns_every_possible_epoch_of_an_ambiguous_line() {
         for (line, likely, possible) in [
             ("11,@,4679", Some(11), [11, 4679]),
             ("11 @ 30 Dec", Some(11), [11, 30]),
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_rejects_a_line_that_it_would_have_to_guess() {
+    fn reference_file_parser_rejects_a_line_without_a_clear_epoch_and_digest() {
         for (line, problem) in [
             ("@ (epoch 0, 36 rows)", Problem::NoEpochWithDigest),
             ("@ (3 peers)", Problem::NoEpochWithDigest),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_treats_spreadsheet_errors_as_empty_cells() {
+    fn reference_file_parser_treats_spreadsheet_error_values_as_empty_cells() {
         assert_blob_id_of_epoch_11("#N/A,11,@");
         assert_blob_id_of_epoch_11("#REF!;11;@");
         assert_blob_id_of_epoch_11("11 #NV @");
