@@ -40,12 +40,13 @@ impl Vectors {
 
     /// Runs the task. The error has everything that it printed.
     fn regenerate(&self, options: &[&str]) -> Result<(), String> {
-        let output =
-            test_support::child("regen_golden_tests::child_process_regenerates_golden_vectors")
-                .env(OPTIONS, options.join(" "))
-                .env("CARGO_MANIFEST_DIR", self.root.path().join("xtask"))
-                .output()
-                .unwrap();
+        let output = test_support::child(
+            "regen_golden_tests::subprocess_helper_for_the_golden_vector_tests",
+        )
+        .env(OPTIONS, options.join(" "))
+        .env("CARGO_MANIFEST_DIR", self.root.path().join("xtask"))
+        .output()
+        .unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() {
             Ok(())
@@ -77,7 +78,7 @@ impl Vectors {
 
 /// This tests nothing by itself: it is what [`Vectors::regenerate`] runs.
 #[test]
-fn child_process_regenerates_golden_vectors() -> anyhow::Result<()> {
+fn subprocess_helper_for_the_golden_vector_tests() -> anyhow::Result<()> {
     let Ok(options) = env::var(OPTIONS) else {
         return Ok(());
     };
@@ -135,7 +136,7 @@ fn changing_or_deleting_a_released_golden_vector_requires_the_allow_break_option
 /// change, and only the comparison with the Python decoder would fail. This test swaps the fields
 /// in the Python decoder instead, because that needs no compiler.
 #[test]
-fn regenerating_released_golden_vectors_fails_if_rust_and_python_decoders_disagree() {
+fn regen_golden_fails_if_the_rust_and_python_decoders_disagree_on_a_released_vector() {
     let vectors = Vectors::copy();
     let path = "../tools/snapshot_decoder.py";
     let decoder = vectors.sh.read_file(path).unwrap();
@@ -187,7 +188,7 @@ fn adding_golden_vectors_for_a_new_format_version_needs_no_allow_break_option() 
 }
 
 #[test]
-fn regenerating_golden_vectors_reports_a_snapshot_section_with_an_unknown_tag() {
+fn regen_golden_fails_if_a_golden_snapshot_has_an_unknown_section() {
     let vectors = Vectors::copy();
     for framing in ["counted", "sealed"] {
         let name = format!("v1/accept/{framing}-typical.bin");

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn rocksdb_build_progress_counts_object_files_until_the_library_exists() {
+    fn rocksdb_build_reports_the_number_of_compiled_files_as_its_progress() {
         let sh = Shell::new().unwrap();
         let builds = sh.create_temp_dir().unwrap();
         let output = builds.path().join("librocksdb-sys-0123/out");

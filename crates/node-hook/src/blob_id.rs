@@ -150,7 +150,7 @@ mod tests {
     use crate::scheduler::Scheduler;
 
     #[test]
-    fn signing_an_attestation_times_out_if_the_signer_hangs() {
+    fn hook_stops_waiting_for_an_attestation_signer_that_hangs() {
         let (_hold, held) = mpsc::channel::<()>();
         let held = Mutex::new(held);
         let attester = Attester {

@@ -58,7 +58,7 @@ mod tests {
     use crate::boundary::SkipReason;
 
     #[test]
-    fn interrupted_snapshot_counts_as_lost_once_the_node_skips_or_passes_its_epoch() {
+    fn hook_reports_an_interrupted_snapshot_as_lost_once_the_node_moves_on_without_it() {
         let skipped = Outcome::Skipped(SkipReason::CatchingUp);
         for (epoch, outcome, lost) in [
             (7, Outcome::Taken, None),

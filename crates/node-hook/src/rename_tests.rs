@@ -71,7 +71,7 @@ async fn assert_waits(boundary: Pin<&mut impl Future>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn boundary_waits_asynchronously_for_a_hanging_rename_of_its_epochs_snapshot() {
+async fn hook_makes_the_node_wait_while_the_current_snapshot_is_being_renamed() {
     for mode in MODES {
         let (_storage, hook) = failing_hook(mode);
         let rename = hang_in_rename(&hook, BOUNDARY.epoch);
@@ -87,7 +87,7 @@ async fn boundary_waits_asynchronously_for_a_hanging_rename_of_its_epochs_snapsh
 }
 
 #[tokio::test]
-async fn boundary_does_not_wait_for_a_hanging_rename_of_an_earlier_epochs_snapshot() {
+async fn hook_does_not_make_the_node_wait_while_an_older_snapshot_is_being_renamed() {
     for mode in MODES {
         let (_storage, hook) = failing_hook(mode);
         let _rename = hang_in_rename(&hook, Epoch(6));
@@ -97,7 +97,7 @@ async fn boundary_does_not_wait_for_a_hanging_rename_of_an_earlier_epochs_snapsh
 }
 
 #[test]
-fn failing_epoch_boundary_waits_for_a_snapshot_rename_that_began_while_it_ran() {
+fn hook_waits_for_a_snapshot_rename_to_finish_even_if_the_epoch_boundary_fails() {
     let runtime = Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn startup_cleanup_keeps_two_snapshots_if_the_newer_has_an_implausible_event_cursor() {
+    fn hook_keeps_the_older_snapshot_if_the_newer_one_has_an_implausible_event_cursor() {
         let name = |epoch| ArtifactName::finished(ArtifactKind::Snapshot, Epoch(epoch));
         let latest_handled = 690;
         let ahead = latest_handled + MAX_EVENTS_AHEAD + 1;

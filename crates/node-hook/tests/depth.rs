@@ -23,7 +23,7 @@ fn size<F: Future>(_call: impl Fn(&'static SnapshotHook, EpochBoundary) -> F) ->
 /// The compiler does not recurse into a future that it has laid out before, so the limit can miss a
 /// nested future. Its size still shows it.
 #[test]
-fn futures_of_public_hook_methods_are_as_small_as_their_arguments_plus_a_box() {
+fn async_methods_of_the_hook_return_small_futures() {
     let version = FormatVersion::V1;
     let with_boundary = SMALL + size_of::<EpochBoundary>();
     assert!(size(|hook, at| hook.write_snapshot(at, version)) <= with_boundary);
@@ -37,6 +37,6 @@ fn futures_of_public_hook_methods_are_as_small_as_their_arguments_plus_a_box() {
 
 #[test]
 #[allow(deprecated, reason = "this test stands for a released program")]
-fn future_of_released_on_epoch_boundary_method_is_as_small_as_arguments_plus_a_box() {
+fn released_hook_method_for_epoch_boundaries_returns_a_small_future() {
     assert!(size(SnapshotHook::on_epoch_boundary) <= SMALL + size_of::<EpochBoundary>());
 }

@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fallback_rename_never_overwrites_an_existing_file_or_directory() {
+    fn non_atomic_rename_refuses_to_overwrite_an_existing_file_or_directory() {
         let dir = tempfile::tempdir().expect("a directory for the test");
         let path = |name: &str| dir.path().join(name);
         let rename =

@@ -233,7 +233,7 @@ mod tests {
     use snapshot_format::{Encoder, Epoch, FormatVersion, ObjectId, SealedHeader, Table};
 
     #[test]
-    fn content_digest_is_the_same_without_a_background_thread() {
+    fn content_digest_is_the_same_whether_or_not_it_is_computed_in_a_background_thread() {
         let hashers = [
             BackgroundHasher::new(),
             BackgroundHasher {

@@ -83,7 +83,7 @@ fn encode_and_decode(entries: u64) -> u64 {
 }
 
 #[test]
-fn encoder_and_decoder_memory_does_not_grow_with_snapshot() {
+fn encoder_and_decoder_use_bounded_memory_even_for_a_large_snapshot() {
     let small = encode_and_decode(1_000);
     let before = peak_kib();
     let large = encode_and_decode(ENTRIES);

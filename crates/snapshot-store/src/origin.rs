@@ -164,7 +164,7 @@ mod tests {
 
     /// If this list changed, the copies that earlier releases wrote would no longer be found.
     #[test]
-    fn restored_tables_are_identified_by_the_same_column_families_as_in_released_code() {
+    fn restore_detection_uses_the_same_column_families_as_released_versions() {
         let released = [
             "per_object_blob_info",
             "per_object_pooled_blob_info",

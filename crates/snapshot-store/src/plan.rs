@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn splitting_a_table_into_key_ranges_terminates_even_with_equal_keys_or_no_rows() {
+    fn parallel_scan_plans_valid_key_ranges_even_for_an_empty_table_or_identical_keys() {
         assert_eq!(cut(&[], 1), [KeyRange::default()]);
         let ranges = cut(&[Extent::new(&[9; 32], &[9; 32], 1_000_000)], 1);
         assert_covers(&ranges);

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_back_a_written_file_yields_exactly_the_requested_bytes_in_order() {
+    fn snapshot_writer_reads_back_exactly_the_requested_bytes_of_its_output_file() {
         let numbers = 0..(2 * BUFFER_COUNT * PIECE_BYTES / 4 + 2) as u32;
         let bytes: Vec<u8> = numbers.flat_map(u32::to_be_bytes).collect();
         for length in [
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_back_a_written_file_fails_if_it_is_truncated() {
+    fn snapshot_writer_fails_to_read_back_an_output_file_that_is_truncated() {
         let bytes = vec![7; (BUFFER_COUNT + 1) * PIECE_BYTES];
         for read in read_both_ways(&bytes, bytes.len() + 1, &Progress::new()) {
             let kind = read.err().map(|error| error.kind());
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_back_a_written_file_can_be_cancelled() {
+    fn snapshot_writer_can_be_cancelled_while_it_reads_back_its_output_file() {
         for read in read_both_ways(&[7], 1, &Progress::cancelled_when(|| true)) {
             assert!(read.is_err());
         }

@@ -84,7 +84,7 @@ fn api_compatibility_check_ignores_module_paths_only_for_types_used_in_signature
 }
 
 #[test]
-fn running_a_test_in_a_child_process_panics_if_no_test_has_the_given_name() {
+fn test_harness_panics_if_asked_to_run_a_nonexistent_test_in_a_subprocess() {
     let mut child = test_support::child(
         "api_compatibility_check_ignores_module_paths_only_for_types_used_in_signatures",
     );
@@ -123,7 +123,7 @@ fn mock_http_servers_reject_a_range_request_that_starts_past_the_end_of_the_file
 }
 
 #[test]
-fn test_with_an_accelerated_clock_fails_if_its_child_process_fails() {
+fn test_harness_reports_a_failure_in_a_subprocess_that_runs_with_a_fast_clock() {
     let outcome = panic::catch_unwind(|| {
         if !fast_clock::ran_in_child() {
             process::exit(1);
@@ -136,7 +136,7 @@ fn test_with_an_accelerated_clock_fails_if_its_child_process_fails() {
 }
 
 #[test]
-fn public_api_listing_includes_a_doc_hidden_item_only_if_it_was_released() {
+fn public_api_listing_omits_items_hidden_from_the_docs_unless_they_were_released() {
     let visible = "pub fn a::new()\n";
     let all = "pub fn a::internal()\npub fn a::new()\npub fn a::old()\n";
     let listed = "pub fn a::gone()\npub fn a::old()\n";

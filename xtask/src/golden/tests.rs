@@ -10,7 +10,7 @@ fn accepted() -> Vec<Vector> {
 }
 
 #[test]
-fn generating_golden_vectors_fails_if_a_format_version_has_none() {
+fn golden_vector_generator_fails_if_a_format_version_has_no_vectors() {
     let mut accepted = accepted();
     accepted.retain(|vector| vector.format.directory() != "v2");
     let error = render(&accepted).unwrap_err().to_string();
@@ -20,7 +20,7 @@ fn generating_golden_vectors_fails_if_a_format_version_has_none() {
 /// The lines have the syntax of `rejected.txt`:
 /// `FORMATS NAME [of BASE] | EDITS | ERROR PLACE | REQUIREMENTS | DESCRIPTION`.
 #[test]
-fn invalid_golden_vector_must_get_its_expected_error_from_rust_and_python_decoders() {
+fn golden_vector_generator_fails_if_a_decoder_does_not_report_the_expected_error() {
     let accepted = accepted();
     let make = |line| reject::vectors(line, &accepted);
     let right = "sealed a | object.tag=02 | WrongTag object.tag | SF-074 | x";

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documented_demo_output_may_omit_lines_only_at_an_ellipsis() {
+    fn demo_output_in_the_docs_must_mark_omitted_lines_with_an_ellipsis() {
         let printed = "one\ntwo\nthree\n";
         for shown in [printed, "one\n...\n", "...\ntwo\n...\nthree\n"] {
             assert!(is_excerpt(shown, printed), "{shown}");

@@ -381,7 +381,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packaging_the_docs_turns_links_to_missing_files_into_plain_text() {
+    fn release_packaging_turns_dead_links_in_the_docs_into_plain_text() {
         let sh = Shell::new().unwrap();
         let directory = sh.create_temp_dir().unwrap();
         let docs = directory.path().join("docs");
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn packaging_the_docs_removes_a_dead_link_around_an_image() {
+    fn release_packaging_removes_a_dead_link_from_a_clickable_image_in_the_docs() {
         let directory = Shell::new().unwrap().create_temp_dir().unwrap();
         let clean = |text| without_dead_links(text, directory.path());
 

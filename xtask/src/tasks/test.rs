@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn test_runner_selects_its_steps_by_the_names_given_in_its_options() {
+    fn test_runner_lets_the_user_select_or_skip_steps_by_name() {
         let chosen = |all, only: &[&str], skip: &[&str]| {
             let to_strings = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
             let options = Options {

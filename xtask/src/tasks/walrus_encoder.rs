@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn random_blobs_for_comparison_with_the_walrus_encoder_are_determined_by_the_seed() {
+    fn random_test_blob_generator_gives_the_same_blob_sizes_for_the_same_seed() {
         let cases = |seed| {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
             let cases = (0..100).map(|_| random_case(&mut random));

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn power_failure_undoes_only_unsynced_changes() {
+    fn simulated_power_failure_undoes_only_unsynced_changes() {
         let with_sync: [&[&str]; 2] = [&["new"], &["new", "old"]];
         assert_eq!(survivors(true), with_sync);
         let without_sync: [&[&str]; 4] =

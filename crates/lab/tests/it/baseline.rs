@@ -92,7 +92,7 @@ fn benchmark_baseline_refuses_to_load_a_corrupt_snapshot() {
 }
 
 #[test]
-fn benchmark_copy_of_walrus_loader_rebuilds_consistent_tables_from_a_snapshot() {
+fn benchmark_version_of_the_walrus_snapshot_loader_rebuilds_consistent_tables() {
     let dir = tempfile::tempdir().expect("a directory");
     let progress = Progress::new();
     let open = |db: &Path| {

@@ -26,7 +26,7 @@ fn make(path: &Path, plan: &BenchPlan) -> (BenchDb, Rows) {
 }
 
 #[test]
-fn benchmark_database_has_only_certified_blob_objects_in_one_compacted_sst_file() {
+fn benchmark_database_stores_certified_blob_objects_in_a_single_sst_file() {
     let dir = dir();
     let (made, rows) = make(dir.path(), &PLAN);
     assert_eq!(rows.len() as u64, PLAN.rows);
@@ -80,7 +80,7 @@ fn benchmark_database_passes_the_consistency_check() {
 }
 
 #[test]
-fn bench_db_has_the_requested_shards_and_files() {
+fn benchmark_database_has_the_requested_number_of_shards_and_sliver_files() {
     let dir = dir();
     let plan = BenchPlan {
         shards: 3,
@@ -111,7 +111,7 @@ fn bench_db_has_the_requested_shards_and_files() {
 }
 
 #[test]
-fn bench_db_spreads_its_keys_evenly() {
+fn benchmark_database_has_evenly_distributed_keys() {
     let dir = dir();
     let (_, rows) = make(dir.path(), &PLAN);
     let mut by_first_byte = [0_usize; 256];
@@ -126,7 +126,7 @@ fn bench_db_spreads_its_keys_evenly() {
 }
 
 #[test]
-fn bench_db_rejects_zero_rows_and_a_nonempty_directory() {
+fn benchmark_database_generator_rejects_zero_rows_or_a_nonempty_directory() {
     let dir = dir();
     let refused = |rows| {
         let made = make_bench_db(dir.path(), &BenchPlan { rows, ..PLAN });

@@ -11,7 +11,7 @@ use crate::recount::{assert_aggregate_counts_the_objects, assert_nothing_ended};
 use crate::support::{all_tables, dir, handle_all, node, stream, tables};
 
 #[test]
-fn boundary_removes_expired_rows_and_keeps_aggregate_counts_right() {
+fn simulated_node_removes_expired_rows_at_each_epoch_boundary() {
     let mut recounted = Vec::new();
     let mut collected = Collected::default();
     for seed in 1..=3 {
@@ -43,7 +43,7 @@ fn boundary_removes_expired_rows_and_keeps_aggregate_counts_right() {
 }
 
 #[test]
-fn creating_a_checkpoint_copies_all_rows_without_changing_the_source_tables() {
+fn checkpoint_creation_copies_all_rows_without_changing_the_source_tables() {
     let dir = dir();
     let mut node = node(&dir.path().join("db"));
     handle_all(&mut node, &stream(5, 3, 800));

@@ -70,7 +70,7 @@ fn publish_cleans_up_after_read_and_permission_faults() {
 }
 
 #[test]
-fn repair_and_node_never_use_a_database_at_once_even_if_its_lock_file_is_missing() {
+fn repair_and_a_node_never_use_the_same_database_at_the_same_time() {
     let count = sweep::size("--count=12", "--count=60");
     let commands = ["--only=restore-replace", "--only=restore-backup"];
     let output = campaign(&real(), &[commands[0], commands[1], "--kinds=node", count]);
@@ -123,7 +123,7 @@ fn node_can_still_start_after_random_sequences_of_commands() {
 }
 
 #[test]
-fn random_command_sequences_detect_a_faulty_restore_that_loses_slivers() {
+fn randomized_command_testing_detects_a_faulty_restore_that_loses_slivers() {
     let dir = tempfile::tempdir().unwrap();
     let program = script(dir.path(), FORGETFUL);
     let output = campaign(&program, &["sequences", "--count=4"]);

@@ -22,7 +22,7 @@ fn json(output: &Output) -> Value {
 }
 
 #[test]
-fn make_db_prints_the_json_fields_that_the_demo_reads() {
+fn demo_database_generator_prints_the_json_fields_that_the_demo_reads() {
     let dir = dir();
     let dir = dir.path().join("new");
     let printed = json(&run(
@@ -61,7 +61,7 @@ fn make_db_prints_the_json_fields_that_the_demo_reads() {
 }
 
 #[test]
-fn make_db_prints_a_text_summary() {
+fn demo_database_generator_prints_a_text_summary_by_default() {
     let dir = dir();
     let output = run(&["make-db", "--entries", "200"], dir.path());
     assert!(output.status.success(), "{output:?}");
@@ -72,7 +72,7 @@ fn make_db_prints_a_text_summary() {
 }
 
 #[test]
-fn bench_db_prints_its_row_count_and_path() {
+fn benchmark_database_generator_prints_the_row_count_and_the_database_path() {
     let dir = dir();
     let args = ["bench-db", "--rows", "1000", "--json"];
     let printed = json(&run(&args, dir.path()));
@@ -82,7 +82,7 @@ fn bench_db_prints_its_row_count_and_path() {
 }
 
 #[test]
-fn simulated_node_told_to_lose_one_row_does_not_lose_a_second_after_a_restart() {
+fn simulated_node_does_not_repeat_an_injected_row_loss_after_a_restart() {
     let dir = dir();
     let lost_rows = |epochs| {
         let output = run(&["follow", epochs, "--lose-row-before=4"], dir.path());
@@ -98,7 +98,7 @@ fn simulated_node_told_to_lose_one_row_does_not_lose_a_second_after_a_restart() 
 }
 
 #[test]
-fn reference_node_exits_with_2_on_invalid_arguments() {
+fn node_simulator_exits_with_code_2_on_invalid_arguments() {
     let dir = dir();
     assert_eq!(
         run(&["make-db", "--entries", "many"], dir.path())

@@ -26,7 +26,7 @@ fn seeds(first: u64, count: usize, mutation: Option<Mutation>) -> Run {
 }
 
 #[test]
-fn cluster_simulation_of_correct_nodes_breaks_no_invariant_with_many_seeds() {
+fn simulated_cluster_stays_consistent_under_random_faults() {
     let counts = run(&seeds(1, SEEDS, None)).expect("no failure");
     assert_eq!(counts.sum("seeds"), SEEDS);
     // The checks prove something only if these cases occurred.
@@ -123,7 +123,7 @@ fn simulated_cluster_survives_node_crashes_at_every_predefined_crash_point() {
 }
 
 #[test]
-fn cluster_survives_crashes_at_every_step_of_the_hook() {
+fn simulated_cluster_survives_a_node_crash_at_any_step_of_the_hook() {
     let mut where_else = BTreeSet::new();
     for step in Step::ALL {
         let counts = crash_at(Trigger::Step(step));
@@ -222,7 +222,7 @@ fn cluster_simulation_detects_every_deliberately_injected_bug() {
         let alone: Failure = alone.downcast().expect("a violation");
         assert_eq!((alone.node, alone.epoch), (failure.node, failure.epoch));
 
-        // `cluster_simulation_of_correct_nodes_breaks_no_invariant_with_many_seeds` runs the first
+        // `simulated_cluster_stays_consistent_under_random_faults` runs the first
         // seeds without a mistake.
         if failure.seed > SEEDS as u64 {
             run(&seeds(failure.seed, 1, None)).expect("without the mistake it is sound");

@@ -253,7 +253,7 @@ fn pooled_object_deletion_removes_its_row_and_keeps_the_pool() {
 }
 
 #[test]
-fn invalid_blob_keeps_its_objects_until_expiry_and_its_mark_afterwards() {
+fn garbage_collection_keeps_the_mark_of_an_expired_invalid_blob() {
     let mut replay = Replay::new();
     replay.apply_next(EventKind::Object(Register, blob(1, 2, false)));
     let object = replay.object();

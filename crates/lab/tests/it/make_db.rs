@@ -43,7 +43,7 @@ fn stored(tables: &Tables, table: ColumnFamily, level: &str) -> [u64; 2] {
 }
 
 #[test]
-fn make_db_gives_database_and_checkpoint_the_same_rows() {
+fn demo_database_has_the_same_rows_as_its_checkpoint() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
     assert_eq!((made.epoch, made.seed), (Epoch(6), 1));
@@ -92,7 +92,7 @@ fn demo_database_generator_reports_the_event_index_of_its_checkpoint() {
 }
 
 #[test]
-fn make_db_leaves_entries_in_the_wal_level_0_and_compacted_files() {
+fn demo_database_has_rows_in_the_wal_and_in_both_new_and_compacted_sst_files() {
     let dir = dir();
     let made = make(dir.path(), &PLAN);
     let entries = fs::read_dir(&made.database).expect("list");
@@ -127,7 +127,7 @@ fn make_db_leaves_entries_in_the_wal_level_0_and_compacted_files() {
 }
 
 #[test]
-fn make_db_rows_are_determined_by_the_seed() {
+fn demo_database_generator_produces_the_same_rows_for_the_same_seed() {
     let (one, two, other) = (dir(), dir(), dir());
     let plan = DemoPlan {
         entries: 300,

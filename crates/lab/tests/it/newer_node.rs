@@ -22,7 +22,7 @@ fn rows(node: &ReferenceNode, family: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn simulated_released_node_writes_format_version_2_from_its_activation_epoch_on() {
+fn simulated_released_node_switches_to_format_version_2_at_the_configured_epoch() {
     let dir = dir();
     let stream = EventStream {
         seed: 1,
@@ -58,7 +58,7 @@ fn simulated_released_node_writes_format_version_2_from_its_activation_epoch_on(
 }
 
 #[test]
-fn simulated_node_lists_blobs_as_pending_until_it_fetches_them_or_restarts() {
+fn simulated_node_clears_its_list_of_missing_blobs_after_a_fetch_or_a_restart() {
     let config = NodeConfig {
         sync_delay: 10_000,
         ..NodeConfig::default()
@@ -85,7 +85,7 @@ fn simulated_node_lists_blobs_as_pending_until_it_fetches_them_or_restarts() {
 }
 
 #[test]
-fn simulated_node_keeps_only_the_latest_epoch_in_its_snapshot_publication_table() {
+fn simulated_node_records_only_its_latest_snapshot_in_its_database() {
     let dir = dir();
     let mut node = crate::support::node(dir.path());
     handle_all(&mut node, &stream(3, 2, 20));

@@ -117,7 +117,7 @@ fn restarted_node_repeats_an_interrupted_epoch_boundary() {
 }
 
 #[test]
-fn node_flags_an_epoch_boundary_as_reprocessed_if_later_events_are_already_applied() {
+fn simulated_node_detects_that_its_tables_are_already_past_an_epoch_boundary() {
     let dir = dir();
     let events = stream(6, 2, 600);
     let (before, rest) = events.split_at(600);

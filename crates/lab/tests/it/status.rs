@@ -53,7 +53,7 @@ fn life(shards: [&[u16]; 4], seen: u32) -> (NodeStatus, NodeStatus, Epoch) {
 }
 
 #[test]
-fn node_status_after_an_epoch_change_depends_on_its_shards_and_lag_behind_the_chain() {
+fn simulated_node_chooses_between_active_standby_and_recovery_at_an_epoch_change() {
     let (none, one, two): (&[u16], &[u16], &[u16]) = (&[], &[0], &[0, 1]);
     let recovers = RecoveryInProgress(Epoch(4));
     for (shards, seen, expected) in [

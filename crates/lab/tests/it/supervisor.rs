@@ -82,7 +82,7 @@ fn injected_io_error_fails_the_chosen_system_call_without_executing_it() {
 }
 
 #[test]
-fn full_disk_fault_also_fails_later_writes() {
+fn simulated_full_disk_keeps_rejecting_writes_after_the_first_failure() {
     let dir = tempfile::tempdir().unwrap();
     let program = "printf 12345678 > a; printf 1 > b; rm a; echo done";
     let printed = watch(dir.path(), &["--kind", "full", "--at", "2"], program);

@@ -80,7 +80,7 @@ fn repair_syncs_the_wal_before_the_switch() {
 }
 
 #[test]
-fn repair_syncs_a_wal_backup_and_then_the_truncated_wal_before_switching_tables() {
+fn repair_makes_a_durable_backup_of_a_corrupt_wal_before_truncating_the_wal() {
     let dir = tempfile::tempdir().unwrap();
     let log = stopped_node(dir.path());
     let file = fs::File::options().append(true).open(dir.path().join(&log));
@@ -102,7 +102,7 @@ fn repair_syncs_a_wal_backup_and_then_the_truncated_wal_before_switching_tables(
 }
 
 #[test]
-fn repair_syncs_its_list_of_new_files_and_those_files_before_switching_tables() {
+fn repair_syncs_its_new_files_to_disk_before_switching_to_the_new_tables() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
     let staging = Path::new(STAGING);
@@ -183,7 +183,7 @@ fn hook_syncs_the_directory_after_renaming_a_snapshot() {
 }
 
 #[test]
-fn hook_syncs_the_directory_when_reusing_a_killed_nodes_snapshot() {
+fn hook_syncs_the_directory_when_it_reuses_a_snapshot_after_the_node_was_killed() {
     let dir = tempfile::tempdir().unwrap();
     // The finisher runs only if more events follow the boundary.
     let longer = FOLLOW.replace("--epochs 1", "--epochs 2 --kill-at-point finisher");
@@ -234,7 +234,7 @@ fn publish_syncs_the_directory_of_an_epoch_before_the_catalog_lists_it() {
 }
 
 #[test]
-fn commands_sync_an_output_file_before_renaming_it_and_its_directory_afterwards() {
+fn create_and_split_commands_sync_their_output_files_and_the_directory_to_disk() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
     fs::create_dir(dir.path().join("out")).unwrap();

@@ -11,7 +11,7 @@ use snapshot_format::{BlobId, Epoch, EventId, ObjectId};
 use crate::support::stream;
 
 #[test]
-fn workload_is_determined_by_the_seed() {
+fn event_generator_produces_the_same_events_for_the_same_seed() {
     let events = stream(7, 4, 500);
     assert_eq!(events, stream(7, 4, 500));
     assert_ne!(events, stream(8, 4, 500));

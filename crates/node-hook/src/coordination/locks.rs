@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_boundary_waits_for_a_checkpoint_removal_only_if_it_is_of_that_epoch() {
+    fn epoch_boundary_waits_while_a_checkpoint_of_the_same_epoch_is_being_removed() {
         let locks = ArtifactLocks::default();
         let _other = locks.for_removal(checkpoint(7)).expect("free");
         let own = locks.for_removal(checkpoint(8)).expect("free");
@@ -242,7 +242,7 @@ mod tests {
     /// The worker retries once, and the handler leaves after any number of the worker's steps. Each
     /// step is atomic, so this covers all interleavings.
     #[test]
-    fn hook_worker_and_event_handler_always_agree_whether_rows_were_captured_in_time() {
+    fn hook_and_node_always_agree_on_whether_an_epoch_boundary_timed_out() {
         let steps = [
             CaptureClaim::take,
             CaptureClaim::give_back,

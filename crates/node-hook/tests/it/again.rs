@@ -165,7 +165,7 @@ async fn replayed_epoch_boundary_replaces_a_checkpoint_without_a_valid_boundary_
 }
 
 #[tokio::test]
-async fn checkpoint_of_newer_software_is_neither_renamed_nor_removed_as_corrupt() {
+async fn hook_does_not_discard_a_checkpoint_written_by_newer_software() {
     for field in [r#"{"format_version":127,"#, r#"{"shard":3,"#] {
         let node = Node::new();
         assert_eq!(
@@ -299,7 +299,7 @@ async fn replayed_boundary_replaces_a_snapshot_that_is_corrupt_or_has_the_wrong_
 }
 
 #[tokio::test]
-async fn hook_keeps_checkpoint_and_old_snapshot_if_the_new_snapshot_fails_verification() {
+async fn hook_keeps_the_old_snapshot_if_the_new_one_fails_verification() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(6).await, Outcome::Taken);
     let tmp = node.path("snapshot_epoch_7.bin.unfinished");
@@ -323,7 +323,7 @@ async fn hook_keeps_checkpoint_and_old_snapshot_if_the_new_snapshot_fails_verifi
 }
 
 #[test]
-fn hook_refuses_to_replace_a_checkpoint_or_snapshot_path_of_the_wrong_file_type() {
+fn hook_refuses_to_replace_a_file_with_a_checkpoint_or_a_directory_with_a_snapshot() {
     let node = Node::new();
     fs::create_dir(node.directory()).expect("made");
     fs::write(node.path("checkpoint_epoch_7"), "a file").expect("written");

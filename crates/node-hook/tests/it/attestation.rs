@@ -69,7 +69,7 @@ fn require_attested(directory: &Path) {
 }
 
 #[tokio::test]
-async fn attestation_is_accepted_by_a_committee_with_the_nodes_key() {
+async fn hook_writes_an_attestation_that_can_be_verified_with_the_nodes_public_key() {
     let member = Member {
         name: "a node".into(),
         public_key: key().public_key(),
@@ -191,7 +191,7 @@ async fn attestation_write_that_fails_during_shutdown_is_not_counted_as_an_error
 }
 
 #[tokio::test]
-async fn hook_leaves_only_a_valid_attestation_of_the_latest_snapshot() {
+async fn hook_removes_old_attestations_and_rewrites_a_corrupt_one() {
     for mode in MODES {
         let node = Node::new();
         let hook = signing(&node, mode, MockSigner::Signs);
@@ -232,7 +232,7 @@ async fn hook_refuses_to_replace_a_directory_at_the_path_of_an_attestation() {
 }
 
 #[tokio::test]
-async fn attestation_recovers_from_a_failure_or_crash_at_each_step() {
+async fn hook_writes_the_attestation_at_startup_after_a_write_error_or_a_crash() {
     const STEPS: [Step; 5] = [
         Step::WriteSnapshot,
         Step::SyncSnapshot,

@@ -162,7 +162,7 @@ async fn hook_reports_invalid_blob_id_settings_but_still_writes_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blob_id_job_blocks_neither_boundary_nor_shutdown() {
+async fn blob_id_computation_blocks_neither_the_next_epoch_boundary_nor_shutdown() {
     for mode in MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);

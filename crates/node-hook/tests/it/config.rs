@@ -120,7 +120,7 @@ struct ReleasedConfig {
 }
 
 #[test]
-fn nodes_snapshot_writer_config_defaults_to_the_counted_framing_with_blob_ids() {
+fn node_config_for_snapshots_defaults_to_the_counted_framing_and_enables_blob_ids() {
     let read = |yaml: &str| -> BlobInfoSnapshotConfig {
         let read: ReleasedConfig = serde_yaml_ng::from_str(yaml).expect("read");
         read.blob_info_snapshot.into()

@@ -65,7 +65,7 @@ async fn supervise(node: &Node, mode: Mode, step: Step, suffix: &'static str) ->
 }
 
 #[tokio::test]
-async fn hook_gives_up_on_only_the_current_epoch_after_crashing_twice_in_it() {
+async fn hook_gives_up_on_an_epoch_after_two_crashes_and_resumes_at_the_next_epoch() {
     let of_checkpoint = [
         (Step::MakeCheckpoint, ""),
         (Step::SyncRecord, ""),
@@ -136,7 +136,7 @@ fn hook_skips_an_epoch_in_which_it_crashed_twice_until_the_crash_marker_is_delet
 }
 
 #[tokio::test]
-async fn snapshot_survives_crashes_in_computing_its_invalid_blob_list_or_content_digest() {
+async fn hook_keeps_a_finished_snapshot_if_later_background_work_crashes() {
     for mode in [Mode::Snapshot, Mode::Live] {
         for (step, suffix) in [(Step::WriteSnapshot, "-blobs"), (Step::ReadRows, "")] {
             let node = Node::new();
@@ -194,7 +194,7 @@ impl Probe for SlowMarker {
 }
 
 #[tokio::test]
-async fn slow_write_of_the_crash_marker_file_does_not_delay_the_boundary_in_live_mode() {
+async fn hook_in_live_mode_does_not_block_the_node_while_writing_a_crash_marker_file() {
     let node = Node::new();
     let (hold, held) = std::sync::mpsc::channel();
     let hook = node.hook_with_probe(Mode::Live, Arc::new(SlowMarker(held.into())));
@@ -221,7 +221,7 @@ async fn hook_resets_its_crash_count_after_a_successful_startup() {
 }
 
 #[tokio::test]
-async fn hook_keeps_its_record_of_a_crash_if_retrying_the_content_digest_fails() {
+async fn hook_still_remembers_a_crash_after_a_failed_retry() {
     let node = Node::new();
     assert!(run(&node, Mode::Live, Step::ReadRows, "").await.is_none());
     let hook = node.hook_with_probe(Mode::Live, Recorder::failing(Step::ReadRows, 1));
@@ -230,7 +230,7 @@ async fn hook_keeps_its_record_of_a_crash_if_retrying_the_content_digest_fails()
 }
 
 #[tokio::test]
-async fn startup_counts_no_error_after_two_crashes_if_the_snapshot_or_checkpoint_exists() {
+async fn hook_counts_no_error_for_crashes_that_lost_no_snapshot_or_checkpoint() {
     let node = Node::new();
     for (mode, step) in [
         (Mode::Live, Step::ReadSnapshot),
@@ -259,7 +259,7 @@ fn crash_in_list(node: &Node, epoch: u32) {
 }
 
 #[tokio::test]
-async fn invalid_blob_list_is_written_synchronously_after_one_crash() {
+async fn hook_writes_the_invalid_blob_list_synchronously_if_the_last_attempt_crashed() {
     let node = Node::new();
     crash_in_list(&node, 6);
     let hook = in_front::hook(&node, Mode::Live, Recorder::new());
@@ -272,7 +272,7 @@ async fn invalid_blob_list_is_written_synchronously_after_one_crash() {
 }
 
 #[test]
-fn invalid_blob_list_is_suspended_for_ten_epochs_after_two_crashes() {
+fn hook_stops_writing_invalid_blob_lists_for_ten_epochs_after_two_attempts_crash() {
     let node = Node::new();
     crash_in_list(&node, 5);
     crash_in_list(&node, 6);

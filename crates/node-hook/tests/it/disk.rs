@@ -307,11 +307,8 @@ fn replace_slivers(node: &Node) {
 }
 
 #[test]
-fn checkpoint_is_removed_on_low_disk_space_if_it_holds_files_the_database_deleted() {
-    if !is_child(
-        "checkpoint_is_removed_on_low_disk_space_if_it_holds_files_the_database_deleted",
-        200,
-    ) {
+fn hook_removes_a_checkpoint_if_the_disk_is_nearly_full() {
+    if !is_child("hook_removes_a_checkpoint_if_the_disk_is_nearly_full", 200) {
         return;
     }
     for mode in CHECKPOINT_MODES {
@@ -338,9 +335,9 @@ fn checkpoint_is_removed_on_low_disk_space_if_it_holds_files_the_database_delete
 }
 
 #[test]
-fn checkpoints_that_share_obsolete_database_files_are_removed_on_low_disk_space() {
+fn hook_removes_checkpoints_that_share_files_to_free_space() {
     if !is_child(
-        "checkpoints_that_share_obsolete_database_files_are_removed_on_low_disk_space",
+        "hook_removes_checkpoints_that_share_files_to_free_space",
         200,
     ) {
         return;
@@ -387,9 +384,9 @@ fn leftover_checkpoints_are_removed_from_a_full_disk_in_every_mode() {
 }
 
 #[test]
-fn hook_counts_one_failure_when_a_full_disk_makes_it_remove_a_checkpoint_in_use() {
+fn hook_counts_one_error_if_a_full_disk_aborts_a_snapshot() {
     if !is_child(
-        "hook_counts_one_failure_when_a_full_disk_makes_it_remove_a_checkpoint_in_use",
+        "hook_counts_one_error_if_a_full_disk_aborts_a_snapshot",
         200,
     ) {
         return;
@@ -427,7 +424,7 @@ impl Probe for Reporting {
 }
 
 #[test]
-fn checkpoint_is_kept_if_disk_space_is_ample_or_it_holds_no_obsolete_database_files() {
+fn hook_keeps_a_checkpoint_unless_removing_it_would_relieve_a_nearly_full_disk() {
     for (free, holds_deleted_files) in [(4 << 30, true), (64 << 20, false)] {
         let node = Node::new();
         replace_slivers(&node);
@@ -447,7 +444,7 @@ fn checkpoint_is_kept_if_disk_space_is_ample_or_it_holds_no_obsolete_database_fi
 }
 
 #[test]
-fn checkpoint_is_removed_on_low_disk_space_if_it_holds_obsolete_rocksdb_blob_files() {
+fn hook_removes_a_checkpoint_to_free_old_rocksdb_blob_files_if_disk_space_is_low() {
     // With these options, large slivers are in blob files, and the SST files stay tiny.
     let node = Node::new();
     let slivers = node.db.cf_handle("slivers").expect("there");

@@ -49,7 +49,7 @@ fn rust_code_in_the_hook_guide_matches_the_example_node() {
 }
 
 #[test]
-fn hook_guide_code_for_encoding_snapshots_in_the_background_matches_the_example_node() {
+fn documented_code_for_encoding_snapshots_in_the_background_matches_the_example_node() {
     let sources = ["main.rs", "node.rs", "blob_info_snapshot_writer.rs"];
     let example = sources.map(|name| file(&format!("examples/node/src/{name}")));
     let example = example.concat();
@@ -157,7 +157,7 @@ fn comment<'a>(source: &'a str, setting: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn example_hook_config_lists_every_setting_at_its_default_except_for_live_mode() {
+fn example_config_file_documents_every_setting_of_the_hook() {
     let defaults = SnapshotHookConfig::default();
     let source = file("crates/node-hook/src/config.rs");
     let table = file("docs/lifecycle.md");

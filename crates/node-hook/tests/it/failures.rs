@@ -42,7 +42,7 @@ async fn hook_counts_database_errors_and_panics_in_its_error_metric() {
 }
 
 #[tokio::test]
-async fn corrupt_row_fails_only_the_content_digest_in_mode_checkpoint() {
+async fn hook_still_takes_a_checkpoint_if_a_row_is_corrupt() {
     let node = Node::new();
     let objects = node.db.cf_handle("per_object_blob_info").expect("there");
     node.db
@@ -56,7 +56,7 @@ async fn corrupt_row_fails_only_the_content_digest_in_mode_checkpoint() {
 }
 
 #[tokio::test]
-async fn failure_to_take_a_checkpoint_keeps_the_previous_epochs_checkpoint_or_snapshot() {
+async fn hook_keeps_the_files_of_the_previous_epoch_if_it_fails_to_take_a_checkpoint() {
     for mode in MODES {
         let node = Node::new();
         let (store, _hanging) = FaultyStore::new(node.store());
@@ -162,7 +162,7 @@ async fn checkpoint_creation_that_times_out_and_then_panics_counts_as_one_failur
 }
 
 #[tokio::test(start_paused = true)]
-async fn hook_recovers_at_the_next_epoch_after_reading_the_event_index_times_out() {
+async fn hook_recovers_at_the_next_epoch_after_a_database_read_times_out() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     let hook = node.hook_with_store(Mode::Checkpoint, store.clone());
@@ -283,7 +283,7 @@ async fn hook_keeps_the_checkpoint_without_retrying_if_writing_its_snapshot_fail
 }
 
 #[tokio::test]
-async fn snapshot_directory_is_recreated_in_the_next_epoch_if_syncing_its_parent_fails() {
+async fn hook_retries_at_the_next_epoch_if_it_cannot_create_its_directory_durably() {
     let node = Node::new();
     let probe = Recorder::failing(Step::SyncStorage, 1);
     let hook = node.hook_with_probe(Mode::Checkpoint, probe.clone());
@@ -428,7 +428,7 @@ async fn hook_refuses_to_replace_a_regular_file_at_the_path_of_its_snapshot_dire
 }
 
 #[test]
-fn hook_without_a_runtime_fails_but_does_not_panic() {
+fn hook_fails_without_panicking_if_there_is_no_tokio_runtime() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     hook.hook.start();
@@ -442,7 +442,7 @@ fn hook_without_a_runtime_fails_but_does_not_panic() {
 }
 
 #[test]
-fn hook_without_a_runtime_timer_fails_but_does_not_panic() {
+fn hook_fails_without_panicking_if_the_tokio_runtime_has_no_timer() {
     let node = Node::new();
     set_latest_handled(&node.db, 1);
     let runtime = tokio::runtime::Builder::new_current_thread();

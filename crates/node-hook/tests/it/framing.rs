@@ -52,7 +52,7 @@ async fn hook_writes_the_same_snapshot_bytes_as_released_nodes_in_the_counted_fr
 }
 
 #[tokio::test]
-async fn changing_the_framing_setting_keeps_the_existing_snapshot_until_the_next_epoch() {
+async fn hook_applies_a_new_framing_setting_only_to_new_snapshots() {
     for mode in MODES {
         for (before, after) in [
             (Framing::Sealed, Framing::Counted),

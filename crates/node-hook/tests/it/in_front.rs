@@ -52,7 +52,7 @@ pub(crate) async fn reached(keeper: GateKeeper) -> GateKeeper {
 }
 
 #[tokio::test]
-async fn write_snapshot_writes_the_same_bytes_as_the_nodes_writer() {
+async fn hook_writes_the_same_snapshot_bytes_as_the_node_itself() {
     for mode in FILE_MODES {
         let node = Node::new();
         let hook = hook(&node, mode, Recorder::new());
@@ -108,7 +108,7 @@ async fn hook_counts_only_one_error_if_it_fails_and_the_node_writes_the_snapshot
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_snapshot_writes_nothing_after_its_time_limit() {
+async fn hook_abandons_a_snapshot_that_takes_longer_than_the_time_limit() {
     for mode in FILE_MODES {
         for step in [
             Step::WriteSnapshot,
@@ -207,7 +207,7 @@ async fn hook_in_checkpoint_mode_leaves_writing_the_snapshot_to_the_node() {
 }
 
 #[tokio::test]
-async fn hook_tells_the_node_whether_a_checkpoint_was_taken_was_skipped_or_failed() {
+async fn hook_in_checkpoint_mode_tells_the_node_why_it_returns_no_snapshot() {
     let node = Node::new();
     let (store, _hanging) = FaultyStore::new(node.store());
     let hook = node.hook_on(settings(Mode::Checkpoint), store.clone(), None);
@@ -241,7 +241,7 @@ async fn hook_tells_the_node_whether_a_checkpoint_was_taken_was_skipped_or_faile
 }
 
 #[tokio::test]
-async fn hook_keeps_a_later_epochs_checkpoint_when_it_gives_up_after_two_crashes() {
+async fn hook_does_not_delete_a_newer_checkpoint_when_it_gives_up_on_an_epoch() {
     let node = Node::new();
     node.hook(Mode::Checkpoint).boundary(9).await;
     writer(&node).write(7, &counted(&node, 7));
@@ -258,7 +258,7 @@ async fn hook_keeps_a_later_epochs_checkpoint_when_it_gives_up_after_two_crashes
 }
 
 #[tokio::test]
-async fn write_snapshot_method_rejects_the_sealed_framing() {
+async fn hook_refuses_to_give_the_node_a_snapshot_in_the_sealed_framing() {
     let node = Node::new();
     let sealed = node.hook(Mode::Live);
     assert_eq!(write(&sealed, 7).await, Err(SnapshotFileError::Sealed));
@@ -289,7 +289,7 @@ async fn skipped_epoch_boundary_leaves_the_last_epoch_metric_unchanged() {
 }
 
 #[tokio::test]
-async fn hook_counts_a_failed_snapshot_in_its_own_error_metric_and_not_in_the_nodes() {
+async fn hook_counts_its_errors_separately_from_those_of_the_node() {
     let (node, registry) = (Node::new(), Registry::new());
     let own = IntCounter::new("blob_info_snapshot_error_total", "the node's").expect("valid");
     registry.register(Box::new(own.clone())).expect("free");

@@ -110,7 +110,7 @@ async fn replayed_epoch_boundary_rewrites_a_missing_invalid_blob_list() {
 }
 
 #[tokio::test]
-async fn startup_keeps_an_invalid_blob_list_in_version_1_of_the_list_format() {
+async fn hook_does_not_rewrite_an_invalid_blob_list_that_has_an_older_format() {
     for mode in MODES {
         let (node, _) = node();
         assert_eq!(node.hook(mode).boundary(7).await, Outcome::Taken);
@@ -127,7 +127,7 @@ async fn startup_keeps_an_invalid_blob_list_in_version_1_of_the_list_format() {
 }
 
 #[tokio::test]
-async fn checkpoint_mode_leaves_the_invalid_blob_list_to_be_derived_from_the_checkpoint() {
+async fn list_of_invalid_blobs_can_be_derived_from_a_checkpoint_taken_by_the_hook() {
     let (node, expected) = node();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -181,7 +181,7 @@ fn hook_keeps_the_snapshot_even_if_writing_its_invalid_blob_list_fails() {
 }
 
 #[tokio::test]
-async fn corrupt_aggregate_row_fails_the_invalid_blob_list_but_not_the_snapshot() {
+async fn hook_still_writes_the_snapshot_if_the_aggregate_table_has_a_corrupt_row() {
     for mode in MODES {
         let (node, _) = node();
         let blobs = node.db.cf_handle("aggregate_blob_info").expect("there");

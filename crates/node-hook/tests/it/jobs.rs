@@ -89,7 +89,7 @@ fn hook_recovers_at_the_next_epoch_if_a_background_job_panics_while_logging() {
 }
 
 #[test]
-fn epoch_boundary_succeeds_with_one_blocking_thread_while_a_digest_is_being_computed() {
+fn content_digest_computation_does_not_occupy_the_blocking_thread_pool_of_the_node() {
     for mode in MODES {
         let node = Node::new();
         let (gate, keeper) = Gate::at(Step::ReadRows);
@@ -116,7 +116,7 @@ fn epoch_boundary_succeeds_with_one_blocking_thread_while_a_digest_is_being_comp
 }
 
 #[test]
-fn epoch_boundary_cancels_the_previous_snapshot_job_to_free_the_only_blocking_thread() {
+fn hook_cancels_an_unfinished_snapshot_to_free_a_thread_for_the_next_one() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);

@@ -16,7 +16,7 @@ use crate::logs::logged;
 use node_hook::{Mode, Outcome, SkipReason, Stage, Step};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn live_snapshot_excludes_rows_written_after_the_boundary() {
+async fn hook_in_live_mode_omits_rows_written_after_the_epoch_boundary() {
     let node = Node::new();
     set_latest_handled(&node.db, 699);
     let expected = node.snapshot_now(&boundary(7));
@@ -57,7 +57,7 @@ async fn live_snapshot_excludes_rows_written_after_the_boundary() {
 }
 
 #[test]
-fn live_snapshot_is_cancelled_by_the_next_boundary() {
+fn hook_in_live_mode_cancels_an_unfinished_snapshot_at_the_next_epoch_boundary() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::AppendSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
@@ -81,7 +81,7 @@ fn live_snapshot_is_cancelled_by_the_next_boundary() {
 }
 
 #[tokio::test]
-async fn live_snapshot_panic_is_counted_and_does_not_fail_the_boundary() {
+async fn hook_in_live_mode_counts_a_panic_in_the_snapshot_writer_as_an_error() {
     let node = Node::new();
     let probe = FnProbe(|step, _: &Path| {
         assert!(step != Step::AppendSnapshot, "the probe panics");
@@ -93,7 +93,7 @@ async fn live_snapshot_panic_is_counted_and_does_not_fail_the_boundary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shutdown_during_a_live_snapshot_lets_the_database_reopen() {
+async fn hook_in_live_mode_releases_the_database_if_shut_down_during_a_snapshot() {
     let node = Node::new();
     let (gate, keeper) = Gate::at(Step::AppendSnapshot);
     let hook = node.hook_with_probe(Mode::Live, gate);
@@ -125,7 +125,7 @@ fn begun(node: &Node) {
 }
 
 #[tokio::test]
-async fn startup_reports_a_live_snapshot_lost_in_a_crash() {
+async fn hook_in_live_mode_reports_at_startup_that_a_snapshot_was_lost_in_a_crash() {
     let node = Node::new();
     set_latest_handled(&node.db, 701);
     begun(&node);
@@ -149,7 +149,7 @@ async fn startup_reports_a_live_snapshot_lost_in_a_crash() {
 }
 
 #[tokio::test]
-async fn interrupted_snapshot_is_not_reported_lost_while_its_boundary_can_be_replayed() {
+async fn hook_does_not_report_an_interrupted_snapshot_as_lost_if_it_can_still_retry() {
     for (epoch, lost) in [(7, 0.0), (8, 1.0)] {
         let node = Node::new();
         set_latest_handled(&node.db, 699);
@@ -183,7 +183,7 @@ async fn hook_exports_the_content_digest_of_a_snapshot_written_during_its_startu
 }
 
 #[tokio::test]
-async fn live_snapshot_is_skipped_if_the_tables_are_past_the_boundary() {
+async fn hook_in_live_mode_writes_no_snapshot_if_the_tables_are_past_the_boundary() {
     let node = Node::new();
     set_latest_handled(&node.db, 700);
     let hook = node.hook(Mode::Live);
@@ -197,7 +197,7 @@ async fn live_snapshot_is_skipped_if_the_tables_are_past_the_boundary() {
 }
 
 #[tokio::test]
-async fn live_mode_can_retry_a_boundary_after_failing_to_get_a_database_read_view() {
+async fn hook_in_live_mode_can_retry_an_epoch_boundary_after_a_database_error() {
     let node = Node::new();
     let (store, _hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Fail);
@@ -212,7 +212,7 @@ async fn live_mode_can_retry_a_boundary_after_failing_to_get_a_database_read_vie
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn live_mode_writes_no_snapshot_if_cancelled_while_getting_a_database_read_view() {
+async fn hook_in_live_mode_writes_nothing_if_cancelled_while_waiting_for_the_database() {
     let node = Node::new();
     let (store, hanging) = FaultyStore::new(node.store());
     store.on_view(Act::Hang);

@@ -68,7 +68,7 @@ pub(crate) fn logged(work: impl Future<Output = ()>) -> Vec<String> {
 }
 
 #[test]
-fn log_gives_the_reason_for_a_skipped_boundary_at_debug_level() {
+fn hook_logs_at_debug_level_why_it_skipped_an_epoch_boundary() {
     let node = Node::new();
     set_latest_handled(&node.db, 712);
     let hook = node.hook(Mode::Checkpoint);
@@ -148,7 +148,7 @@ fn disabled_hook_warns_once_about_leftover_checkpoints_and_snapshots() {
 }
 
 #[test]
-fn log_warns_about_a_checkpoint_with_a_truncated_wal() {
+fn hook_warns_about_a_checkpoint_with_a_truncated_wal() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let log = logged(async {
@@ -164,7 +164,7 @@ fn log_warns_about_a_checkpoint_with_a_truncated_wal() {
 }
 
 #[test]
-fn log_has_the_file_digest_at_info_level() {
+fn hook_logs_the_file_digest_of_a_new_snapshot_at_info_level() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     let log = logged(async {

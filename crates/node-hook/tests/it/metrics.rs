@@ -39,7 +39,7 @@ const ERRORS: [&str; 8] = [
 ];
 
 #[tokio::test]
-async fn metrics_in_mode_snapshot_describe_only_the_latest_snapshot() {
+async fn hook_in_snapshot_mode_exports_metrics_for_only_the_latest_snapshot() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     for (epoch, bucket) in [(199, 99), (200, 0), (201, 1)] {
@@ -97,7 +97,7 @@ async fn metrics_in_mode_snapshot_describe_only_the_latest_snapshot() {
 }
 
 #[tokio::test]
-async fn metrics_in_mode_checkpoint_describe_the_checkpoint() {
+async fn hook_in_checkpoint_mode_exports_the_epoch_and_timing_of_its_checkpoint() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let before = now();
@@ -130,7 +130,7 @@ fn exported_content(snapshot: &[u8]) -> Option<f64> {
 }
 
 #[tokio::test]
-async fn content_digest_is_equal_in_modes_checkpoint_and_snapshot() {
+async fn hook_exports_the_same_content_digest_in_checkpoint_mode_and_snapshot_mode() {
     let node = Node::new();
     let mut seen = Vec::new();
     for rows in [400, 401] {
@@ -204,7 +204,7 @@ async fn metrics_omit_a_corrupt_snapshot_after_a_restart() {
 }
 
 #[tokio::test]
-async fn metrics_get_the_prefix_of_the_registry() {
+async fn hook_metric_names_start_with_the_prefix_of_the_prometheus_registry() {
     let node = Node::new();
     let registry = Registry::new_custom(Some("walrus".into()), None).expect("a registry");
     let hook = SnapshotHook::builder(

@@ -37,7 +37,7 @@ impl Probe for MarkerGate {
 const UNUSED_STEP: Step = Step::MakeCheckpoint;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn switching_to_live_mode_causes_no_error_if_a_boundary_arrives_during_startup() {
+async fn hook_handles_an_epoch_boundary_during_its_first_startup_in_live_mode() {
     // The node was rolled back, replays its boundary, or reaches the next one.
     for epoch in [6, 7, 8] {
         for stop_at in [0, 1] {
@@ -66,7 +66,7 @@ async fn switching_to_live_mode_causes_no_error_if_a_boundary_arrives_during_sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn switching_the_hook_between_any_two_modes_causes_no_error() {
+async fn hook_restarts_in_a_different_mode_without_an_error() {
     use Mode::{Checkpoint, Live, Snapshot};
 
     let node = Node::new();

@@ -16,7 +16,7 @@ use snapshot_store::Db;
 use snapshot_store::node::RocksDbStore;
 
 #[tokio::test]
-async fn mode_checkpoint_keeps_the_latest_checkpoint() {
+async fn hook_in_checkpoint_mode_replaces_the_previous_checkpoint_at_each_epoch() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     let expected = node.snapshot_now(&boundary(7));
@@ -98,7 +98,7 @@ async fn snapshot_mode_writes_the_same_bytes_as_a_snapshot_created_from_a_checkp
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mode_snapshot_excludes_rows_written_after_the_boundary() {
+async fn hook_in_snapshot_mode_omits_rows_written_after_the_epoch_boundary() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     let (gate, keeper) = Gate::at(Step::WriteSnapshot);

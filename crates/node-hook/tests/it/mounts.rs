@@ -32,7 +32,7 @@ impl Drop for Bound<'_> {
 }
 
 #[tokio::test]
-async fn hook_refuses_a_checkpoint_on_a_bind_mount_even_of_the_databases_file_system() {
+async fn hook_refuses_to_create_a_checkpoint_in_a_bind_mounted_directory() {
     let node = Node::new();
     let directory = node.directory();
     fs::create_dir(&directory).expect("made");

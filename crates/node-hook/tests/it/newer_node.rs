@@ -206,7 +206,7 @@ async fn hook_writes_correct_snapshots_of_a_newer_node_by_using_its_merge_operat
 }
 
 #[tokio::test]
-async fn snapshot_resumed_at_startup_uses_the_nodes_merge_operators_but_not_its_cache() {
+async fn hook_uses_the_nodes_merge_operators_to_finish_an_interrupted_snapshot() {
     let (newer, reference) = newer_and_reference();
     let cache = cache();
     let empty = cache.get_usage();
@@ -262,7 +262,7 @@ async fn snapshot_fails_if_the_nodes_rocksdb_options_omit_a_table_or_its_merge_o
 }
 
 #[tokio::test]
-async fn snapshot_fails_if_any_of_its_sections_has_a_row_with_a_skipped_merge_operand() {
+async fn hook_refuses_to_write_a_snapshot_if_a_merge_operand_cannot_be_applied() {
     let node = newer_node();
     for &section in SectionId::ALL {
         let name = family_of(section);
@@ -302,7 +302,7 @@ async fn snapshot_fails_if_any_of_its_sections_has_a_row_with_a_skipped_merge_op
 }
 
 #[tokio::test]
-async fn missing_table_fails_only_the_format_versions_whose_sections_need_it() {
+async fn hook_tolerates_a_missing_table_unless_the_format_version_needs_that_table() {
     for &section in SectionId::ALL.iter().filter(|section| !V1.has(**section)) {
         let families = families_without(|family| family == AnyFamily::Of(section));
         let node = Node::with_families(&env::temp_dir(), families);
@@ -341,7 +341,7 @@ async fn hook_returns_distinct_errors_for_an_unknown_row_variant_and_a_corrupt_r
 }
 
 #[tokio::test]
-async fn snapshot_with_an_unknown_row_variant_is_replaced_unless_the_database_has_one() {
+async fn hook_rewrites_a_snapshot_with_an_unknown_row_type_that_is_not_in_the_database() {
     for mode in FILE_MODES {
         // The hook must not look for that variant in a table that the node lacks.
         let node = Node::with_families(&env::temp_dir(), families_without(AnyFamily::is_optional));
@@ -385,7 +385,7 @@ async fn snapshot_with_an_unknown_row_variant_is_replaced_unless_the_database_ha
 }
 
 #[tokio::test]
-async fn hook_keeps_a_newer_nodes_snapshot_whose_sections_have_unknown_row_variants() {
+async fn hook_keeps_a_snapshot_in_which_a_newer_node_wrote_rows_of_an_unknown_type() {
     let node = newer_node();
     let path = node.path("snapshot_epoch_7.bin");
     let new_hook = |mode| {

@@ -28,7 +28,7 @@ fn unflushed(node: &Node) -> u64 {
 }
 
 #[tokio::test]
-async fn preparing_for_an_epoch_boundary_flushes_all_column_families() {
+async fn hook_flushes_all_column_families_to_prepare_for_an_epoch_boundary() {
     for mode in MODES {
         let node = Node::new();
         let hook = node.hook(mode);
@@ -48,7 +48,7 @@ async fn preparing_for_an_epoch_boundary_flushes_all_column_families() {
 }
 
 #[tokio::test]
-async fn preparing_for_a_boundary_flushes_nothing_if_no_checkpoint_will_be_taken() {
+async fn hook_flushes_the_database_in_advance_only_if_it_will_take_a_checkpoint() {
     let node = Node::new();
     set_latest_handled(&node.db, 700);
     let off = BlobInfoSnapshotConfig {
@@ -129,7 +129,7 @@ impl NodeStore for Asking {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn preparatory_database_flush_stops_at_the_boundary_or_when_the_hook_is_dropped() {
+async fn hook_stops_flushing_the_database_when_the_epoch_boundary_arrives() {
     let node = Node::new();
     let ((ask, asked), (answers, answered)) = (mpsc::channel(), mpsc::channel());
     let store = Asking {
@@ -159,7 +159,7 @@ async fn preparatory_database_flush_stops_at_the_boundary_or_when_the_hook_is_dr
 }
 
 #[test]
-fn preparing_for_an_epoch_boundary_does_nothing_without_a_tokio_runtime() {
+fn hook_skips_the_database_flush_before_a_boundary_if_there_is_no_tokio_runtime() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     hook.hook.prepare(boundary(7));

@@ -70,7 +70,7 @@ fn valid(present: &[ArtifactName], chosen: &[(bool, bool)]) -> Vec<ValidArtifact
 
 proptest! {
     #[test]
-    fn cleanup_splits_finished_files_into_those_before_and_after_a_given_epoch(
+    fn hook_cleanup_classifies_files_as_older_or_newer_than_a_given_epoch(
         present in present(),
         epoch in epoch(),
     ) {

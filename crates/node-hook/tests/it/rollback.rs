@@ -46,7 +46,7 @@ async fn hook_removes_snapshots_of_future_epochs_after_a_database_rollback() {
 }
 
 #[tokio::test]
-async fn write_snapshot_fails_if_it_cannot_remove_a_stale_snapshot_of_a_future_epoch() {
+async fn hook_returns_an_error_if_it_cannot_remove_a_stale_snapshot_of_a_future_epoch() {
     let node = Node::new();
     plant(&node, 9, b"stale");
     let hook = hook(&node, Mode::Live, Recorder::failing(Step::Remove, 1));
@@ -71,7 +71,7 @@ async fn metrics_ignore_a_stale_snapshot_of_a_future_epoch_even_if_startup_is_sl
 }
 
 #[tokio::test]
-async fn startup_keeps_older_snapshots_until_a_rolled_back_database_reaches_a_newer_one() {
+async fn hook_removes_an_old_snapshot_only_once_the_database_has_reached_a_newer_one() {
     let node = Node::new();
     for epoch in [6, 7, 9] {
         plant(&node, epoch, &counted(&node, epoch));

@@ -68,7 +68,7 @@ fn resumed(node: &Node, keeper: &GateKeeper) {
 }
 
 #[test]
-fn dropping_the_hook_cancels_the_snapshot() {
+fn hook_stops_writing_a_snapshot_when_the_hook_is_dropped() {
     let (node, _runtime, hook, keeper) = writing();
     assert_eq!(hook.failures(), 0.0);
     drop(hook);
@@ -77,7 +77,7 @@ fn dropping_the_hook_cancels_the_snapshot() {
 }
 
 #[test]
-fn runtime_shutdown_cancels_the_snapshot() {
+fn hook_stops_writing_a_snapshot_when_the_tokio_runtime_shuts_down() {
     let (node, runtime, hook, keeper) = writing();
     // The hook itself lives on, as it may in a static.
     runtime.shutdown_background();
@@ -115,7 +115,7 @@ fn shut_down(runtime: &Runtime, hook: &crate::common::Hook, keeper: &GateKeeper)
 }
 
 #[test]
-fn shutdown_while_reading_a_snapshot_is_not_a_failure() {
+fn hook_counts_no_error_if_it_is_shut_down_while_reading_a_snapshot() {
     let node = Node::new();
     runtime().block_on(node.hook(Mode::Checkpoint).boundary(7));
     let snapshot = Node::snapshot_of(&node.path("checkpoint_epoch_7"), &boundary(7));
@@ -127,7 +127,7 @@ fn shutdown_while_reading_a_snapshot_is_not_a_failure() {
 }
 
 #[test]
-fn shutdown_cancels_the_content_digest() {
+fn hook_stops_computing_the_content_digest_at_shutdown() {
     let (node, runtime, hook, keeper) = at_work(Node::new(), Mode::Checkpoint, Step::ReadRows);
     shut_down(&runtime, &hook, &keeper);
     let text = crate::common::scraped(&hook.registry);
@@ -137,7 +137,7 @@ fn shutdown_cancels_the_content_digest() {
 }
 
 #[test]
-fn dropping_the_hook_unregisters_its_metrics_so_that_a_new_hook_can_register_them() {
+fn hook_unregisters_its_metrics_when_it_is_dropped() {
     let (node, _runtime, hook, keeper) = writing();
     let crate::common::Hook { hook, registry } = hook;
     // Its job still runs, and sets its own metrics.
@@ -171,7 +171,7 @@ fn dropping_the_hook_unregisters_its_metrics_so_that_a_new_hook_can_register_the
 }
 
 #[test]
-fn dropping_the_hook_before_it_starts_writing_the_snapshot_keeps_the_checkpoint() {
+fn hook_keeps_the_checkpoint_if_it_is_stopped_before_writing_the_snapshot() {
     let node = Node::new();
     let hook = node.hook(Mode::Snapshot);
     let runtime = runtime();
@@ -221,7 +221,7 @@ async fn shutdown_waits_for_checkpoint_creation_even_if_its_caller_was_cancelled
 }
 
 #[test]
-fn runtime_shutdown_cancels_the_content_digest() {
+fn hook_stops_computing_the_content_digest_when_the_tokio_runtime_shuts_down() {
     let (node, runtime, hook, keeper) = at_work(Node::new(), Mode::Live, Step::ReadRows);
     drop(runtime);
     keeper.open();
@@ -310,7 +310,7 @@ async fn stop_before_step(node: &Node, mode: Mode, number: usize, at_stop: Handl
 }
 
 #[test]
-fn hook_shutdown_at_any_step_logs_neither_an_error_nor_that_the_node_takes_over() {
+fn hook_logs_no_error_if_it_is_shut_down_in_the_middle_of_its_work() {
     let node = Node::new();
     // The scan for the list of invalid blobs notices a shutdown only at a row.
     let aggregate = node.db.cf_handle("aggregate_blob_info").expect("opened");
@@ -341,7 +341,7 @@ fn hook_shutdown_at_any_step_logs_neither_an_error_nor_that_the_node_takes_over(
 }
 
 #[test]
-fn hook_logs_that_the_node_takes_over_a_failed_snapshot_even_if_shutdown_follows() {
+fn hook_logs_after_a_failure_that_the_node_will_write_the_snapshot_instead() {
     let node = Node::new();
     let hook = in_front::hook(
         &node,

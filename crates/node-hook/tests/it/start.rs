@@ -150,7 +150,7 @@ async fn startup_accepts_a_checkpoint_with_a_partial_last_wal_record() {
 }
 
 #[tokio::test]
-async fn startup_removes_a_checkpoint_without_rewriting_its_valid_snapshot() {
+async fn hook_removes_a_leftover_checkpoint_at_startup_if_the_snapshot_already_exists() {
     let node = Node::new();
     let hook = node.hook(Mode::Checkpoint);
     assert_eq!(hook.boundary(7).await, Outcome::Taken);
@@ -181,7 +181,7 @@ async fn startup_removes_a_checkpoint_older_than_the_snapshot() {
 }
 
 #[tokio::test]
-async fn startup_accepts_a_checkpoint_taken_one_event_after_the_previous_snapshot() {
+async fn hook_accepts_a_checkpoint_taken_after_an_epoch_with_only_one_event() {
     let node = Node::new();
     assert_eq!(node.hook(Mode::Snapshot).boundary(7).await, Outcome::Taken);
     let hook = node.hook(Mode::Checkpoint);
@@ -276,7 +276,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn startup_does_not_prefer_an_invalid_file_of_a_future_epoch_to_a_valid_one() {
+async fn hook_keeps_a_valid_snapshot_or_checkpoint_if_a_newer_one_is_invalid() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         let impostor = match mode {
             Mode::Checkpoint => "checkpoint_epoch_4294967295",
@@ -311,7 +311,7 @@ async fn startup_does_not_prefer_an_invalid_file_of_a_future_epoch_to_a_valid_on
 }
 
 #[tokio::test]
-async fn retention_keeps_the_older_checkpoint_if_the_new_one_is_corrupt() {
+async fn hook_keeps_the_older_checkpoint_if_the_new_one_is_corrupt() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         assert_eq!(
@@ -334,7 +334,7 @@ async fn retention_keeps_the_older_checkpoint_if_the_new_one_is_corrupt() {
 }
 
 #[tokio::test]
-async fn retention_keeps_at_most_one_corrupt_checkpoint() {
+async fn hook_keeps_at_most_one_corrupt_checkpoint() {
     for mode in [Mode::Checkpoint, Mode::Snapshot] {
         let node = Node::new();
         let sound = node.hook(Mode::Checkpoint);
@@ -396,7 +396,7 @@ async fn startup_reports_and_keeps_an_unreadable_checkpoint() {
 }
 
 #[tokio::test]
-async fn startup_does_nothing_without_a_snapshot_directory() {
+async fn hook_does_nothing_at_startup_if_the_snapshot_directory_does_not_exist() {
     let node = Node::new();
     let probe = Recorder::new();
     let hook = node.hook_with_probe(Mode::Snapshot, probe.clone());
@@ -488,7 +488,7 @@ async fn epoch_boundary_does_not_wait_for_startup_to_finish_an_interrupted_snaps
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replayed_epoch_boundary_succeeds_while_startup_is_finishing_its_snapshot() {
+async fn hook_handles_a_replayed_boundary_while_finishing_an_interrupted_snapshot() {
     let node = Node::new();
     let expected = node.snapshot_now(&boundary(7));
     for step in [

@@ -78,7 +78,7 @@ async fn stuck_snapshot_thread_delays_the_next_epoch_boundary_by_less_than_a_sec
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_snapshot_thread_is_not_an_error_unless_it_runs_on_long_after_cancellation() {
+async fn hook_does_not_mistake_a_slow_snapshot_thread_for_a_stuck_one() {
     // Repeating the boundary of epoch 7 does not cancel its worker.
     for (epoch, delay) in [
         (8, Duration::from_millis(500)),

@@ -271,7 +271,7 @@ async fn hook_reproduces_a_reference_file_of_every_format_version() {
 
 /// A later version may need a value that this method cannot pass. No mode may then accept it.
 #[tokio::test]
-async fn hook_accepts_a_format_version_in_all_modes_or_in_none() {
+async fn hook_supports_the_same_format_versions_in_all_modes() {
     for &version in FormatVersion::ALL {
         let mut has_failed = Vec::new();
         for mode in MODES {

@@ -82,7 +82,7 @@ async fn hook_returns_its_snapshot_without_waiting_for_digests_or_the_invalid_bl
 }
 
 #[tokio::test]
-async fn asking_the_hook_for_a_snapshot_that_failed_returns_the_cause() {
+async fn hook_tells_the_node_why_a_requested_snapshot_failed() {
     for mode in FILE_MODES {
         let node = Node::new();
         let hook = node.hook_with_probe(mode, Recorder::failing(Step::RenameSnapshot, 1));
@@ -124,7 +124,7 @@ async fn asking_the_hook_for_a_snapshot_that_failed_returns_the_cause() {
 }
 
 #[tokio::test]
-async fn asking_the_hook_for_a_snapshot_that_it_never_took_returns_the_reason() {
+async fn hook_tells_the_node_why_a_requested_snapshot_was_never_taken() {
     let node = Node::new();
     assert_eq!(
         file(&node.hook(Mode::Checkpoint), 7).await,
@@ -253,7 +253,7 @@ fn hook_logs_an_error_at_startup_if_a_setting_prevents_the_node_from_voting() {
 }
 
 #[test]
-fn hook_config_rejects_keys_that_belong_to_the_nodes_own_snapshot_config() {
+fn hook_config_rejects_the_keys_named_enabled_and_certify() {
     for key in ["enabled", "certify"] {
         let error = serde_yaml_ng::from_str::<SnapshotHookConfig>(&format!("{key}: true"));
         let error = error.expect_err("an unknown key").to_string();

@@ -89,7 +89,7 @@ fn hook(node: &Node, mode: Mode, at_work: impl Fn(&Path) + Send + Sync + 'static
 }
 
 #[tokio::test]
-async fn temporary_files_of_hook_and_node_writer_do_not_collide() {
+async fn hook_does_not_overwrite_a_temporary_snapshot_file_that_the_node_is_writing() {
     for mode in MODES {
         let node = Node::new();
         let expected = node.snapshot_now(&boundary(7));
@@ -136,7 +136,7 @@ async fn hook_keeps_the_nodes_snapshot_if_both_write_one_and_the_node_finishes_f
 }
 
 #[tokio::test]
-async fn hook_reports_a_failure_if_the_node_also_writes_the_snapshot_earlier_or_later() {
+async fn hook_reports_a_failure_if_the_node_also_writes_snapshots_itself() {
     for mode in MODES {
         let node = Node::new();
         let expected = counted(&node, 7);
@@ -207,7 +207,7 @@ async fn hook_and_node_write_identical_snapshots_in_the_counted_framing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delayed_startup_cleanup_keeps_the_temporary_snapshot_that_the_node_is_writing() {
+async fn hook_cleanup_at_startup_does_not_delete_a_snapshot_that_the_node_is_writing() {
     for mode in [Mode::Checkpoint, Mode::Snapshot, Mode::Live] {
         for capture_fails in [false, true] {
             let node = Node::new();

@@ -138,7 +138,7 @@ pub(crate) fn changes_nothing(operand: BlobInfoOperand) {
 }
 
 #[test]
-fn registering_the_first_object_of_a_blob_creates_a_v1_aggregate_row() {
+fn aggregate_row_is_created_when_the_first_object_of_a_blob_is_registered() {
     let none = ValidBlobInfoV1::default();
     let deletable = with!(
         none,
@@ -153,7 +153,7 @@ fn registering_the_first_object_of_a_blob_creates_a_v1_aggregate_row() {
 }
 
 #[test]
-fn marking_an_unknown_blob_invalid_or_its_metadata_stored_creates_a_v1_aggregate_row() {
+fn aggregate_row_is_created_when_an_unknown_blob_is_marked_as_invalid() {
     for stored in [false, true] {
         let expected = with!(ValidBlobInfoV1::default(), is_metadata_stored = stored);
         let mark = BlobInfoOperand::MarkMetadataStored(stored);
@@ -163,7 +163,7 @@ fn marking_an_unknown_blob_invalid_or_its_metadata_stored_creates_a_v1_aggregate
 }
 
 #[test]
-fn aggregate_merge_operator_rejects_status_change_or_expiry_of_an_unregistered_blob() {
+fn merge_operator_refuses_to_certify_extend_delete_or_expire_an_unregistered_blob() {
     let no_blob = |operand| refused(ApplyError::NoBlob { operand });
     for deletable in [DELETABLE, PERMANENT] {
         for change_type in LATER_CHANGES {

@@ -34,7 +34,7 @@ fn certifying_a_deletable_object_raises_the_blobs_certified_count_and_end_epoch(
 }
 
 #[test]
-fn aggregate_row_ignores_a_certification_if_all_deletable_objects_are_certified() {
+fn aggregate_row_refuses_to_count_more_deletable_objects_as_certified_than_exist() {
     let certify = change(ChangeType::Certify, DELETABLE, 99, 9);
     let (mut one, mut two) = rows();
     one.initial_certified_epoch = Some(Epoch(8));

@@ -42,7 +42,7 @@ fn row() -> ValidBlobInfoV2 {
 }
 
 #[test]
-fn event_of_a_pooled_blob_creates_an_aggregate_row_only_if_it_is_a_registration() {
+fn aggregate_row_of_a_pooled_blob_is_created_only_by_a_registration_event() {
     let expected = with!(ValidBlobInfoV2::default(), count_pooled_refs_total = 1);
     let register = pooled(ChangeType::Register, 5);
     assert_eq!(merge(None, &[register]), Ok(v2(expected)));
@@ -89,7 +89,7 @@ fn events_of_a_pooled_blob_update_the_object_counts_in_its_aggregate_row() {
 }
 
 #[test]
-fn counts_of_pooled_objects_never_fall_below_zero_or_rise_above_the_number_registered() {
+fn aggregate_row_keeps_its_counts_of_pooled_objects_within_valid_bounds() {
     let certify = pooled(ChangeType::Certify, 1);
     for certified in [2, 3] {
         let row = v2(with!(row(), count_pooled_refs_certified = certified));
@@ -112,7 +112,7 @@ fn counts_of_pooled_objects_never_fall_below_zero_or_rise_above_the_number_regis
 }
 
 #[test]
-fn aggregate_row_is_converted_from_v1_to_v2_by_any_event_of_a_pooled_blob() {
+fn merge_operator_upgrades_an_aggregate_row_to_version_2_on_a_pooled_blob_event() {
     let (row, v2_row) = rows();
     let converted = with!(
         v2_row,
@@ -154,7 +154,7 @@ fn certified_since(row: ValidBlobInfoV2, operands: &[BlobInfoOperand]) -> Option
 }
 
 #[test]
-fn aggregate_row_records_since_which_epoch_its_blob_has_been_certified_without_a_gap() {
+fn aggregate_row_records_since_when_a_blob_has_been_continuously_certified() {
     let none = ValidBlobInfoV2::default();
     let before = with!(
         none,
@@ -191,7 +191,7 @@ fn aggregate_row_records_since_which_epoch_its_blob_has_been_certified_without_a
 }
 
 #[test]
-fn recertifying_an_expired_deletable_blob_resets_initial_certified_epoch_in_a_v1_row() {
+fn aggregate_row_gets_a_new_certification_epoch_if_an_expired_blob_is_certified_again() {
     for (latest, since) in [(6, 3), (5, 5)] {
         let row = ValidBlobInfoV1 {
             count_deletable_total: 2,
@@ -213,7 +213,7 @@ fn recertifying_an_expired_deletable_blob_resets_initial_certified_epoch_in_a_v1
 }
 
 #[test]
-fn removing_a_blobs_last_certified_object_clears_its_initial_certified_epoch() {
+fn aggregate_row_clears_its_certification_epoch_when_no_certified_object_is_left() {
     let full = with!(
         row(),
         count_deletable_total = 1,

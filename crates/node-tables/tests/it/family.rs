@@ -24,7 +24,7 @@ fn column_families_and_merge_operators_have_expected_names() {
 }
 
 #[test]
-fn column_family_names_round_trip() {
+fn column_family_can_be_looked_up_by_its_exact_name() {
     for family in ColumnFamily::ALL {
         assert_eq!(ColumnFamily::from_name(family.name()), Some(family));
         assert_eq!(family.to_string(), family.name());
@@ -35,14 +35,14 @@ fn column_family_names_round_trip() {
 }
 
 #[test]
-fn column_family_has_same_name_as_its_snapshot_table() {
+fn table_has_the_same_name_in_the_database_and_in_a_snapshot() {
     for table in Table::ALL {
         assert_eq!(ColumnFamily::from(table).name(), table.name());
     }
 }
 
 #[test]
-fn database_keys_of_event_cursor_and_latest_handled_event_index_match_known_bytes() {
+fn event_cursor_and_event_index_have_the_expected_database_keys() {
     assert_eq!(EVENT_CURSOR_KEY, [0x63, 0x75, 0x72, 0x73, 0x6f, 0x72]);
     assert_eq!(LATEST_HANDLED_EVENT_INDEX_KEY, [0_u8; 0]);
 }
@@ -78,7 +78,7 @@ fn database_key_is_printed_as_a_blob_id_or_object_id_or_else_as_hex() {
 }
 
 #[test]
-fn column_families_of_snapshot_sections_are_documented_with_their_merge_operators() {
+fn manual_documents_each_column_family_with_the_correct_merge_operator() {
     let manual = include_str!("../../../../docs/tables.md");
     for family in AnyFamily::all() {
         let start = format!("| `{family}` |");

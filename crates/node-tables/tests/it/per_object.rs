@@ -78,7 +78,7 @@ fn merge_operator_rejects_any_update_of_an_unregistered_blob_object() {
 }
 
 #[test]
-fn certifying_extending_or_deleting_a_blob_object_sets_one_field_and_the_event_id() {
+fn merge_operator_records_that_a_blob_object_was_certified_extended_or_deleted() {
     for (row, change, expected) in [
         (
             registered(),
@@ -223,7 +223,7 @@ fn merge_operator_for_blob_objects_rejects_a_malformed_row_or_operand() {
 }
 
 #[test]
-fn merge_operator_given_no_operands_returns_the_existing_row_or_fails_without_one() {
+fn merge_operator_leaves_a_row_unchanged_if_there_are_no_operands() {
     assert_eq!(merge(Some(certified()), &[]), Ok(certified()));
     assert_eq!(merge(None, &[]), Err(MergeError::Nothing));
 }

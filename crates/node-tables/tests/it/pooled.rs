@@ -84,7 +84,7 @@ fn certifying_a_pooled_blob_object_does_not_change_its_pool_id() {
 }
 
 #[test]
-fn merge_operator_rejects_any_update_of_a_pooled_object_but_its_first_certification() {
+fn merge_operator_refuses_to_extend_delete_or_recertify_a_pooled_object() {
     for row in [registered(), certified()] {
         let merged = merge(Some(row), &[operand(ChangeType::Register)]);
         assert_eq!(merged, refused(ApplyError::AlreadyRegistered));

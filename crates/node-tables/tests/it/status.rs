@@ -30,7 +30,7 @@ fn node_status_encoding_matches_known_bytes() {
 }
 
 #[test]
-fn garbage_collection_keys_are_length_prefixed_strings() {
+fn database_keys_for_the_progress_of_garbage_collection_have_the_expected_bytes() {
     for (key, text) in [
         (COLLECTION_STARTED_KEY, "started"),
         (COLLECTION_COMPLETED_KEY, "completed"),

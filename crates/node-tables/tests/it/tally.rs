@@ -100,7 +100,7 @@ fn rebuilt_aggregate_row_has_the_event_id_of_the_permanent_object_that_expires_l
 }
 
 #[test]
-fn rebuilt_aggregate_row_breaks_end_epoch_ties_by_registration_epoch_then_object_id() {
+fn rebuilt_aggregate_row_has_the_same_event_id_whatever_the_order_of_the_objects() {
     let mut objects = [
         permanent(5, 2, Some(4), 9),
         permanent(3, 3, Some(4), 9),
@@ -136,7 +136,7 @@ fn rebuilt_aggregate_row_has_version_2_if_any_object_of_the_blob_is_in_a_pool() 
 }
 
 #[test]
-fn rebuilding_an_aggregate_row_reports_event_ids_that_its_objects_leave_ambiguous() {
+fn rebuild_of_an_aggregate_row_reports_which_event_ids_it_cannot_determine() {
     let doubts = |objects: &[BlobObject]| tally(objects).doubts();
     let none = Doubts::default();
     assert_eq!(
@@ -162,7 +162,7 @@ fn rebuilding_an_aggregate_row_reports_event_ids_that_its_objects_leave_ambiguou
 }
 
 #[test]
-fn summary_of_a_blobs_objects_has_counts_by_kind_and_end_epochs_of_permanent_objects() {
+fn rebuild_of_an_aggregate_row_counts_deletable_permanent_and_pooled_objects() {
     let tally = tally(&[
         deletable(None, 30),
         deletable(Some(5), 20),
@@ -198,7 +198,7 @@ fn blob_counts_as_certified_if_any_deletable_permanent_or_pooled_object_is_certi
 }
 
 #[test]
-fn per_object_row_converts_to_a_blob_object_unless_it_is_flagged_as_deleted() {
+fn rebuild_of_an_aggregate_row_skips_only_deleted_blob_objects() {
     let row = PerObjectBlobInfoV1 {
         blob_id: blob(1),
         registered_epoch: Epoch(2),

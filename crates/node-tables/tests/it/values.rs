@@ -190,7 +190,7 @@ fn epochs(condition: impl Fn(Epoch) -> bool) -> Vec<u32> {
 }
 
 #[test]
-fn blob_with_a_v1_aggregate_row_is_certified_from_first_certification_until_it_ends() {
+fn aggregate_row_of_version_1_reports_a_blob_as_certified_until_the_blob_expires() {
     let certified = |row: ValidBlobInfoV1| epochs(|epoch| v1(row).is_certified_at(epoch));
     let none = with!(
         ValidBlobInfoV1::default(),
@@ -215,7 +215,7 @@ fn blob_with_a_v1_aggregate_row_is_certified_from_first_certification_until_it_e
 }
 
 #[test]
-fn certification_in_a_v2_aggregate_row_expires_only_for_permanent_objects() {
+fn aggregate_row_of_version_2_reports_in_which_epochs_a_blob_is_certified() {
     let certified = |row: ValidBlobInfoV2| epochs(|epoch| v2(row).is_certified_at(epoch));
     let none = with!(
         ValidBlobInfoV2::default(),

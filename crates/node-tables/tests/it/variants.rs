@@ -96,7 +96,7 @@ fn sample_operands(family: ColumnFamily) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn merge_operand_variants_all_have_a_test_sample_that_decodes_completely() {
+fn test_samples_cover_every_variant_of_the_merge_operands() {
     for family in [
         ColumnFamily::PerObjectPooledBlobInfo,
         ColumnFamily::StoragePoolInfo,
@@ -187,7 +187,7 @@ fn kept_fields(table: Table, value: &[u8]) -> Vec<(&'static str, FieldData)> {
 }
 
 #[test]
-fn merge_operators_preserve_the_variant_and_unrelated_fields_of_every_golden_row() {
+fn merge_operators_preserve_unrelated_fields_when_they_update_a_row() {
     let mut unchanged = BTreeSet::new();
     let mut changed = BTreeSet::new();
 
@@ -237,7 +237,7 @@ fn rejected(checked: Result<(), VariantError>) -> Vec<String> {
 type Invented = (String, Vec<u64>, Option<i128>);
 
 #[test]
-fn type_compatibility_check_names_an_unknown_variant_of_a_row_or_merge_operand() {
+fn check_of_the_nodes_rust_types_reports_an_unknown_enum_variant_by_name() {
     #[derive(Serialize, Deserialize)]
     enum Row {
         V1(u32, u32),
@@ -257,7 +257,7 @@ fn type_compatibility_check_names_an_unknown_variant_of_a_row_or_merge_operand()
 }
 
 #[test]
-fn type_compatibility_check_does_not_count_serde_aliases_as_enum_variants() {
+fn check_of_the_nodes_rust_types_does_not_count_serde_aliases_as_enum_variants() {
     #[derive(Serialize, Deserialize)]
     enum Known {
         #[serde(alias = "Register")]
@@ -279,7 +279,7 @@ fn type_compatibility_check_does_not_count_serde_aliases_as_enum_variants() {
 }
 
 #[test]
-fn type_compatibility_check_names_an_unknown_variant_nested_in_a_merge_operand() {
+fn check_of_the_nodes_rust_types_finds_an_unknown_variant_in_a_nested_enum() {
     #[derive(Serialize, Deserialize)]
     enum Change {
         Register,
@@ -300,7 +300,7 @@ fn type_compatibility_check_names_an_unknown_variant_nested_in_a_merge_operand()
 }
 
 #[test]
-fn type_compatibility_check_rejects_a_row_with_an_extra_field_even_a_recursive_one() {
+fn check_of_the_nodes_rust_types_rejects_a_row_type_with_an_extra_field() {
     #[derive(Serialize, Deserialize)]
     enum Row<T> {
         V1(u32, u32, T),
@@ -315,7 +315,7 @@ fn type_compatibility_check_rejects_a_row_with_an_extra_field_even_a_recursive_o
 }
 
 #[test]
-fn type_compatibility_check_rejects_a_column_family_without_a_known_merge_operator() {
+fn check_of_the_nodes_rust_types_fails_for_a_table_without_a_known_merge_operator() {
     let check = check_variants::<BlobInfo, BlobInfoOperand>;
     assert_eq!(check("aggregate_blob_info"), Ok(()));
     for name in ["blob_info", "latest_handled_event_index"] {

@@ -54,7 +54,7 @@ fn wal_with_a_lost_zeroed_repeated_or_swapped_block_is_rejected() {
 }
 
 #[test]
-fn wal_verifier_reports_a_lost_block_of_whole_records_as_a_gap_in_sequence_numbers() {
+fn wal_verifier_reports_a_missing_block_as_a_gap_in_the_sequence_numbers() {
     // Ten records of exactly a tenth of the room fill a block without a fragment.
     let mut writer = LogWriter::default();
     for sequence in 0..30 {
@@ -252,7 +252,7 @@ fn wal_with_record_fragments_out_of_order_is_rejected() {
 }
 
 #[test]
-fn wal_verifier_rejects_short_batches_bad_record_lengths_and_huge_sequence_numbers() {
+fn wal_verifier_rejects_a_record_with_an_invalid_length_or_sequence_number() {
     let mut short = LogWriter::default();
     short.record(&[0; 11]);
     let fault = Fault::ShortBatch {
@@ -369,7 +369,7 @@ fn manifest_is_rejected_if_it_is_empty_or_has_a_record_type_that_only_wals_use()
 // Recycled and compressed files.
 
 #[test]
-fn verification_of_a_reused_wal_file_stops_at_records_left_from_its_previous_use() {
+fn wal_verifier_ignores_old_records_at_the_end_of_a_reused_file() {
     let mut writer = LogWriter::recyclable(7);
     writer.batch(1, 2, 50_000).batch(3, 1, 10);
     let own = writer.bytes.len() as u64;
@@ -398,7 +398,7 @@ fn verification_of_a_reused_wal_file_stops_at_records_left_from_its_previous_use
 }
 
 #[test]
-fn reused_wal_file_is_accepted_even_if_new_records_end_in_the_middle_of_an_old_one() {
+fn wal_verifier_accepts_a_partly_overwritten_old_record_in_a_reused_file() {
     let mut older = LogWriter::recyclable(5);
     while older.bytes.len() < 3 * BLOCK {
         older.batch(90, 3, 700);
@@ -421,7 +421,7 @@ fn reused_wal_file_is_accepted_even_if_new_records_end_in_the_middle_of_an_old_o
 }
 
 #[test]
-fn wal_record_with_the_wrong_log_number_is_accepted_only_at_the_end_of_a_reused_file() {
+fn wal_verifier_rejects_a_record_from_another_wal_unless_the_file_was_reused() {
     let mut plain = LogWriter::default();
     plain.batch(1, 1, 10);
     let at = plain.bytes.len() as u64;

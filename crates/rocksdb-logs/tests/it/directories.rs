@@ -32,7 +32,7 @@ fn log_of(sequence: u64, count: u32) -> Vec<u8> {
 }
 
 #[test]
-fn verify_wals_reports_a_missing_middle_log_as_a_sequence_gap() {
+fn wal_verifier_detects_a_missing_file_in_the_middle_of_a_series_of_wals() {
     let (first, second, third) = (log_of(1, 4), log_of(5, 6), log_of(11, 1));
     let files: [(&str, &[u8]); 4] = [
         ("000004.log", &first),
@@ -73,7 +73,7 @@ fn verify_wals_reports_a_missing_middle_log_as_a_sequence_gap() {
 }
 
 #[test]
-fn verify_wals_accepts_a_sequence_gap_from_an_ingested_file() {
+fn wal_verifier_accepts_a_gap_in_sequence_numbers_caused_by_ingesting_an_sst_file() {
     let verified = |report: &str| {
         let dir = directory(&[
             ("000004.log", &log_of(1, 4)),
@@ -103,7 +103,7 @@ fn verify_wals_accepts_a_sequence_gap_from_an_ingested_file() {
 }
 
 #[test]
-fn verify_wals_rejects_overlapping_sequence_numbers() {
+fn wal_verifier_rejects_two_files_whose_sequence_numbers_overlap() {
     let (first, second) = (log_of(1, 4), log_of(3, 2));
     let dir = directory(&[("000004.log", &first), ("000008.log", &second)]);
     let error = verify_wals(dir.path()).unwrap_err();
@@ -212,7 +212,7 @@ fn manifest_verification_fails_if_the_file_named_current_is_malformed() {
 // Incomplete last records.
 
 #[test]
-fn incomplete_record_counts_as_a_torn_write_only_at_the_end_of_the_newest_wal() {
+fn wal_verifier_reports_a_truncated_record_as_corruption_except_in_the_newest_wal() {
     let log = log_of(1, 4);
     let torn = &log[..log.len() - 1];
     let next = log_of(5, 1);
@@ -240,7 +240,7 @@ fn incomplete_record_counts_as_a_torn_write_only_at_the_end_of_the_newest_wal() 
 }
 
 #[test]
-fn cutting_a_torn_write_off_a_wal_removes_all_fragments_of_the_incomplete_record() {
+fn wal_repair_removes_all_fragments_of_an_incomplete_last_record() {
     let mut writer = LogWriter::default();
     writer.batch(1, 4, 30).batch(5, 1, 100_000);
     let [first, whole] = writer.ends[..] else {
@@ -272,7 +272,7 @@ fn cutting_a_torn_write_off_a_wal_removes_all_fragments_of_the_incomplete_record
 // Logs that have to be there.
 
 #[test]
-fn lock_identity_or_info_log_file_shows_that_a_database_was_once_opened_for_writing() {
+fn database_is_recognized_as_previously_opened_for_writing_if_it_has_a_lock_file() {
     assert_eq!(
         opened_for_writing(directory(&[("CURRENT", b"")]).path()),
         None
@@ -310,7 +310,7 @@ fn missing(files: &[&str], manifest: &Manifest) -> Option<String> {
 }
 
 #[test]
-fn missing_wal_file_is_reported_if_the_manifest_still_needs_it() {
+fn wal_verifier_reports_a_missing_wal_that_the_manifest_still_needs() {
     let both = manifest(&[9, 12]);
     assert_eq!(both.max_log_number(), 12);
     // A checkpoint has all but an empty last one, also after a restore took its lock.
@@ -389,7 +389,7 @@ fn wal_statistics_include_the_valid_records_before_a_torn_write() {
 }
 
 #[test]
-fn corrupt_end_of_a_wal_is_accepted_if_the_next_wal_continues_its_sequence_numbers() {
+fn wal_verifier_accepts_a_corrupt_last_record_if_the_next_wal_shows_no_lost_writes() {
     let mut first = LogWriter::default();
     first.batch(1, 4, 30).batch(5, 2, 30);
     let verify = |bytes: &[u8], next: u64| {
@@ -450,7 +450,7 @@ fn lost(dir: &Path) -> Option<(String, String)> {
 }
 
 #[test]
-fn lost_wal_is_detected_even_if_only_empty_logs_follow() {
+fn wal_verifier_detects_a_lost_wal_even_if_all_later_wals_are_empty() {
     let manifest = "MANIFEST-000005";
     for log in ["000006.log", "000008.log"] {
         let expected = Some((log.to_owned(), manifest.to_owned()));
@@ -464,7 +464,7 @@ fn lost_wal_is_detected_even_if_only_empty_logs_follow() {
 }
 
 #[test]
-fn emptied_oldest_wal_is_detected_by_a_sequence_gap_between_sst_files_and_next_wal() {
+fn wal_verifier_detects_that_the_oldest_wal_was_truncated_to_zero_bytes() {
     let mut manifest = LogWriter::default();
     // Log 6 is the first that is needed, and no table file had a sequence number above 4.
     manifest.record(b"\x02\x06\x04\x04");
@@ -483,7 +483,7 @@ fn emptied_oldest_wal_is_detected_by_a_sequence_gap_between_sst_files_and_next_w
 }
 
 #[test]
-fn truncated_wal_is_detected_by_the_sequence_numbers_of_sst_files() {
+fn wal_verifier_detects_a_truncated_wal_if_the_manifest_records_later_writes() {
     let dir = flushed_twice();
     let path = dir.path().join("000008.log");
     let whole = fs::read(&path).unwrap();
@@ -497,7 +497,7 @@ fn truncated_wal_is_detected_by_the_sequence_numbers_of_sst_files() {
 }
 
 #[test]
-fn lost_wal_is_detected_even_if_only_the_rocksdb_info_log_mentions_it() {
+fn wal_verifier_detects_a_lost_wal_that_only_the_rocksdb_info_log_mentions() {
     let dir = flushed_twice();
     let report = |text: &str| {
         fs::write(dir.path().join("LOG"), text).unwrap();

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use rocksdb_logs::{Fault, WalError, is_killed_write};
 
 #[test]
-fn torn_wal_is_not_blamed_on_a_killed_process_if_the_newest_info_log_is_unreadable() {
+fn wal_verifier_blames_a_torn_write_on_a_killed_process_only_if_a_log_file_proves_it() {
     let dir = tempfile::tempdir().unwrap();
     let wal = dir.path().join("000004.log");
     fs::write(&wal, [1; 4096]).unwrap();

@@ -129,7 +129,7 @@ fn real_manifest_is_rejected_after_any_bit_flip() {
 }
 
 #[test]
-fn truncation_inside_a_record_is_rejected_in_a_wal_but_accepted_in_a_manifest() {
+fn truncated_last_record_fails_verification_in_a_wal_but_not_in_a_manifest() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wal = fs::read(dir.join("000022.log")).unwrap();
     let mut ends = record_ends(&wal);
@@ -160,7 +160,7 @@ fn truncation_inside_a_record_is_rejected_in_a_wal_but_accepted_in_a_manifest() 
 }
 
 #[test]
-fn truncated_wal_before_the_newest_is_rejected_unless_it_is_empty_or_lost_no_write() {
+fn wal_verifier_rejects_an_older_wal_whose_last_writes_were_cut_off() {
     let (_guard, dir) = unpack("db_boundary_unflushed");
     let wal = fs::read(dir.join("000022.log")).unwrap();
     let mut next = LogWriter::default();
@@ -192,7 +192,7 @@ fn real_wal_with_a_zeroed_block_is_rejected() {
 
 proptest! {
     #[test]
-    fn changing_any_byte_of_a_valid_generated_wal_makes_its_verification_fail(
+    fn wal_verifier_rejects_a_wal_after_a_random_byte_is_changed(
         lengths in prop::collection::vec(prop_oneof![0..300_usize, 32_000..33_000_usize], 1..30),
         recyclable: bool,
         at: prop::sample::Index,

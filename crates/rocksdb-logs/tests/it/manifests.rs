@@ -37,7 +37,7 @@ fn read_manifest_returns_the_column_family_names() {
 }
 
 #[test]
-fn sst_files_that_the_manifest_never_mentions_are_reported() {
+fn manifest_check_reports_sst_files_that_the_manifest_never_mentions() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let manifest = dir.join("MANIFEST-000005");
     let compared = |unreferenced| TableFiles::Compared {
@@ -72,7 +72,7 @@ fn sst_files_that_the_manifest_never_mentions_are_reported() {
 }
 
 #[test]
-fn manifest_with_an_undecodable_edit_is_corrupt() {
+fn manifest_reader_reports_an_undecodable_record_as_corruption() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     // The deletion of no file.
     append(&dir.join("MANIFEST-000005"), b"\x06\x00");
@@ -145,7 +145,7 @@ fn manifest_reader_decodes_a_record_that_contains_every_known_field() {
 }
 
 #[test]
-fn manifest_reader_decodes_path_id_blob_file_and_wal_number_of_an_added_sst_file() {
+fn manifest_reader_decodes_the_optional_fields_of_a_record_that_adds_an_sst_file() {
     let file = |edit: &[u8]| -> (LiveFile, u64) {
         let manifest = read(&[edit]).unwrap();
         (manifest.families[&0].tables[&300], manifest.min_log_number)
@@ -234,7 +234,7 @@ fn manifest_reader_replays_additions_and_deletions_to_list_the_live_sst_files() 
 }
 
 #[test]
-fn manifest_reader_lists_a_rocksdb_blob_file_as_live_until_all_its_bytes_are_garbage() {
+fn manifest_reader_omits_a_rocksdb_blob_file_that_contains_only_garbage() {
     let blob_files = |garbage: &[u8]| {
         let blobs = [(3, 9), (4, 9), (5, 9), (6, 0)];
         let blobs = blobs.map(|(number, bytes)| [0x90, 3, number, 1, bytes, 0, 0, 0]);

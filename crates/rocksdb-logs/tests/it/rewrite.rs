@@ -18,7 +18,7 @@ fn padding(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn dropping_column_families_appends_valid_manifest_records_even_near_a_block_boundary() {
+fn manifest_stays_valid_after_column_families_are_dropped_from_it() {
     let (_guard, dir) = unpack("checkpoint_epoch_11");
     let path = dir.join("MANIFEST-000005");
     let original = fs::read(&path).unwrap();

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_of_printed_rows_have_the_field_names_and_types_that_the_library_defines() {
+    fn printed_rows_have_the_expected_column_names_and_types() {
         let columns = Columns::stable();
         let got: Vec<_> = columns
             .iter()
@@ -263,7 +263,7 @@ mod tests {
 
     /// A shorter list of columns makes the other fields look like fields of a later variant.
     #[test]
-    fn row_output_gains_a_column_for_each_field_that_has_none_yet() {
+    fn printed_rows_get_an_extra_column_for_each_unknown_field() {
         let mut columns = Columns::of_fields(&["deleted"]);
         let mut missing = BTreeSet::new();
         columns.note_missing(&mark(), &mut missing);

@@ -89,7 +89,7 @@ fn node(cap: Option<&str>, host: Option<&str>, port: u16, host_id: &str) -> Node
 }
 
 #[test]
-fn node_identities_match_if_they_share_the_capability_id_or_the_public_address() {
+fn peers_count_as_one_node_if_they_have_the_same_on_chain_id_or_public_address() {
     let own = node(Some("0x0A1"), Some("a.example.com"), 9185, "old");
     for (other, is_same) in [
         (node(Some("0xa1"), Some("b.example.com"), 9185, "new"), true),
@@ -114,7 +114,7 @@ fn node_identities_match_if_they_share_the_capability_id_or_the_public_address()
 }
 
 #[test]
-fn node_identity_ignores_placeholder_addresses_such_as_localhost() {
+fn node_is_not_identified_by_a_placeholder_address_such_as_localhost() {
     for host in [
         "0.0.0.0",
         "::",
@@ -145,7 +145,7 @@ fn snapshot_wins_only_with_more_than_half_of_all_peers_including_unreachable_one
 }
 
 #[test]
-fn peer_store_and_its_outdated_copy_get_one_vote_for_an_epoch_that_both_have() {
+fn peer_does_not_get_a_second_vote_from_an_outdated_copy_of_its_store() {
     // The copy still has the key from before the node was upgraded and its host was renamed.
     let key = node(Some("0xb"), None, 9185, "renamed").with_oldest_host_of(&NodeId::parse("b"));
     let answers = vec![
@@ -160,7 +160,7 @@ fn peer_store_and_its_outdated_copy_get_one_vote_for_an_epoch_that_both_have() {
 }
 
 #[test]
-fn copied_store_is_attributed_to_the_node_that_published_to_it_last() {
+fn vote_count_treats_the_latest_publisher_as_the_owner_of_a_copied_store() {
     let mut copied = Catalog::default();
     publish(&mut copied, Some("a"), &[(5, WRONG)]);
     publish(&mut copied, Some("b"), &[(6, RIGHT)]);
@@ -181,7 +181,7 @@ fn copied_store_is_attributed_to_the_node_that_published_to_it_last() {
 /// A *liar* votes as it likes under its own key, and an *impostor* does so under a peer's key.
 /// Every outcome that an impostor can cause, a liar can cause too.
 #[test]
-fn peer_that_forges_its_identity_sways_a_vote_no_more_than_by_voting_falsely() {
+fn dishonest_peer_gains_no_voting_power_by_impersonating_another_peer() {
     let keys = ["cap:b address:b", "cap:c address:c", "cap:d address:d"];
     let forged_keys = [keys[0], keys[1], "cap:b address:c"];
     let values = [RIGHT, WRONG, OTHER_WRONG];
@@ -236,7 +236,7 @@ fn vote_count_warns_if_two_stores_of_one_node_list_different_snapshots_for_an_ep
 }
 
 #[test]
-fn majority_is_still_expected_only_if_peers_one_epoch_behind_could_complete_it() {
+fn vote_count_waits_for_a_lagging_peer_only_if_it_could_soon_complete_a_majority() {
     let is_due = |answers| peers(answers).is_winner_due(Epoch(6));
     let current = || store("b", "b", &[(6, RIGHT)]);
     let late = || store("c", "c", &[(5, RIGHT)]);
@@ -329,7 +329,7 @@ fn peers_vote_on_each_invalid_blob_separately_instead_of_on_whole_lists() {
 }
 
 #[test]
-fn node_with_two_stores_gets_one_vote_per_invalid_blob_even_if_their_lists_differ() {
+fn node_with_two_stores_gets_only_one_vote_on_whether_a_blob_is_invalid() {
     let peers = peers(vec![
         store_with_list("a", "a", &[1, 2]),
         store_with_list("mirror", "a", &[2]),
@@ -340,7 +340,7 @@ fn node_with_two_stores_gets_one_vote_per_invalid_blob_even_if_their_lists_diffe
 }
 
 #[test]
-fn impersonating_a_peer_that_has_no_invalid_blob_list_cannot_get_a_mark_accepted() {
+fn peer_cannot_get_a_blob_marked_as_invalid_by_impersonating_another_peer() {
     let peers = peers(vec![
         store_with_list("x", "b", &[1]),
         store("b", "b", &[(6, RIGHT)]),
@@ -352,7 +352,7 @@ fn impersonating_a_peer_that_has_no_invalid_blob_list_cannot_get_a_mark_accepted
 }
 
 #[test]
-fn vote_on_invalid_blobs_is_uncertain_only_if_an_unreadable_list_could_change_it() {
+fn vote_on_invalid_blobs_is_uncertain_if_a_peers_unreadable_list_could_decide_it() {
     let peers = peers(vec![
         store_with_list("b", "b", &[1]),
         store_with_list("c", "c", &[2]),
@@ -366,7 +366,7 @@ fn vote_on_invalid_blobs_is_uncertain_only_if_an_unreadable_list_could_change_it
 }
 
 #[test]
-fn stores_of_one_node_still_count_once_when_cached_votes_are_used_in_an_outage() {
+fn node_with_two_stores_gets_only_one_vote_even_if_votes_come_from_the_cache() {
     let names = ["a", "mirror"];
     let with_failures = |failing: &[&str]| {
         let answers = names.map(|name| {
@@ -405,7 +405,7 @@ fn vote_count_ignores_a_peers_catalog_entry_for_a_future_epoch() {
 }
 
 #[test]
-fn node_gets_its_own_vote_even_if_its_store_began_as_a_copy_of_another_nodes_store() {
+fn vote_count_tells_two_nodes_apart_even_if_one_copied_the_store_of_the_other() {
     let mut copy = Catalog::default();
     publish(&mut copy, Some("cap:a"), &[(5, RIGHT), (6, RIGHT)]);
     publish(&mut copy, Some("cap:c"), &[(6, RIGHT)]);

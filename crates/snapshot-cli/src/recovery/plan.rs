@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_uses_the_prior_epoch_until_peers_list_the_invalid_blobs_of_a_v1_snapshot() {
+    fn recovery_uses_an_older_snapshot_if_the_newest_lacks_a_trusted_invalid_blob_list() {
         let options = &PlanOptions::default();
         assert_eq!(taken(0, FormatVersion::V1, options), 6);
         assert_eq!(taken(1, FormatVersion::V1, options), 6);
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_does_not_fall_back_to_an_older_epoch_if_the_user_rules_that_out() {
+    fn recovery_does_not_fall_back_to_an_older_snapshot_if_an_option_forbids_it() {
         for options in [
             PlanOptions {
                 authority: Authority::Chain,

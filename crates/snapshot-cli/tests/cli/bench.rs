@@ -106,7 +106,7 @@ fn bench_refuses_to_overwrite_an_existing_output_file() {
 }
 
 #[test]
-fn bench_uses_the_given_scratch_directory_only_if_it_exists() {
+fn bench_uses_the_given_scratch_directory_and_fails_if_it_is_missing() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::create_dir(dir.path().join("scratch")).expect("mkdir");
@@ -166,7 +166,7 @@ fn with_small_disk(script: &str) -> Option<Outcome> {
 }
 
 #[test]
-fn bench_says_so_if_the_disk_that_it_measures_is_not_the_database_disk() {
+fn bench_tells_the_user_if_it_measures_a_disk_that_does_not_hold_the_database() {
     // The node's database is the whole disk, so there is no place next to it.
     let script = r#"cp checkpoint_epoch_11/* disk; "$0" bench disk/checkpoint_epoch_11"#;
     let Some(outcome) = with_small_disk(script) else {

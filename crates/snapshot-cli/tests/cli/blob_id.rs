@@ -26,7 +26,7 @@ fn for_ten(name: &str, dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn blob_id_matches_walrus_for_files_and_stdin() {
+fn blob_id_command_computes_the_same_id_as_walrus() {
     let dir = temp_dir();
     fs::write(dir.path().join("empty"), "").expect("written");
     fs::write(dir.path().join("text"), "some other string").expect("written");
@@ -53,7 +53,7 @@ fn blob_id_matches_walrus_for_files_and_stdin() {
 }
 
 #[test]
-fn blob_id_depends_on_shard_count_and_rejects_invalid_counts() {
+fn blob_id_command_computes_the_id_for_the_given_number_of_shards() {
     for (count, expected) in [
         ("4", "I0iosHfdoV2z4PjhMYP4ajp00QfIN5ozN8v_dNr7_FA"),
         ("10", "T36ykfWppx08DQOQgZGReZzweRbDxbU0Tfd3NLeHo-U"),
@@ -70,7 +70,7 @@ fn blob_id_depends_on_shard_count_and_rejects_invalid_counts() {
 }
 
 #[test]
-fn blob_id_decompresses_a_snapshot_by_default() {
+fn blob_id_command_decompresses_a_snapshot_before_computing_the_id() {
     let dir = temp_dir();
     let compressed = zstd::encode_all(fixture_bytes("counted.bin").as_slice(), 3).expect("zstd");
     fs::write(dir.path().join("c.bin.zst"), &compressed).expect("written");
@@ -99,7 +99,7 @@ fn blob_id_decompresses_a_snapshot_by_default() {
 }
 
 #[test]
-fn blob_id_writes_valid_blob_metadata() {
+fn blob_id_command_can_write_the_metadata_of_the_blob_to_a_file() {
     let dir = temp_dir();
     let file = fixture("counted.bin").display().to_string();
     command("blob-id", dir.path(), &[&file, "--metadata", "m.bcs"]).exits(0);
@@ -116,14 +116,14 @@ fn blob_id_writes_valid_blob_metadata() {
 }
 
 #[test]
-fn blob_id_continues_after_an_unreadable_file() {
+fn blob_id_command_continues_with_the_next_file_if_one_is_unreadable() {
     let outcome = for_ten("blob-id", &fixture(""), &["missing", ".", "counted.bin"]);
     let outcome = outcome.refused(3, &["missing", "is a directory"]);
     assert_eq!(outcome.text(), format!("{COUNTED_FOR_TEN}  counted.bin\n"));
 }
 
 #[test]
-fn blob_id_fails_if_the_file_grows_while_it_is_read() {
+fn blob_id_command_fails_if_the_file_grows_while_it_is_read() {
     let dir = temp_dir();
     let path = dir.path().join("growing");
     let mut file = File::create(&path).expect("made");
@@ -145,7 +145,7 @@ fn blob_id_fails_if_the_file_grows_while_it_is_read() {
 }
 
 #[test]
-fn blob_id_accepts_the_maximum_size_and_rejects_larger_files() {
+fn blob_id_command_accepts_files_only_up_to_the_maximum_blob_size() {
     let dir = temp_dir();
     let sparse = |name: &str, length: u64| {
         let file = File::create(dir.path().join(name)).expect("made");
@@ -206,7 +206,7 @@ fn verify_accepts_a_snapshot_only_if_it_has_the_blob_id_that_the_user_expects() 
 }
 
 #[test]
-fn blob_id_argument_altered_by_copy_and_paste_is_parsed_or_rejected_with_a_hint() {
+fn verify_parses_a_pasted_blob_id_that_has_padding_or_unicode_dashes() {
     let verify = |id: &str| {
         for_ten(
             "verify",

@@ -199,7 +199,7 @@ fn bootstrap_suggests_passing_a_digest_if_it_cannot_verify_the_invalid_blob_list
 }
 
 #[test]
-fn bootstrap_downloads_next_to_the_target_of_a_symlinked_database() {
+fn bootstrap_downloads_to_the_disk_of_the_database_even_if_the_path_is_a_symlink() {
     let (made, dir) = (made(), temp_dir());
     let (disk, root) = (dir.path().join("disk"), dir.path().join("root"));
     fs::create_dir_all(disk.join("db")).expect("made");

@@ -169,7 +169,7 @@ fn creating_or_verifying_a_certificate_requires_signatures_from_a_quorum_of_shar
 }
 
 #[test]
-fn certificate_for_a_sealed_snapshot_is_rejected_for_its_copy_in_the_counted_framing() {
+fn verify_rejects_a_snapshot_if_the_certificate_is_for_a_different_framing() {
     let dir = prepared();
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
@@ -239,7 +239,7 @@ fn certify_rejects_conflicting_attestations_even_if_one_snapshot_has_a_quorum() 
 }
 
 #[test]
-fn certify_explains_a_shard_count_mismatch() {
+fn certify_explains_the_error_if_an_attestation_has_the_wrong_number_of_shards() {
     let dir = prepared();
     let dir = dir.path();
     let line = "attest c.bin --key k0 --network testnet -o a1000.json";
@@ -372,7 +372,7 @@ fn certificate_counts_only_signatures_by_members_of_a_valid_committee() {
 }
 
 #[test]
-fn certify_rejects_a_committee_file_from_walrus_that_lacks_network_and_epoch() {
+fn certify_rejects_a_committee_file_that_does_not_name_the_network_and_epoch() {
     let dir = prepared();
     let dir = dir.path();
     let committee = read(dir, "committee.json");
@@ -400,7 +400,7 @@ fn certify_names_the_file_with_an_invalid_signature() {
 }
 
 #[test]
-fn attest_accepts_a_world_readable_key_with_a_warning_if_it_is_on_a_read_only_mount() {
+fn attest_only_warns_about_a_world_readable_key_on_a_read_only_file_system() {
     let dir = prepared();
     fs::set_permissions(dir.path().join("k0"), Permissions::from_mode(0o644)).expect("opened");
     let script = "mount --bind . . && mount -o remount,bind,ro . && cd \"$PWD\" || exit 77; \
@@ -428,7 +428,7 @@ fn attest_accepts_a_world_readable_key_with_a_warning_if_it_is_on_a_read_only_mo
 }
 
 #[test]
-fn attest_accepts_a_world_readable_key_with_a_warning_if_it_is_named_protocol_key() {
+fn attest_only_warns_about_a_world_readable_key_that_has_the_default_walrus_file_name() {
     let dir = prepared();
     // `walrus-node setup` calls it like that.
     let key = dir.path().join("protocol.key");
@@ -447,7 +447,7 @@ fn attest_accepts_a_world_readable_key_with_a_warning_if_it_is_named_protocol_ke
 }
 
 #[test]
-fn attest_rejects_unsafe_key_permissions_and_invalid_keys_snapshots_or_arguments() {
+fn attest_refuses_to_sign_with_an_unprotected_key_file_or_invalid_input() {
     let dir = prepared();
     let dir = dir.path();
     let attest = |file: &str, key: &str, more: &str| {

@@ -309,7 +309,7 @@ fn verify_suggests_a_blob_id_or_certificate_if_the_chain_has_certified_no_snapsh
 }
 
 #[test]
-fn node_config_accepts_utf16_bom_crlf_and_quotes() {
+fn node_config_parser_accepts_windows_encodings_and_line_endings() {
     let network = Network::new();
     let path = network.path().join("node.yaml");
     let text = fs::read_to_string(&path).expect("written");
@@ -326,7 +326,7 @@ fn node_config_accepts_utf16_bom_crlf_and_quotes() {
 }
 
 #[test]
-fn node_config_accepts_unusual_yaml_that_the_node_accepts() {
+fn node_config_parser_accepts_unusual_yaml_syntax() {
     let network = Network::new();
     let (rpc, id) = (&network.servers.url, TESTNET);
     let sui = format!("sui:\n  system_object: {id}\n  rpc: {rpc}\n");
@@ -352,7 +352,7 @@ fn node_config_accepts_unusual_yaml_that_the_node_accepts() {
 }
 
 #[test]
-fn node_config_is_read_once() {
+fn status_can_read_the_node_config_from_a_pipe() {
     let network = Network::new();
     fs::create_dir_all(network.path().join("db/blob_info_snapshots")).expect("created");
     let own = network
@@ -497,7 +497,7 @@ fn fetch_downloads_the_newest_certified_snapshot_that_is_available_and_intact() 
 }
 
 #[test]
-fn fetch_advises_an_upgrade_for_an_unknown_format_only_if_the_snapshot_is_certified() {
+fn fetch_advises_an_upgrade_if_the_certified_snapshot_has_an_unknown_format_version() {
     let network = Network::new();
     let mut newer = fixture_bytes("counted-v2.bin");
     newer[7] = 127;

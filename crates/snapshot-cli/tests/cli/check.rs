@@ -63,7 +63,7 @@ fn check_command_accepts_a_valid_database_without_adding_files_to_it() {
 }
 
 #[test]
-fn commands_that_read_databases_say_once_which_format_version_they_assume() {
+fn commands_print_the_assumed_format_version_once_when_they_read_databases() {
     let dir = temp_dir();
     for db in ["a", "b"] {
         run(blob_snapshot()
@@ -158,7 +158,7 @@ fn check_command_prints_the_table_and_key_of_each_malformed_row() {
 }
 
 #[test]
-fn check_command_attributes_missing_pools_to_garbage_collection_if_it_was_interrupted() {
+fn check_command_names_interrupted_garbage_collection_as_a_cause_of_missing_pools() {
     let dir = temp_dir();
     let db = restored(dir.path());
     let node = open(&db);

@@ -145,7 +145,7 @@ fn check_network_script_fails_if_the_chain_has_stopped_certifying_snapshots() {
 }
 
 #[test]
-fn check_network_script_reports_a_malformed_certified_snapshot_as_a_byte_mismatch() {
+fn check_network_script_fails_if_the_certified_snapshot_has_a_trailing_byte() {
     let mut longer = fixture_bytes("counted-v2.bin");
     longer.push(0);
     Network::certifying(longer).assert_outcome(1, "bytes differ: fetch rejects");
@@ -171,7 +171,7 @@ fn check_network_script_reports_an_unreachable_chain_or_an_unavailable_snapshot(
 }
 
 #[test]
-fn check_network_script_reports_a_snapshot_or_chain_format_that_is_too_new_to_read() {
+fn check_network_script_reports_if_the_network_uses_a_format_that_is_too_new() {
     let known = fixture_bytes("counted-v2.bin");
     // The header's length precedes the epoch. The section's tag and count, the first key, and the
     // lengths of key and value come between the header and the first value.
@@ -187,7 +187,7 @@ fn check_network_script_reports_a_snapshot_or_chain_format_that_is_too_new_to_re
 }
 
 #[test]
-fn check_network_script_says_not_checked_without_a_certified_snapshot_or_the_binary() {
+fn check_network_script_says_that_nothing_was_checked_if_no_snapshot_is_certified() {
     let mut network = Network::healthy().with("certified", json!([]));
     network.assert_outcome(2, "not checked: there is no certified snapshot");
 

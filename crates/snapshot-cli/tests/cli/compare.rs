@@ -51,7 +51,7 @@ fn compare_names_the_input_that_differs_from_the_majority() {
 }
 
 #[test]
-fn compare_json_suggests_commands_that_find_the_differing_field() {
+fn json_output_of_compare_suggests_commands_that_find_which_field_of_a_row_differs() {
     let dir = temp_dir();
     snapshots(dir.path());
     fingerprint(dir.path(), "s.bin", "0.json");
@@ -87,7 +87,7 @@ fn compare_json_suggests_commands_that_find_the_differing_field() {
 }
 
 #[test]
-fn compare_text_suggests_commands_that_find_the_differing_field() {
+fn text_output_of_compare_suggests_commands_that_find_which_field_of_a_row_differs() {
     let dir = temp_dir();
     snapshots(dir.path());
     fs::create_dir(dir.path().join("b")).expect("made");
@@ -122,7 +122,7 @@ fn compare_text_suggests_commands_that_find_the_differing_field() {
 }
 
 #[test]
-fn compare_finds_differing_key_ranges_between_a_snapshot_and_a_one_table_fingerprint() {
+fn compare_locates_a_difference_even_if_a_fingerprint_covers_only_one_table() {
     let dir = temp_dir();
     snapshots(dir.path());
     let args = ["fingerprint", "s.bin", "--table", "per_object_blob_info"];

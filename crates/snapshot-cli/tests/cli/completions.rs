@@ -121,7 +121,7 @@ fn completions_are_generated_for_elvish_and_powershell() {
 }
 
 #[test]
-fn man_writes_reproducible_manual_pages_for_commands() {
+fn man_command_writes_the_same_man_pages_on_every_run() {
     let dir = temp_dir();
     let man = || run(blob_snapshot().arg("man").arg("--out").arg(dir.path())).exits(0);
     man();
@@ -142,7 +142,7 @@ fn man_writes_reproducible_manual_pages_for_commands() {
 }
 
 #[test]
-fn keep_and_epochs_options_reject_zero_and_ask_for_at_least_one() {
+fn prune_and_publish_refuse_to_keep_snapshots_for_zero_epochs() {
     for line in [
         "prune store --keep 0",
         "publish s.bin --to store --epochs 0",

@@ -15,7 +15,7 @@ fn create_in(dir: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn create_writes_expected_snapshot_bytes_from_a_checkpoint_or_unflushed_database() {
+fn create_writes_the_expected_snapshot_from_a_checkpoint_or_a_database() {
     let dir = temp_dir();
     checkpoint(dir.path());
     database_with_wal(dir.path());
@@ -148,7 +148,7 @@ fn create_json_reports_the_result_in_one_object() {
 }
 
 #[test]
-fn create_does_not_read_its_output_back_with_no_verify_option_or_dev_null() {
+fn create_skips_verifying_its_output_on_request_or_when_writing_to_dev_null() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let args = ["--db", "checkpoint_epoch_11", "--no-verify"];
@@ -247,7 +247,7 @@ fn create_and_digest_report_a_missing_database_without_warnings() {
 }
 
 #[test]
-fn create_rejects_invalid_or_inconsistent_epoch_cursor_and_framing_options() {
+fn create_rejects_invalid_or_inconsistent_options() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let [tx, digest, seq, number, index, next] = cursor();

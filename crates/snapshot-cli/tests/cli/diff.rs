@@ -232,7 +232,7 @@ fn diff_limit_option_caps_the_printed_rows_but_not_the_counts_in_the_summary() {
 
 #[cfg(feature = "database")]
 #[test]
-fn diff_reports_different_epochs_before_any_row() {
+fn diff_prints_an_epoch_mismatch_above_the_differing_rows() {
     let dir = temp_dir();
     snapshots(dir.path());
     make_large_database(&dir.path().join("checkpoint_epoch_12"), 3);
@@ -248,7 +248,7 @@ fn diff_reports_different_epochs_before_any_row() {
 
 #[cfg(feature = "database")]
 #[test]
-fn diff_reports_that_a_database_appears_older_than_the_epoch_option_says() {
+fn diff_reports_that_a_database_seems_to_be_behind_the_requested_epoch() {
     let dir = temp_dir();
     unpack("../real-node/behind", dir.path());
     let snapshot = fixture("../real-node/snapshot.bin").display().to_string();
@@ -286,7 +286,7 @@ fn diff_reads_either_input_from_stdin_in_both_framings() {
 }
 
 #[test]
-fn diff_of_snapshots_from_two_epochs_reports_equal_rows_only_if_no_row_changed() {
+fn diff_reports_whether_snapshots_from_different_epochs_have_equal_rows() {
     let dir = temp_dir();
     let mut later = fixture_bytes("counted.bin");
     fs::write(dir.path().join("a.bin"), &later).expect("written");

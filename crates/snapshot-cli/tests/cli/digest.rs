@@ -54,7 +54,7 @@ fn digest_reads_stdin() {
 }
 
 #[test]
-fn digest_compares_snapshot_chunks_with_each_other_only_if_their_indexes_are_equal() {
+fn digest_does_not_report_different_chunks_of_one_snapshot_as_a_mismatch() {
     let dir = temp_dir();
     write_chunk(&dir.path().join("chunk.bin"));
     digest_in(dir.path(), &["chunk.bin"]).refused(3, &["chunk 1 of 3"]);
@@ -132,7 +132,7 @@ fn content_digest_is_equal_for_a_database_and_its_snapshots_in_both_framings() {
 
 #[cfg(feature = "database")]
 #[test]
-fn digest_files_option_compares_file_digests() {
+fn digest_compares_file_digests_instead_of_content_digests_on_request() {
     let dir = temp_dir();
     checkpoint(dir.path());
     fs::copy(fixture("sealed.bin"), dir.path().join("s.bin")).expect("copy");
@@ -222,7 +222,7 @@ fn digest_reports_differing_rows_or_epochs() {
 
 #[cfg(feature = "database")]
 #[test]
-fn digest_checks_expected_digests() {
+fn digest_fails_if_an_input_does_not_have_the_expected_digest() {
     let dir = temp_dir();
     checkpoint(dir.path());
     let (content, sealed, counted) = (content_digest(), sealed_digest(), counted_digest());

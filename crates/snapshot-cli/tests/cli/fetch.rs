@@ -62,7 +62,7 @@ fn fetch_never_accepts_wrong_snapshot_bytes_from_a_mirror() {
 }
 
 #[test]
-fn fetch_suggests_threshold_option_if_committee_has_fewer_shards_than_certificate() {
+fn fetch_suggests_a_signature_threshold_if_the_given_committee_has_too_few_shards() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
     let mut friends: serde_json::Value = serde_json::from_str(&committee(made)).expect("JSON");
@@ -209,7 +209,7 @@ fn fetch_hint_matches_the_cause_of_a_failed_certificate_download() {
 }
 
 #[test]
-fn fetch_suggests_https_after_plain_http_to_a_tls_port() {
+fn fetch_suggests_https_if_an_http_url_points_to_a_tls_port() {
     let (made, dir) = (made(), temp_dir());
     let page = "<center>The plain HTTP request was sent to HTTPS port</center>";
     let encrypted = Server::start(BTreeMap::new(), move |_| {
@@ -238,7 +238,7 @@ fn fetch_reports_a_truncated_snapshot_as_an_incomplete_copy() {
 }
 
 #[test]
-fn fetch_reports_a_committee_older_than_the_requested_epoch() {
+fn fetch_fails_if_the_given_committee_is_older_than_the_requested_epoch() {
     let (made, dir) = (made(), temp_dir());
     fs::write(dir.path().join("committee.json"), committee(made)).expect("written");
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
@@ -269,7 +269,7 @@ fn fetch_names_an_unreachable_proxy_and_its_environment_variable() {
 }
 
 #[test]
-fn fetch_through_a_proxy_succeeds_or_explains_how_to_pass_the_proxy_password() {
+fn fetch_explains_how_to_pass_a_password_if_the_proxy_requires_one() {
     let (made, dir) = (made(), temp_dir());
     let proxy = Server::start(made.files.clone(), |_| Fault::Nothing);
     let strict = Server::start(BTreeMap::new(), |_| {
@@ -399,7 +399,7 @@ fn fetch_shows_how_to_pass_a_password_after_http_401() {
 }
 
 #[test]
-fn fetch_does_not_blame_the_mirror_for_a_wrong_shard_count() {
+fn fetch_does_not_blame_the_mirror_if_the_user_gives_a_wrong_shard_count() {
     let (made, dir) = (made(), temp_dir());
     let mut files = made.files.clone();
     // With the metadata, the number is not needed.
@@ -433,7 +433,7 @@ fn fetch_reports_each_failing_mirror_only_once() {
 }
 
 #[test]
-fn fetch_does_not_blame_the_mirror_for_a_committee_of_another_network() {
+fn fetch_reports_that_the_given_committee_belongs_to_another_network() {
     let (made, dir) = (made(), temp_dir());
     let mut other: serde_json::Value = serde_json::from_str(&committee(made)).expect("JSON");
     let own = made.committee.network().to_string();
@@ -458,7 +458,7 @@ fn fetch_does_not_blame_the_mirror_for_a_committee_of_another_network() {
 }
 
 #[test]
-fn fetch_groups_epochs_that_fail_for_the_same_reason() {
+fn fetch_prints_one_message_for_all_epochs_that_fail_for_the_same_reason() {
     let (made, dir) = (made(), temp_dir());
     let forbidden = Server::start(made.files.clone(), |_| Fault::Busy(403));
     let mut command = blob_snapshot();
@@ -502,7 +502,7 @@ fn fetch_dry_run_reports_the_certified_snapshot_without_writing_a_file() {
 }
 
 #[test]
-fn fetch_rejects_stdout_devices_and_compressed_files_as_output() {
+fn fetch_refuses_to_write_to_stdout_or_to_a_device_or_to_a_compressed_file() {
     for output in ["-", "/dev/null", "a.bin.zst"] {
         let mut command = blob_snapshot();
         command.args([

@@ -3,7 +3,7 @@
 use crate::support::{blob_snapshot, fixture, run, temp_dir};
 
 #[test]
-fn build_without_database_and_parquet_features_explains_how_to_install_them() {
+fn commands_print_an_install_hint_if_the_binary_lacks_a_required_cargo_feature() {
     let dir = temp_dir();
     let install = ["cargo install --path crates/snapshot-cli"];
     for args in [

@@ -21,7 +21,7 @@ pub(crate) fn fingerprint_in(dir: &std::path::Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn fingerprint_details_can_be_limited_to_a_table_a_key_prefix_or_one_key() {
+fn fingerprint_command_describes_the_requested_key_range_in_detail() {
     let dir = temp_dir();
     snapshots(dir.path());
     let range = |args: &[&str]| {

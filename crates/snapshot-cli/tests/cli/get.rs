@@ -7,7 +7,7 @@ use crate::dump::lines;
 use crate::support::{checkpoint, run_in};
 
 #[test]
-fn get_command_finds_rows_by_object_blob_or_pool_id_in_snapshots_and_checkpoints() {
+fn get_command_finds_rows_by_object_id_or_blob_id_or_pool_id() {
     let dir = prepared();
     checkpoint(dir.path());
     let rows = lines(&run_in(dir.path(), &["dump", "sealed.bin"]).exits(0));

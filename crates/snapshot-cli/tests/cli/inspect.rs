@@ -112,7 +112,7 @@ fn inspect_prints_blob_id_only_on_request() {
 }
 
 #[test]
-fn inspect_suggests_the_blob_id_command_only_if_the_checkpoint_has_an_event_cursor() {
+fn inspect_suggests_another_command_if_asked_for_the_blob_id_of_a_checkpoint() {
     let dir = temp_dir();
     let archive = fixture("../private-network/checkpoint-mode-boundary.tar.zst");
     test_support::unpack(&archive, dir.path());

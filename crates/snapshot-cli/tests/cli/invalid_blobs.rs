@@ -75,7 +75,7 @@ fn invalid_blobs_list_is_not_mistaken_for_a_snapshot() {
 }
 
 #[test]
-fn verify_rejects_an_invalid_blob_list_that_is_corrupt_or_has_wrong_digest_or_epoch() {
+fn verify_rejects_a_list_of_invalid_blobs_that_is_corrupt_or_not_the_expected_one() {
     let dir = prepared();
     let dir = dir.path();
     let digest = list(11).digest().to_string();
@@ -267,7 +267,7 @@ fn with_databases() -> TempDir {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_command_writes_the_same_list_with_or_without_the_snapshot_option() {
+fn invalid_blobs_command_lists_the_blobs_that_the_database_marks_as_invalid() {
     let dir = with_databases();
     let dir = dir.path();
     let text = command(dir, "invalid-blobs healthy -o own").exits(0).text();
@@ -383,7 +383,7 @@ fn restore_of_a_verified_snapshot_requires_a_verified_list_of_invalid_blobs() {
 
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blobs_command_warns_of_a_node_catching_up_unless_restored_with_all_marks() {
+fn invalid_blobs_command_warns_if_a_recovering_node_may_still_lack_marks() {
     let dir = with_databases();
     let dir = dir.path();
     let warning = "has not caught up after a restore";

@@ -263,7 +263,7 @@ fn commands_leave_each_kind_of_file_from_a_future_release_unchanged() {
 }
 
 #[test]
-fn forward_compatibility_tests_cover_every_store_state_and_restore_file() {
+fn forward_compatibility_tests_cover_the_files_that_publish_status_and_restore_write() {
     let host = Host::new();
     for dir in ["store", "store/11", "state", "restored/blob_info_snapshots"] {
         for name in names(&host.path(dir)) {

@@ -63,7 +63,7 @@ fn script(dir: &Path, wrapper: &[&str], script: &str) -> Outcome {
 }
 
 #[test]
-fn publishing_a_certificate_keeps_the_signatures_that_the_store_already_has() {
+fn publish_merges_new_signatures_into_the_certificate_in_the_store() {
     let dir = with_store(&[]);
     let dir = dir.path();
     attested(dir);
@@ -172,7 +172,7 @@ fn prune_keeps_a_certified_snapshot_until_its_signers_sign_a_newer_one() {
 }
 
 #[test]
-fn prune_keeps_low_epochs_published_after_a_network_restarted_its_epoch_numbers() {
+fn prune_does_not_delete_new_snapshots_after_the_network_resets_its_epoch_numbers() {
     let dir = with_store(&[500, 501, 502]);
     let dir = dir.path();
     // Publishing an epoch again, as for its certificate, is no sign of a reset.
@@ -285,7 +285,7 @@ fn with_certified() -> TempDir {
 }
 
 #[test]
-fn publish_needs_force_option_to_replace_a_certified_snapshot_not_in_the_catalog() {
+fn publish_refuses_to_overwrite_a_certified_snapshot_even_if_the_catalog_is_lost() {
     let dir = with_certified();
     let dir = dir.path();
     for name in ["store/catalog.json", "store/11/snapshot_epoch_11.meta"] {
@@ -337,7 +337,7 @@ fn prune_removes_old_snapshots_even_if_the_disk_is_full() {
 }
 
 #[test]
-fn publish_of_a_snapshot_inside_a_database_suggests_a_working_invalid_blobs_command() {
+fn publish_suggests_a_working_command_to_create_a_missing_list_of_invalid_blobs() {
     let dir = with_store(&[]);
     let dir = dir.path();
     let db = crate::support::checkpoint(dir);

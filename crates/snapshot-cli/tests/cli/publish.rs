@@ -30,7 +30,7 @@ fn publish(file: &str, store: &Path, args: &[&str]) -> Outcome {
 }
 
 #[test]
-fn publish_writes_snapshot_metadata_and_catalog_only_on_the_first_of_two_runs() {
+fn publish_sends_a_snapshot_only_once_if_it_is_run_twice() {
     let dir = temp_dir();
     let would = publish("counted.bin", dir.path(), &["--dry-run"]).exits(0);
     assert!(would.text().contains("would send"), "{}", would.text());

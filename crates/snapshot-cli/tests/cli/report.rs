@@ -142,7 +142,7 @@ pub(crate) fn well_formed(page: &str) {
 }
 
 #[test]
-fn report_of_one_snapshot_does_not_call_it_healthy() {
+fn report_says_that_a_single_snapshot_is_valid_but_not_compared_with_another_node() {
     let dir = with_fixture();
     let text = report(dir.path(), &["sealed.bin"]).exits(0).text();
     assert!(
@@ -219,7 +219,7 @@ fn html_report_truncates_a_long_list_of_differing_rows() {
 
 #[test]
 #[cfg(feature = "database")]
-fn html_report_repeats_its_database_options_in_the_diff_command_that_it_suggests() {
+fn html_report_suggests_a_diff_command_with_the_options_that_the_user_gave() {
     let dir = with_fixture();
     let command = |line: &str| crate::support::command(dir.path(), line);
     let half = altered(11, |index, row| (index % 2 == 0).then_some(*row));
@@ -514,7 +514,7 @@ impl Outcome {
 }
 
 #[test]
-fn report_json_output_has_the_verdict_and_the_checks_run_on_the_snapshot() {
+fn report_in_json_format_includes_the_verdict_and_the_list_of_checks() {
     let dir = with_fixture();
     let json: Value = report(dir.path(), &["sealed.bin", "--json"])
         .exits(0)
@@ -597,7 +597,7 @@ fn report_names_the_minority_input_and_its_differing_rows() {
 
 #[cfg(feature = "database")]
 #[test]
-fn report_finds_equal_rows_across_framings_and_databases() {
+fn report_says_that_a_checkpoint_and_its_snapshots_have_the_same_rows() {
     let dir = with_fixture();
     fs::copy(fixture("counted.bin"), dir.path().join("counted.bin")).expect("copied");
     let db = checkpoint(dir.path());
@@ -611,7 +611,7 @@ fn report_finds_equal_rows_across_framings_and_databases() {
 
 #[cfg(feature = "database")]
 #[test]
-fn html_report_flags_an_input_that_is_only_a_chunk_or_has_impossible_rows() {
+fn report_flags_an_input_that_is_incomplete_or_has_inconsistent_rows() {
     let dir = temp_dir();
     let expired = dir.path().join("checkpoint_epoch_60");
     make_large_database(&expired, 5);

@@ -72,7 +72,7 @@ fn restore_then_create_reproduces_the_snapshot() {
 }
 
 #[test]
-fn restore_json_reports_action_row_counts_and_timings() {
+fn restore_prints_row_counts_and_timings_in_its_json_output() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     let mut command = restore(&fixture("counted.bin"), &db);
@@ -104,7 +104,7 @@ fn restore_json_reports_action_row_counts_and_timings() {
 }
 
 #[test]
-fn restore_creates_nothing_if_the_snapshot_is_truncated_or_has_wrong_digest_or_epoch() {
+fn restore_creates_nothing_if_the_snapshot_fails_verification() {
     let dir = temp_dir();
     let db = dir.path().join("db");
     let (sealed, counted) = (sealed_digest(), counted_digest());
@@ -238,7 +238,7 @@ fn restore_dry_run_prints_the_same_warnings_as_a_real_run() {
 }
 
 #[test]
-fn restore_and_dry_run_warn_if_the_owner_cannot_be_set() {
+fn restore_warns_if_it_cannot_set_the_owner_of_the_database_files() {
     let dir = temp_dir();
     // In a directory of another user, like which a new database should be.
     set_mode(dir.path(), 0o777);
@@ -360,7 +360,7 @@ fn restore_explains_why_a_database_path_is_unusable() {
 }
 
 #[test]
-fn restore_and_check_report_a_missing_manifest_or_current_file() {
+fn restore_and_check_fail_if_they_cannot_find_the_rocksdb_manifest() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let manifest = names(&db)
@@ -435,7 +435,7 @@ fn restore_verifies_the_expected_content_digest() {
 }
 
 #[test]
-fn restore_rejects_an_existing_database_without_replace_tables() {
+fn restore_requires_the_replace_tables_option_if_the_database_already_exists() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let before = snapshot_of(&db);
@@ -520,7 +520,7 @@ fn restore_with_the_keep_old_option_saves_the_previous_database() {
 }
 
 #[test]
-fn restore_replaces_tables_with_a_corrupt_sst_file() {
+fn restore_repairs_a_database_that_has_a_corrupt_sst_file() {
     let dir = temp_dir();
     let file = fixture("sealed.bin");
     let (mut damaged, mut warned) = (0, 0);
@@ -632,7 +632,7 @@ fn restore_gives_the_same_database_when_killed_and_rerun() {
 }
 
 #[test]
-fn restore_rejects_a_row_with_impossible_epochs_unless_given_the_expected_digest() {
+fn restore_rejects_an_unverified_snapshot_with_a_blob_certified_before_registration() {
     let dir = temp_dir();
     let mut bytes = fixture_bytes("counted.bin");
     // Magic, version and framing, header, tag and count of the first table, and the key of its

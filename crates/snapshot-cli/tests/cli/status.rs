@@ -258,7 +258,7 @@ fn status_shows_the_row_in_which_the_node_differs_from_the_certified_snapshot() 
 }
 
 #[test]
-fn status_still_reports_a_mismatch_if_the_download_of_the_certified_snapshot_is_wrong() {
+fn status_reports_a_mismatch_with_the_chain_even_if_a_mirror_serves_the_wrong_file() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let mut description = node.chain(11, &[(11, "11.bin")]);
@@ -275,7 +275,7 @@ fn status_still_reports_a_mismatch_if_the_download_of_the_certified_snapshot_is_
 }
 
 #[test]
-fn status_verdict_depends_on_the_current_and_certified_epochs() {
+fn status_tells_from_the_epochs_on_chain_whether_the_node_is_up_to_date() {
     let node = Node::new();
     let (servers, chain) = node.serve(node.chain(11, &[]));
     for (status, epoch, certified) in [
@@ -292,7 +292,7 @@ fn status_verdict_depends_on_the_current_and_certified_epochs() {
 }
 
 #[test]
-fn status_uses_on_chain_votes_to_distinguish_an_outvoted_node_from_a_failed_quorum() {
+fn status_reports_the_votes_on_chain_while_no_snapshot_is_certified() {
     let node = Node::new();
     let (own, other) = (node.blob_id("11.bin", 10), node.blob_id("wrong.bin", 10));
     let (servers, chain) = node.serve(node.chain(11, &[]));
@@ -327,7 +327,7 @@ fn status_uses_on_chain_votes_to_distinguish_an_outvoted_node_from_a_failed_quor
 }
 
 #[test]
-fn status_is_unchecked_if_a_required_input_is_missing_or_unreadable() {
+fn status_gives_the_verdict_unchecked_if_a_required_input_is_missing_or_unreadable() {
     let node = Node::new();
     node.publish("11.bin", "peer");
     node.write("empty", "");
@@ -383,7 +383,7 @@ fn status_gives_the_next_step_for_a_node_without_snapshots() {
 }
 
 #[test]
-fn status_counts_a_peer_as_differing_only_for_its_rows_and_not_for_its_framing() {
+fn status_reports_agreement_with_a_peer_that_has_the_same_rows_in_another_framing() {
     let node = Node::new();
     node.run("convert 11.bin --without-digest -o same-rows.bin")
         .exits(0);
@@ -430,7 +430,7 @@ fn status_suggests_no_repair_if_snapshots_differ_only_in_format_version() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_notices_an_edit_of_the_event_id_recorded_in_a_checkpoint() {
+fn status_reports_a_mismatch_after_the_event_cursor_of_a_checkpoint_is_edited() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
@@ -462,7 +462,7 @@ fn status_warns_if_the_nodes_or_the_peers_snapshot_lacks_the_event_cursor() {
 }
 
 #[test]
-fn status_compares_the_event_cursor_across_format_versions() {
+fn status_detects_a_differing_event_cursor_even_if_a_peer_uses_another_format_version() {
     let node = Node::new();
     let mut bytes = fixture_bytes("counted.bin");
     let first_byte_of_the_transaction_digest = 15;
@@ -478,7 +478,7 @@ fn status_compares_the_event_cursor_across_format_versions() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_compares_checkpoint_with_certified_snapshot() {
+fn status_reports_whether_a_checkpoint_has_the_same_rows_as_the_certified_snapshot() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
@@ -492,7 +492,7 @@ fn status_compares_checkpoint_with_certified_snapshot() {
 }
 
 #[test]
-fn status_judges_the_nodes_previous_snapshot_unless_the_node_was_rolled_back_since() {
+fn status_compares_the_previous_epoch_if_the_reference_file_lacks_the_newest_epoch() {
     let node = Node::assuming_shards();
     node.write("reference", "");
     node.is("unchecked", "--reference reference");
@@ -569,7 +569,7 @@ fn status_compares_the_digests_in_every_column_of_a_reference_file() {
 }
 
 #[test]
-fn watch_script_fails_if_the_nodes_snapshot_is_missing_wrong_or_outdated() {
+fn monitoring_script_fails_if_the_nodes_snapshot_is_missing_wrong_or_outdated() {
     const DIR: &str = "db/blob_info_snapshots";
     let node = Node::new();
     let right = format!("11 {}\n", node.content("11.bin"));
@@ -630,7 +630,7 @@ fn status_does_not_leak_the_content_of_a_secrets_file_given_as_the_reference_fil
 }
 
 #[test]
-fn status_repair_command_shows_what_to_fill_in() {
+fn status_tells_the_user_to_fill_in_the_masked_secret_in_the_suggested_repair_command() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     node.write("db/CURRENT", "");
@@ -669,7 +669,7 @@ fn status_omits_the_secret_in_the_rpc_url_from_the_suggested_repair_command() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_reads_a_checkpoint_in_its_own_format_version_and_not_the_certified_one() {
+fn status_warns_if_a_checkpoint_and_the_certified_snapshot_differ_in_format_version() {
     let node = Node::new();
     let dir = node.dir().join("db/blob_info_snapshots");
     fs::remove_file(dir.join("snapshot_epoch_11.bin")).expect("removed");
@@ -712,7 +712,7 @@ fn status_writes_the_verdict_unchecked_to_its_metrics_after_a_configuration_erro
 }
 
 #[test]
-fn status_and_watch_notice_a_node_that_stopped_long_ago() {
+fn status_reports_that_the_node_is_behind_if_its_newest_snapshot_is_very_old() {
     let node = Node::new();
     let file = fs::File::open(
         node.dir()
@@ -729,7 +729,7 @@ fn status_and_watch_notice_a_node_that_stopped_long_ago() {
 }
 
 #[test]
-fn watch_script_accepts_a_spreadsheet_export_as_the_reference_file() {
+fn monitoring_script_accepts_a_spreadsheet_export_as_the_reference_file() {
     let dir = temp_dir();
     fs::create_dir(dir.path().join("node")).expect("created");
     let snapshot = dir.path().join("node/snapshot_epoch_11.bin");

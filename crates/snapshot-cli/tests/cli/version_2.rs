@@ -68,7 +68,7 @@ fn record_boundary(dir: &Path, version: FormatVersion) {
 }
 
 #[test]
-fn reading_a_version_2_checkpoint_as_version_1_warns_of_dropped_invalid_blob_marks() {
+fn commands_warn_if_an_older_format_version_drops_a_checkpoints_invalid_blob_marks() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V2);
     for line in [
@@ -85,7 +85,7 @@ fn reading_a_version_2_checkpoint_as_version_1_warns_of_dropped_invalid_blob_mar
 }
 
 #[test]
-fn commands_warn_once_if_a_checkpoints_record_of_its_epoch_boundary_is_corrupt() {
+fn commands_warn_once_if_a_checkpoint_has_a_corrupt_epoch_boundary_file() {
     let dir = fixtures();
     fs::write(dir.path().join("checkpoint_epoch_11/BOUNDARY"), "{").expect("written");
     for name in ["check", "create -o out.bin", "digest", "dump"] {
@@ -97,7 +97,7 @@ fn commands_warn_once_if_a_checkpoints_record_of_its_epoch_boundary_is_corrupt()
 }
 
 #[test]
-fn publish_uses_format_version_2_after_restores_of_equal_rows_in_versions_1_and_2() {
+fn publish_prefers_format_version_2_if_a_snapshot_was_restored_in_both_versions() {
     for [first, second] in [
         ["counted.bin --invalid-blobs list", "counted-v2.bin"],
         ["counted-v2.bin", "counted.bin"],
@@ -121,7 +121,7 @@ fn publish_uses_format_version_2_after_restores_of_equal_rows_in_versions_1_and_
 }
 
 #[test]
-fn no_op_restore_warns_if_the_nodes_saved_snapshot_differs_from_the_input_file() {
+fn restore_warns_if_the_database_already_has_the_same_rows_from_another_snapshot_file() {
     let dir = fixtures();
     command(dir.path(), "restore counted-v2.bin --db db").exits(0);
     for (file, is_other) in [("counted-v2.bin", false), ("counted.bin", true)] {
@@ -145,7 +145,7 @@ fn no_op_restore_warns_if_the_nodes_saved_snapshot_differs_from_the_input_file()
 }
 
 #[test]
-fn repair_of_a_checkpoint_warns_that_its_old_epoch_boundary_record_remains() {
+fn repair_of_a_checkpoint_warns_that_it_does_not_update_the_epoch_boundary_file() {
     let dir = fixtures();
     record_boundary(dir.path(), FormatVersion::V1);
     let repair = "restore counted-v2.bin --db checkpoint_epoch_11 --replace-tables";
@@ -279,7 +279,7 @@ fn convert_from_format_version_2_to_1_drops_the_marks_of_invalid_blobs() {
 }
 
 #[test]
-fn digest_reads_a_database_in_the_format_version_of_the_snapshot_it_is_compared_to() {
+fn digest_command_uses_a_snapshots_format_version_when_comparing_it_with_a_database() {
     let dir = fixtures();
     let from_file = command(dir.path(), "digest checkpoint_epoch_11 counted-v2.bin");
     let mut piped = blob_snapshot();
@@ -297,7 +297,7 @@ fn digest_reads_a_database_in_the_format_version_of_the_snapshot_it_is_compared_
 }
 
 #[test]
-fn digest_compares_the_shared_tables_of_snapshots_that_differ_in_format_version() {
+fn digest_command_compares_the_common_tables_of_snapshots_in_two_format_versions() {
     let dir = fixtures();
     let equal = command(dir.path(), "digest counted.bin sealed-v2.bin")
         .refused(1, &["format versions of epoch 11 differ", "have are equal"]);
@@ -330,7 +330,7 @@ fn invalid_blobs_command_with_the_all_option_includes_blobs_that_have_no_blob_ob
 }
 
 #[test]
-fn listing_all_invalid_blobs_of_a_running_node_gives_no_warning() {
+fn invalid_blobs_command_reads_the_database_of_a_running_node_without_a_warning() {
     let dir = fixtures();
     let line = "invalid-blobs checkpoint_epoch_11 --all --snapshot counted.bin -o -";
     let stopped = command(dir.path(), line).exits(0);

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_temporary_file_is_either_renamed_to_its_output_path_or_removed() {
+    fn temporary_file_is_gone_after_a_write_is_committed_or_cleaned_up() {
         let dir = tempfile::tempdir().expect("a directory for the test");
         let long = "x".repeat(255);
         for name in ["out.bin", long.as_str()] {

@@ -72,7 +72,7 @@ fn content_digest_does_not_depend_on_read_size() {
 }
 
 #[test]
-fn decode_rejects_a_truncated_file() {
+fn snapshot_decoder_rejects_a_truncated_file() {
     let (files, _) = snapshots();
     for file in &files {
         for length in [1 << 20, (1 << 20) + 1, file.len() - 1] {

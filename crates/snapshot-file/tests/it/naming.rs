@@ -13,7 +13,7 @@ fn name(kind: ArtifactKind, epoch: u32, unfinished: bool) -> ArtifactName {
 }
 
 #[test]
-fn checkpoint_snapshot_and_attestation_file_names_parse_and_print_as_documented() {
+fn file_name_parser_accepts_the_names_of_checkpoints_snapshots_and_attestations() {
     let cases = [
         (
             "checkpoint_epoch_0",
@@ -88,7 +88,7 @@ fn file_name_parser_rejects_slightly_misspelled_snapshot_and_checkpoint_names() 
 
 proptest! {
     #[test]
-    fn checkpoint_snapshot_and_attestation_file_names_round_trip_through_text(
+    fn file_name_parser_recovers_the_file_type_and_the_epoch_from_any_generated_name(
         kind in 0..ArtifactKind::ALL.len(),
         epoch: u32,
         unfinished: bool,

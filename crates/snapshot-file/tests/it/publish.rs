@@ -53,7 +53,7 @@ const UNFINISHED_NAMES: usize = if cfg!(all(target_os = "linux", not(portable_os
 };
 
 #[test]
-fn atomic_file_commit_leaves_only_the_complete_file() {
+fn atomic_file_commit_creates_the_output_and_leaves_no_temporary_file() {
     let (dir, path) = output();
     let mut file = AtomicFile::create(&path, Replace::Refuse).unwrap();
     file.append(b"snap").unwrap();
@@ -538,7 +538,7 @@ fn atomic_file_with_preallocated_space_keeps_bytes_written_at_explicit_offsets()
 }
 
 #[test]
-fn preallocating_space_for_a_resumed_partial_file_keeps_its_existing_bytes() {
+fn resumed_atomic_file_keeps_its_existing_bytes_when_disk_space_is_preallocated() {
     let (_dir, path) = output();
     fs::write(path.with_extension("bin.part"), "....shot").unwrap();
     let mut file = AtomicFile::resume(&path, ".part", Replace::Refuse).unwrap();

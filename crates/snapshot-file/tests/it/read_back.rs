@@ -71,7 +71,7 @@ fn verification_after_writing_rejects_a_wrong_corrupt_or_truncated_snapshot() {
 }
 
 #[test]
-fn verification_after_writing_reads_the_open_file_and_not_a_file_at_its_final_path() {
+fn verification_of_a_newly_written_snapshot_ignores_another_file_with_the_same_name() {
     let dir = tempfile::tempdir().unwrap();
     let (bytes, summary) = snapshot(1);
     let mut file = AtomicFile::create(&dir.path().join("a.bin"), Replace::Refuse).unwrap();

@@ -117,7 +117,7 @@ fn legacy_and_current_apis_build_identical_attestation_contents_for_a_snapshot()
 }
 
 #[test]
-fn legacy_and_current_apis_encode_a_checkpoints_epoch_boundary_record_identically() {
+fn legacy_and_current_apis_write_identical_epoch_boundary_files_for_a_checkpoint() {
     let record = BoundaryRecord {
         epoch: Epoch(7),
         event_id: rows::event(1),

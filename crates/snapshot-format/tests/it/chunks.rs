@@ -59,7 +59,7 @@ fn join(chunks: &[Vec<u8>]) -> Result<SealedHeader, ChunkError> {
 }
 
 #[test]
-fn joining_all_chunks_gives_the_header_of_the_whole_snapshot() {
+fn join_reconstructs_the_header_of_a_snapshot_from_its_chunks() {
     let whole = SealedHeader {
         chunk: ChunkPosition::WHOLE,
         ..HEADER
@@ -70,7 +70,7 @@ fn joining_all_chunks_gives_the_header_of_the_whole_snapshot() {
 }
 
 #[test]
-fn joining_chunks_fails_if_one_is_missing_repeated_or_from_an_unrelated_snapshot() {
+fn join_fails_if_a_chunk_is_missing_repeated_or_from_another_snapshot() {
     let zero = || chunk(0, HEADER, &[1, 2]);
     let one = || chunk(1, HEADER, &[3]);
     let missing = |got| Err(ChunkError::Missing { expected: 2, got });
@@ -131,7 +131,7 @@ fn joining_chunks_fails_if_one_is_missing_repeated_or_from_an_unrelated_snapshot
 }
 
 #[test]
-fn joining_chunks_rejects_the_counted_framing_and_tables_out_of_order() {
+fn join_fails_if_a_chunk_is_not_sealed_or_the_tables_are_out_of_order() {
     let header = Header::Counted(CountedHeader {
         epoch: Epoch(7),
         event_id: EventId {
@@ -195,7 +195,7 @@ fn cloned_snapshot_decoder_continues_where_the_original_stopped() {
 }
 
 #[test]
-fn splitting_a_snapshot_starts_a_new_chunk_when_a_row_would_exceed_the_size_limit() {
+fn split_starts_a_new_chunk_when_the_next_row_would_exceed_the_chunk_size_limit() {
     // How many chunks there will be is not known yet.
     let header = SealedHeader {
         chunk: ChunkPosition { index: 0, count: 0 },

@@ -20,7 +20,7 @@ fn digest(file: &[u8]) -> ContentDigest {
 }
 
 #[test]
-fn content_digest_matches_documented_vector() {
+fn content_digest_matches_the_example_in_the_documentation() {
     let mut second = [0xab; ObjectId::LEN];
     second[31] = 0xac;
     let rows = [
@@ -57,7 +57,7 @@ fn content_digests_of_format_versions_1_and_2_match_known_values() {
 
 // Rows are hashed as they pass, in pieces of their own length.
 #[test]
-fn content_digest_is_same_row_by_row_and_in_bulk() {
+fn content_digest_is_the_same_whether_rows_are_hashed_one_by_one_or_all_at_once() {
     let (mut hasher, mut rows) = (ContentHasher::new(), Vec::new());
     let count = 6_000_u32;
     for number in 0..count {
@@ -115,7 +115,7 @@ fn range(
 
 proptest! {
     #[test]
-    fn content_digest_is_unaffected_if_a_snapshots_row_counts_are_not_filled_in(
+    fn content_digest_does_not_depend_on_the_row_count_fields_of_a_snapshot(
         content in content(),
         counted in counted_header(),
     ) {
@@ -126,7 +126,7 @@ proptest! {
     }
 
     #[test]
-    fn decoder_for_validated_input_finds_all_rows_even_if_row_counts_are_not_filled_in(
+    fn snapshot_decoder_can_read_all_rows_before_the_writer_has_filled_in_the_row_counts(
         content in content(),
         counted in counted_header(),
         slice in 1..200_usize

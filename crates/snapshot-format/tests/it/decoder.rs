@@ -27,7 +27,7 @@ fn snapshot_framing_is_detected_from_the_byte_at_offset_8() {
 }
 
 #[test]
-fn decoder_rejects_unexpected_framing() {
+fn decoder_rejects_a_snapshot_that_is_not_in_the_requested_framing() {
     let cases = [
         (Framing::Sealed, "counted-typical"),
         (Framing::Counted, "sealed-typical"),
@@ -88,7 +88,7 @@ fn snapshot_decoder_emits_the_header_tables_and_rows_in_file_order() {
 }
 
 #[test]
-fn decoder_emits_start_and_end_of_empty_section() {
+fn decoder_reports_the_start_and_end_of_a_table_even_if_the_table_is_empty() {
     for name in ["sealed-empty", "counted-empty"] {
         let (events, outcome) = transcript([file(name).as_slice()]);
         let sections = |events: &[Owned]| {
@@ -176,7 +176,7 @@ fn decoding_a_golden_vector_in_slices_gives_the_same_result_as_in_one_piece() {
 
 // SF-090: a length is refused when it has arrived, not when what it claims has.
 #[test]
-fn decoder_rejects_oversized_length_before_reading_data() {
+fn decoder_rejects_an_oversized_length_prefix_without_waiting_for_the_data() {
     let mut refused = 0;
     for vector in vectors::rejected() {
         if vector.outcome != "LengthLimit" {
@@ -200,7 +200,7 @@ fn decoder_rejects_oversized_length_before_reading_data() {
 
 // SF-050
 #[test]
-fn check_for_a_complete_snapshot_rejects_the_header_of_one_chunk_of_several() {
+fn chunk_of_a_split_snapshot_is_not_accepted_as_a_whole_snapshot() {
     let decoded = decode(&file("sealed-chunk")).unwrap();
     let chunk = ChunkPosition { index: 1, count: 3 };
     assert_eq!(decoded.header.chunk(), chunk);
@@ -220,7 +220,7 @@ fn check_for_a_complete_snapshot_rejects_the_header_of_one_chunk_of_several() {
 }
 
 #[test]
-fn header_has_same_epoch_and_cursor_in_both_framings() {
+fn snapshot_header_has_the_same_epoch_and_event_cursor_in_both_framings() {
     let sealed = decode(&file("sealed-with-cursor")).unwrap().header;
     let counted = decode(&file("counted-typical")).unwrap().header;
     assert_eq!(sealed.epoch(), counted.epoch());

@@ -140,7 +140,7 @@ fn batch_of_encoded_rows_is_unchanged_after_it_rejects_a_row() {
 }
 
 #[test]
-fn row_batch_still_rejects_a_repeated_key_after_it_is_cleared() {
+fn batch_of_encoded_rows_detects_a_duplicate_key_even_after_the_batch_is_cleared() {
     let mut block = EntryBlock::with_capacity(Framing::Sealed, POOLS, 100);
     block.push(&key(5), &pool()).unwrap();
     block.clear();
@@ -154,7 +154,7 @@ fn row_batch_still_rejects_a_repeated_key_after_it_is_cleared() {
 
 // SF-093: keys of another length
 #[test]
-fn iterating_over_a_batch_of_encoded_rows_yields_the_added_rows_in_order() {
+fn batch_of_encoded_rows_returns_the_rows_in_the_order_they_were_added() {
     for framing in [Framing::Sealed, Framing::Counted] {
         let mut block = EntryBlock::new(framing, OBJECTS);
         assert_eq!(block.entries().next(), None);
@@ -185,7 +185,7 @@ fn encoder_rejects_wrong_key_length() {
 
 // SF-093: values that are not canonical
 #[test]
-fn encoder_rejects_non_canonical_values() {
+fn encoder_rejects_a_row_value_with_trailing_bytes_or_an_unknown_enum_variant() {
     let mut long = pool();
     long.push(0);
     let unknown = [&[0x7f], &pool()[1..]].concat();
@@ -335,7 +335,7 @@ fn encoder_refuses_to_finish_a_snapshot_after_a_write_error() {
 }
 
 #[test]
-fn encoder_buffers_entries_into_large_writes() {
+fn encoder_combines_many_rows_into_a_few_large_writes() {
     #[derive(Debug, Default)]
     struct Writes(Vec<usize>);
     impl Sink for Writes {
@@ -373,7 +373,7 @@ impl Sink for Shared {
 
 // SF-021: a byte that was handed out is final.
 #[test]
-fn encoder_streams_output_and_only_appends() {
+fn encoder_writes_a_snapshot_incrementally_as_rows_are_added() {
     for framing in [Framing::Sealed, Framing::Counted] {
         let sink = Shared::default();
         let count = 10_000;
@@ -507,7 +507,7 @@ fn encoder_detects_a_corrupt_byte_when_it_reads_its_output_back() {
 }
 
 #[test]
-fn encoder_detects_that_the_row_count_of_any_section_did_not_reach_the_disk() {
+fn encoder_fails_if_the_disk_silently_drops_the_write_of_a_row_count() {
     let typical = vectors::bytes_v2("accept/counted-typical.bin");
     for section in FormatVersion::V2.sections(Framing::Counted) {
         let disk = Disk {

@@ -3,7 +3,7 @@
 use crate::common::vectors;
 
 #[test]
-fn golden_vector_test_failure_warns_that_the_bytes_are_released() {
+fn failed_golden_test_warns_against_changing_released_bytes() {
     const FAIL_AFTER: &str = "FAIL_AFTER";
     if let Ok(step) = std::env::var(FAIL_AFTER) {
         if step == "reading" {
@@ -14,7 +14,7 @@ fn golden_vector_test_failure_warns_that_the_bytes_are_released() {
 
     for (step, is_explained) in [("reading", true), ("nothing", false)] {
         let mut child = test_support::child(
-            "failure::golden_vector_test_failure_warns_that_the_bytes_are_released",
+            "failure::failed_golden_test_warns_against_changing_released_bytes",
         );
         let output = child.env(FAIL_AFTER, step).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();

@@ -149,7 +149,7 @@ fn list_of_invalid_blobs_encodes_to_the_bytes_of_a_hand_assembled_file() {
 
 // SF-119
 #[test]
-fn complete_and_partial_lists_of_invalid_blobs_differ_only_in_version_and_digest() {
+fn list_of_invalid_blobs_records_whether_it_is_complete() {
     let (partial, complete) = (
         golden_file("accept/typical.bin"),
         golden_file("reject/version-2.bin"),
@@ -164,7 +164,7 @@ fn complete_and_partial_lists_of_invalid_blobs_differ_only_in_version_and_digest
 
 // SF-114, SF-115, SF-119
 #[test]
-fn complete_invalid_blob_list_requires_sorted_marks_from_before_its_epoch() {
+fn complete_list_of_invalid_blobs_rejects_marks_that_are_unsorted_or_too_recent() {
     let new = |blobs| InvalidBlobs::complete(Epoch(25), blobs).unwrap_err();
     let error = new(vec![blob(2, 3), blob(1, 3)]);
     assert!(
@@ -195,7 +195,7 @@ fn list_of_invalid_blobs_fails_to_decode_after_any_small_change_to_its_bytes() {
 
 // SF-114, SF-115
 #[test]
-fn list_of_invalid_blobs_requires_sorted_marks_from_before_its_epoch() {
+fn list_of_invalid_blobs_rejects_marks_that_are_unsorted_or_too_recent() {
     let new = |blobs| InvalidBlobs::new(Epoch(25), blobs).unwrap_err();
     for (first, second) in [(2, 1), (1, 1)] {
         let error = new(vec![blob(first, 3), blob(second, 4)]);
@@ -248,7 +248,7 @@ fn decoders_of_snapshots_and_of_invalid_blob_lists_reject_each_others_files() {
 
 // SF-111: a key of their own, so the same bytes have another digest as rows.
 #[test]
-fn digest_of_an_invalid_blob_list_uses_another_hash_key_than_the_content_digest() {
+fn empty_list_of_invalid_blobs_and_empty_snapshot_have_different_digests() {
     let empty = InvalidBlobs::new(Epoch(1), Vec::new()).unwrap();
     let file = empty.encode();
     let (body, digest) = file.split_last_chunk::<32>().unwrap();

@@ -191,7 +191,7 @@ fn join(
 
 // SF-051
 #[test]
-fn joining_chunks_rejects_mixed_format_versions_and_marks_out_of_order() {
+fn chunks_cannot_be_joined_if_their_format_versions_differ_or_marks_are_out_of_order() {
     let [rows, _] = typical();
     let only = |marks| Content {
         header: rows.header,

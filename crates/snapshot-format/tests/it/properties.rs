@@ -145,7 +145,7 @@ proptest! {
 
     // SF-061
     #[test]
-    fn row_validation_distinguishes_known_unknown_and_malformed_enum_variant_indexes(
+    fn row_validation_tells_an_unknown_enum_variant_from_a_malformed_one(
         table in table(),
         index in vec(any::<u8>(), 1..7)
     ) {
@@ -232,7 +232,7 @@ proptest! {
 
     // SF-093: an encoder refuses exactly what a decoder would reject.
     #[test]
-    fn encoder_and_decoder_reject_same_rows(
+    fn encoder_rejects_the_same_invalid_rows_as_the_decoder(
         header in crate::common::strategies::header(),
         rows in vec(loose_row(), 0..5),
         sort in any::<bool>(),

@@ -64,7 +64,7 @@ proptest! {
 }
 
 #[test]
-fn legacy_and_current_decoders_agree_on_a_v1_snapshot_with_every_constructor() {
+fn legacy_and_current_decoder_apis_give_the_same_result_with_each_constructor() {
     let expecting = |framing| {
         (
             Decoder::expecting(framing),

@@ -49,7 +49,7 @@ fn sections_of_a_snapshot_are_numbered_without_gaps_in_every_format_version() {
 
 /// `diff` reads these sections in its last pass over a file.
 #[test]
-fn sections_added_after_v1_have_same_tag_in_both_framings() {
+fn snapshot_sections_added_after_format_version_1_have_the_same_tag_in_both_framings() {
     for section in SectionId::ALL {
         if !FormatVersion::V1.has(*section) {
             assert_eq!(section.tag(Framing::Sealed), section.tag(Framing::Counted));
@@ -78,7 +78,7 @@ fn encoder_rejects_a_row_with_an_invalid_value_in_all_sections_of_a_snapshot() {
 }
 
 #[test]
-fn sections_added_in_format_v2_are_left_out_of_the_v1_content_digest() {
+fn content_digest_of_format_version_1_ignores_the_sections_that_later_versions_add() {
     let hashed = |file: &[u8]| {
         let mut hasher = ContentHasher::new();
         let pushed = VersionedDecoder::new().push(file, |item| hasher.item(&item));
@@ -94,7 +94,7 @@ fn sections_added_in_format_v2_are_left_out_of_the_v1_content_digest() {
 }
 
 #[test]
-fn unknown_version_errors_name_all_known_versions() {
+fn error_for_an_unknown_format_version_lists_the_supported_versions() {
     let (newest, older) = FormatVersion::ALL.split_last().expect("a version");
     let older: Vec<String> = older.iter().map(ToString::to_string).collect();
     let expected = format!("expected {} or {newest}", older.join(", "));
@@ -110,7 +110,7 @@ fn unknown_version_errors_name_all_known_versions() {
 }
 
 #[test]
-fn table_sections_of_golden_vectors_have_no_row_above_the_predicted_maximum_size() {
+fn estimate_of_the_maximum_row_size_holds_for_the_table_sections_of_golden_vectors() {
     // In the counted framing, a row takes its key, its value, and at least a byte for each length.
     let size_of = |counts: &PerTable<u64>| max_size(Framing::Counted, counts);
     let mut rows = 0;
@@ -187,7 +187,7 @@ fn row_batch_can_be_reset_and_reused_across_sections_of_a_snapshot() {
 }
 
 #[test]
-fn clearing_row_counts_of_sections_added_after_v1_keeps_the_counts_of_the_tables() {
+fn table_row_counts_are_kept_when_the_counts_of_other_snapshot_sections_are_cleared() {
     let counts = Versioned::from_counts(FormatVersion::V2, |_| 5);
     assert_eq!(counts.rows_in(SectionId::Marks), 5);
 
@@ -203,13 +203,13 @@ fn rejection(vector: &str) -> DecodeError {
 }
 
 #[test]
-fn duplicate_mark_fails_to_decode_with_the_same_error_variant_as_in_released_code() {
+fn decoder_rejects_a_duplicate_mark_with_the_same_error_type_as_released_versions() {
     let error = rejection("v2/reject/counted-keys-equal-mark.bin");
     assert!(matches!(error, DecodeError::Marks { .. }), "{error:?}");
 }
 
 #[test]
-fn decode_error_blames_newer_software_only_for_a_later_format_version_or_row_variant() {
+fn decoder_tells_a_snapshot_written_by_newer_software_from_a_corrupt_one() {
     assert!(rejection("v1/reject/counted-version-reversed.bin").is_newer());
     assert!(!rejection("v1/reject/counted-version-0.bin").is_newer());
     assert!(!rejection("v2/reject/counted-keys-equal-mark.bin").is_newer());

@@ -27,7 +27,7 @@ where
 proptest! {
     // SF-001
     #[test]
-    fn identifiers_round_trip_as_text_and_json(
+    fn ids_digests_and_epochs_round_trip_as_text_and_json(
         bytes in bytes32(),
         event in event_id(),
         epoch in any::<u32>(),
@@ -112,7 +112,7 @@ fn object_ids_print_as_sui_prints_them() {
 }
 
 #[test]
-fn identifiers_reject_malformed_text() {
+fn parsers_of_ids_digests_and_epochs_reject_malformed_text() {
     fn refuses<T: FromStr<Err: Debug> + Debug>(texts: &[&str]) {
         for text in texts {
             assert!(
@@ -174,7 +174,7 @@ fn identifiers_reject_malformed_text() {
 }
 
 #[test]
-fn parsing_a_huge_text_as_a_blob_id_gives_a_short_error_with_the_expected_format() {
+fn blob_id_parser_gives_a_short_error_message_even_for_a_huge_input() {
     let error = "x".repeat(10_000).parse::<BlobId>().unwrap_err();
     let message = error.to_string();
     assert!(
@@ -186,7 +186,7 @@ fn parsing_a_huge_text_as_a_blob_id_gives_a_short_error_with_the_expected_format
 
 /// In errors and logs, too.
 #[test]
-fn identifiers_have_same_debug_and_display_output() {
+fn ids_and_digests_print_the_same_text_with_debug_and_display_formatting() {
     fn shown<T: Debug + Display>(value: &T) -> [String; 2] {
         [format!("{value:?}"), value.to_string()]
     }
@@ -227,7 +227,7 @@ fn digest_parse_error_gives_a_hint_if_file_digest_and_content_digest_are_mixed_u
 }
 
 #[test]
-fn transaction_digest_rejects_wrong_length_in_bcs() {
+fn transaction_digest_fails_to_deserialize_if_it_has_the_wrong_length() {
     let error = bcs::from_bytes::<TransactionDigest>(&[3, 1, 2, 3]).unwrap_err();
     assert!(
         error.to_string().contains("a byte string of 32 bytes"),
@@ -248,7 +248,7 @@ fn framings_and_tables_serialize_as_their_names() {
 
 // SF-001: as JSON, identifiers are text; SF-100: a digest has 16 lower-case digits.
 #[test]
-fn json_of_a_snapshot_header_file_digest_and_row_counts_matches_the_recorded_text() {
+fn snapshot_header_serializes_to_the_expected_json() {
     let mut header = SealedHeader::offline(Epoch(12));
     header.event_cursor = EventCursor {
         event_id: Some(

@@ -53,7 +53,7 @@ fn decoder_that_skips_validation_still_rejects_truncated_input_and_trailing_byte
 
 /// The strict decoder knows no second variant yet, but it passes rows on with the same code.
 #[test]
-fn decoder_that_skips_validation_keeps_the_bytes_of_a_mark_of_an_unknown_variant() {
+fn decoder_returns_an_unknown_kind_of_mark_unchanged_if_validation_is_off() {
     let released = vectors::bytes_v2("accept/counted-one-mark.bin");
     let value_at = released.len() - InvalidBlob::VALUE_LEN;
     let mut later = released.clone();

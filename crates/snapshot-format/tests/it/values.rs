@@ -7,7 +7,7 @@ use snapshot_format::{
 
 // SF-061
 #[test]
-fn enum_variant_index_decodes_only_from_the_shortest_uleb128_of_a_32_bit_number() {
+fn row_decoder_rejects_an_enum_variant_index_that_is_padded_or_exceeds_32_bits() {
     let invalid = Err(ValueError::InvalidVariantIndex);
     let cases: [(&[u8], _); 12] = [
         (&[0x00], Ok(0)),
@@ -47,7 +47,7 @@ fn first_fields(section: SectionId) -> &'static [FieldSpec] {
 
 /// `check`, `restore`, `report` and the filters tell by `CommonFields` what a row is.
 #[test]
-fn row_types_keep_the_common_fields_of_their_first_version_in_every_version() {
+fn later_versions_of_a_row_type_keep_the_fields_of_the_first_version() {
     let common = FormatVersion::V2
         .sections(Framing::Sealed)
         .flat_map(first_fields);

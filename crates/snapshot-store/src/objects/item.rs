@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_of_the_external_blob_sort_round_trip_unless_they_are_truncated() {
+    fn external_sort_decodes_the_same_records_that_it_encoded() {
         let blob_id = BlobId::new([9; 32]);
         let event = EventId {
             tx_digest: TransactionDigest::new([3; 32]),

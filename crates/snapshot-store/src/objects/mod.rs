@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn external_sort_orders_blob_ids_with_any_number_of_temporary_files_and_key_ranges() {
+    fn external_sort_orders_blob_ids_whether_it_needs_one_temporary_file_or_many() {
         // The blob IDs are spread over all parts, crowded into one part, or all equal.
         for spread in [u64::MAX / 2500, 0x0100_0000, 0] {
             let blob_ids = (0..5000).map(|number| blob_id(number % 2500, spread));

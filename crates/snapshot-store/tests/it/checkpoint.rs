@@ -8,7 +8,7 @@ use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::{Checkpoint, CreateOptions};
 
 #[test]
-fn checkpoint_reproduces_the_digest_and_snapshot_of_a_real_node() {
+fn snapshot_created_from_a_checkpoint_equals_the_snapshot_that_the_real_node_wrote() {
     let dir = tempfile::tempdir().unwrap();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/fixtures/private-network/checkpoint-mode-boundary.tar.zst");

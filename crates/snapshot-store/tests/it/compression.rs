@@ -85,7 +85,7 @@ fn index_start(file: &Path) -> usize {
 }
 
 #[test]
-fn unsupported_compression_is_named_in_scan_and_open_errors() {
+fn database_reader_names_an_unsupported_compression_method_in_its_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let file = database(&path);

@@ -126,7 +126,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn filtered_copy_of_the_wal_gives_selected_tables_the_same_rows_as_the_full_wal(
+    fn wal_filter_preserves_all_rows_of_the_requested_tables(
         steps in steps(),
     ) {
         let db = tempfile::tempdir().expect("a directory");

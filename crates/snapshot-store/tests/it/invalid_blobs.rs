@@ -175,7 +175,7 @@ fn reopened(path: &Path) -> Db {
 }
 
 #[test]
-fn scan_for_invalid_blobs_ignores_writes_made_after_its_database_view_was_taken() {
+fn scan_for_invalid_blobs_is_isolated_from_concurrent_database_writes() {
     let dir = tempfile::tempdir().expect("a directory");
     let db = Arc::new(at_boundary(&dir.path().join("db")));
     let store = RocksDbStore::new(Arc::clone(&db));

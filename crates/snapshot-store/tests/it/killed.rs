@@ -107,7 +107,7 @@ fn open(path: &Path, seed: u64, writes: bool) -> Result<Db, rocksdb::Error> {
 /// The process that is killed, by itself: after some writes, and while other threads flush and
 /// compact.
 #[test]
-fn child_process_writes_until_it_is_killed() {
+fn subprocess_helper_for_the_killed_node_tests() {
     let Ok(job) = env::var(JOB) else {
         return;
     };
@@ -365,7 +365,7 @@ fn is_warned(path: &Path) -> bool {
 }
 
 #[test]
-fn open_reads_the_rows_that_rocksdb_recovers_from_a_killed_node() {
+fn database_reader_sees_the_same_rows_that_rocksdb_recovers_after_a_node_is_killed() {
     let number = |name: &str, default| {
         let given = env::var(name).ok();
         given.map_or(default, |text| text.parse().expect("a number"))
@@ -377,7 +377,7 @@ fn open_reads_the_rows_that_rocksdb_recovers_from_a_killed_node() {
         let mut dice = Dice(!seed);
         // The second time, it recovers what the first left. The options are the same.
         for job in [seed, seed + SECOND] {
-            let output = test_support::child("killed::child_process_writes_until_it_is_killed")
+            let output = test_support::child("killed::subprocess_helper_for_the_killed_node_tests")
                 .env(JOB, format!("{job} {}", path.display()))
                 .output()
                 .expect("started");

@@ -93,7 +93,7 @@ fn append(path: &Path, record: &[u8]) {
 }
 
 #[test]
-fn open_rejects_an_unknown_manifest_field() {
+fn database_fails_to_open_if_its_manifest_has_an_unknown_field() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     append(&path.join("MANIFEST-000005"), b"\xcc\x01\x01");
@@ -108,7 +108,7 @@ fn open_rejects_an_unknown_manifest_field() {
 }
 
 #[test]
-fn open_accepts_intact_databases_without_a_warning() {
+fn intact_database_opens_without_a_warning() {
     let fixture = Fixture::node_b();
     for path in [fixture.checkpoint(), fixture.unflushed()] {
         assert_eq!(outcome(&path, &fixture), Outcome::Same);
@@ -134,7 +134,7 @@ fn truncated_manifest_of_a_database_with_a_wal_is_rejected() {
 }
 
 #[test]
-fn error_for_a_truncated_manifest_names_the_first_three_unlisted_sst_files() {
+fn error_for_a_truncated_manifest_names_sst_files_that_the_manifest_no_longer_lists() {
     let fixture = Fixture::node_b();
     // The manifest before the checkpoint's own flush.
     let manifest = cut(&fixture.checkpoint(), 5027);
@@ -153,7 +153,7 @@ fn error_for_a_truncated_manifest_names_the_first_three_unlisted_sst_files() {
 }
 
 #[test]
-fn sst_file_missing_from_the_manifest_causes_only_a_warning_for_a_killed_node() {
+fn database_of_a_killed_node_opens_with_a_warning_if_the_manifest_omits_an_sst_file() {
     let fixture = Fixture::node_b();
     let left = "000099.sst";
     for path in [fixture.checkpoint(), fixture.unflushed()] {
@@ -185,7 +185,7 @@ fn sst_file_missing_from_the_manifest_causes_only_a_warning_for_a_killed_node() 
 }
 
 #[test]
-fn open_reports_a_missing_sst_file_only_if_a_snapshot_needs_it() {
+fn database_reader_reports_a_missing_sst_file_only_if_a_snapshot_needs_that_file() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     let mut named = Vec::new();
@@ -225,7 +225,7 @@ fn open_reports_a_missing_sst_file_only_if_a_snapshot_needs_it() {
 }
 
 #[test]
-fn manifest_truncated_inside_a_long_record_is_accepted_only_if_rocksdb_accepts_it() {
+fn database_file_check_agrees_with_rocksdb_on_whether_a_truncated_manifest_is_usable() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let mut db = create_database(&path);

@@ -42,7 +42,7 @@ fn snapshot_creation_uses_bounded_memory_even_if_the_output_is_slow() {
     write_flushed(dir.path());
     for threads in ["1", "2", "16"] {
         let grown = grown_kib(
-            "child_process_measures_the_memory_used_by_snapshot_creation",
+            "subprocess_helper_for_the_snapshot_creation_memory_tests",
             dir.path(),
             threads,
         );
@@ -57,7 +57,7 @@ fn restore_and_check_use_bounded_memory() {
     // The most threads take the most memory.
     for threads in sweep::size(vec!["4"], vec!["1", "2", "4"]) {
         let restored = grown_kib(
-            "child_process_measures_memory_of_restore_and_check",
+            "subprocess_helper_for_the_restore_and_check_memory_tests",
             dir.path(),
             threads,
         );
@@ -149,7 +149,7 @@ fn grown_kib(name: &str, path: &Path, threads: &str) -> u64 {
 
 /// The child: nothing without a snapshot to restore.
 #[test]
-fn child_process_measures_memory_of_restore_and_check() {
+fn subprocess_helper_for_the_restore_and_check_memory_tests() {
     let Ok(path) = env::var(DATABASE) else { return };
     let path = Path::new(&path);
     let threads = env::var(THREADS).expect("given with it");
@@ -193,7 +193,7 @@ fn write_flushed(path: &Path) {
 
 /// The child: nothing without a database to read.
 #[test]
-fn child_process_measures_the_memory_used_by_snapshot_creation() {
+fn subprocess_helper_for_the_snapshot_creation_memory_tests() {
     let Ok(path) = env::var(DATABASE) else { return };
     let threads = env::var(THREADS)
         .expect("given with it")

@@ -99,7 +99,7 @@ on!(
 );
 
 #[test]
-fn error_reading_the_latest_handled_event_index_names_the_missing_column_family() {
+fn lookup_of_the_latest_handled_event_reports_which_column_family_is_missing() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = db_options();
     options.create_if_missing(true);

@@ -73,7 +73,7 @@ fn database_with_three_logs(path: &Path) {
 }
 
 #[test]
-fn open_rejects_a_database_whose_only_wal_is_missing() {
+fn database_fails_to_open_if_its_only_wal_file_is_missing() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     fs::remove_file(path.join(NODE_LOG)).expect("removed");
@@ -122,7 +122,7 @@ fn open_rejects_a_database_whose_only_wal_is_missing() {
 }
 
 #[test]
-fn open_fails_if_any_of_several_wals_is_missing() {
+fn database_fails_to_open_if_one_of_several_wal_files_is_missing() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     database_with_three_logs(&path);
@@ -141,7 +141,7 @@ fn open_fails_if_any_of_several_wals_is_missing() {
 }
 
 #[test]
-fn open_does_not_need_wals_whose_rows_are_flushed() {
+fn database_opens_without_the_wal_files_whose_rows_are_already_flushed() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     let mut db = create_database(&path);
@@ -161,7 +161,7 @@ fn open_does_not_need_wals_whose_rows_are_flushed() {
 }
 
 #[test]
-fn open_accepts_a_cleanly_closed_database() {
+fn database_opens_after_a_clean_shutdown() {
     let dir = tempfile::tempdir().expect("a directory");
     for rows in [0, 1, 100] {
         let path = dir.path().join(format!("{rows} rows"));
@@ -245,7 +245,7 @@ fn database_spread_over_several_directories_is_refused_but_not_reported_as_corru
 }
 
 #[test]
-fn open_rejects_a_newer_sst_format_without_reporting_corruption() {
+fn database_in_a_newer_sst_format_is_refused_but_not_reported_as_corrupt() {
     let fixture = Fixture::node_b();
     let path = fixture.checkpoint();
     let manifest = read_manifest(&path).expect("intact");
@@ -276,7 +276,7 @@ fn start(path: &Path) -> Db {
 }
 
 #[test]
-fn opening_a_database_detects_a_node_that_starts_on_it_at_the_same_time() {
+fn database_reader_detects_a_node_that_starts_while_the_database_is_being_opened() {
     for when in [OpenStep::Examined, OpenStep::Opened] {
         for stops in [false, true] {
             for allow_live in [false, true] {
@@ -327,7 +327,7 @@ fn database_opened_for_reading_keeps_its_rows_when_a_node_starts_and_compacts_it
 }
 
 #[test]
-fn option_to_tolerate_a_torn_wal_accepts_no_damage_but_an_incomplete_last_record() {
+fn option_to_tolerate_a_truncated_wal_does_not_tolerate_flipped_bits() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);
@@ -404,7 +404,7 @@ fn opening_the_database_of_a_killed_node_skips_its_incomplete_last_wal_record() 
 }
 
 #[test]
-fn open_ignores_trailing_zeroes_in_the_wal_and_manifest() {
+fn database_opens_even_if_its_wal_and_manifest_have_trailing_zeroes() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     for (name, zeroes) in [("MANIFEST-000005", 4096), (NODE_LOG, 3), (NODE_LOG, 70_000)] {
@@ -451,7 +451,7 @@ fn opening_a_database_works_even_if_the_system_has_no_temporary_directory() {
 }
 
 #[test]
-fn corrupt_wal_record_length_is_rejected_even_if_a_truncated_wal_is_tolerated() {
+fn option_to_tolerate_a_truncated_wal_does_not_tolerate_a_corrupt_record_length() {
     let fixture = Fixture::node_b();
     let path = fixture.unflushed();
     let log = path.join(NODE_LOG);

@@ -154,8 +154,8 @@ fn data_files(path: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn opening_a_live_database_needs_no_retry_even_if_the_node_replaces_all_data_files() {
-    let test = "opening_a_live_database_needs_no_retry_even_if_the_node_replaces_all_data_files";
+fn live_database_opens_without_a_retry_during_compaction() {
+    let test = "live_database_opens_without_a_retry_during_compaction";
     let dir = tempfile::tempdir().expect("a directory");
     let Some(mut node) = Node::start(test, dir.path()) else {
         return;
@@ -183,10 +183,10 @@ fn opening_a_live_database_needs_no_retry_even_if_the_node_replaces_all_data_fil
 }
 
 #[test]
-fn opening_the_database_of_a_busy_node_sees_every_write_made_before_the_opening() {
+fn reader_of_a_live_database_sees_all_earlier_writes() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(mut node) = Node::start(
-        "opening_the_database_of_a_busy_node_sees_every_write_made_before_the_opening",
+        "reader_of_a_live_database_sees_all_earlier_writes",
         dir.path(),
     ) else {
         return;

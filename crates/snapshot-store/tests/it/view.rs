@@ -207,7 +207,7 @@ fn snapshot_of_a_live_database_fails_if_the_node_reports_a_skipped_merge_operand
 }
 
 #[test]
-fn point_in_time_view_of_a_database_is_refused_if_rocksdb_updates_rows_in_place() {
+fn live_database_cannot_be_snapshotted_if_in_place_updates_are_enabled_in_rocksdb() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("db");
     write_database(&path, (0..10).map(|n| epoch_row(n, u64::from(n))));

@@ -294,7 +294,7 @@ fn diff_detects_which_of_two_nodes_missed_events() {
 }
 
 #[test]
-fn diff_names_a_flipped_bit_as_corruption() {
+fn diff_attributes_a_flipped_bit_in_a_row_to_corruption() {
     let a = Tables::at_boundary(48, 1000);
     let keys = a.keys();
     let key = keys[444];

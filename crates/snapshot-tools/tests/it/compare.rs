@@ -57,7 +57,7 @@ pub(crate) fn exchange(one: &[u8], other: &[u8]) -> (VersionedDifference, usize)
 }
 
 #[test]
-fn compare_finds_the_one_differing_snapshot_among_three_of_mixed_framings() {
+fn compare_finds_the_snapshot_that_differs_from_the_majority() {
     let tables = Tables::at_boundary(21, 2000);
     let mut other = tables.clone();
     let key = tables.keys()[700];
@@ -96,7 +96,7 @@ fn compare_finds_the_one_differing_snapshot_among_three_of_mixed_framings() {
 }
 
 #[test]
-fn repeated_fingerprint_comparison_finds_the_field_in_which_two_snapshots_differ() {
+fn compare_narrows_a_difference_between_fingerprints_down_to_one_field_of_one_row() {
     let tables = Tables::at_boundary(22, 30_000);
     let mut other = tables.clone();
     let key = tables.keys()[12_345];
@@ -115,7 +115,7 @@ fn repeated_fingerprint_comparison_finds_the_field_in_which_two_snapshots_differ
 }
 
 #[test]
-fn repeated_fingerprint_comparison_finds_the_row_that_one_snapshot_lacks() {
+fn compare_narrows_a_difference_between_fingerprints_down_to_the_missing_row() {
     let tables = Tables::at_boundary(23, 3000);
     for table in Table::ALL {
         let mut other = tables.clone();
@@ -142,7 +142,7 @@ fn repeated_fingerprint_comparison_finds_the_row_that_one_snapshot_lacks() {
 }
 
 #[test]
-fn comparing_fingerprints_of_a_single_key_reports_that_one_snapshot_lacks_the_row() {
+fn compare_reports_a_missing_row_from_fingerprints_that_cover_only_that_row() {
     let tables = Tables::at_boundary(24, 300);
     let mut other = tables.clone();
     let (key, _) = other.pools.pop_first().expect("a pool");
@@ -163,7 +163,7 @@ fn comparing_fingerprints_of_a_single_key_reports_that_one_snapshot_lacks_the_ro
 }
 
 #[test]
-fn compare_finds_the_differing_key_range_even_if_only_one_fingerprint_lists_keys() {
+fn compare_locates_a_difference_between_a_detailed_and_a_coarse_fingerprint() {
     // One side has the maximum number of rows that are listed by key, and the other has one more.
     let mut numbers = Numbers(25);
     let mut tables = Tables::default();
@@ -187,7 +187,7 @@ fn compare_finds_the_differing_key_range_even_if_only_one_fingerprint_lists_keys
 }
 
 #[test]
-fn compare_reports_a_difference_outside_the_key_range_that_fingerprints_detail() {
+fn compare_detects_a_differing_row_even_if_the_fingerprints_focus_on_other_rows() {
     let tables = Tables::at_boundary(26, 3000);
     let mut other = tables.clone();
     let key = tables.keys()[0];
@@ -212,7 +212,7 @@ fn compare_reports_a_difference_outside_the_key_range_that_fingerprints_detail()
 }
 
 #[test]
-fn compare_reports_a_differing_key_range_even_if_all_its_subrange_digests_match() {
+fn compare_detects_a_difference_even_if_the_fingerprints_cannot_show_where_it_is() {
     let tables = Tables::at_boundary(29, 3000);
     let mut other = tables.clone();
     let key = tables.keys()[9];
@@ -236,7 +236,7 @@ fn compare_reports_a_differing_key_range_even_if_all_its_subrange_digests_match(
 }
 
 #[test]
-fn compare_treats_different_epochs_as_disagreement_unless_a_database_has_no_epoch() {
+fn compare_reports_disagreement_between_snapshots_of_different_epochs() {
     let tables = Tables::at_boundary(27, 300);
     let at = |epoch| {
         let header = Header::Sealed(SealedHeader::offline(epoch));
@@ -309,7 +309,7 @@ fn compare_reports_disagreement_if_snapshots_differ_only_in_their_event_cursors(
 }
 
 #[test]
-fn row_fields_are_displayed_as_a_plain_epoch_number_a_boolean_or_none() {
+fn epoch_and_boolean_fields_of_a_row_are_displayed_as_plain_values() {
     let none = FieldValue::Epoch(None).to_string();
     assert_eq!(none, "none");
     assert_eq!(FieldValue::Epoch(Some(Epoch(7))).to_string(), "7");
@@ -317,7 +317,7 @@ fn row_fields_are_displayed_as_a_plain_epoch_number_a_boolean_or_none() {
 }
 
 #[test]
-fn grouping_by_epoch_adds_inputs_of_unknown_epoch_to_the_only_known_epoch() {
+fn compare_assumes_that_an_input_without_an_epoch_has_the_epoch_of_all_other_inputs() {
     // 0 stands for an unknown epoch.
     let known = |epoch: &u32| (*epoch > 0).then_some(Epoch(*epoch));
     let groups = |epochs: &[u32]| -> Vec<(Option<Epoch>, Vec<u32>)> {
@@ -332,7 +332,7 @@ fn grouping_by_epoch_adds_inputs_of_unknown_epoch_to_the_only_known_epoch() {
 }
 
 #[test]
-fn sorting_groups_of_compared_inputs_by_size_keeps_the_order_of_ties() {
+fn compare_lists_the_largest_group_of_equal_inputs_first() {
     let mut groups = by_key([3, 1, 1, 2], |number| *number);
     largest_first(&mut groups);
     let keys: Vec<i32> = groups.iter().map(|group| group.key).collect();

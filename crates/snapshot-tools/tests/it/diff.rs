@@ -216,7 +216,7 @@ fn diff_rejects_a_row_whose_value_is_not_canonically_encoded() {
 }
 
 #[test]
-fn diff_stops_when_the_callback_fails() {
+fn diff_stops_if_the_callback_that_receives_the_differences_fails() {
     let bytes = Tables::at_boundary(34, 100).sealed();
     let (mut sender, mut rows) = channel();
     std::thread::scope(|scope| {
@@ -237,7 +237,7 @@ fn diff_stops_when_the_callback_fails() {
 }
 
 #[test]
-fn diff_needs_a_second_pass_only_if_the_two_snapshots_have_different_framings() {
+fn diff_reads_the_snapshots_twice_only_if_their_framings_differ() {
     let (sealed, counted) = (Framing::Sealed, Framing::Counted);
     assert_eq!(passes(sealed, sealed), [Table::ALL.to_vec()]);
     assert_eq!(passes(counted, counted), [counted.tables().to_vec()]);

@@ -26,7 +26,7 @@ fn rows(tables: &Tables, table: Table) -> Vec<(ObjectId, Vec<u8>)> {
 }
 
 #[test]
-fn fingerprint_digests_of_rows_do_not_depend_on_the_snapshot_framing_or_header() {
+fn fingerprints_of_equal_rows_have_the_same_content_digest_in_both_framings() {
     let tables = Tables::at_boundary(1, 3000);
     let (sealed, counted) = (tables.sealed(), tables.counted());
     let one = fingerprint(&sealed, ALL_KEYS);
@@ -177,7 +177,7 @@ fn fingerprint_of_an_empty_table_or_key_range_reports_zero_rows() {
 }
 
 #[test]
-fn digest_of_a_key_range_depends_on_its_table_its_prefix_and_where_each_row_ends() {
+fn fingerprint_digests_of_equal_rows_differ_between_tables_and_between_key_ranges() {
     let key = ObjectId::new([7; 32]);
     let value: &[u8] = &[1, 2, 3];
     let prefix = |text: &str| text.parse::<Prefix>().expect("a prefix");

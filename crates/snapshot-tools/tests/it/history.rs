@@ -18,7 +18,7 @@ fn missing(rows: u64, epoch: u32) -> impl Fn(Side) -> Cause {
 }
 
 #[test]
-fn diff_reports_that_one_snapshot_lacks_the_older_invalid_blob_marks() {
+fn diff_recognizes_a_snapshot_that_lacks_the_invalid_blob_marks_of_early_epochs() {
     let (a, mut b) = (node(), node());
     b.marks().retain(|mark| mark.epoch > Epoch(1));
     assert_cause(&a, &b, missing(2, 1));
@@ -52,7 +52,7 @@ fn diff_lets_the_majority_decide_whether_an_invalid_blob_mark_is_extra_or_missin
 }
 
 #[test]
-fn diff_blames_the_node_with_the_later_of_two_marks_for_one_invalid_blob() {
+fn diff_blames_the_node_that_marked_a_blob_as_invalid_later_than_the_other_node() {
     let mut numbers = Numbers(62);
     let (a, mut b) = (node(), node());
     b.marks()[0].epoch.0 += 3;
@@ -81,7 +81,7 @@ fn diff_blames_neither_node_if_it_is_unclear_which_marked_a_blob_invalid_first()
 }
 
 #[test]
-fn diff_infers_a_snapshot_was_taken_late_from_an_invalid_blob_mark_of_its_own_epoch() {
+fn diff_reports_a_snapshot_as_taken_late_if_an_invalid_blob_mark_is_too_recent() {
     let (a, mut b) = (node(), node());
     b.marks().push(mark(&mut Numbers(64), EPOCH.0));
     assert_cause(&a, &b, |side| Cause::TakenAfterBoundary {
@@ -184,7 +184,7 @@ fn diff_reports_a_truncated_table_if_one_snapshot_lacks_its_last_rows() {
 }
 
 #[test]
-fn diff_does_not_report_a_truncated_table_if_a_row_follows_the_missing_rows() {
+fn diff_does_not_mistake_a_gap_in_a_table_for_a_truncated_table() {
     let a = Tables::at_boundary(69, 2000);
     let mut b = a.clone();
     let row = b.objects.split_off(&a.keys()[1400]).into_values().next();

@@ -83,7 +83,7 @@ fn node(focus: AnyFocus, wrong: Option<u64>) -> VersionedFingerprint {
 }
 
 #[test]
-fn fingerprints_locate_one_wrong_row_of_a_large_table_in_four_rounds() {
+fn compare_locates_a_wrong_row_in_a_large_table_after_four_exchanges_of_fingerprints() {
     let wrong = 1_234_567 % row_count();
     let (key, _) = row(wrong);
     let mut focus = ALL_KEYS;

@@ -83,7 +83,7 @@ fn fingerprint_with_invalid_blob_marks_is_rejected_if_its_fields_are_inconsisten
 }
 
 #[test]
-fn fingerprint_that_lists_48_keys_for_each_of_four_tables_is_below_18_kib() {
+fn fingerprint_json_stays_below_18_kib_even_if_it_lists_the_maximum_number_of_keys() {
     let mut tables = Tables::at_boundary(71, 1000).with_marks(48);
     tables.objects = tables.objects.into_iter().take(48).collect();
     tables.pooled = tables.pooled.into_iter().take(48).collect();
@@ -95,7 +95,7 @@ fn fingerprint_that_lists_48_keys_for_each_of_four_tables_is_below_18_kib() {
 }
 
 #[test]
-fn repeated_fingerprint_comparison_finds_the_differing_field_of_an_invalid_blob_mark() {
+fn compare_uses_fingerprints_to_find_the_differing_field_of_an_invalid_blob_mark() {
     let (a, mut b) = (node(5000), node(5000));
     b.marks()[1234].epoch = Epoch(24);
     let mut focus = None;
@@ -124,7 +124,7 @@ fn repeated_fingerprint_comparison_finds_the_differing_field_of_an_invalid_blob_
 }
 
 #[test]
-fn compare_groups_snapshots_of_mixed_format_versions_by_their_shared_tables() {
+fn compare_uses_only_the_shared_tables_between_snapshots_of_different_format_versions() {
     let v1 = Tables::at_boundary(70, 200);
     let compared = |nodes: &[&Tables]| {
         let prints: Vec<_> = nodes.iter().map(|node| print(node, None)).collect();
@@ -151,7 +151,7 @@ fn compare_groups_snapshots_of_mixed_format_versions_by_their_shared_tables() {
 }
 
 #[test]
-fn diff_finds_the_missing_invalid_blob_marks_among_thousands_in_mixed_framings() {
+fn diff_finds_a_missing_invalid_blob_mark_among_thousands_of_marks() {
     let (mut a, mut b) = (node(9000), node(9000));
     let mut expected = [a.marks().remove(8000), b.marks().remove(10)].map(|mark| mark.key());
     expected.sort();

@@ -76,7 +76,7 @@ fn snapshot_overview_flags_a_blob_whose_storage_pool_does_not_exist() {
 }
 
 #[test]
-fn snapshot_overview_finds_the_largest_pool_even_with_too_many_pools_to_track() {
+fn snapshot_overview_finds_the_largest_storage_pool_among_very_many_pools() {
     let many = MOST_POOLS as u64 + 10;
     let mut pools: Vec<u64> = (0..many).collect();
     pools.extend([3; 5000]);
@@ -96,7 +96,7 @@ fn snapshot_overview_finds_the_largest_pool_even_with_too_many_pools_to_track() 
 }
 
 #[test]
-fn snapshot_overview_skips_the_epoch_boundary_check_if_the_epoch_is_unknown() {
+fn snapshot_overview_checks_for_rows_from_after_the_boundary_only_with_a_known_epoch() {
     let passes_boundary_check = |epoch| {
         checks_versioned(&overview(epoch, &[0], 0..1))
             .iter()
@@ -108,7 +108,7 @@ fn snapshot_overview_skips_the_epoch_boundary_check_if_the_epoch_is_unknown() {
 }
 
 #[test]
-fn comparing_snapshot_overviews_names_the_snapshot_that_differs_from_the_majority() {
+fn overview_of_several_snapshots_names_the_one_that_differs_from_the_majority() {
     let (a, b) = (overview(7, &[0, 1], 0..3), overview(7, &[0, 2], 0..3));
     let found = divergence_of(&[&b, &a, &a]);
     assert_eq!(found.groups, [vec![1, 2], vec![0]]);
@@ -129,7 +129,7 @@ fn comparing_snapshot_overviews_names_the_snapshot_that_differs_from_the_majorit
 }
 
 #[test]
-fn comparing_snapshot_overviews_ignores_an_event_cursor_that_only_one_of_them_has() {
+fn overview_of_two_snapshots_does_not_count_a_missing_event_cursor_as_a_difference() {
     let offline = overview(7, &[0], 0..1);
     let with_cursor = |element_index| {
         let mut overview = offline.clone();

@@ -119,7 +119,7 @@ fn diff_across_epochs_reports_rows_lost_before_they_expire() {
 }
 
 #[test]
-fn diff_across_epochs_reports_a_new_row_registered_before_the_older_snapshot() {
+fn diff_across_epochs_reports_a_row_that_the_older_snapshot_should_already_have() {
     let tables = Tables::at_boundary(73, 2000);
     let mut next = later(&tables);
     let mut numbers = Numbers(78);

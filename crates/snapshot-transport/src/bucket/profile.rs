@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn aws_profile_parser_finds_the_end_of_nested_settings_even_in_an_indented_section() {
+    fn aws_profile_parser_tells_nested_settings_from_merely_indented_settings() {
         let file = b"[default]\n  s3 =\n    endpoint_url = x\n  region = eu-west-1\n";
         assert_eq!(
             format!("{:?}", section(file, "default")),

@@ -425,7 +425,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn url_of_a_public_sui_full_node_is_recognized_even_with_a_path_appended() {
+    fn chain_client_recognizes_a_public_sui_endpoint_even_if_the_url_has_a_path() {
         let with_path = Url::parse(PUBLIC_NETWORKS[0].full_node).and_then(|url| url.join("/v2"));
         assert!(is_public_full_node(&with_path.expect("valid")));
 

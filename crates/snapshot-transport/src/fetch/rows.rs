@@ -548,7 +548,7 @@ mod tests {
     use super::run_all;
 
     #[test]
-    fn parallel_download_fails_at_once_if_one_connection_fails_while_the_rest_wait() {
+    fn parallel_download_fails_as_soon_as_one_connection_fails() {
         const FAILING: usize = 39;
         let connections = (0..=FAILING).map(|number| async move {
             if number == FAILING {

@@ -135,7 +135,7 @@ mod tests {
         }
 
         #[test]
-        fn http_range_response_is_rejected_or_yields_bytes_from_the_requested_offset(
+        fn http_range_response_is_accepted_only_if_it_covers_the_requested_offset(
             header in header(),
             status in prop::sample::select(&[200_u16, 206]),
             body_length in 0_u64..12,

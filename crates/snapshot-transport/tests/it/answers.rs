@@ -20,7 +20,7 @@ const PHASES: [Phase; 2] = [Phase::Certificate, Phase::Rows];
 const CHANGES: [Change; 3] = [Change::Flipped, Change::Removed, Change::Doubled];
 
 #[test]
-fn fetch_gives_the_right_file_or_none_with_corrupt_http_headers() {
+fn fetch_never_saves_a_wrong_snapshot_if_the_http_headers_are_corrupt() {
     // The snapshot takes several requests, and hardly any time to verify.
     let made = make(9, 2000);
     let cases: Vec<_> = (0..HEAD)

@@ -49,7 +49,7 @@ fn fetch_asks_http_caches_to_revalidate_every_file_but_the_snapshot() {
 }
 
 #[test]
-fn reading_a_catalog_bypasses_an_http_cache_that_serves_a_stale_copy() {
+fn catalog_download_bypasses_an_http_cache_that_serves_a_stale_copy() {
     let current = &made().files["catalog.json"];
     let cache = Scripted::start(|request| match request.query.as_str() {
         "" => catalog_with_age(Catalog::default().to_json(), 600),
@@ -62,7 +62,7 @@ fn reading_a_catalog_bypasses_an_http_cache_that_serves_a_stale_copy() {
 }
 
 #[test]
-fn reading_a_catalog_fails_if_an_http_cache_keeps_serving_a_stale_copy() {
+fn catalog_download_fails_if_an_http_cache_keeps_serving_a_stale_copy() {
     let cache = Scripted::start(|_| catalog_with_age(Catalog::default().to_json(), 864_000));
 
     let catalog = read_catalog(&cache.url().parse().expect("a URL"), &Progress::new());

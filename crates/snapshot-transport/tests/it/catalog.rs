@@ -87,7 +87,7 @@ fn written_nodes(catalog: &Catalog) -> Value {
 }
 
 #[test]
-fn renaming_a_node_in_a_catalog_keeps_the_unknown_json_fields_of_that_node() {
+fn catalog_keeps_unknown_json_fields_when_a_node_is_renamed() {
     let nodes = json!({
         "a": {"9": {"version": 99, "later": 1}},
         "b": {"9": {"version": 99, "later": 2}},
@@ -103,7 +103,7 @@ fn renaming_a_node_in_a_catalog_keeps_the_unknown_json_fields_of_that_node() {
 }
 
 #[test]
-fn rewriting_a_catalog_keeps_unknown_fields_even_in_an_entry_with_an_uppercase_digest() {
+fn catalog_keeps_unknown_json_fields_when_it_converts_a_digest_to_lowercase() {
     let nodes = |byte: &str| {
         let origin = json!({"version": 1, "modified": 5, "content": byte.repeat(32), "later": 1});
         json!({"a": {"9": origin}})
@@ -133,7 +133,7 @@ fn catalog_is_rejected_if_it_is_oversized_malformed_or_lists_an_epoch_twice() {
 }
 
 #[test]
-fn reading_a_catalog_refuses_a_redirect_to_a_remote_url_without_tls() {
+fn catalog_download_refuses_a_redirect_to_an_unencrypted_remote_url() {
     let store = Scripted::start(|_| Answer(200, String::new(), Catalog::default().to_json()));
     // This is not a loopback address, but a connection to it reaches the same server.
     let remote = store.url().replace("127.0.0.1", "0.0.0.0");
@@ -151,7 +151,7 @@ fn reading_a_catalog_refuses_a_redirect_to_a_remote_url_without_tls() {
 }
 
 #[test]
-fn reading_a_catalog_reports_the_final_store_url_after_redirects() {
+fn catalog_download_reports_the_final_url_after_redirects() {
     let server = Scripted::start(|request| match request.path.as_str() {
         "twice/catalog.json" => with_header(301, "Location: /moved/catalog.json"),
         "moved/catalog.json" => with_header(302, "Location: /store/catalog.json"),

@@ -151,7 +151,7 @@ fn chain_client_gives_up_if_the_retry_delay_would_exceed_its_deadline() {
 }
 
 #[test]
-fn chain_client_retries_a_rejected_request_without_the_path_of_the_endpoint_url() {
+fn chain_client_drops_the_path_from_the_configured_url_if_the_server_rejects_it() {
     for (status, grpc) in [(200, "12"), (200, "5"), (404, ""), (403, "")] {
         let (url, requests) = server(status, &[("grpc-status", grpc)], 0);
         error_of(&testnet(&[format!("{url}/v1")]));

@@ -109,7 +109,7 @@ fn each(work: impl Fn(Phase, Fault) + Sync) {
 }
 
 #[test]
-fn fetch_from_a_faulty_mirror_gives_the_right_file_or_none() {
+fn fetch_never_saves_a_wrong_snapshot_from_a_faulty_mirror() {
     each(|phase, fault| {
         let made = made();
         let server = faulty_in(phase, fault, &made.files);
@@ -218,7 +218,7 @@ fn without_metadata(fault: Fault) -> Server {
 }
 
 #[test]
-fn fetch_switches_away_from_a_slow_or_endless_response_even_without_blob_metadata() {
+fn fetch_switches_to_another_mirror_if_a_response_is_slow_or_endless() {
     if fast_clock::ran_in_child() {
         return;
     }

@@ -119,7 +119,7 @@ fn fetch_treats_the_invalid_blob_list_as_missing_if_access_to_it_is_denied() {
 }
 
 #[test]
-fn fetch_accepts_an_invalid_blob_list_by_digest_even_if_its_certificate_is_unreadable() {
+fn fetch_needs_no_certificate_for_an_invalid_blob_list_that_has_the_expected_digest() {
     let list = list(1);
     let files = Files::from([(Names::of(EPOCH).list, list.encode())]);
     let server = Server::start(files, |request| {
@@ -134,7 +134,7 @@ fn fetch_accepts_an_invalid_blob_list_by_digest_even_if_its_certificate_is_unrea
 }
 
 #[test]
-fn invalid_blob_list_check_finds_blobs_without_a_certified_object_in_the_snapshot() {
+fn invalid_blob_list_check_reports_blobs_that_are_not_certified_in_the_snapshot() {
     let mut counts = PerTable::default();
     counts[Table::PerObjectBlobInfo] = 2;
     let mut encoder = Encoder::counted_versioned(Vec::new(), &header(EPOCH), counts_v1(counts))

@@ -51,7 +51,7 @@ fn store_url_or_path_is_displayed_in_normalized_form_without_credentials() {
 }
 
 #[test]
-fn store_path_derived_from_a_file_in_the_root_directory_stays_absolute() {
+fn store_location_is_the_root_directory_if_the_given_catalog_file_is_there() {
     for text in ["/catalog.json", "/11/snapshot_epoch_11.bin"] {
         let location: Location = text.parse().expect("a location");
         assert_eq!(location, Location::Directory("/".into()), "{text}");

@@ -268,7 +268,7 @@ fn fetch_keeps_its_partial_download_if_falling_back_to_an_older_snapshot_fails()
 }
 
 #[test]
-fn fetch_falls_back_an_epoch_if_the_newest_snapshot_is_missing_or_unlisted_everywhere() {
+fn fetch_falls_back_to_an_older_snapshot_if_no_store_has_the_newest() {
     let (options, _servers) = start_all(&[
         (Kind::Store, State::LacksNewestBehindGateway),
         (Kind::Store, State::FailsForSnapshots(Fault::Missing)),
@@ -295,7 +295,7 @@ fn fetch_finds_a_blob_in_a_directory_despite_a_failing_aggregator() {
 }
 
 #[test]
-fn fetch_reports_a_snapshot_as_too_old_even_if_one_of_two_sources_lacks_it() {
+fn fetch_reports_an_outdated_snapshot_as_too_old_even_if_one_source_lacks_the_file() {
     let (mut options, _servers) = start_all(&[
         (Kind::UnmarkedAggregator, State::Healthy),
         (Kind::Aggregator, State::FailsAlways(Fault::Missing)),
@@ -312,7 +312,7 @@ fn fetch_reports_a_snapshot_as_too_old_even_if_one_of_two_sources_lacks_it() {
 }
 
 #[test]
-fn fetch_error_names_the_size_limit_of_an_aggregator_given_as_a_plain_http_url() {
+fn fetch_error_names_the_size_setting_if_an_aggregator_refuses_a_large_blob() {
     let too_large = State::FailsForSnapshots(Fault::Says("403 Forbidden", "BLOB_TOO_LARGE"));
     let (options, _servers) = start_all(&[(Kind::UnmarkedAggregator, too_large)]);
 

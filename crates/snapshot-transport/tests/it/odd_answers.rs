@@ -164,7 +164,7 @@ fn fetch_reports_a_login_page_and_tries_the_next_mirror() {
 }
 
 #[test]
-fn fetch_succeeds_even_if_a_probe_misses_that_the_server_ignores_range_requests() {
+fn fetch_succeeds_even_if_the_server_unexpectedly_ignores_range_requests() {
     // The snapshot takes more than one range.
     let made = make(9, 2000);
     for fault in [Fault::Busy(503), Fault::Missing, Fault::Nothing] {

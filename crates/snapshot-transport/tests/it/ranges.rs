@@ -109,7 +109,7 @@ fn fetch_completes_a_truncated_download_with_range_requests() {
 }
 
 #[test]
-fn fetch_finishes_on_an_idle_connection_if_the_server_rejects_the_parallel_ones() {
+fn fetch_succeeds_even_if_the_server_rejects_parallel_requests() {
     let (made, dir) = (large(), tempfile::tempdir().unwrap());
     let (asked, changed, progress) = (
         Mutex::new(Vec::new()),

@@ -160,7 +160,7 @@ fn fetch_slowly(path: &Path, meanwhile: impl Fn()) -> Result<(), FetchError> {
 }
 
 #[test]
-fn fetch_reuses_the_whole_download_of_a_run_cancelled_during_verification() {
+fn fetch_reuses_the_downloaded_file_after_being_cancelled_during_verification() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.bin");

@@ -69,7 +69,7 @@ fn snapshot_search_selects_the_newest_epoch_with_a_valid_certificate() {
 }
 
 #[test]
-fn fetch_rejects_a_snapshot_before_downloading_it_if_the_events_after_it_expired() {
+fn fetch_refuses_to_download_a_snapshot_if_the_events_that_follow_it_have_expired() {
     let made = made();
     let server = Server::start(made.files.clone(), |_| Fault::Nothing);
     let dir = tempfile::tempdir().expect("a directory");
@@ -95,7 +95,7 @@ fn fetch_rejects_a_snapshot_before_downloading_it_if_the_events_after_it_expired
 }
 
 #[test]
-fn fetch_works_from_a_directory_and_from_an_aggregator() {
+fn fetch_gets_a_snapshot_from_a_local_directory_or_from_an_aggregator() {
     let made = made();
     let dir = tempfile::tempdir().expect("a directory");
     for (name, bytes) in &made.files {
@@ -180,7 +180,7 @@ fn fetch_takes_the_epoch_from_the_snapshot_header_and_not_from_the_catalog() {
 }
 
 #[test]
-fn snapshot_search_reports_a_mirror_that_is_unreachable_after_serving_its_catalog() {
+fn snapshot_search_error_names_a_mirror_that_became_unreachable_during_the_search() {
     let made = make(9, 10);
     let unreachable = Server::start(made.files.clone(), |request| match request.path.as_str() {
         CATALOG => Fault::Nothing,

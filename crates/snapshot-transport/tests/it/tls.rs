@@ -141,7 +141,7 @@ fn tls_failure_names_its_cause_and_who_can_fix_it() {
 }
 
 #[test]
-fn tls_unknown_ca_error_mentions_ssl_cert_file_or_dir_only_if_that_variable_is_set() {
+fn tls_error_for_an_unknown_certificate_authority_explains_how_to_trust_it() {
     let (Some(dir), Some(other)) = (certificates(), certificates()) else {
         return;
     };
@@ -199,7 +199,7 @@ fn tls_alert_from_the_server_is_reported_with_its_likely_cause() {
 }
 
 #[test]
-fn tls_handshake_that_the_server_closes_is_retried() {
+fn tls_handshake_is_retried_if_the_server_closes_the_connection() {
     let has_closed = AtomicBool::new(false);
     let server = listen(move |client| {
         if has_closed.swap(true, Ordering::SeqCst) {
@@ -215,7 +215,7 @@ fn tls_handshake_that_the_server_closes_is_retried() {
 }
 
 #[test]
-fn tls_error_suggests_unsetting_an_ssl_cert_variable_that_points_to_no_certificates() {
+fn tls_error_suggests_unsetting_an_environment_variable_with_a_bad_certificate_path() {
     let Some(dir) = certificates() else { return };
     let address = serve(dir.path(), "valid");
     for (variable, value) in [("SSL_CERT_DIR", "missing"), ("SSL_CERT_FILE", "")] {
@@ -225,7 +225,7 @@ fn tls_error_suggests_unsetting_an_ssl_cert_variable_that_points_to_no_certifica
 }
 
 #[test]
-fn nginx_error_page_about_a_missing_tls_client_certificate_is_recognized() {
+fn tls_error_explains_that_an_nginx_server_requires_a_client_certificate() {
     let Some(dir) = certificates() else { return };
     let config = settings(dir.path(), "valid", WebPkiClientVerifier::no_client_auth());
     let address = serve_page(

@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shard_count_limits_match_the_reed_solomon_encoder() {
+    fn shard_count_is_accepted_exactly_if_the_reed_solomon_encoder_supports_it() {
         for count in 1..=u16::MAX {
             // `new` would refuse some of these numbers, which are tested here too.
             let shards = ShardCount(count);

@@ -41,7 +41,7 @@ fn symbols(count: u16) -> usize {
 }
 
 #[test]
-fn blob_id_matches_a_reference_encoder_at_lengths_where_erasure_code_symbols_grow() {
+fn blob_id_matches_a_reference_encoder_for_edge_case_blob_lengths() {
     for count in 4..=40 {
         for symbol in [2, 62, 64, 66, 128] {
             let full = symbols(count) * symbol;
@@ -92,7 +92,7 @@ proptest! {
 }
 
 #[test]
-fn verifying_a_piece_of_a_blob_fails_if_its_position_or_length_is_wrong() {
+fn blob_verifier_rejects_a_piece_with_the_wrong_position_or_length() {
     let blob = pattern(1000);
     let mut verifier = RowVerifier::new(&metadata(&blob, 10));
     let range = verifier.range(0).unwrap();

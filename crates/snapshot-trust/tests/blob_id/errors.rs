@@ -125,7 +125,7 @@ fn blob_encoder_fails_if_its_temporary_storage_is_full_or_truncated() {
 }
 
 #[test]
-fn blob_encoder_reports_progress_for_every_byte_unless_the_callback_cancels() {
+fn blob_encoder_reports_its_progress_and_can_be_cancelled() {
     let spill = Mutex::new(Vec::new());
     for length in [0, 1, 999, 123_457] {
         let blob = pattern(length);
@@ -156,7 +156,7 @@ fn blob_encoder_reports_progress_for_every_byte_unless_the_callback_cancels() {
 }
 
 #[test]
-fn blob_encoder_counts_its_first_pass_as_a_quarter_of_the_total_progress() {
+fn blob_encoder_reports_25_percent_progress_after_its_first_pass_over_the_blob() {
     let parts = Mutex::new(Vec::new());
     let keep = |bytes| {
         parts.lock().unwrap().push(bytes);

@@ -24,7 +24,7 @@ fn says(digest: u8, signer: usize) -> InvalidBlobsCertificate {
 }
 
 #[test]
-fn invalid_blob_list_certificate_is_accepted_with_a_quorum_but_not_one_shard_less() {
+fn certificate_for_a_list_of_invalid_blobs_is_accepted_only_with_a_quorum_of_shards() {
     let committee = committee(&[334, 333, 333]);
     let quorum = |inputs: &[_]| judge_invalid_blobs(&committee, Threshold::Quorum, inputs);
     let tally = quorum(&[says(1, 0), says(1, 1)]).unwrap();
@@ -107,7 +107,7 @@ fn certificates_of_invalid_blob_lists_and_of_snapshots_are_not_interchangeable()
 }
 
 #[test]
-fn signed_bytes_and_certificate_of_an_invalid_blob_list_match_the_golden_files() {
+fn certificate_for_a_list_of_invalid_blobs_is_encoded_as_in_the_golden_files() {
     let list = InvalidBlobs::decode(&read("invalid-blobs/accept/typical.bin")).unwrap();
     let committee = Committee::from_json(&read("trust/committee.json")).unwrap();
     let statement = InvalidBlobsStatement::of(committee.network(), &list);

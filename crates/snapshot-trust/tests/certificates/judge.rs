@@ -48,7 +48,7 @@ fn certificate_quorum_is_more_than_two_thirds_of_the_shards() {
 }
 
 #[test]
-fn snapshot_certificate_is_accepted_with_a_quorum_but_not_one_shard_less() {
+fn snapshot_certificate_is_accepted_only_if_the_signers_hold_a_quorum_of_shards() {
     for total in [4, 5, 6, 7, 10, 100, 1000] {
         let needed = QUORUM.weight(total).unwrap();
         let certificate = [certificate(statement(total), &[0])];
@@ -151,7 +151,7 @@ fn certificate_check_does_not_count_signers_outside_the_committee() {
 /// A certificate with many foreign keys must not be slow to judge. These keys are not even valid
 /// points. If their signatures were checked, they would be reported as wrong.
 #[test]
-fn certificate_check_does_not_verify_signatures_from_outside_the_committee() {
+fn certificate_check_skips_signatures_from_outside_the_committee_to_save_time() {
     let ours = signature(statement(1000), 0);
     let mut signatures = vec![ours];
     signatures.extend((0..10_000_u32).map(|number| {
@@ -276,7 +276,7 @@ fn certificate_check_reports_a_conflict_if_nodes_sign_different_snapshots_of_an_
 /// Statements about the sealed and the counted file do not contradict each other. If both files
 /// have contradictory statements, the alarm is about the sealed one.
 #[test]
-fn certificate_check_reports_only_the_sealed_framing_if_both_framings_have_conflicts() {
+fn certificate_check_reports_one_conflict_if_certificates_conflict_in_both_framings() {
     let says = |framing, statement| certificate(with(statement, |it| it.framing = framing), &[0]);
     let inputs = [Framing::Counted, Framing::Sealed].map(|framing| {
         [statement(1000), other_statement(1000)].map(|statement| says(framing, statement))
@@ -313,7 +313,7 @@ fn certificate_check_errors_name_committee_members_with_their_shard_counts() {
 
 /// A forger must not be able to hide a contradiction behind another error.
 #[test]
-fn conflict_between_certificates_is_reported_despite_a_quorum_or_an_invalid_signature() {
+fn certificate_check_reports_conflicting_certificates_even_if_one_has_a_quorum() {
     let committee = committee(&[999, 1]);
     let quorum = certificate(statement(1000), &[0]);
     let nobody = Certificate::new(other_statement(1000), Vec::new()).unwrap();

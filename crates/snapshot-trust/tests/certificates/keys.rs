@@ -55,7 +55,7 @@ fn signature_verification_fails_with_the_wrong_message_or_public_key() {
 }
 
 #[test]
-fn keys_and_signatures_reject_point_at_infinity() {
+fn elliptic_curve_point_at_infinity_is_rejected_as_a_public_key_or_signature() {
     let nobody = PublicKey::new(infinity());
     assert_eq!(nobody.validate(), Err(SignatureError::PublicKey));
     let nothing = Signature::new(infinity());
@@ -122,7 +122,7 @@ fn secret_key_file_may_end_with_a_line_break() {
 }
 
 #[test]
-fn secret_key_file_errors_distinguish_wrong_algorithm_bad_format_and_out_of_range_key() {
+fn error_for_an_invalid_secret_key_file_names_the_defect() {
     let error = |contents: &[u8]| SecretKey::from_key_file(contents).unwrap_err();
     let with_scheme = |scheme| STANDARD.encode([[scheme].as_slice(), &[1; 32]].concat());
     for (scheme, name) in [(0, "Ed25519"), (1, "Secp256k1"), (2, "Secp256r1")] {

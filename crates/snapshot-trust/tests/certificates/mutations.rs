@@ -50,7 +50,7 @@ fn mutated_attestation_payload_is_rejected_or_round_trips() {
 }
 
 #[test]
-fn mutated_attestation_certificate_or_committee_json_is_rejected_or_round_trips() {
+fn mutated_json_of_certificates_and_committees_is_rejected_or_round_trips() {
     fn try_all<T: PartialEq + Debug>(
         name: &str,
         parse: impl Fn(&[u8]) -> Option<T>,

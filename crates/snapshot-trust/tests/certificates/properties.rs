@@ -106,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn certificate_committee_and_key_file_parsers_reject_random_bytes_without_panicking(
+    fn parsers_for_certificates_committees_and_secret_keys_reject_random_bytes(
         bytes in any::<Vec<u8>>(),
         text in any::<String>(),
     ) {

@@ -42,7 +42,7 @@ fn blob_id_is_derived_from_encoding_type_size_and_root_hash() {
 }
 
 #[test]
-fn network_parses_from_name_or_object_id() {
+fn walrus_network_can_be_specified_by_name_or_by_object_id() {
     let mainnet = "0x2134d52768ea07e8c43570ef975eb3e4c27a39fa6396bef985b5abc58d03ddd2";
     let testnet = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
     let other = format!("0x{}", "07".repeat(32));
@@ -84,7 +84,7 @@ fn comparing_two_attestation_payloads_names_each_differing_field() {
 }
 
 #[test]
-fn attestation_payload_tagged_as_a_storage_protocol_message_is_rejected() {
+fn attestation_parser_rejects_a_walrus_message_of_another_type() {
     // 3 is the application ID of the messages of the storage protocol.
     let mut bytes = statement(1000).to_bytes();
     bytes[2] = 3;

@@ -46,7 +46,7 @@ fn on_chain_object_with_a_wrong_id_or_inconsistent_shard_counts_is_rejected() {
 }
 
 #[test]
-fn on_chain_object_with_a_zero_padded_length_prefix_is_rejected() {
+fn on_chain_object_is_rejected_if_a_length_is_not_canonically_encoded() {
     let (&length, rest) = SYSTEM.split_last().expect("the recorded object");
     assert_eq!(length, 0);
     let error = System::decode(system().id, &[rest, &[0x80, 0]].concat()).expect_err("padded");
@@ -73,7 +73,7 @@ fn snapshot_state(id: ObjectId, epochs: [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn on_chain_snapshot_voting_state_decodes_only_without_missing_or_extra_bytes() {
+fn decoder_for_on_chain_snapshot_votes_rejects_missing_or_extra_bytes() {
     let id = ObjectId::new([3; 32]);
     let bytes = snapshot_state(id, [5, 7]);
     let state = SnapshotState::decode(id, &bytes).expect("a state");
@@ -101,7 +101,7 @@ fn on_chain_snapshot_voting_state_decodes_only_without_missing_or_extra_bytes() 
 
 /// The expected ID was computed by `derive_dynamic_child_id` of Mysten's `sui-sdk-types` 0.4.0.
 #[test]
-fn derived_object_id_of_the_on_chain_snapshot_voting_state_matches_the_sui_sdk() {
+fn id_of_the_on_chain_object_for_snapshot_votes_is_computed_as_in_the_sui_sdk() {
     let system = system();
     assert_eq!(
         system.snapshot_state_id(&system.package_id).to_string(),

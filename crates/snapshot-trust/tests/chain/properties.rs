@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
     #[test]
-    fn random_on_chain_snapshot_voting_state_round_trips_unless_it_is_truncated(
+    fn random_on_chain_snapshot_votes_round_trip_through_bytes(
         fields in fields(),
         cut: Index,
     ) {
@@ -157,7 +157,7 @@ proptest! {
     }
 
     #[test]
-    fn mutated_walrus_system_object_is_rejected_or_decodes_to_fields_matching_its_bytes(
+    fn mutated_on_chain_walrus_system_object_is_rejected_or_decoded_faithfully(
         change in changes(),
     ) {
         let bytes = changed(SYSTEM, change);

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn import_cycle_between_a_parent_module_and_its_child_is_detected() {
+    fn import_lint_detects_a_cycle_between_a_module_and_its_submodule() {
         for (a, b) in [
             ("use b::B;", "use super::A;"),
             ("fn f() { b::g() }", "use crate::{a::A as Other};"),
@@ -113,13 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn import_cycle_through_a_submodule_of_an_imported_module_is_detected() {
+    fn import_lint_detects_a_cycle_that_passes_through_a_submodule() {
         let found = files_on_cycle("", "", "use crate::c::C;", "use crate::a::A;");
         assert_eq!(found, ["a/b.rs", "c.rs"]);
     }
 
     #[test]
-    fn import_cycle_through_a_re_export_is_detected() {
+    fn import_lint_detects_a_cycle_that_passes_through_a_re_export() {
         let found = files_on_cycle(
             "pub use c::C as D;",
             "use crate::D;",

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn format_crate_lint_allows_imports_of_audited_code_and_doc_links_to_unaudited_code() {
+    fn format_crate_lint_allows_audited_modules_to_import_each_other() {
         let a = "/// [`crate::Text`]\nuse crate::B; use crate::b::B as C; use core::fmt;";
         assert_eq!(found(LIST, a, "use crate::a::A;", ""), [""; 0]);
     }

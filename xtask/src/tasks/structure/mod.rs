@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn source_lint_reports_violations_of_the_bans_on_unsafe_code_std_files_and_sockets() {
+    fn source_lint_reports_a_crate_that_uses_a_forbidden_api_or_allows_unsafe_code() {
         for (path, text) in [
             ("Cargo.toml", "unsafe_code = \"warn\""),
             ("crates/node-hook/Cargo.toml", "edition.workspace = true"),

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn import_lint_forbids_the_snapshot_writer_to_use_database_restore_or_check_code() {
+    fn import_lint_forbids_the_snapshot_writer_to_import_the_restore_and_check_modules() {
         for writer in [
             "use crate::restore::Plan;",
             "use crate::check;",
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn import_lint_forbids_the_hook_to_use_database_restore_or_check_code() {
+    fn import_lint_forbids_the_hook_to_import_the_restore_and_check_modules() {
         for hook in [
             "use snapshot_store::restore::Plan;",
             "use snapshot_store::check;",
@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn import_lint_allows_local_names_that_only_resemble_a_forbidden_module() {
+    fn import_lint_allows_a_function_or_variable_with_the_name_of_a_forbidden_module() {
         let hook = "use snapshot_store::writer::write; use crate::checkpoint; fn f() { check(); }";
         let writer = "/// [`crate::Report`]\npub fn write(check: bool) { drop(check); }";
         assert_eq!(found(hook, writer), [""; 0]);
     }
 
     #[test]
-    fn import_lint_rejects_a_glob_re_export_of_restore_code_in_the_hook_or_writer() {
+    fn import_lint_rejects_a_wildcard_re_export_of_a_forbidden_module() {
         assert_eq!(found("pub use snapshot_store::restore::*;", "").len(), 1);
         assert_eq!(found("", "pub use crate::restore::*;").len(), 1);
         assert_eq!(found("pub use snapshot_store::writer::*;", ""), [""; 0]);

@@ -43,7 +43,7 @@ fn create(db: &Path, args: &[&str]) -> (Vec<u8>, String) {
 }
 
 #[test]
-fn create_from_a_checkpoint_matches_the_nodes_snapshot() {
+fn create_command_reproduces_the_nodes_snapshot_from_a_checkpoint() {
     let (one, other) = (dir(), dir());
     let checkpoint = artifact(one.path(), "checkpoint");
     let own = fs::read(artifact(other.path(), "snapshot")).expect("the node's snapshot");

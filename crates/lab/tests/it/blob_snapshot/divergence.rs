@@ -78,7 +78,7 @@ fn only_cause(summary: &Value) -> &Value {
 }
 
 #[test]
-fn diff_and_compare_find_correct_nodes_equal() {
+fn diff_and_compare_report_no_difference_between_two_correct_nodes() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, _) = sound(one.path(), &events);
@@ -102,7 +102,7 @@ fn diff_diagnoses_a_skipped_garbage_collection() {
 }
 
 #[test]
-fn diff_names_the_cleanup_setting_if_a_node_never_collects_garbage() {
+fn diff_points_to_the_garbage_collection_setting_if_a_node_keeps_all_expired_rows() {
     let (one, other) = (dir(), dir());
     let (events, _) = stream();
     let (a, epoch) = sound(one.path(), &events);

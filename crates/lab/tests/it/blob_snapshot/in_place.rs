@@ -122,7 +122,7 @@ fn bench_command_prints_digests_that_show_which_of_three_running_nodes_lost_a_ro
 }
 
 #[test]
-fn commands_read_a_checkpoint_in_place_from_any_directory() {
+fn commands_read_a_checkpoint_by_a_relative_path_without_changing_any_file() {
     let dir = dir();
     let node = RunningNode::start(&dir.path().join("node"), &[]);
     let checkpoint = node.checkpoint();

@@ -175,7 +175,7 @@ fn publish_leaves_the_store_unchanged_after_a_database_loss() {
 }
 
 #[test]
-fn publish_unlists_the_epoch_that_a_repair_restored_once_the_repair_is_undone() {
+fn publish_removes_a_restored_epoch_from_the_catalog_after_the_repair_is_undone() {
     let nodes = Nodes::new();
     nodes.repair_to(7);
     nodes.go_back("a");
@@ -185,7 +185,7 @@ fn publish_unlists_the_epoch_that_a_repair_restored_once_the_repair_is_undone() 
 }
 
 #[test]
-fn publish_refuses_to_change_a_store_that_is_ahead_of_a_recreated_database() {
+fn publish_refuses_to_change_a_store_that_has_a_later_epoch_than_the_database() {
     let nodes = Nodes::new();
     nodes.repair_to(7);
     nodes.lose_database("a");
@@ -204,7 +204,7 @@ fn publish_refuses_to_change_a_store_that_is_ahead_of_a_recreated_database() {
 }
 
 #[test]
-fn publish_asks_to_delete_a_snapshot_left_by_an_undone_repair() {
+fn publish_asks_the_user_to_delete_a_stale_snapshot_after_a_repair_is_undone() {
     const FILE: &str = "a/blob_info_snapshots/snapshot_epoch_5.bin";
     let nodes = Nodes::new();
     nodes.repair_to(4);
@@ -279,7 +279,7 @@ fn status_does_not_pass_if_the_database_is_unreadable_or_missing() {
 }
 
 #[test]
-fn commands_warn_if_the_epoch_or_event_index_option_contradicts_the_database() {
+fn commands_warn_if_the_user_passes_the_wrong_epoch_or_event_index_for_a_database() {
     let nodes = Nodes::new();
     nodes.follow("a", "--mode=snapshot --epochs=3");
     nodes.follow("b", "--mode=snapshot --epochs=3");
@@ -458,7 +458,7 @@ fn create_command_rejects_a_checkpoint_overwritten_by_a_restore_of_an_earlier_ep
 }
 
 #[test]
-fn commands_reject_a_boundary_file_from_newer_software() {
+fn commands_reject_a_checkpoint_written_by_newer_software() {
     let nodes = Nodes::new();
     nodes.follow("a", "--epochs=3");
     let checkpoint = nodes.path("a/blob_info_snapshots/checkpoint_epoch_4");

@@ -479,7 +479,7 @@ mod tests {
 
     /// This is a unit test because a test of the binary would contact the public full node.
     #[test]
-    fn network_option_adds_the_public_sui_endpoint_unless_the_config_option_is_given() {
+    fn network_option_adds_the_public_sui_full_node_as_a_fallback_by_default() {
         let file = tempfile::NamedTempFile::new().expect("created");
         std::fs::write(&file, "sui:\n  rpc: http://127.0.0.1:1\n").expect("written");
         let config = NodeConfig::read(file.path()).expect("valid");

@@ -118,7 +118,7 @@ fn bootstrap_suggests_a_working_fix_if_the_node_was_started_on_an_unfinished_res
 }
 
 #[test]
-fn bootstrap_ignores_files_of_a_node_killed_before_it_had_a_database() {
+fn bootstrap_succeeds_if_the_node_was_killed_while_creating_its_database() {
     let dir = with_store();
     let db = dir.path().join("db");
     fs::create_dir(&db).expect("created");

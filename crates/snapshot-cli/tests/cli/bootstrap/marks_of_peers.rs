@@ -172,7 +172,7 @@ fn repair_suggested_by_status_adds_a_missing_invalid_blob_mark_without_removing_
 }
 
 #[test]
-fn status_suggests_adding_missing_marks_even_if_peers_are_tied_on_the_snapshot() {
+fn status_suggests_adding_missing_marks_even_if_the_peers_have_different_snapshots() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -220,7 +220,7 @@ fn status_advises_waiting_if_the_snapshot_is_too_old_for_a_repair() {
 }
 
 #[test]
-fn status_suggests_no_repair_of_marks_if_the_snapshots_majority_needs_a_cached_vote() {
+fn status_does_not_suggest_a_repair_that_depends_on_the_vote_of_an_unreachable_peer() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -277,7 +277,7 @@ fn status_warns_if_the_database_was_restored_without_a_list_of_invalid_blobs() {
 }
 
 #[test]
-fn status_says_so_if_installing_the_list_of_invalid_blobs_takes_a_second_command() {
+fn status_warns_if_the_command_that_it_suggests_is_only_the_first_step_of_a_repair() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer_without_list("c", "6.bin");
@@ -310,7 +310,7 @@ fn status_suggests_no_repair_if_the_peers_lists_of_invalid_blobs_conflict() {
 }
 
 #[test]
-fn following_status_advice_installs_a_peers_marks_even_if_a_local_mark_conflicts() {
+fn repair_suggested_by_status_replaces_a_local_mark_that_conflicts_with_a_peers_mark() {
     let fleet = Fleet::new();
     let mut own = fleet.marks[0];
     fleet.peer("b", &[0, 1]);
@@ -399,7 +399,7 @@ fn publish_updates_the_invalid_blob_list_of_a_certified_snapshot_after_a_repair(
 }
 
 #[test]
-fn status_reports_a_node_as_recoverable_exactly_if_bootstrap_would_restore_its_marks() {
+fn status_correctly_predicts_whether_bootstrap_could_fully_recover_the_node() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     for peer in ["b", "c", "lost"] {
@@ -447,7 +447,7 @@ fn status_reports_a_node_as_recoverable_exactly_if_bootstrap_would_restore_its_m
 }
 
 #[test]
-fn status_reports_unchecked_if_the_verdict_depends_on_an_unreadable_invalid_blob_list() {
+fn status_reports_unchecked_if_it_cannot_read_a_list_of_invalid_blobs_that_it_needs() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer("b", &[0, 1]);
@@ -463,7 +463,7 @@ fn status_reports_unchecked_if_the_verdict_depends_on_an_unreadable_invalid_blob
 }
 
 #[test]
-fn command_suggested_for_repairing_marks_uses_the_blob_id_of_the_nodes_own_snapshot() {
+fn status_suggests_a_repair_from_the_nodes_own_snapshot_if_only_marks_are_missing() {
     let fleet = Fleet::new();
     fleet.node(&[1]);
     fleet.peer_without_list(
@@ -523,7 +523,7 @@ fn bootstrap_json_lists_every_invalid_blob_on_which_the_peers_disagree() {
 }
 
 #[test]
-fn bootstrapped_node_publishes_correct_marks_despite_a_lying_and_an_unreachable_peer() {
+fn node_publishes_correct_marks_after_bootstrap_even_if_one_peer_lied() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer("liar", &[0, 1, 2]);
@@ -542,7 +542,7 @@ fn bootstrapped_node_publishes_correct_marks_despite_a_lying_and_an_unreachable_
 }
 
 #[test]
-fn bootstrap_explains_how_to_add_a_mark_whose_vote_is_tied_while_a_peer_is_down() {
+fn bootstrap_explains_how_to_add_a_mark_on_which_the_reachable_peers_disagree() {
     let fleet = Fleet::new();
     fleet.peer("b", &[0, 1]);
     fleet.peer("late", &[1]);
@@ -563,7 +563,7 @@ fn bootstrap_explains_how_to_add_a_mark_whose_vote_is_tied_while_a_peer_is_down(
 }
 
 #[test]
-fn replace_marks_option_removes_a_mark_only_if_a_complete_list_or_most_nodes_lack_it() {
+fn repair_removes_a_mark_on_request_only_with_evidence_that_the_mark_is_wrong() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1, 2]);
     fleet.peer("b", &[0, 1]);
@@ -621,7 +621,7 @@ fn replace_marks_option_removes_a_mark_only_if_a_complete_list_or_most_nodes_lac
 
 /// A blob can be declared invalid twice, and nodes that joined late saw only the second event.
 #[test]
-fn status_suggests_changing_the_event_id_in_a_mark_only_if_the_node_is_outvoted() {
+fn status_suggests_replacing_a_mark_only_if_most_nodes_have_a_different_one() {
     let mut fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("early", &[0, 1]);
@@ -643,7 +643,7 @@ fn status_suggests_changing_the_event_id_in_a_mark_only_if_the_node_is_outvoted(
 }
 
 #[test]
-fn bootstrap_recommends_no_invalid_blob_list_if_peers_disagree_on_an_event_id_in_it() {
+fn bootstrap_does_not_suggest_trusting_either_of_two_peers_whose_marks_conflict() {
     let mut fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -688,7 +688,7 @@ fn bootstrap_warns_if_the_peers_lists_of_invalid_blobs_are_incomplete_and_disagr
 }
 
 #[test]
-fn status_reports_a_node_as_recoverable_only_if_a_peer_delivers_the_snapshot() {
+fn status_reports_that_recovery_is_impossible_if_no_peer_serves_the_snapshot_file() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
@@ -709,7 +709,7 @@ fn status_reports_a_node_as_recoverable_only_if_a_peer_delivers_the_snapshot() {
 }
 
 #[test]
-fn status_reports_a_local_mark_as_disputed_only_if_a_peer_is_known_to_lack_it() {
+fn status_does_not_report_a_mark_as_disputed_just_because_a_peers_list_is_unreadable() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1, 2]);

@@ -147,7 +147,7 @@ pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
 }
 
 #[test]
-fn bootstrap_without_a_majority_advises_waiting_only_if_some_peers_have_not_voted() {
+fn bootstrap_advises_trying_again_later_if_too_few_peers_have_voted() {
     let dir = &stores();
     bootstrap(dir.path(), "ahead b", " --min-epoch 7")
         .refused(1, &["not published yet by b", "two hours"]);
@@ -180,7 +180,7 @@ fn bootstrap_without_a_majority_advises_waiting_only_if_some_peers_have_not_vote
 }
 
 #[test]
-fn peer_urls_get_one_vote_if_one_redirects_to_the_other() {
+fn bootstrap_counts_two_peer_urls_as_one_node_if_one_redirects_to_the_other() {
     let dir = &stores();
     let store = dir.path().join("liar");
     let new = Scripted::start(move |request| file(request, &store.join(&request.path)));
@@ -233,7 +233,7 @@ fn bootstrap_succeeds_even_if_one_peer_hangs_and_another_sends_corrupt_files() {
 }
 
 #[test]
-fn bootstrap_trusts_peers_only_for_invalid_blobs_if_the_chain_certifies_the_snapshot() {
+fn bootstrap_prefers_the_snapshot_certified_on_chain_to_the_one_that_most_peers_have() {
     let dir = &stores();
     let path = dir.path();
     let blob_id =
@@ -387,7 +387,7 @@ fn bootstrap_names_the_lagging_peers_if_the_newest_epoch_has_no_majority() {
 }
 
 #[test]
-fn bootstrap_suggests_trusting_two_agreeing_peers_rather_than_one_that_is_ahead() {
+fn bootstrap_suggests_trusting_two_agreeing_peers_over_one_with_a_newer_snapshot() {
     let dir = &stores();
     command(dir.path(), "publish later.bin --n-shards 10 --to liar").exits(0);
     let outcome = bootstrap(dir.path(), "liar b c gone gone-2 gone-3", "")
@@ -435,7 +435,7 @@ fn bootstrap_fails_if_the_event_cursor_given_by_the_user_is_too_old_to_replay_fr
 }
 
 #[test]
-fn fetch_takes_a_file_from_the_nodes_own_store_only_if_it_can_verify_it_independently() {
+fn fetch_requires_independent_proof_for_files_from_the_nodes_own_store() {
     let host = Host::new(1);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);

@@ -14,7 +14,7 @@ fn as_remote(url: &str) -> String {
 }
 
 #[test]
-fn verify_does_not_fall_back_from_a_lagging_sui_full_node_to_a_remote_one_without_tls() {
+fn verify_never_falls_back_to_a_remote_sui_full_node_without_tls() {
     if fast_clock::ran_in_child() {
         return;
     }

@@ -84,7 +84,7 @@ fn fetch_explains_each_error_response_recorded_from_a_real_aggregator() {
 }
 
 #[test]
-fn publish_to_walrus_says_why_it_fails_on_a_server_error_or_an_aggregator_url() {
+fn publish_explains_why_an_upload_to_walrus_failed() {
     let network = Network::new();
     let publisher = format!("walrus+{}", failing_with("INTERNAL_ERROR").url());
     for (target, words) in [

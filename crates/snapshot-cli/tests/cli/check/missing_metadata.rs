@@ -58,7 +58,7 @@ fn repaired_node() -> Host {
 }
 
 #[test]
-fn missing_metadata_check_lists_the_blobs_for_which_a_real_node_answered_404() {
+fn check_command_lists_exactly_the_blobs_whose_metadata_a_real_node_has_lost() {
     let host = repaired_node();
     let before = contents(&host.path("db"));
     let outcome = host.run(LIST).exits(1);
@@ -146,7 +146,7 @@ fn missing_metadata_check_warns_of_false_positives_on_a_standby_or_recovering_no
 }
 
 #[test]
-fn missing_metadata_check_omits_only_blobs_expired_at_the_last_garbage_collection() {
+fn check_command_omits_expired_blobs_when_it_lists_missing_metadata() {
     let host = repaired_node();
     let list_in = |epoch: u32| {
         host.put(

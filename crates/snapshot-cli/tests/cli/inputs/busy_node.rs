@@ -213,7 +213,7 @@ fn invalid_blobs_are_listed_correctly_while_the_node_writes_at_full_rate() {
 }
 
 #[test]
-fn invalid_blobs_and_publish_commands_read_the_wal_of_a_running_node_only_once() {
+fn commands_read_the_wal_of_a_running_node_only_once_to_list_invalid_blobs() {
     let dir = temp_dir();
     let dir = dir.path();
     let _node = Node::with_wal(dir, 23);
@@ -234,7 +234,7 @@ fn invalid_blobs_and_publish_commands_read_the_wal_of_a_running_node_only_once()
 }
 
 #[test]
-fn invalid_blobs_are_listed_correctly_if_wal_is_compressed_or_tracked_in_manifest() {
+fn invalid_blobs_are_listed_correctly_if_the_node_uses_non_default_wal_options() {
     for option in [
         "wal_compression=kZSTD",
         "track_and_verify_wals_in_manifest=true",
@@ -293,7 +293,7 @@ fn invalid_blobs_are_listed_even_if_wal_files_exceed_the_soft_open_file_limit() 
 }
 
 #[test]
-fn listing_invalid_blobs_fails_if_a_running_node_has_a_corrupt_or_missing_wal() {
+fn invalid_blobs_command_fails_if_a_running_node_has_a_corrupt_or_missing_wal() {
     let dir = temp_dir();
     let dir = dir.path();
     let _node = Node::with_wal(dir, 12);
@@ -356,7 +356,7 @@ fn repair_reads_a_truncated_wal_at_most_twice() {
 }
 
 #[test]
-fn digest_reads_a_wal_with_zeroes_after_a_truncated_record_at_most_twice() {
+fn digest_reads_a_wal_at_most_twice_even_if_the_wal_ends_in_zeroes() {
     let dir = stopped_node();
     let dir = dir.path();
     let last = logs(dir).pop().expect("a log");
@@ -372,7 +372,7 @@ fn digest_reads_a_wal_with_zeroes_after_a_truncated_record_at_most_twice() {
 }
 
 #[test]
-fn repair_fails_without_changing_a_truncated_wal_that_grows_during_the_repair() {
+fn repair_fails_if_the_wal_grows_during_the_repair() {
     let dir = stopped_node();
     let last = logs(dir.path()).pop().expect("a log");
     let complete = fs::read(&last).expect("read");

@@ -137,7 +137,7 @@ fn zstd_input_is_rejected_if_truncated_or_corrupt() {
 }
 
 #[test]
-fn zstd_input_with_a_large_window_is_rejected_with_a_workaround() {
+fn verify_suggests_decompressing_a_zstd_file_by_hand_if_it_needs_too_much_memory() {
     let dir = temp_dir();
     let path = dir.path().join("long.bin.zst");
     let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 3).expect("an encoder");

@@ -112,7 +112,7 @@ fn create_rejects_wal_with_flipped_bit() {
 }
 
 #[test]
-fn create_rejects_torn_wal() {
+fn create_rejects_a_wal_that_ends_in_the_middle_of_a_record() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let whole = fs::read(db.join("000022.log")).expect("read");
@@ -143,7 +143,7 @@ fn create_rejects_torn_wal() {
 }
 
 #[test]
-fn create_fails_or_writes_correct_snapshot_if_any_file_is_corrupt() {
+fn create_never_writes_a_wrong_snapshot_if_a_database_file_is_corrupt() {
     let dir = temp_dir();
     let mut numbers = Numbers(4);
     let (mut tried, mut refused) = (0, 0);
@@ -174,7 +174,7 @@ fn create_fails_or_writes_correct_snapshot_if_any_file_is_corrupt() {
 }
 
 #[test]
-fn create_fails_or_writes_correct_snapshot_after_sst_bit_flip() {
+fn create_never_writes_a_wrong_snapshot_if_an_sst_file_has_a_flipped_bit() {
     // One level only, one file for each table that holds nothing else: the data is all of it.
     let dir = temp_dir();
     let db = dir.path().join("db");

@@ -68,7 +68,7 @@ fn corrupt_snapshot_error_names_section_and_offset() {
 }
 
 #[test]
-fn huge_length_field_is_rejected_without_allocating_it() {
+fn verify_rejects_a_huge_length_field_in_a_snapshot_without_running_out_of_memory() {
     let dir = temp_dir();
     let path = dir.path().join("x.bin");
     let begin = b"\xb1\x0b\x1f\x05\0\0\0\x01";

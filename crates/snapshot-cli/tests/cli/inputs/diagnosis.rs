@@ -284,7 +284,7 @@ fn status_succeeds_with_a_warning_if_a_rocksdb_blob_file_is_missing() {
 }
 
 #[test]
-fn status_reports_a_missing_sst_file_of_slivers_only_after_the_node_stops() {
+fn status_reports_a_missing_sst_file_of_the_sliver_table_only_on_a_stopped_node() {
     let host = stopped_node();
     let node = host.open("db");
     damage(&host, File::KeptTable(SLIVERS), Damage::Missing);
@@ -305,7 +305,7 @@ fn status_reports_a_missing_sst_file_of_slivers_only_after_the_node_stops() {
 }
 
 #[test]
-fn missing_sst_file_error_suggests_a_bootstrap_dry_run_that_works_as_printed() {
+fn commands_suggest_a_working_bootstrap_command_if_an_sst_file_is_missing() {
     let host = stopped_node();
     fs::write(host.path("blob-snapshot-peers"), host.prefix() + "peer\n").expect("written");
     let table = File::ReplacedTable(ColumnFamily::AggregateBlobInfo.name());
@@ -332,7 +332,7 @@ fn missing_sst_file_error_suggests_a_bootstrap_dry_run_that_works_as_printed() {
 }
 
 #[test]
-fn rocksdb_current_file_is_reported_as_lost_only_if_it_is_absent_from_the_disk() {
+fn database_diagnosis_does_not_report_an_existing_file_as_lost() {
     let host = Host::without_peer(2);
     let path = host.path("CURRENT");
     let error = OpenError::Unreadable {
@@ -370,7 +370,7 @@ fn repair_dry_run_advises_starting_the_node_if_only_wal_padding_is_corrupt() {
 }
 
 #[test]
-fn repair_warns_of_lost_blob_metadata_if_a_wal_file_before_the_newest_is_damaged() {
+fn repair_warns_of_lost_blob_metadata_if_an_older_wal_file_is_damaged() {
     for kind in [Damage::FlippedEnd, Damage::Missing, Damage::Empty] {
         let host = stopped_node();
         damage(&host, File::OlderLog, kind);
@@ -389,7 +389,7 @@ fn repair_warns_of_lost_blob_metadata_if_a_wal_file_before_the_newest_is_damaged
 }
 
 #[test]
-fn status_fails_on_every_run_after_sst_checksum_mismatch() {
+fn status_fails_on_every_run_while_an_sst_file_has_a_wrong_checksum() {
     for family in [
         ColumnFamily::AggregateBlobInfo,
         ColumnFamily::StoragePoolInfo,

@@ -52,7 +52,7 @@ fn commands_report_that_a_node_missed_old_events_until_bootstrap_repairs_it() {
 }
 
 #[test]
-fn bootstrap_if_absent_option_only_warns_of_missed_events_if_no_pool_is_missing() {
+fn bootstrap_warns_if_an_existing_database_missed_old_events_but_has_all_its_pools() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.put(
@@ -87,7 +87,7 @@ fn bootstrap_if_absent_option_only_warns_of_missed_events_if_no_pool_is_missing(
 }
 
 #[test]
-fn commands_detect_missed_events_from_a_missing_pool_even_after_the_node_caught_up() {
+fn commands_suggest_a_repair_if_a_node_caught_up_but_lacks_a_storage_pool() {
     let host = Host::new(2);
     host.unpack("incomplete-history-restarted", "db");
     host.put(
@@ -112,7 +112,7 @@ fn commands_detect_missed_events_from_a_missing_pool_even_after_the_node_caught_
 }
 
 #[test]
-fn bootstrap_if_absent_option_reports_missed_old_events_even_while_the_node_runs() {
+fn bootstrap_reports_that_a_running_node_missed_old_events() {
     let host = Host::without_peer(2);
     let if_absent = |db| host.run(&format!("bootstrap --db {db} --peer store --if-absent"));
 
@@ -132,7 +132,7 @@ fn bootstrap_if_absent_option_reports_missed_old_events_even_while_the_node_runs
 }
 
 #[test]
-fn status_does_not_report_missed_events_if_the_database_has_no_storage_pool_table() {
+fn status_accepts_a_database_without_a_storage_pool_table() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);

@@ -10,7 +10,7 @@ use snapshot_format::{Epoch, FormatVersion};
 use crate::support::{command, content_digest, fixture, fixture_bytes, temp_dir};
 
 #[test]
-fn zstd_window_is_limited_to_8_mib() {
+fn verify_rejects_a_zstd_file_whose_compression_window_exceeds_8_mib() {
     let dir = temp_dir();
     for (window, code) in [(8_u32 << 20, 0), (16 << 20, 3)] {
         let mut encoder = zstd::Encoder::new(Vec::new(), 1).expect("an encoder");
@@ -25,7 +25,7 @@ fn zstd_window_is_limited_to_8_mib() {
 }
 
 #[test]
-fn epoch_boundary_file_of_a_checkpoint_is_rejected_above_4_kib() {
+fn checkpoint_metadata_file_is_rejected_if_it_is_larger_than_4_kib() {
     let dir = temp_dir();
     let record = BoundaryRecord {
         epoch: Epoch(11),

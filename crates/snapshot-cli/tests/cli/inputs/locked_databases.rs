@@ -50,7 +50,7 @@ fn database_locked_by_a_running_process_is_rejected_without_the_allow_live_optio
 }
 
 #[test]
-fn wal_recovery_option_is_suggested_only_where_it_has_an_effect() {
+fn error_for_a_corrupt_wal_suggests_the_wal_recovery_option_only_if_it_can_help() {
     let dir = temp_dir();
     let db = database_with_wal(dir.path());
     let log = db.join("000022.log");

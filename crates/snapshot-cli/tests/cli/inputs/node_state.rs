@@ -41,7 +41,7 @@ fn corrupt_first_blocks(host: &Host, family: &str) {
 }
 
 #[test]
-fn sst_checksum_mismatch_fails_status_and_bootstrap_with_if_absent_option() {
+fn status_and_bootstrap_suggest_a_repair_if_an_sst_file_has_a_wrong_checksum() {
     for family in [
         NODE_STATUS_FAMILY,
         "event_cursor",
@@ -64,7 +64,7 @@ fn sst_checksum_mismatch_fails_status_and_bootstrap_with_if_absent_option() {
 }
 
 #[test]
-fn unknown_node_state_value_does_not_fail_status_or_bootstrap_with_if_absent_option() {
+fn status_and_bootstrap_accept_a_database_that_records_an_unknown_node_state() {
     let host = healthy_node(2);
     host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &[99]);
     host.run(STATUS).exits(0);
@@ -72,7 +72,7 @@ fn unknown_node_state_value_does_not_fail_status_or_bootstrap_with_if_absent_opt
 }
 
 #[test]
-fn bootstrap_with_if_absent_option_fails_if_the_stored_event_index_is_corrupt() {
+fn bootstrap_suggests_a_repair_if_the_index_of_the_last_handled_event_is_corrupt() {
     let host = healthy_node(2);
     let family = "latest_handled_event_index";
     host.put("db", family, LATEST_HANDLED_EVENT_INDEX_KEY, &[1, 2, 3]);

@@ -71,7 +71,7 @@ fn error_for_a_tar_or_zip_input_suggests_a_command_that_unpacks_it() {
 }
 
 #[test]
-fn url_or_store_given_as_file_is_rejected_with_working_hint() {
+fn commands_suggest_a_download_if_given_a_url_or_a_store_instead_of_a_file() {
     let dir = with_snapshot();
     fs::create_dir(dir.path().join("store")).expect("created");
     command(dir.path(), "publish s.bin --to store").exits(0);
@@ -184,7 +184,7 @@ fn digest_mismatch_error_says_when_the_user_passed_the_sha256_of_the_file() {
 }
 
 #[test]
-fn blob_id_options_all_accept_the_same_forms() {
+fn commands_accept_a_blob_id_in_base64_or_in_decimal() {
     let dir = with_snapshot();
     fs::write(dir.path().join("v2.bin"), fixture_bytes("counted-v2.bin")).expect("written");
     let report = command(dir.path(), "blob-id s.bin --json").json();

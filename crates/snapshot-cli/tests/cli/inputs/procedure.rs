@@ -95,7 +95,7 @@ fn commands_suggest_rewriting_a_missing_or_invalid_rocksdb_current_file() {
 }
 
 #[test]
-fn recovery_advice_for_unusable_manifest_is_new_database() {
+fn commands_suggest_rebuilding_the_database_if_its_manifest_is_corrupt_or_missing() {
     let host = Host::new(2);
     reset_node(&host);
     let manifest = host.path("db").join(manifest_of(&host));
@@ -167,7 +167,7 @@ fn status_suggests_a_repair_dry_run_if_rocksdb_rejects_the_wal() {
 }
 
 #[test]
-fn check_with_files_option_fails_on_a_truncated_wal_only_if_rocksdb_rejects_it() {
+fn check_command_rejects_a_truncated_wal_only_if_rocksdb_rejects_it_too() {
     let host = Host::without_peer(2);
     reset_node(&host);
     let older = host.path("db").join(flush_one_family(&host, "metadata"));

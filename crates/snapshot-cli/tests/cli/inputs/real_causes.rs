@@ -26,7 +26,7 @@ fn node_at(path: &str) -> TempDir {
 }
 
 #[test]
-fn corrupt_table_error_suggests_repair_that_keeps_slivers() {
+fn commands_suggest_a_repair_if_an_sst_file_is_corrupt_or_missing() {
     let overwrite = |path: &Path| {
         let mut bytes = fs::read(path).expect("read");
         bytes[100..104].fill(b'X');
@@ -110,7 +110,7 @@ fn digest_suggests_repair_for_a_corrupt_row_but_not_for_a_row_of_unknown_version
 }
 
 #[test]
-fn error_for_mixed_files_of_two_databases_suggests_copying_to_an_empty_directory() {
+fn commands_suggest_a_fresh_copy_if_a_directory_mixes_the_files_of_two_databases() {
     let databases = [
         ("", "db_boundary_unflushed"),
         ("", "checkpoint_epoch_11"),
@@ -148,7 +148,7 @@ fn error_for_mixed_files_of_two_databases_suggests_copying_to_an_empty_directory
 }
 
 #[test]
-fn check_of_a_parent_directory_suggests_the_database_in_it_and_not_backup_copies() {
+fn check_command_suggests_the_database_path_if_given_the_parent_directory() {
     let dir = node_at("walrus/db");
     for copy in ["db.old", "db-backup", "wiped-1"] {
         let copy = dir.path().join("walrus").join(copy);
@@ -159,7 +159,7 @@ fn check_of_a_parent_directory_suggests_the_database_in_it_and_not_backup_copies
 }
 
 #[test]
-fn create_fails_if_the_epoch_boundary_file_of_the_checkpoint_is_unreadable() {
+fn create_fails_if_the_metadata_file_of_the_checkpoint_is_unreadable() {
     let dir = node_at("checkpoint_epoch_6");
     // Unlike a missing permission, a symlink loop also stops root.
     let boundary = dir.path().join("checkpoint_epoch_6/BOUNDARY");
@@ -168,7 +168,7 @@ fn create_fails_if_the_epoch_boundary_file_of_the_checkpoint_is_unreadable() {
 }
 
 #[test]
-fn check_and_restore_suggest_database_in_subdirectory() {
+fn check_and_restore_suggest_the_right_path_if_the_database_is_in_a_subdirectory() {
     let dir = node_at("db/data");
     for (line, code) in [
         ("check db", 3),
@@ -184,7 +184,7 @@ fn check_and_restore_suggest_database_in_subdirectory() {
 }
 
 #[test]
-fn restore_does_not_warn_of_a_broken_database_moved_aside_as_the_manual_advises() {
+fn restore_does_not_warn_about_a_broken_database_that_the_operator_moved_aside() {
     let dir = node_at("db/broken-1700000000");
     let outcome = command(dir.path(), "restore s.bin --db db").exits(0);
     assert!(!outcome.stderr.contains("broken-"), "{outcome:?}");
@@ -258,14 +258,14 @@ fn publish_and_status_reject_a_rocksdb_backup_repository_as_the_node_database() 
 }
 
 #[test]
-fn check_does_not_mistake_a_database_named_shared_for_part_of_a_rocksdb_backup() {
+fn check_command_does_not_mistake_a_database_for_a_backup_because_of_its_name() {
     let dir = node_at("shared");
     fs::create_dir(dir.path().join("meta")).expect("created");
     command(dir.path(), "check shared").exits(0);
 }
 
 #[test]
-fn check_with_files_option_fails_after_an_unfinished_repair_by_rocksdb() {
+fn check_command_fails_if_the_repair_tool_of_rocksdb_was_interrupted() {
     let dir = node_at("db");
     let db = dir.path().join("db");
     fs::create_dir(db.join("lost")).expect("created");
@@ -318,7 +318,7 @@ fn create_suggests_unzip_for_zip_file() {
 }
 
 #[test]
-fn error_for_an_unknown_row_or_format_version_says_the_snapshot_may_be_corrupt() {
+fn commands_say_that_a_snapshot_with_an_unknown_version_may_be_newer_or_corrupt() {
     let dir = temp_dir();
     let original = fixture_bytes("counted.bin");
     let mut in_text_mode = Vec::new();
@@ -349,7 +349,7 @@ fn error_for_an_unknown_row_or_format_version_says_the_snapshot_may_be_corrupt()
 }
 
 #[test]
-fn restore_reports_old_database_kept_by_earlier_repair() {
+fn restore_reminds_the_user_that_an_earlier_repair_kept_the_old_database() {
     let dir = node_at("db");
     let repair = "restore s.bin --db db --replace-tables";
     command(dir.path(), &format!("{repair} --keep-old")).exits(0);

@@ -39,7 +39,7 @@ fn set_collected_epoch(host: &Host, db: &str, epoch: u32) {
 }
 
 #[test]
-fn comparison_commands_read_a_checkpoint_in_the_format_version_that_it_records() {
+fn comparison_commands_use_the_format_version_recorded_in_a_checkpoint() {
     let host = with_checkpoints();
     fs::copy(real_fixture("counted-v2.bin"), host.path("v2.bin")).expect("copied");
 
@@ -68,7 +68,7 @@ fn comparison_commands_read_a_checkpoint_in_the_format_version_that_it_records()
 }
 
 #[test]
-fn epoch_boundary_file_of_a_checkpoint_is_opened_once_per_command() {
+fn commands_open_the_metadata_file_of_a_checkpoint_only_once() {
     if !can_trace_or_skip() {
         return;
     }
@@ -96,7 +96,7 @@ fn epoch_boundary_file_of_a_checkpoint_is_opened_once_per_command() {
 }
 
 #[test]
-fn commands_warn_or_fail_if_the_requested_epoch_is_one_ahead_of_the_database() {
+fn commands_report_that_the_database_has_not_reached_the_requested_epoch() {
     let host = with_checkpoints();
     let stderr = host.run("create db --epoch 7").exits(0).stderr;
     assert!(
@@ -146,7 +146,7 @@ fn get_prints_invalid_blob_mark_from_database_or_checkpoint() {
 }
 
 #[test]
-fn checkpoint_reproduces_the_node_snapshot_unless_a_node_has_run_on_the_checkpoint() {
+fn snapshot_from_an_unmodified_checkpoint_equals_the_snapshot_that_the_node_wrote() {
     let host = with_checkpoints();
     for (name, expected) in [("v1", "snapshot.bin"), ("v2", "counted-v2.bin")] {
         let checkpoint = Checkpoint::open(host.path(name)).expect("untouched");
@@ -176,7 +176,7 @@ fn checkpoint_reproduces_the_node_snapshot_unless_a_node_has_run_on_the_checkpoi
 }
 
 #[test]
-fn status_detects_a_lagging_node_by_its_event_index_if_its_database_has_no_epoch() {
+fn status_reports_that_a_node_is_behind_even_if_its_database_records_no_epoch() {
     let host = Host::new(1);
     host.unpack("healthy", CHECKPOINT);
     host.unpack("behind", "db");
@@ -189,7 +189,7 @@ fn status_detects_a_lagging_node_by_its_event_index_if_its_database_has_no_epoch
 }
 
 #[test]
-fn status_reports_a_node_that_lost_its_database_as_behind_even_if_snapshots_remain() {
+fn status_reports_that_a_node_is_behind_if_it_has_lost_its_database() {
     let host = with_node();
     host.run(STATUS).exits(0);
     for (name, _) in contents(&host.path("db")) {

@@ -122,7 +122,7 @@ fn expected_answer(node: &str, column: usize, line: &str) -> (i32, &'static str)
 }
 
 #[test]
-fn comparison_commands_give_same_answer_for_every_input_form() {
+fn comparison_commands_give_the_same_answer_for_a_checkpoint_and_for_its_snapshots() {
     let dir = temp_dir();
     let dir = dir.path();
     create_node(dir, "base");
@@ -175,7 +175,7 @@ fn digest_uses_sealed_framing_for_a_checkpoint_by_default_or_when_asked_to() {
 }
 
 #[test]
-fn digest_files_option_compares_a_checkpoint_with_snapshots_of_both_framings() {
+fn digest_detects_a_differing_file_even_if_the_inputs_have_mixed_framings() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     create_node(dir.path(), "row");
@@ -194,7 +194,7 @@ fn digest_files_option_compares_a_checkpoint_with_snapshots_of_both_framings() {
 }
 
 #[test]
-fn digest_files_option_compares_by_rows_if_a_database_has_no_epoch_in_its_name() {
+fn digest_compares_rows_instead_of_file_digests_if_a_database_is_not_a_checkpoint() {
     let host = Host::without_peer(1);
     host.copy_snapshot_to("node.bin");
     host.unpack("healthy", "copy");
@@ -217,7 +217,7 @@ fn digest_files_option_compares_by_rows_if_a_database_has_no_epoch_in_its_name()
 }
 
 #[test]
-fn digest_warns_that_event_cursors_of_inputs_differ_only_if_the_cursors_are_known() {
+fn digest_warns_if_its_inputs_have_different_event_cursors() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     let dir = &dir.path().join("base");
@@ -272,7 +272,7 @@ fn real_boundary() -> TempDir {
 }
 
 #[test]
-fn checkpoint_gives_blob_id_digest_and_size_that_real_node_logged() {
+fn hashes_computed_from_a_checkpoint_match_the_hashes_that_a_real_node_logged() {
     let dir = real_boundary();
     let dir = dir.path();
     let files = || (names(dir), contents(&dir.join("checkpoint_epoch_7")));
@@ -304,7 +304,7 @@ fn checkpoint_gives_blob_id_digest_and_size_that_real_node_logged() {
 }
 
 #[test]
-fn expect_digest_option_accepts_the_file_digest_of_either_framing_for_a_checkpoint() {
+fn commands_verify_a_checkpoint_against_the_file_digest_of_either_framing() {
     let dir = real_boundary();
     let dir = dir.path();
     let printed = command(dir, "digest --files checkpoint_epoch_7")
@@ -353,7 +353,7 @@ fn error_for_a_checkpoint_without_an_event_cursor_suggests_the_compare_command()
 }
 
 #[test]
-fn errors_for_a_checkpoint_input_suggest_commands_that_compute_its_snapshot_blob_id() {
+fn error_messages_explain_how_to_compute_a_blob_id_from_a_checkpoint() {
     let dir = real_boundary();
     let dir = dir.path();
     command(dir, "verify checkpoint_epoch_7").refused(

@@ -132,7 +132,7 @@ fn fingerprint_at_common_path(dir: &Path, file: &str) -> Vec<u8> {
 }
 
 #[test]
-fn compare_finds_no_false_majority_even_if_all_fingerprints_name_one_snapshot_path() {
+fn compare_finds_no_false_majority_if_all_nodes_use_the_same_snapshot_path() {
     let dir = nodes();
     let dir = dir.path();
     let other = fingerprint_at_common_path(dir, "bad.bin");
@@ -166,7 +166,7 @@ fn compare_finds_no_false_majority_even_if_all_fingerprints_name_one_snapshot_pa
 }
 
 #[test]
-fn compare_counts_a_snapshot_and_a_fingerprint_as_two_nodes_if_their_cursors_differ() {
+fn compare_tells_apart_inputs_from_different_nodes_that_use_the_same_path() {
     let dir = nodes();
     let dir = dir.path();
     for index in [5, 6] {

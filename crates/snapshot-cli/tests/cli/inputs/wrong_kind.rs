@@ -131,7 +131,7 @@ fn error_names_the_actual_file_type_if_an_input_is_not_a_database() {
 }
 
 #[test]
-fn error_names_the_actual_type_of_a_wrong_key_certificate_or_invalid_blob_list_file() {
+fn error_names_the_actual_file_type_if_an_option_is_given_the_wrong_kind_of_file() {
     assert_named(LIST, &[], &["restore s.bin --db new --invalid-blobs X"]);
     assert_named(
         "a committee",
@@ -154,7 +154,7 @@ fn error_names_the_actual_type_of_a_wrong_key_certificate_or_invalid_blob_list_f
 }
 
 #[test]
-fn status_and_publish_name_type_of_wrong_input_file() {
+fn status_and_publish_name_the_actual_file_type_if_given_the_wrong_kind_of_file() {
     assert_named(SNAPSHOT, &[], &["publish X --to store"]);
     assert_named(
         "a node's configuration",
@@ -180,7 +180,7 @@ fn status_and_publish_name_type_of_wrong_input_file() {
 }
 
 #[test]
-fn status_accepts_or_explains_unusual_text_encodings_in_config_and_reference_files() {
+fn status_reads_config_and_reference_files_that_start_with_a_byte_order_mark() {
     let dir = temp_dir();
     let write =
         |name: &str, bytes: &[u8]| fs::write(dir.path().join(name), bytes).expect("written");
@@ -281,7 +281,7 @@ fn verify_and_restore_report_that_stdin_is_empty_or_a_web_page_and_not_a_snapsho
 }
 
 #[test]
-fn verify_hints_for_wrong_file_type_work_as_printed() {
+fn verify_suggests_working_commands_if_given_an_archive_or_a_database() {
     let dir = files();
     fs::rename(dir.path().join("db"), dir.path().join("my db")).expect("renamed");
     for (input, result) in [

@@ -10,7 +10,7 @@ use crate::support::{command, fixture, temp_dir};
 const BLOB_ID: &str = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
 
 #[test]
-fn inspect_lists_a_store_from_its_catalog_alone() {
+fn inspect_lists_the_snapshots_in_a_store_by_reading_only_the_catalog() {
     let digest = "ab".repeat(32);
     let entry = |epoch: u32| {
         json!({
@@ -53,7 +53,7 @@ fn inspect_lists_a_store_from_its_catalog_alone() {
 }
 
 #[test]
-fn inspect_lists_a_nodes_files_and_checkpoints() {
+fn inspect_lists_the_snapshots_and_checkpoints_of_a_node() {
     let dir = temp_dir();
     let snapshots = dir.path().join("blob_info_snapshots");
     let inspect = || command(dir.path(), "inspect blob_info_snapshots --json");

@@ -45,7 +45,7 @@ fn lose_first_row(checkpoint: &Path) {
 }
 
 #[test]
-fn manual_readme_commands_work_on_real_checkpoints_even_without_epoch_boundary_file() {
+fn commands_in_the_readme_work_on_checkpoints_from_a_real_node() {
     let commands = readme_commands();
     let [compare, diff, bench, ..] = &commands[..] else {
         panic!("the README has too few commands: {commands:?}");

@@ -83,7 +83,7 @@ impl Followed {
 }
 
 #[test]
-fn commands_that_messages_suggest_for_manual_use_work_as_printed() {
+fn commands_suggested_in_messages_work_as_printed() {
     let mut followed = Followed::default();
     for layout in Layout::all() {
         for scenario in [repair, invalid_blobs, lost_files] {

@@ -33,7 +33,7 @@ fn tables_from(help: &str) -> String {
 }
 
 #[test]
-fn manual_lists_the_commands_as_the_help_does() {
+fn manual_lists_the_same_commands_as_the_help_text() {
     let help = run(blob_snapshot().arg("--help")).exits(0).text();
     let tables = tables_from(&help);
     for command in COMMANDS {

@@ -26,7 +26,7 @@ fn manual_quotes_only_messages_that_exist() {
 }
 
 #[test]
-fn manual_readme_wait_times_match_performance_page() {
+fn timings_in_the_readme_match_the_performance_page_of_the_manual() {
     /// The times in the row of a table that starts with `label`.
     fn seconds(page: &str, label: &str) -> Vec<f64> {
         let row = page.lines().find(|line| line.starts_with(label));

@@ -21,7 +21,7 @@ fn play(name: &'static str, layouts: Vec<Layout>, scenario: impl Fn(&mut Page, L
 }
 
 #[test]
-fn manual_pages_that_no_test_runs_contain_no_commands() {
+fn manual_shows_commands_only_on_pages_that_have_a_test() {
     let source = include_str!("runbooks.rs");
     for name in PAGES {
         if !source.contains(&format!("play({name:?}")) {
@@ -31,7 +31,7 @@ fn manual_pages_that_no_test_runs_contain_no_commands() {
 }
 
 #[test]
-fn manual_readme_commands_work() {
+fn commands_in_the_readme_work() {
     play("README.md", Layout::sample(), |page, layout| {
         let top = "Blob info snapshots for Walrus storage nodes";
         page.skip(top, 0, "cargo xtask", "builds and runs this test");
@@ -55,7 +55,7 @@ fn manual_readme_commands_work() {
 }
 
 #[test]
-fn manual_operations_page_commands_work() {
+fn commands_on_the_operations_page_of_the_manual_work() {
     play("docs/operations.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("Install", 0, "apt install", DIST);
@@ -99,7 +99,7 @@ fn manual_operations_page_commands_work() {
 }
 
 #[test]
-fn manual_divergence_page_commands_work() {
+fn commands_on_the_divergence_page_of_the_manual_work() {
     play("docs/divergence.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         host.become_like_mainnet();
@@ -118,7 +118,7 @@ fn manual_divergence_page_commands_work() {
 }
 
 #[test]
-fn manual_recovery_page_commands_work() {
+fn commands_on_the_recovery_page_of_the_manual_work() {
     play("docs/recovery.md", Layout::all(), |page, layout| {
         wrong_tables_and_back(page, &Host::with_ten_shards(layout));
         lost_metadata::play(page, &Host::with_ten_shards(layout));
@@ -238,7 +238,7 @@ fn without_peers(page: &mut Page, host: &Host) {
 }
 
 #[test]
-fn manual_publishing_page_commands_work() {
+fn commands_on_the_publishing_page_of_the_manual_work() {
     play("docs/publishing.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("A host without a web server", 0, "apt install", DIST);
@@ -261,7 +261,7 @@ fn manual_publishing_page_commands_work() {
 }
 
 #[test]
-fn manual_certificates_page_commands_work() {
+fn commands_on_the_certificates_page_of_the_manual_work() {
     play("docs/certificates.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         let mut nodes = Vec::new();

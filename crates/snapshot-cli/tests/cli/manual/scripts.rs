@@ -9,7 +9,7 @@ use crate::support::{
 };
 
 #[test]
-fn watch_script_compares_its_cached_digest_with_the_reference_file_on_every_run() {
+fn monitoring_script_checks_a_checkpoint_against_the_reference_file_on_every_run() {
     let dir = temp_dir();
     let snapshots = dir.path().join("snapshots");
     fs::create_dir_all(snapshots.join("checkpoint_epoch_12.tmp")).expect("made");

@@ -85,7 +85,7 @@ fn fetch_and_bootstrap_suggest_an_earlier_epoch_if_the_latest_has_a_future_forma
 }
 
 #[test]
-fn publish_error_names_catalog_record_with_newer_format() {
+fn publish_refuses_to_overwrite_a_catalog_record_from_a_future_release() {
     let host = Host::new();
     host.publish_newer("store", 12);
     host.write("store/12/snapshot_epoch_12.bin", snapshot(12));
@@ -102,7 +102,7 @@ fn publish_error_names_catalog_record_with_newer_format() {
 }
 
 #[test]
-fn status_reports_peer_snapshot_with_newer_format() {
+fn status_reports_that_the_snapshot_of_a_peer_has_a_newer_format_version() {
     let host = Host::new();
     host.publish_newer("peer", 12);
     let text = host.run(STATUS).exits(1).text();
@@ -121,7 +121,7 @@ fn status_reports_peer_snapshot_with_newer_format() {
 }
 
 #[test]
-fn prune_keeps_snapshots_in_a_future_format_without_counting_them_toward_its_limit() {
+fn prune_does_not_delete_snapshots_from_a_future_release() {
     let host = Host::new();
     for epoch in [12, 13] {
         host.write("next.bin", snapshot(epoch));
@@ -144,7 +144,7 @@ fn prune_keeps_snapshots_in_a_future_format_without_counting_them_toward_its_lim
 }
 
 #[test]
-fn publish_leaves_a_snapshot_in_a_future_format_in_the_store_even_after_a_repair() {
+fn publish_does_not_delete_a_snapshot_from_a_future_release_even_after_a_repair() {
     let host = Host::new();
     host.publish_newer("store", 10);
     let files = contents(&host.path("store/10"));
@@ -164,7 +164,7 @@ fn publish_leaves_a_snapshot_in_a_future_format_in_the_store_even_after_a_repair
 }
 
 #[test]
-fn catalog_still_assigns_a_future_format_snapshot_to_its_node_after_a_host_change() {
+fn publish_keeps_catalog_records_from_a_future_release_if_the_host_name_changes() {
     let host = Host::new();
     host.publish_newer("store", 10);
     let former_keys = host.keys_of_newer(10);

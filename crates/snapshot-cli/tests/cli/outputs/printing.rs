@@ -68,7 +68,7 @@ fn full() -> File {
 }
 
 #[test]
-fn printing_result_to_full_device_fails() {
+fn commands_fail_if_stdout_is_redirected_to_a_full_device() {
     let dir = prepared();
     for args in COMMANDS {
         let child = command(&dir, args).stdout(full()).output().expect("starts");
@@ -110,7 +110,7 @@ fn printing_result_to_full_device_fails() {
 }
 
 #[test]
-fn broken_stdout_pipe_is_an_error_only_for_fingerprint_parquet_and_html_output() {
+fn commands_ignore_a_broken_stdout_pipe_unless_partial_output_would_be_unusable() {
     let dir = prepared();
     for args in COMMANDS {
         let (reader, writer) = io::pipe().expect("a pipe");
@@ -133,7 +133,7 @@ fn broken_stdout_pipe_is_an_error_only_for_fingerprint_parquet_and_html_output()
 }
 
 #[test]
-fn closed_stdout_fails_commands_that_write_data() {
+fn commands_fail_if_they_must_write_data_to_a_closed_stdout() {
     let dir = prepared();
     for args in [
         &["create", "checkpoint_epoch_11", "-o", "-"][..],

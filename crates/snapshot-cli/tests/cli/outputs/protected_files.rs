@@ -53,7 +53,7 @@ fn with_no_more_open(dir: &Path, args: &[&str], output: &str) -> Command {
 }
 
 #[test]
-fn output_to_unopened_descriptor_fails_and_leaves_database_intact() {
+fn commands_reject_an_output_path_that_names_an_unopened_file_descriptor() {
     let dir = prepared();
     let before = contents(&dir.path().join("checkpoint_epoch_11"));
     symlink("/dev/fd", dir.path().join("fds")).expect("link");
@@ -132,7 +132,7 @@ fn output_to_a_dangling_symlink_creates_the_target_of_the_symlink() {
 }
 
 #[test]
-fn output_path_is_rejected_if_it_is_a_directory_or_would_send_chunks_to_a_device() {
+fn commands_reject_a_directory_as_their_output_file() {
     let dir = prepared();
     fs::create_dir(dir.path().join("d")).expect("mkdir");
     for args in WRITERS {
@@ -223,7 +223,7 @@ fn split_with_force_option_removes_all_old_chunks_even_if_the_chunk_count_change
 }
 
 #[test]
-fn dump_and_get_warn_that_only_one_chunk_was_read() {
+fn dump_and_get_warn_if_the_input_is_only_one_chunk_of_a_snapshot() {
     let dir = prepared();
     run(&mut tool(dir.path(), WRITERS[4], "c.bin")).exits(0);
     let chunk = names(dir.path())
@@ -245,7 +245,7 @@ fn dump_and_get_warn_that_only_one_chunk_was_read() {
 }
 
 #[test]
-fn messages_mention_the_limits_of_counted_framing_only_for_counted_snapshots() {
+fn verify_says_that_a_counted_snapshot_has_no_checksum_even_in_quiet_mode() {
     let dir = prepared();
     fs::copy(fixture("counted.bin"), dir.path().join("counted.bin")).expect("copy");
     let args = ["convert", "counted.bin", "--framing", "counted"];

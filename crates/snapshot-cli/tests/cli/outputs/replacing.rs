@@ -20,7 +20,7 @@ pub(crate) fn tool(dir: &Path, args: &[&str]) -> Command {
 }
 
 #[test]
-fn dump_overwrites_its_output_without_changing_its_mode_or_an_unrelated_tmp_file() {
+fn dump_keeps_the_permissions_of_the_file_that_it_overwrites() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::write(dir.join("s.bin"), fixture_bytes("sealed.bin")).expect("write");
@@ -75,7 +75,7 @@ fn joined(dir: &Path) -> Option<Vec<u8>> {
 
 #[cfg(feature = "database")]
 #[test]
-fn split_killed_while_overwriting_chunks_leaves_the_old_or_new_set_recoverable() {
+fn split_recovers_a_complete_set_of_chunks_after_its_previous_run_was_killed() {
     let dir = temp_dir();
     let dir = dir.path();
     let count = two_sets(dir);

@@ -119,7 +119,7 @@ fn dump_gives_every_row_the_same_columns() {
 }
 
 #[test]
-fn convert_from_counted_to_sealed_framing_warns_unless_it_checks_an_expected_digest() {
+fn convert_warns_if_it_adds_a_checksum_to_an_unverified_snapshot() {
     let dir = prepared();
     let seal = |args: &[&str]| {
         run_in(
@@ -324,7 +324,7 @@ fn pipe_input_is_accepted_unless_it_must_be_read_twice() {
 
 #[cfg(all(feature = "database", feature = "parquet"))]
 #[test]
-fn output_file_extension_is_rejected_if_unsupported_or_contrary_to_format_option() {
+fn commands_reject_an_output_file_with_an_unsupported_or_misleading_extension() {
     let dir = prepared();
     checkpoint(dir.path());
     let before = names(dir.path());

@@ -60,7 +60,7 @@ fn output_on_a_terminal_of_unknown_width_equals_piped_output() {
 }
 
 #[test]
-fn compare_reports_terminal_messages_mixed_into_fingerprint() {
+fn compare_reports_that_a_fingerprint_file_contains_stray_terminal_messages() {
     let dir = temp_dir();
     let dir = dir.path();
     snapshots(dir);

@@ -65,7 +65,7 @@ fn create_and_bench_reject_output_inside_database() {
 }
 
 #[test]
-fn create_fails_and_leaves_nothing_on_full_device_or_size_limit() {
+fn create_leaves_no_file_behind_if_writing_the_output_fails() {
     let dir = temp_dir();
     checkpoint(dir.path());
     create_in(dir.path(), &["--output", "/dev/full"]).refused(3, &["/dev/full", "No space left"]);

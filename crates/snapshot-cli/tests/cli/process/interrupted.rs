@@ -14,7 +14,7 @@ use crate::support::{
 };
 
 #[test]
-fn create_over_file_size_limit_fails_and_leaves_nothing() {
+fn create_leaves_no_file_behind_if_the_output_exceeds_the_file_size_limit() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 20_000);
@@ -272,7 +272,7 @@ fn has_open(pid: u32, dir: &Path) -> bool {
 }
 
 #[test]
-fn create_force_killed_while_writing_keeps_existing_file() {
+fn create_keeps_the_old_output_file_if_killed_while_writing_the_new_one() {
     let dir = temp_dir();
     let db = dir.path().join("checkpoint_epoch_2");
     make_large_database(&db, 200_000);
@@ -354,7 +354,7 @@ fn assert_signals_end_blocked_command(wrapper: &[&str], lines: &[&str]) {
 }
 
 #[test]
-fn signal_ends_command_running_as_pid_1_with_signal_exit_code() {
+fn commands_exit_on_a_termination_signal_even_when_running_as_pid_1() {
     let unshare = [
         "unshare",
         "--map-root-user",
@@ -395,7 +395,7 @@ fn sigterm_ends_create_even_while_it_is_blocked_opening_a_named_pipe() {
 }
 
 #[test]
-fn create_force_over_file_size_limit_keeps_existing_file() {
+fn create_keeps_the_old_output_file_if_the_new_one_exceeds_the_file_size_limit() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let output = dir.path().join("o.bin");

@@ -21,7 +21,7 @@ fn limited(limit: &str, dir: &Path, args: &[&str]) -> Command {
 }
 
 #[test]
-fn open_file_limit_is_named_in_error() {
+fn digest_reports_that_the_limit_on_open_files_is_too_low() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let db = db.to_str().expect("UTF-8");
@@ -76,7 +76,7 @@ fn output_write_error_is_printed_once() {
 /// Limits on the number of processes hold for other users than root only, whom a test cannot
 /// become. A stack that no address space has room for is the same to whoever begins a thread.
 #[test]
-fn thread_spawn_failure_is_tolerated_or_reported_with_ulimit_hint() {
+fn commands_do_not_crash_if_they_cannot_start_a_thread() {
     let dir = temp_dir();
     let db = checkpoint(dir.path());
     let db = db.to_str().expect("UTF-8");
@@ -130,7 +130,7 @@ fn thread_spawn_failure_is_tolerated_or_reported_with_ulimit_hint() {
 }
 
 #[test]
-fn fetch_resolves_a_host_name_without_threads() {
+fn fetch_resolves_a_host_name_even_if_it_cannot_start_a_thread() {
     let dir = temp_dir();
     let server = Scripted::start(|_| answer(404, ""));
     let mirror = server.url().replace("127.0.0.1", "localhost");

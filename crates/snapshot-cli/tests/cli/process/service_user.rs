@@ -55,7 +55,7 @@ fn follow_chown(dir: &Path, outcome: &Outcome) {
 }
 
 #[test]
-fn restore_dry_run_reports_an_unwritable_directory_left_by_a_killed_restore_as_root() {
+fn restore_dry_run_suggests_chown_if_a_killed_restore_left_a_directory_owned_by_root() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     as_service(dir, "restore s.bin --db db").exits(0);
@@ -78,7 +78,7 @@ fn restore_dry_run_reports_an_unwritable_directory_left_by_a_killed_restore_as_r
 }
 
 #[test]
-fn unprivileged_restore_removes_temporary_files_left_by_a_killed_restore_as_root() {
+fn restore_cleans_up_after_a_killed_restore_even_if_that_one_ran_as_root() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     as_service(dir, "restore s.bin --db db").exits(0);
@@ -133,7 +133,7 @@ fn restore_to_a_group_writable_volume_does_not_suggest_chown() {
 }
 
 #[test]
-fn fetch_of_unverified_bytes_never_fills_the_disk() {
+fn fetch_refuses_an_unverified_download_that_would_nearly_fill_the_disk() {
     use test_support::scripted::{Answer, Scripted};
 
     let Some(dir) = home() else { return };
@@ -150,7 +150,7 @@ fn fetch_of_unverified_bytes_never_fills_the_disk() {
 }
 
 #[test]
-fn outputs_written_by_root_get_owner_of_their_directory() {
+fn output_files_written_by_root_belong_to_the_owner_of_their_directory() {
     let Some(dir) = home() else { return };
     let script = "umask 077; \"$0\" dump s.bin -o out.csv
         \"$0\" convert s.bin --framing sealed -o out.bin.zst
@@ -235,7 +235,7 @@ fn permission_error_for_files_owned_by_root_suggests_a_chown_command_that_works(
 }
 
 #[test]
-fn chown_hint_works_for_symlinked_database() {
+fn permission_error_suggests_a_working_chown_command_for_a_symlinked_database() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     let db = checkpoint(dir);
@@ -255,7 +255,7 @@ fn chown_hint_works_for_symlinked_database() {
 }
 
 #[test]
-fn read_only_file_system_error_distinguishes_a_sandbox_mount_from_a_read_only_disk() {
+fn commands_explain_whether_a_sandbox_or_the_disk_makes_the_output_path_read_only() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
     fs::create_dir(dir.join("ro")).expect("created");
@@ -280,7 +280,7 @@ fn read_only_file_system_error_distinguishes_a_sandbox_mount_from_a_read_only_di
 }
 
 #[test]
-fn restore_dry_run_advises_chown_for_root_owned_disk_or_lock_file() {
+fn restore_dry_run_suggests_chown_if_root_owns_the_database_directory_or_lock_file() {
     let Some(dir) = home() else { return };
     let dry_run = "cp \"$0\" bin; setpriv --reuid 65534 --regid 65534 --clear-groups \
                    ./bin restore s.bin --db db --dry-run";

@@ -168,7 +168,7 @@ fn publish_from_a_node_does_not_read_the_snapshot_if_the_store_is_up_to_date() {
 }
 
 #[test]
-fn publish_from_a_node_retries_listing_invalid_blobs_in_the_run_after_a_failure() {
+fn publish_sends_the_list_of_invalid_blobs_that_an_earlier_run_failed_to_create() {
     let node = Node::new();
     node.writes(&right(11));
     let current = fs::read(node.path("db/CURRENT")).expect("a database");
@@ -248,7 +248,7 @@ fn publish_from_a_node_suggests_creating_a_missing_store_directory() {
 }
 
 #[test]
-fn publish_sends_the_next_epoch_snapshot_if_the_node_writes_it_during_the_run() {
+fn publish_switches_to_a_newer_snapshot_if_the_node_writes_one_during_the_run() {
     let node = Node::new();
     node.writes(&right(11));
     // The command has chosen its snapshot when it opens the catalog, and waits there until this
@@ -325,7 +325,7 @@ fn publish_sends_no_snapshot_that_the_node_wrote_before_a_restore() {
 }
 
 #[test]
-fn publish_from_a_node_works_even_if_its_recorded_restore_time_is_in_the_future() {
+fn publish_sends_a_new_snapshot_even_if_the_last_restore_is_dated_in_the_future() {
     let node = Node::new();
     node.restores(&right(11), " --replace-tables");
     let path = node.path("db/TABLES_ORIGIN");
@@ -336,7 +336,7 @@ fn publish_from_a_node_works_even_if_its_recorded_restore_time_is_in_the_future(
 }
 
 #[test]
-fn publish_after_repair_removes_hand_published_snapshots_but_not_those_of_other_nodes() {
+fn publish_keeps_the_snapshots_of_other_nodes_when_it_cleans_a_store_after_a_repair() {
     let (node, other) = (Node::new(), Node::new());
     other.writes(&right(9));
     let store = node.path("store");
@@ -397,7 +397,7 @@ fn publish_from_a_node_replaces_a_corrupt_snapshot_in_the_store() {
 }
 
 #[test]
-fn prune_keeps_the_last_list_of_invalid_blobs_until_a_snapshot_includes_the_marks() {
+fn prune_does_not_delete_the_last_list_of_invalid_blobs_while_a_restore_needs_it() {
     let node = Node::new();
     node.publishes(&right(9));
     node.publishes(&right(10));
@@ -412,7 +412,7 @@ fn prune_keeps_the_last_list_of_invalid_blobs_until_a_snapshot_includes_the_mark
 }
 
 #[test]
-fn publish_after_lost_disk_recovery_keeps_only_the_restored_snapshot_in_the_store() {
+fn publish_removes_all_but_the_restored_snapshot_from_the_store_after_a_lost_disk() {
     let node = Node::new();
     // A wrong row can expire, so a right snapshot says nothing about the earlier ones.
     for snapshot in [wrong(10), right(11), wrong(12)] {
@@ -594,7 +594,7 @@ impl Backup {
 }
 
 #[test]
-fn publish_and_status_still_detect_a_repair_after_a_database_backup_and_restore() {
+fn publish_and_status_recognize_a_repaired_database_even_if_it_comes_from_a_backup() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.writes(&wrong(10));
@@ -616,7 +616,7 @@ fn publish_and_status_still_detect_a_repair_after_a_database_backup_and_restore(
 }
 
 #[test]
-fn publish_does_not_send_a_restored_snapshot_after_a_rollback_to_a_pre_restore_backup() {
+fn publish_does_not_send_a_restored_snapshot_if_the_restore_was_rolled_back() {
     let node = Node::new();
     let rebuild = |snapshot: &[u8]| {
         fs::remove_dir_all(node.path("db")).expect("removed");
@@ -632,7 +632,7 @@ fn publish_does_not_send_a_restored_snapshot_after_a_rollback_to_a_pre_restore_b
 }
 
 #[test]
-fn publish_rejects_the_snapshot_copy_kept_by_restore_if_its_event_cursor_was_altered() {
+fn publish_rejects_a_restored_snapshot_that_was_altered_after_the_restore() {
     let node = Node::new();
     node.restores(&right(11), " --replace-tables");
     let mut other = right(11);
@@ -659,7 +659,7 @@ fn publish_changes_no_store_while_the_database_of_the_node_is_missing() {
 }
 
 #[test]
-fn publish_changes_no_store_after_the_node_created_an_empty_database() {
+fn publish_fails_and_leaves_the_store_unchanged_if_the_nodes_database_is_empty() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.restores(&right(11), " --replace-tables");
@@ -702,7 +702,7 @@ fn publish_leaves_the_store_unchanged_if_the_nodes_snapshot_disk_is_not_mounted(
 }
 
 #[test]
-fn publish_error_names_the_corrupt_snapshot_or_record_that_a_restore_saved() {
+fn publish_fails_and_names_the_file_if_a_file_saved_by_a_restore_is_corrupt() {
     let node = Node::new();
     let publish = format!("{PUBLISH} --n-shards 10");
     node.restores(&right(11), " --replace-tables");

@@ -100,7 +100,7 @@ fn listing(root: &Path) -> Answer {
 }
 
 #[test]
-fn mirror_redirect_sends_no_secret_to_another_host() {
+fn fetch_does_not_forward_secrets_when_a_mirror_redirects_to_another_host() {
     let dir = published();
     let root = dir.path().join("store");
     // The second redirect stays on the other host.
@@ -138,7 +138,7 @@ fn mirror_redirect_sends_no_secret_to_another_host() {
 }
 
 #[test]
-fn mirror_redirect_with_a_secret_in_its_path_is_not_followed() {
+fn fetch_refuses_a_redirect_to_another_host_if_the_new_url_path_contains_a_secret() {
     let dir = published();
     for (query, path, is_followed) in [
         (
@@ -169,7 +169,7 @@ fn mirror_redirect_with_a_secret_in_its_path_is_not_followed() {
 }
 
 #[test]
-fn bucket_and_publisher_redirects_send_no_secret_to_another_host() {
+fn fetch_and_publish_do_not_forward_access_tokens_when_redirected_to_another_host() {
     let dir = published();
     let other = bucket(&dir, |_| None);
     let target = other.url();
@@ -195,7 +195,7 @@ fn bucket_and_publisher_redirects_send_no_secret_to_another_host() {
 }
 
 #[test]
-fn errors_hide_secrets_that_a_server_repeats() {
+fn fetch_and_publish_do_not_print_secrets_that_a_server_echoes_in_its_response() {
     if fast_clock::ran_in_child() {
         return;
     }
@@ -277,7 +277,7 @@ fn errors_hide_secrets_of_mistyped_urls() {
 }
 
 #[test]
-fn prune_works_on_a_bucket_without_bulk_delete_or_standard_if_match() {
+fn prune_deletes_old_snapshots_from_a_bucket_that_supports_only_part_of_the_s3_api() {
     type Quirk = fn(&str) -> Option<Answer>;
     let quirks: [(Quirk, i32); 4] = [
         (|_| Some(answer(501, "")), 0),
@@ -325,7 +325,7 @@ fn s3_request_is_retried_in_the_region_that_the_error_response_names() {
 }
 
 #[test]
-fn bucket_requests_use_the_instance_role_only_if_it_is_available() {
+fn fetch_from_s3_authenticates_with_the_ec2_instance_role_if_the_machine_has_one() {
     let dir = published();
     let role = r#"{"AccessKeyId":"role","SecretAccessKey":"b","Token":"c",
         "Expiration":"2999-01-01T00:00:00Z"}"#;
@@ -401,7 +401,7 @@ fn fetch_from_s3_tolerates_aws_environment_variables_meant_for_other_tools() {
 }
 
 #[test]
-fn fetch_from_s3_applies_aws_settings_or_names_those_that_it_cannot_apply() {
+fn fetch_from_s3_reports_the_aws_settings_that_it_cannot_apply() {
     let dir = published();
     let server = bucket(&dir, |_| None);
     let url = server.url();
@@ -479,7 +479,7 @@ fn fetch_gives_up_on_a_mirror_or_bucket_after_two_timeouts() {
 }
 
 #[test]
-fn publish_reports_the_first_upload_error_if_the_retry_finds_its_auth_token_used_up() {
+fn publish_reports_the_original_upload_error_if_a_single_use_token_fails_on_retry() {
     let dir = published();
     let publisher = Scripted::start(|request| match request.number {
         0 => answer(504, "storage nodes are slow"),

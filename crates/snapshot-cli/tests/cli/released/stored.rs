@@ -193,7 +193,7 @@ fn stored_by(release: &str) -> TempDir {
 
 /// Since release 0.11.0, a repair records in the manifest that the operator has accepted a gap.
 #[test]
-fn check_accepts_a_wal_gap_repaired_by_an_earlier_release_until_the_wal_changes() {
+fn check_accepts_a_database_whose_corrupt_wal_was_repaired_by_an_earlier_release() {
     let dir = stored_by("6e3fddda");
     command(dir.path(), "check repaired-gap/db --files").exits(0);
 
@@ -246,7 +246,7 @@ fn restore_accepts_a_list_of_invalid_blobs_written_by_an_earlier_release() {
 }
 
 #[test]
-fn fetch_gets_snapshot_and_invalid_blob_list_published_by_an_earlier_release() {
+fn fetch_downloads_a_snapshot_from_a_store_written_by_an_earlier_release() {
     let dir = stored_documents();
     let fetch = "fetch --from store -o new.bin --expect-blob-id \
         CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
@@ -368,7 +368,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn publish_after_a_repair_withdraws_the_wrong_snapshot_of_an_earlier_release() {
+    fn publish_after_a_repair_withdraws_a_wrong_snapshot_published_by_an_earlier_release() {
         let Some(dir) = host() else { return };
         let catalog = || fs::read_to_string(dir.path().join("store/catalog.json")).expect("read");
         assert!(catalog().contains(BLOB_ID));
@@ -451,7 +451,7 @@ mod since_release_0_4 {
     }
 
     #[test]
-    fn publish_reproduces_an_earlier_releases_catalog_from_that_releases_database() {
+    fn publish_writes_the_same_catalog_as_earlier_releases_for_the_same_database() {
         for dir in RELEASES.map(stored_by) {
             let path = dir.path();
             let config = format!(

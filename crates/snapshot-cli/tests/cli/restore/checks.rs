@@ -283,7 +283,7 @@ fn check(site: &Site, situation: &Situation, name: &str, exit: i32, dry_run: &st
 }
 
 #[test]
-fn recovery_accepts_a_node_whose_blobs_have_all_expired() {
+fn restore_of_a_certified_snapshot_repairs_a_node_whose_blobs_have_all_expired() {
     let mut situation = Situation {
         snapshot: OTHER,
         ..REPAIR
@@ -418,7 +418,7 @@ fn restore_accepts_chunks_of_format_version_2_that_match_the_expected_blob_id() 
 }
 
 #[test]
-fn repair_invalidates_the_nodes_wrong_snapshot_file_even_if_its_tables_are_correct() {
+fn repair_discards_a_wrong_snapshot_file_even_if_the_nodes_tables_are_correct() {
     let site = Site::new(&NEW);
     let db = site.path().join("db");
     site.run("", &format!("{} --db db", COMMANDS[1])).exits(0);

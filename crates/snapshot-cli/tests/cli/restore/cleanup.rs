@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::support::{blob_snapshot, checkpoint, command, fixture, fixture_bytes, temp_dir};
 
 #[test]
-fn restore_succeeds_if_the_old_database_cannot_be_renamed() {
+fn repair_succeeds_with_a_warning_if_it_cannot_move_its_backup_into_place() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::copy(fixture("counted.bin"), dir.join("first.bin")).expect("copied");
@@ -76,7 +76,7 @@ fn restore_into_an_emptied_directory_keeps_the_backup_left_by_an_earlier_repair(
 }
 
 #[test]
-fn restore_dry_run_with_keep_old_option_fails_on_a_backup_left_by_an_earlier_repair() {
+fn repair_dry_run_fails_if_a_leftover_backup_blocks_the_requested_backup() {
     let dir = temp_dir();
     let dir = dir.path();
     fs::copy(fixture("counted.bin"), dir.join("first.bin")).expect("copied");

@@ -50,7 +50,7 @@ fn restore_with_the_keep_old_option_hard_links_large_immutable_files_into_the_ba
 }
 
 #[test]
-fn repair_dry_run_that_fails_for_lack_of_space_does_not_warn_about_invalid_blobs() {
+fn repair_dry_run_reports_a_lack_of_disk_space_without_an_unrelated_warning() {
     let host = stopped_node();
     // The target of a symlink is copied, and no disk has the space for all of these.
     create_sparse(&host, "huge", 1 << 40);
@@ -67,7 +67,7 @@ fn repair_dry_run_that_fails_for_lack_of_space_does_not_warn_about_invalid_blobs
 }
 
 #[test]
-fn repair_dry_run_that_fails_on_a_running_node_does_not_warn_about_invalid_blobs() {
+fn repair_dry_run_reports_that_the_database_is_in_use_without_an_unrelated_warning() {
     let host = stopped_node();
     let _node = host.open("db");
 

@@ -133,7 +133,7 @@ fn bootstrap_with_the_if_absent_option_removes_a_download_left_by_an_earlier_run
 }
 
 #[test]
-fn bootstrap_never_keeps_an_incomplete_download_as_the_restored_snapshot() {
+fn bootstrap_does_not_overwrite_its_copy_of_the_snapshot_with_a_partial_download() {
     let dir = with_snapshot();
     let path = |name: &str| dir.path().join(name);
     let bootstrap = publish(dir.path(), "s.bin");
@@ -155,7 +155,7 @@ fn bootstrap_never_keeps_an_incomplete_download_as_the_restored_snapshot() {
 }
 
 #[test]
-fn bootstrap_saves_a_leftover_download_only_if_it_equals_the_restored_snapshot() {
+fn bootstrap_does_not_mistake_a_leftover_download_for_the_snapshot_that_it_restored() {
     let dir = with_snapshot();
     let path = |name: &str| dir.path().join(name);
     let bootstrap = publish(dir.path(), "s.bin");
@@ -216,7 +216,7 @@ fn repair_that_changes_no_table_keeps_the_snapshot_saved_by_the_previous_restore
 /// Only root can give a directory to another user. For other users, the command must not give the
 /// advice.
 #[test]
-fn restore_onto_root_owned_disk_prints_chown_command() {
+fn restore_suggests_chown_if_root_owns_the_database_directory() {
     let dir = with_snapshot();
     let db = dir
         .path()
@@ -324,7 +324,7 @@ fn restore_with_the_keep_old_option_omits_a_downloaded_snapshot_from_the_backup(
 }
 
 #[test]
-fn check_of_a_missing_database_does_not_suggest_the_nodes_event_database_instead() {
+fn check_does_not_suggest_the_events_subdirectory_in_place_of_a_missing_database() {
     let dir = with_snapshot();
     fs::create_dir_all(dir.path().join("db/events")).expect("created");
     fs::write(dir.path().join("db/events/CURRENT"), "").expect("written");

@@ -23,7 +23,7 @@ fn last_line(outcome: &Outcome) -> String {
 }
 
 #[test]
-fn bootstrap_outside_the_nodes_storage_path_does_not_suggest_starting_the_node() {
+fn bootstrap_tells_the_user_if_the_new_database_is_not_where_the_node_expects_it() {
     for exists in [true, false] {
         let host = Host::new(2);
         if exists {

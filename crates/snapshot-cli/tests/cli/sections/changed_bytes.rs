@@ -19,17 +19,17 @@ use crate::support::ten_shards::command;
 // A full sweep takes minutes, so it is divided among tests that can run in parallel.
 
 #[test]
-fn commands_show_any_changed_header_byte_of_a_counted_snapshot() {
+fn comparison_commands_name_the_header_field_in_which_two_counted_snapshots_differ() {
     check_pairs(|pair| pair.place == Place::Header && pair.a.is_counted());
 }
 
 #[test]
-fn commands_show_any_changed_header_byte_of_a_sealed_snapshot() {
+fn comparison_commands_name_the_header_field_in_which_two_sealed_snapshots_differ() {
     check_pairs(|pair| pair.place == Place::Header && !pair.a.is_counted());
 }
 
 #[test]
-fn commands_show_any_changed_byte_of_a_row_in_all_sections_of_a_snapshot() {
+fn comparison_commands_detect_a_one_byte_row_difference_in_all_sections_of_a_snapshot() {
     check_pairs(|pair| pair.place != Place::Header);
 }
 

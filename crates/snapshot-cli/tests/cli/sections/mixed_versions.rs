@@ -23,7 +23,7 @@ pub(super) fn write_each_version(dir: &Path) -> Vector {
 }
 
 #[test]
-fn compare_covers_the_newest_formats_sections_even_if_some_inputs_use_older_formats() {
+fn compare_checks_all_snapshot_sections_even_if_some_inputs_have_an_older_format() {
     let dir = temp_dir();
     let vector = write_each_version(dir.path());
     let changed = vector.changed_in(vector.sections.len() - 1);
@@ -46,7 +46,7 @@ fn compare_covers_the_newest_formats_sections_even_if_some_inputs_use_older_form
 /// A list of invalid blobs can hold only the fields of a mark's first variant.
 #[cfg(feature = "database")]
 #[test]
-fn invalid_blob_marks_from_snapshot_sections_lose_no_field_when_listed_or_repaired() {
+fn repair_preserves_all_fields_of_invalid_blob_marks_restored_from_snapshot_sections() {
     use snapshot_format::{BlobId, CommonFields, InvalidBlob, InvalidBlobs, SectionId};
 
     use super::{content_of, for_each_vector};

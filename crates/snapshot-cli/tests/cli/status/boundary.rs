@@ -29,7 +29,7 @@ fn status_during_boundary(node: &Node, options: &str) -> Outcome {
 }
 
 #[test]
-fn status_run_during_an_epoch_change_gives_the_same_verdict_as_a_run_after_it() {
+fn status_gives_the_same_result_during_and_after_an_epoch_change() {
     let node = Node::new();
     node.publish("11.bin", "b");
     let options = format!("{ONLY_SNAPSHOTS} --peer b --no-diff --json");

@@ -56,7 +56,7 @@ fn bootstrap(host: &Host, options: &str) -> Outcome {
 }
 
 #[test]
-fn status_and_bootstrap_succeed_on_host_directory_layouts_that_resemble_a_container() {
+fn status_and_bootstrap_work_wherever_the_configuration_and_the_database_are_located() {
     let any = &[Disk::Running, Disk::Empty, Disk::Missing][..];
     let layouts = [
         (
@@ -146,7 +146,7 @@ fn prepare(host: &mut Host, db: &str, disk: Disk) {
 }
 
 #[test]
-fn commands_warn_that_a_storage_path_may_belong_to_a_container_until_a_node_uses_it() {
+fn commands_warn_if_the_configured_database_path_seems_to_be_inside_a_container() {
     let host = Host::new(2);
     let warns = |outcome: Outcome, sign: &str| {
         for part in [WARNING, sign, "Docker Compose"] {
@@ -192,7 +192,7 @@ fn commands_warn_that_a_storage_path_may_belong_to_a_container_until_a_node_uses
 }
 
 #[test]
-fn status_suspects_a_container_for_a_missing_storage_path_only_if_it_never_existed() {
+fn status_hints_that_the_node_may_run_in_a_container_if_it_never_found_the_database() {
     let mut host = Host::new(2);
     let config = configure(&host, NODE_FILE, "opt/walrus/config", "db");
     let outcome = status(&host, &config).refused(3, &["in a container"]);

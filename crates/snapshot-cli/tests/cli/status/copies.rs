@@ -17,7 +17,7 @@ fn differing_node() -> Node {
 }
 
 #[test]
-fn status_warns_that_the_nodes_snapshot_was_overwritten_until_the_original_is_back() {
+fn status_keeps_warning_after_the_nodes_snapshot_is_overwritten_with_a_different_one() {
     let node = differing_node();
     let warns = || node.status(REFERENCE).stderr.contains(CHANGED);
 

@@ -14,7 +14,7 @@ fn text(value: &Value) -> String {
 }
 
 #[test]
-fn status_follows_the_majority_of_peers() {
+fn status_decides_by_majority_whether_the_node_or_a_differing_peer_is_wrong() {
     let node = Node::assuming_shards();
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
         node.publish(file, peer);
@@ -75,7 +75,7 @@ fn status_follows_the_majority_of_peers() {
 }
 
 #[test]
-fn status_remembers_a_deleted_reference_file_even_after_failing_to_read_the_snapshot() {
+fn status_remembers_a_mismatch_with_the_reference_file_after_a_failed_run() {
     let node = Node::new();
     node.write("reference", format!("11 {WRONG}"));
     node.is("differs", "--reference reference");
@@ -89,7 +89,7 @@ fn status_remembers_a_deleted_reference_file_even_after_failing_to_read_the_snap
 }
 
 #[test]
-fn status_remembers_an_offline_peers_answer_even_if_the_nodes_snapshot_is_rewritten() {
+fn status_remembers_a_mismatch_with_a_peer_after_a_failed_run() {
     let node = Node::new();
     node.publish("wrong.bin", "b");
     node.is("differs", "--peer b");
@@ -160,7 +160,7 @@ fn status_warns_of_snapshots_whose_database_is_gone() {
 }
 
 #[test]
-fn status_is_unchecked_if_a_peers_snapshot_header_is_unavailable() {
+fn status_gives_the_verdict_unchecked_if_it_cannot_read_the_snapshot_of_its_only_peer() {
     let node = Node::new();
     node.publish("wrong.bin", "peer");
     fs::rename(node.dir().join("peer/11"), node.dir().join("aside")).expect("renamed");
@@ -236,7 +236,7 @@ fn status_ignores_a_peers_snapshot_of_a_future_epoch_but_uses_its_current_snapsh
 }
 
 #[test]
-fn status_keeps_reporting_a_mismatch_while_peer_chain_or_reference_file_is_unreadable() {
+fn status_keeps_reporting_a_mismatch_if_the_source_that_showed_it_becomes_unavailable() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     for (file, peer) in [("11.bin", "b"), ("11.bin", "c"), ("wrong.bin", "liar")] {
@@ -313,7 +313,7 @@ fn status_queries_its_peers_in_parallel() {
 }
 
 #[test]
-fn status_warns_of_a_plain_http_peer_and_prints_no_repair() {
+fn status_suggests_no_repair_if_the_majority_depends_on_a_peer_that_uses_plain_http() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     node.publish("11.bin", "store");
@@ -334,7 +334,7 @@ fn status_warns_of_a_plain_http_peer_and_prints_no_repair() {
 }
 
 #[test]
-fn status_verdict_is_unchecked_if_node_and_peer_differ_in_framing_and_row_diff_is_off() {
+fn status_reports_that_it_cannot_compare_different_framings_without_reading_the_rows() {
     let node = Node::new();
     node.run("convert 11.bin --without-digest -o same-rows.bin")
         .exits(0);
@@ -424,7 +424,7 @@ fn status_ignores_a_peer_with_more_shards_than_the_network() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_verdict_is_unchecked_if_node_and_peer_catalog_differ_in_format_version() {
+fn status_reports_that_it_cannot_compare_the_digests_of_different_format_versions() {
     let (node, peer) = (Node::new(), Node::new());
     let v2 = fs::read(crate::support::fixture("counted-v2.bin")).expect("a fixture");
     fs::write(peer.dir().join("v2.bin"), v2).expect("written");
@@ -447,7 +447,7 @@ fn status_verdict_is_unchecked_if_node_and_peer_catalog_differ_in_format_version
 }
 
 #[test]
-fn status_fits_its_advice_to_the_reason_why_no_snapshot_has_a_majority() {
+fn status_advises_the_user_what_to_do_if_no_snapshot_has_a_majority() {
     let node = Node::new();
     for (file, peer) in [("wrong.bin", "b"), ("wrong.bin", "c"), ("11.bin", "same")] {
         node.publish(file, peer);
@@ -465,7 +465,7 @@ fn status_fits_its_advice_to_the_reason_why_no_snapshot_has_a_majority() {
 }
 
 #[test]
-fn status_ignores_a_peers_differing_format_version_once_a_snapshot_is_certified() {
+fn status_reports_a_mismatch_with_the_chain_even_if_a_peer_has_another_format_version() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     fs::create_dir(node.dir().join("liar")).expect("created");
@@ -486,7 +486,7 @@ fn status_ignores_a_peers_differing_format_version_once_a_snapshot_is_certified(
 }
 
 #[test]
-fn status_names_the_format_versions_if_they_split_the_peers() {
+fn status_explains_that_peers_disagree_because_they_use_different_format_versions() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     node.write("v2.bin", crate::support::fixture_bytes("counted-v2.bin"));
@@ -501,7 +501,7 @@ fn status_names_the_format_versions_if_they_split_the_peers() {
 
 #[cfg(feature = "database")]
 #[test]
-fn watch_rejects_a_state_directory_in_the_database() {
+fn status_in_watch_mode_refuses_to_save_its_state_inside_the_database_directory() {
     let node = Node::new();
     node.run("restore 11.bin --db db").exits(0);
     node.run("status --as-watch --snapshot-dir db/blob_info_snapshots --state db/state")
@@ -522,7 +522,7 @@ fn status_prefers_a_trusted_sui_rpc_server_to_a_remote_one_on_plain_http() {
 }
 
 #[test]
-fn status_prints_no_repair_if_only_a_plain_http_full_node_answers() {
+fn status_suggests_no_repair_if_it_can_read_the_chain_only_over_plain_http() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let (servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
@@ -535,7 +535,7 @@ fn status_prints_no_repair_if_only_a_plain_http_full_node_answers() {
 }
 
 #[test]
-fn status_prints_no_repair_after_a_failed_download() {
+fn status_suggests_no_repair_if_the_snapshot_downloaded_from_the_peers_is_corrupt() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     for peer in ["b", "c"] {
@@ -555,7 +555,7 @@ fn status_prints_no_repair_after_a_failed_download() {
 
 #[cfg(feature = "database")]
 #[test]
-fn status_matches_a_checkpoint_to_its_file_digest_despite_state_saved_by_release_0_8() {
+fn status_reports_no_false_mismatch_if_its_state_file_is_from_an_earlier_release() {
     use crate::support::real_node::{CHECKPOINT, Host};
 
     let host = Host::without_peer(1);

@@ -27,7 +27,7 @@ fn run_on(host_name: &str, node: &Node, line: &str) -> Outcome {
 }
 
 #[test]
-fn status_gives_the_same_result_whether_installation_defaults_are_implied_or_given() {
+fn status_uses_the_installed_node_configuration_by_default() {
     let probe = Command::new("unshare")
         .args(["-rmu", "test", "-d", "/opt"])
         .status();

@@ -108,7 +108,7 @@ fn status_accepts_the_listing_of_a_stores_snapshots_as_a_reference_file() {
 }
 
 #[test]
-fn status_remembers_a_mismatch_deleted_from_the_reference_file_until_it_is_corrected() {
+fn status_keeps_reporting_a_mismatch_after_the_digest_is_cut_from_the_reference_file() {
     let node = Node::new();
     let verdict = || node.status(REFERENCE).exits(1).text();
     node.write("reference", format!("11 {WRONG}"));
@@ -156,7 +156,7 @@ fn status_checks_a_sha256_in_the_reference_file_even_after_the_snapshot_is_delet
 }
 
 #[test]
-fn ambiguous_epoch_in_a_reference_file_is_rejected_only_if_it_affects_the_verdict() {
+fn status_rejects_an_ambiguous_reference_file_line_only_if_it_affects_the_verdict() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (text, verdict) in [
@@ -184,7 +184,7 @@ fn ambiguous_epoch_in_a_reference_file_is_rejected_only_if_it_affects_the_verdic
 }
 
 #[test]
-fn reference_file_line_takes_its_epoch_from_a_label_or_column_heading_if_unambiguous() {
+fn status_uses_labels_and_column_headings_to_find_the_epochs_in_a_reference_file() {
     let node = Node::new();
     let own = node.blob_id(OWN, 10);
     for (text, verdict) in [
@@ -281,7 +281,7 @@ fn status_never_guesses_the_epoch_of_an_ambiguous_line_in_a_reference_file() {
 }
 
 #[test]
-fn reference_file_line_with_two_possible_epochs_keeps_its_epoch_as_the_node_advances() {
+fn status_does_not_reinterpret_a_reference_file_line_when_the_node_enters_a_new_epoch() {
     let node = Node::new();
     node.write("reference", format!("11 {} 12 Dec", node.content(OWN)));
     node.is("agrees", REFERENCE);
@@ -298,7 +298,7 @@ fn reference_file_line_with_two_possible_epochs_keeps_its_epoch_as_the_node_adva
 }
 
 #[test]
-fn status_rejects_a_reference_file_line_that_may_assign_an_old_digest_to_a_new_epoch() {
+fn status_rejects_a_reference_file_if_it_is_unclear_whether_a_digest_is_old_or_new() {
     let node = Node::new();
     node.has(11, "wrong.bin");
     let earlier = node.content(OWN);

@@ -118,7 +118,7 @@ fn peers_file_of_another_user_is_rejected_in_a_world_writable_directory() {
 }
 
 #[test]
-fn suggested_repair_command_lists_peers_only_if_the_peers_file_has_an_unusable_one() {
+fn status_leaves_unusable_peers_out_of_the_suggested_repair_command() {
     let node = node_with_peers();
     node.has(11, "wrong.bin");
     let repair = node.is("differs", "")["repair"].to_string();
@@ -191,7 +191,7 @@ fn status_treats_a_malformed_peers_file_like_unreachable_peers() {
 }
 
 #[test]
-fn peers_file_url_without_scheme_gets_a_hint_that_hides_secrets() {
+fn status_and_fetch_suggest_a_fix_for_a_mistyped_peer_url_without_printing_secrets() {
     let node = node_with_peers();
     for (value, hint) in [
         ("localhost:1", "use http://localhost:1"),
@@ -215,7 +215,7 @@ fn peers_file_url_without_scheme_gets_a_hint_that_hides_secrets() {
 }
 
 #[test]
-fn status_remembers_the_answer_of_a_missing_peer_directory_named_like_a_host() {
+fn status_does_not_mistake_a_deleted_peer_directory_for_a_host_name() {
     let node = node_with_peers();
     node.publish("wrong.bin", "d.store");
     node.write(FILE, "d.store");

@@ -65,7 +65,7 @@ impl Node {
 }
 
 #[test]
-fn status_reports_a_mismatch_after_restoring_a_wrong_snapshot_until_a_repair() {
+fn status_suggests_a_working_repair_if_the_node_was_restored_from_a_wrong_snapshot() {
     for node in [
         Node::restored_from("wrong.bin"),
         Node::restored_through_pipe("wrong.bin"),
@@ -153,7 +153,7 @@ fn status_verdict_is_pending_after_restoring_a_correct_snapshot_from_a_pipe() {
 }
 
 #[test]
-fn status_verdict_is_pending_after_restoring_a_past_epoch_even_if_peers_pruned_it() {
+fn status_reports_no_problem_if_the_node_was_restored_from_the_previous_epoch() {
     let node = Node::before_restore();
     for peer in ["b", "c"] {
         node.run(&format!("publish 12.bin --to {peer}")).exits(0);
@@ -171,7 +171,7 @@ fn status_verdict_is_pending_after_restoring_a_past_epoch_even_if_peers_pruned_i
 }
 
 #[test]
-fn status_judges_a_restore_by_an_earlier_release_only_if_its_snapshot_was_saved() {
+fn status_detects_that_an_earlier_release_restored_a_wrong_snapshot() {
     for (file, verdict) in [
         ("11.bin", "pending"),
         ("v2.bin", "pending"),
@@ -222,7 +222,7 @@ fn status_checks_a_snapshot_restored_from_a_pipe_against_a_peers_content_digest(
 }
 
 #[test]
-fn status_reports_pending_after_a_piped_restore_if_the_reference_file_has_only_sha256() {
+fn status_reports_no_false_sha256_mismatch_after_a_snapshot_is_restored_from_a_pipe() {
     let node = Node::restored_through_pipe("11.bin");
     let sha256 = run(Command::new("sha256sum").arg(node.dir().join("11.bin"))).text();
     node.write("reference", format!("11 {}", &sha256[..64]));
@@ -230,7 +230,7 @@ fn status_reports_pending_after_a_piped_restore_if_the_reference_file_has_only_s
 }
 
 #[test]
-fn status_remembers_the_digests_of_a_deleted_reference_file_across_restores() {
+fn status_compares_a_restored_node_with_digests_saved_from_a_deleted_reference_file() {
     let node = Node::before_restore();
     fs::create_dir_all(node.dir().join("db/blob_info_snapshots")).expect("created");
     node.has(11, "wrong.bin");

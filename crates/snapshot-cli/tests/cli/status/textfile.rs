@@ -144,7 +144,7 @@ fn status_metrics_show_whether_the_node_could_recover_from_a_lost_disk() {
 }
 
 #[test]
-fn status_metrics_have_the_node_chain_and_certified_epochs_and_the_time_of_the_run() {
+fn status_writes_the_latest_epoch_numbers_and_a_timestamp_to_its_metrics_file() {
     let node = Node::new();
     let (_servers, chain) = node.serve(node.chain(12, &[(10, "10.bin")]));
     let now = || UNIX_EPOCH.elapsed().expect("after 1970").as_secs();

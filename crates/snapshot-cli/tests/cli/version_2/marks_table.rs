@@ -216,7 +216,7 @@ fn dump_applies_its_table_and_row_filters_to_invalid_blob_marks() {
 }
 
 #[test]
-fn selecting_the_invalid_blobs_table_fails_for_a_snapshot_of_format_version_1() {
+fn commands_report_that_a_snapshot_of_format_version_1_has_no_invalid_blobs_table() {
     let (dir, _) = prepared();
     let get = format!("get v1.bin --blob-id {EXTRA}");
     for line in [
@@ -232,7 +232,7 @@ fn selecting_the_invalid_blobs_table_fails_for_a_snapshot_of_format_version_1() 
 }
 
 #[test]
-fn compare_suggests_names_for_new_fingerprint_files_that_do_not_overwrite_its_inputs() {
+fn compare_does_not_suggest_commands_that_would_overwrite_its_input_files() {
     let (dir, _) = prepared();
     with_marks(dir.path(), "later.bin", |marks| {
         marks[2].event_id.event_seq += 1;
@@ -355,7 +355,7 @@ fn comparison_commands_do_not_report_a_format_version_mismatch_as_differing_rows
 }
 
 #[test]
-fn compare_and_report_name_the_input_with_an_invalid_blob_mark_that_most_inputs_lack() {
+fn compare_and_report_name_the_snapshot_that_has_an_extra_invalid_blob_mark() {
     let (dir, _) = prepared();
     let wrong = "extra.bin has 1 mark that the majority does not have";
     let row = format!("+ invalid_blobs {EXTRA}  start_epoch 10");

@@ -33,7 +33,7 @@ pub(crate) fn command_of(binary: &Path, wrapper: &[&str], scenario: &str, path: 
     let mut command = test_support::child_via(
         wrapper,
         binary,
-        "publish::child::child_process_runs_the_requested_scenario",
+        "publish::child::subprocess_helper_for_the_file_writing_and_locking_tests",
     );
     command
         .env(SCENARIO_VAR, scenario)
@@ -85,7 +85,7 @@ fn wait_until_stdin_closes() {
 
 /// The entry point of the child. In an ordinary test run, no scenario is set and it does nothing.
 #[test]
-fn child_process_runs_the_requested_scenario() {
+fn subprocess_helper_for_the_file_writing_and_locking_tests() {
     let Ok(scenario) = env::var(SCENARIO_VAR) else {
         return;
     };

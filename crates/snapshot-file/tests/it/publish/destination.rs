@@ -12,7 +12,7 @@ use super::child::{self, Running};
 use super::{make_fifo, output};
 
 #[test]
-fn output_path_is_classified_as_file_device_stdout_or_file_descriptor() {
+fn output_path_check_tells_apart_regular_files_devices_and_stdout() {
     let (dir, path) = output();
     assert_eq!(
         Destination::of(Path::new("-")).unwrap(),
@@ -68,7 +68,7 @@ fn output_path_is_classified_as_file_device_stdout_or_file_descriptor() {
 }
 
 #[test]
-fn output_path_that_leads_to_stdout_is_recognized_as_stdout() {
+fn output_path_check_recognizes_aliases_of_stdout() {
     let (dir, path) = output();
     symlink("/proc/self/fd/1", dir.path().join("link")).unwrap();
     for name in ["/dev/stdout", "/dev/fd/1", "link"] {

@@ -303,7 +303,7 @@ fn atomic_file_reports_a_directory_without_write_permission() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn atomic_file_commit_syncs_again_if_a_write_at_an_offset_followed_the_last_sync() {
+fn atomic_file_commit_syncs_data_that_was_written_after_the_last_sync() {
     let (dir, path) = output();
     let part = "write at an offset after a sync";
     let mut running = Running::start(child::command(&[], part, &path));

@@ -51,7 +51,7 @@ fn database_lock_check_reports_the_pid_of_the_locking_process_until_it_exits() {
 }
 
 #[test]
-fn database_lock_check_detects_a_lock_of_its_own_process_without_releasing_it() {
+fn database_lock_check_does_not_release_a_lock_that_the_calling_process_holds() {
     let dir = tempfile::tempdir().unwrap();
     let file = child::lock(&dir.path().join("LOCK"));
     let own = LockState::Held {
@@ -71,7 +71,7 @@ fn database_lock_check_detects_a_lock_of_its_own_process_without_releasing_it() 
 }
 
 #[test]
-fn locking_a_database_does_not_hang_if_its_lock_file_is_a_fifo() {
+fn attempt_to_lock_a_database_does_not_hang_if_the_lock_file_is_a_fifo() {
     let dir = tempfile::tempdir().unwrap();
     let lock = dir.path().join("LOCK");
     make_fifo(&lock);

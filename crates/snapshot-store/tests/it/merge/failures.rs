@@ -320,7 +320,7 @@ fn clones_of_the_list_of_merge_operator_failures_share_their_entries() {
 }
 
 #[test]
-fn merge_failure_message_names_the_key_table_and_cause() {
+fn merge_operator_error_names_the_key_and_the_table_and_the_cause() {
     let failure = |column_family, key: &[u8], cause| {
         MergeFailure {
             column_family,

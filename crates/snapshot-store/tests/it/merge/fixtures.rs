@@ -72,12 +72,12 @@ fn rows_match_the_node(archive: &str) {
 }
 
 #[test]
-fn merge_operators_give_the_same_rows_as_a_real_node_on_its_checkpoint() {
+fn merge_operators_reproduce_the_rows_of_a_real_node_from_a_checkpoint() {
     rows_match_the_node("checkpoint_epoch_11");
 }
 
 #[test]
-fn merge_operators_give_the_same_rows_as_a_real_node_on_its_unflushed_database() {
+fn merge_operators_reproduce_the_rows_of_a_real_node_from_an_unflushed_database() {
     rows_match_the_node("db_boundary_unflushed");
 }
 

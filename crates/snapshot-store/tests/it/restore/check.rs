@@ -98,7 +98,7 @@ fn an_object(objects: &[Row]) -> ([u8; 32], snapshot_format::PerObjectBlobInfoV1
 }
 
 #[test]
-fn check_reports_expired_deleted_and_contradictory_objects() {
+fn database_check_reports_blob_objects_that_are_expired_deleted_or_inconsistent() {
     let family = ColumnFamily::PerObjectBlobInfo;
     let changed = |change: fn(&mut snapshot_format::PerObjectBlobInfoV1)| {
         let mut key = [0; 32];
@@ -143,7 +143,7 @@ fn check_reports_expired_deleted_and_contradictory_objects() {
 }
 
 #[test]
-fn check_reports_malformed_keys_and_values() {
+fn database_check_reports_malformed_keys_and_values() {
     let found = found_after(|db, _| {
         for table in Table::ALL {
             put(db, table.into(), b"short", b"");
@@ -169,7 +169,7 @@ fn check_reports_malformed_keys_and_values() {
 }
 
 #[test]
-fn check_reports_each_object_of_a_missing_or_expired_pool() {
+fn database_check_reports_blob_objects_whose_storage_pool_is_missing_or_expired() {
     let pooled = |objects: &[Row]| {
         let is = |(_, record): &&Row| matches!(record, Record::PerObjectPooledBlobInfo(_));
         objects.iter().filter(is).count()
@@ -276,7 +276,7 @@ fn wrong(row: &BlobInfo) -> Vec<BlobInfo> {
 }
 
 #[test]
-fn check_reports_missing_and_orphaned_aggregate_rows() {
+fn database_check_reports_missing_and_orphaned_rows_of_aggregate_blob_info() {
     let family = ColumnFamily::AggregateBlobInfo;
     let mut blob_id = BlobId::ZERO;
     let found = found_after(|db, objects| {
@@ -330,7 +330,7 @@ fn database_check_accepts_an_event_cursor_that_lags_the_latest_handled_event() {
 
 /// Objects that a merge operator's value stands for count as any.
 #[test]
-fn check_reports_a_pooled_object_certified_before_registration() {
+fn database_check_reports_a_pooled_blob_that_was_certified_before_it_was_registered() {
     let found = found_after(|db, objects| {
         let pooled = objects.iter().find_map(|(key, record)| match record {
             Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(row)) => Some((key, *row)),

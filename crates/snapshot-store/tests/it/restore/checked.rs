@@ -93,7 +93,7 @@ fn first_object(rows: &mut [Row]) -> &mut PerObjectBlobInfoV1 {
 }
 
 #[test]
-fn repair_with_a_consistency_check_keeps_the_old_tables_after_any_violation() {
+fn repair_keeps_the_old_tables_if_the_new_tables_fail_the_consistency_check() {
     let faults: [fn(&mut Vec<Row>); 7] = [
         |rows| first_object(rows).deleted = true,
         |rows| first_object(rows).end_epoch = Epoch(5),

@@ -40,7 +40,7 @@ fn repair_detects_a_running_node_even_if_its_lock_file_was_deleted() {
 }
 
 #[test]
-fn repair_accepts_a_hard_linked_copy_of_a_live_database_made_without_the_lock_file() {
+fn repair_does_not_mistake_a_hard_linked_copy_for_the_database_of_a_running_node() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     node_database(&db);

@@ -93,7 +93,7 @@ fn restore_sets_the_event_cursor_only_if_the_snapshot_or_the_caller_supplies_one
 
 /// What the rows of the node itself say, and the rebuilt ones, field by field.
 #[test]
-fn restored_aggregate_blob_info_matches_a_real_node_in_fields_a_snapshot_determines() {
+fn restore_computes_the_same_object_counts_in_aggregate_blob_info_as_a_real_node() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     let file = fixture("counted.bin");

@@ -219,7 +219,7 @@ fn repair_repeats_the_warning_of_lost_blob_metadata_until_the_node_has_started()
 }
 
 #[test]
-fn repair_corrects_metadata_stored_flags_after_a_node_restarted_on_a_truncated_wal() {
+fn repair_rechecks_which_blobs_have_metadata_after_a_node_ran_on_a_truncated_wal() {
     let node = Node::flushing(&[AGGREGATE]);
     node.older.damage(Damage::Truncated);
     drop(create_database(&node.db));
@@ -262,7 +262,7 @@ fn repair_keeps_the_writes_before_the_damage_in_each_corrupt_wal_file() {
 }
 
 #[test]
-fn repair_keeps_the_wal_file_after_a_corrupt_one_even_if_a_node_would_drop_it() {
+fn repair_of_a_corrupt_wal_saves_later_writes_that_a_node_restart_would_lose() {
     // The node was killed after it had begun a new log, and before its flush was complete.
     let node = Node::flushing(&[]);
     let mut log = fs::read(&node.older.path).unwrap();
@@ -288,7 +288,7 @@ fn repair_keeps_the_wal_file_after_a_corrupt_one_even_if_a_node_would_drop_it() 
 }
 
 #[test]
-fn repair_keeps_slivers_written_after_a_corrupt_wal_file_even_without_their_metadata() {
+fn repair_of_a_corrupt_wal_keeps_intact_slivers_even_if_their_metadata_is_lost() {
     // The metadata of this blob is lost with the older log.
     let late = AFTER_DAMAGE[0];
     for (flushed, late_slivers, with_slivers) in [
@@ -311,7 +311,7 @@ fn repair_keeps_slivers_written_after_a_corrupt_wal_file_even_without_their_meta
 }
 
 #[test]
-fn repair_discards_the_wal_files_after_a_corrupt_one_if_they_have_duplicate_writes() {
+fn repair_of_a_corrupt_wal_discards_later_wal_files_that_duplicate_each_other() {
     let node = Node::new();
     fs::copy(&node.newer.path, node.db.join("000900.log")).unwrap();
     node.older.damage(Damage::FlippedBit);
@@ -351,7 +351,7 @@ fn wal_damage_is_no_longer_reported_as_an_error_after_a_repair() {
 }
 
 #[test]
-fn health_check_detects_new_wal_damage_that_occurs_after_a_repair() {
+fn database_file_check_detects_new_wal_damage_after_a_repair() {
     for first in [Damage::FlippedBit, Damage::Missing] {
         for second in ALL_DAMAGE {
             let node = Node::new();

@@ -118,7 +118,7 @@ fn restore_with_list(file: PathBuf, db: &Path, list: InvalidBlobs) -> RestoreRep
 }
 
 #[test]
-fn restore_of_a_v2_snapshot_replaces_all_invalid_blob_marks_with_those_it_contains() {
+fn restore_replaces_all_existing_marks_if_the_snapshot_has_format_version_2() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let all = some_marks();
@@ -137,7 +137,7 @@ fn restore_of_a_v2_snapshot_replaces_all_invalid_blob_marks_with_those_it_contai
 }
 
 #[test]
-fn restore_of_a_v2_snapshot_ignores_a_separate_list_of_invalid_blobs() {
+fn restore_ignores_the_list_of_invalid_blobs_if_the_snapshot_has_format_version_2() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let file = snapshot_v2(dir.path(), &[mark(1)]);
@@ -149,7 +149,7 @@ fn restore_of_a_v2_snapshot_ignores_a_separate_list_of_invalid_blobs() {
 }
 
 #[test]
-fn restore_of_a_v1_snapshot_keeps_existing_marks_that_its_invalid_blob_list_lacks() {
+fn restore_keeps_existing_marks_that_are_missing_from_the_list_of_invalid_blobs() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let restore = |marks: &[InvalidBlob]| {
@@ -209,7 +209,7 @@ fn install_with_aggregate_of(file: &[u8], other: &[u8], row: &[u8; 32]) -> Resto
 }
 
 #[test]
-fn restore_fails_if_a_written_invalid_blob_mark_differs_from_the_v2_snapshot() {
+fn restore_fails_if_a_mark_in_the_new_tables_differs_from_the_mark_in_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let [first, second] = [1 << 40, 1 << 41].map(|number| {
         let event_id = event(number);
@@ -251,7 +251,7 @@ fn counted(version: FormatVersion, rows: &[([u8; 32], Record)], marks: &[Invalid
 }
 
 #[test]
-fn restore_fails_if_the_new_tables_have_more_or_fewer_marks_than_the_v2_snapshot() {
+fn restore_fails_if_the_new_tables_have_more_or_fewer_marks_than_the_snapshot() {
     let [one, two] =
         [&[mark(1)][..], &[mark(1), mark(2)]].map(|marks| counted(FormatVersion::V2, &[], marks));
     for (file, other) in [(&one, &two), (&two, &one)] {
@@ -306,7 +306,7 @@ fn disk_space_estimate_of_a_restore_is_large_enough_for_many_invalid_blobs() {
 }
 
 #[test]
-fn loading_a_v2_snapshot_into_a_new_database_keeps_the_marks_of_invalid_blobs() {
+fn bulk_load_copies_the_marks_of_invalid_blobs_from_the_snapshot_to_the_database() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     bulk_load(
@@ -319,7 +319,7 @@ fn loading_a_v2_snapshot_into_a_new_database_keeps_the_marks_of_invalid_blobs() 
 }
 
 #[test]
-fn database_check_gives_the_v2_content_digest_only_if_every_aggregate_row_decodes() {
+fn database_check_gives_the_content_digest_unless_a_row_to_be_hashed_is_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let progress = Progress::new();
@@ -358,7 +358,7 @@ fn database_check_gives_the_v2_content_digest_only_if_every_aggregate_row_decode
 }
 
 #[test]
-fn marks_missing_file_of_a_node_is_enough_to_flag_its_checkpoint_as_lacking_marks() {
+fn checkpoint_is_reported_as_lacking_marks_if_the_node_was_restored_without_them() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     restored(&snapshot(dir.path()), &db, &options(false)).unwrap();

@@ -147,7 +147,7 @@ fn repair_warns_of_unknown_column_families_but_not_of_known_ones() {
 }
 
 #[test]
-fn repair_keeps_the_metadata_stored_flag_of_blobs_whose_old_rows_are_unreadable() {
+fn repair_remembers_which_blobs_have_metadata_even_if_their_old_rows_are_unreadable() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("healthy", dir.path());
     let before = with_metadata(&db);
@@ -181,7 +181,7 @@ fn repair_keeps_the_metadata_stored_flag_of_blobs_whose_old_rows_are_unreadable(
 }
 
 #[test]
-fn restore_drops_a_corrupt_row_of_the_garbage_collector() {
+fn repair_discards_the_saved_progress_of_garbage_collection_if_it_is_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("healthy", dir.path());
     // The second restore finds everything but that row as it would write it.
@@ -199,7 +199,7 @@ fn restore_drops_a_corrupt_row_of_the_garbage_collector() {
 }
 
 #[test]
-fn repair_detects_an_unrelated_snapshot_by_blob_metadata_if_the_tables_are_corrupt() {
+fn repair_warns_of_a_snapshot_with_unrelated_blobs_even_if_the_old_tables_are_lost() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("healthy", dir.path());
     for family in rocksdb_logs::read_manifest(&db).unwrap().families.values() {
@@ -220,7 +220,7 @@ fn repair_detects_an_unrelated_snapshot_by_blob_metadata_if_the_tables_are_corru
 }
 
 #[test]
-fn database_check_reports_an_unreadable_row_without_follow_up_violations() {
+fn database_check_reports_exactly_one_problem_for_each_unreadable_row() {
     for family in [
         ColumnFamily::AggregateBlobInfo,
         ColumnFamily::PerObjectBlobInfo,
@@ -273,7 +273,7 @@ fn with_metadata(db: &Path) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
-fn repair_keeps_the_metadata_stored_flag_of_blobs_that_have_no_objects() {
+fn repair_remembers_that_a_blob_has_metadata_even_if_the_blob_has_no_objects() {
     let dir = tempfile::tempdir().unwrap();
     let db = unpack("unfinished", dir.path());
     let before = with_metadata(&db);
@@ -344,7 +344,7 @@ fn names_after_restore(own: &Path) -> Vec<String> {
 }
 
 #[test]
-fn restore_renames_stale_snapshots_and_checkpoints_of_the_restored_and_later_epochs() {
+fn repair_moves_aside_snapshots_and_checkpoints_from_the_restored_epoch_onward() {
     let dir = tempfile::tempdir().unwrap();
     let kept = [
         "notes.txt",
@@ -388,7 +388,7 @@ fn restore_renames_stale_snapshots_and_checkpoints_of_the_restored_and_later_epo
 }
 
 #[test]
-fn restore_does_not_rename_a_snapshot_or_invalid_blob_list_that_equals_its_input() {
+fn repair_leaves_an_existing_snapshot_in_place_if_it_equals_the_restored_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let (db, own) = node_with(dir.path(), &["snapshot_epoch_6.attestation.json"]);
     let file = own.join("snapshot_epoch_6.bin");
@@ -450,7 +450,7 @@ fn restore_renames_a_stale_snapshot_only_if_asked_to_create_or_replace_the_table
 }
 
 #[test]
-fn repair_that_fails_before_switching_tables_leaves_no_snapshot_file_renamed() {
+fn repair_leaves_existing_snapshots_in_place_if_it_fails_before_the_switch() {
     let progress = Progress::new();
     for rename_fails in [true, false] {
         let dir = tempfile::tempdir().unwrap();

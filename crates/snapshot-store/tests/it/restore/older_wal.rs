@@ -116,7 +116,7 @@ pub(super) fn has_metadata_flag(row: &BlobInfo) -> bool {
 }
 
 #[test]
-fn repair_corrects_metadata_stored_flags_if_a_partly_flushed_wal_file_is_corrupt() {
+fn repair_rechecks_which_blobs_have_metadata_if_an_older_wal_file_is_corrupt() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     for (number, flushed) in [AGGREGATE, METADATA, SLIVERS].into_iter().enumerate() {
@@ -166,7 +166,7 @@ fn repair_leaves_a_hard_linked_backup_unchanged() {
 }
 
 #[test]
-fn repair_corrects_metadata_stored_flags_if_a_partly_flushed_wal_file_is_missing() {
+fn repair_rechecks_which_blobs_have_metadata_if_an_older_wal_file_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     fs::remove_file(corrupt_before_flush(
@@ -189,7 +189,7 @@ fn build(file: &Path, db: &Path) -> Built {
 }
 
 #[test]
-fn rocksdb_refuses_a_corrupt_partly_flushed_wal_until_its_repair_is_complete() {
+fn rocksdb_refuses_to_open_a_database_whose_corrupt_wal_is_only_partly_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     let db = dir.path().join("db");
@@ -213,7 +213,7 @@ fn rocksdb_refuses_a_corrupt_partly_flushed_wal_until_its_repair_is_complete() {
 }
 
 #[test]
-fn interrupted_wal_repair_resumes_only_if_backup_and_database_have_the_same_wal() {
+fn interrupted_repair_resumes_only_if_the_wal_is_unchanged_since_it_was_backed_up() {
     let dir = tempfile::tempdir().unwrap();
     let file = snapshot(dir.path());
     let db = dir.path().join("db");

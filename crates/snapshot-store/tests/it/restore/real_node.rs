@@ -127,7 +127,7 @@ fn directory() -> (TempDir, PathBuf) {
 }
 
 #[test]
-fn restore_writes_node_status_event_cursor_and_invalid_blob_marks_to_a_new_database() {
+fn restore_gives_a_new_database_the_node_status_and_the_event_cursor_and_the_marks() {
     let (dir, healthy) = directory();
     let (db, list) = (dir.path().join("db"), list(&healthy));
     assert!(!list.blobs().is_empty());

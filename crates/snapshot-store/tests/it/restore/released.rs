@@ -120,7 +120,7 @@ fn restore_keeps_an_inaccessible_database_that_an_earlier_release_moved_aside() 
 }
 
 #[test]
-fn keep_old_option_saves_the_database_replaced_by_a_killed_run_of_an_earlier_release() {
+fn restore_can_back_up_the_old_database_after_an_earlier_release_was_killed() {
     for two_renames in [false, true] {
         let (dir, target, file) = node();
         let before = contents(&target);
@@ -134,7 +134,7 @@ fn keep_old_option_saves_the_database_replaced_by_a_killed_run_of_an_earlier_rel
 }
 
 #[test]
-fn restore_keeps_a_database_moved_by_an_earlier_release_if_its_old_path_is_occupied() {
+fn restore_refuses_to_finish_an_interrupted_database_swap_if_the_target_path_is_taken() {
     for content in [None, Some("CURRENT"), Some("file")] {
         let (dir, target, file) = node();
         let before = contents(&target);
@@ -164,7 +164,7 @@ fn restore_keeps_a_database_moved_by_an_earlier_release_if_its_old_path_is_occup
 }
 
 #[test]
-fn restore_discards_a_replaced_database_that_an_earlier_release_had_partly_deleted() {
+fn restore_finishes_deleting_an_old_database_that_an_earlier_release_partly_deleted() {
     for two_renames in [false, true] {
         let (dir, target, file) = node();
         killed_at_the_end(&target, &file, false, two_renames);
@@ -181,7 +181,7 @@ fn restore_discards_a_replaced_database_that_an_earlier_release_had_partly_delet
 }
 
 #[test]
-fn even_a_failing_restore_saves_the_backup_from_a_killed_run_of_an_earlier_release() {
+fn restore_finishes_the_backup_that_an_earlier_release_began_before_it_was_killed() {
     for two_renames in [false, true] {
         for (kind, next) in [options(true), options(false), keep_old()]
             .iter()

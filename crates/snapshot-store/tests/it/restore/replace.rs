@@ -127,7 +127,7 @@ fn repair_replaces_the_tables_and_keeps_the_slivers() {
 }
 
 #[test]
-fn repair_works_if_the_manifest_tracks_wals() {
+fn repair_succeeds_if_rocksdb_is_configured_to_list_wal_files_in_the_manifest() {
     let node = Fixture::node_b();
     let target = node.tracked();
     let file = snapshot(target.parent().unwrap());

@@ -17,7 +17,7 @@ fn creating() -> Options {
 }
 
 #[test]
-fn repair_resets_the_status_of_every_shard_whether_it_is_in_an_sst_file_or_the_wal() {
+fn repair_resets_the_stored_status_of_every_shard() {
     // With two column families each, IDs need more than one byte in the manifest.
     const SHARDS: u16 = 70;
 
@@ -51,7 +51,7 @@ fn repair_resets_the_status_of_every_shard_whether_it_is_in_an_sst_file_or_the_w
 }
 
 #[test]
-fn restore_does_not_reuse_id_of_dropped_column_family() {
+fn restore_does_not_reuse_the_id_of_a_dropped_column_family() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let names = ["shard-1/status", "shard-2/primary-slivers"];

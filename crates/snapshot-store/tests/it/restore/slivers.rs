@@ -46,7 +46,7 @@ fn snapshot_of_blobs(dir: &Path, blobs: Range<u8>) -> PathBuf {
 }
 
 #[test]
-fn repair_needs_a_snapshot_with_5_percent_of_the_blobs_of_a_node_that_has_20_or_more() {
+fn repair_refuses_a_snapshot_that_shares_too_few_blobs_with_the_node() {
     for (known, shared, is_installed) in [
         (100, 1, false),
         (101, 5, false),

@@ -35,7 +35,7 @@ fn build(file: &Path, db: &Path, options: &RestoreOptions, progress: &Progress) 
 }
 
 #[test]
-fn repair_of_a_read_only_backup_creates_a_lock_file_the_directory_owner_can_write() {
+fn repair_creates_a_writable_lock_file_even_if_the_database_files_are_read_only() {
     let (_dir, db, file) = node();
     fs::remove_file(db.join("LOCK")).unwrap();
     for name in names(&db) {
@@ -184,7 +184,7 @@ fn cleanup_of_an_interrupted_restore_keeps_a_wal_file_that_a_node_has_since_read
 }
 
 #[test]
-fn database_health_check_ignores_a_corrupt_manifest_in_the_subdirectory_named_lost() {
+fn database_file_check_ignores_a_corrupt_manifest_in_the_subdirectory_named_lost() {
     let (_dir, db, _) = node();
     fs::create_dir(db.join("lost")).unwrap();
     fs::write(db.join("lost/MANIFEST-900000"), "corrupt").unwrap();
@@ -208,7 +208,7 @@ fn repair_writes_its_backup_of_the_old_database_under_a_temporary_name() {
 }
 
 #[test]
-fn health_check_accepts_a_backup_without_a_wal_if_a_node_was_killed_while_opening_it() {
+fn backup_is_not_reported_as_damaged_after_a_node_was_killed_while_opening_it() {
     let (_dir, db, _) = node();
     // A backup has no empty log.
     drop(crate::common::create_database(&db));

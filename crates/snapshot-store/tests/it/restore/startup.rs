@@ -59,7 +59,7 @@ fn name_of(file: &Path) -> &str {
 }
 
 #[test]
-fn startup_check_names_each_file_that_rocksdb_cannot_open() {
+fn checks_before_a_repair_name_a_corrupt_sst_file_that_rocksdb_cannot_open() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db");
     let file = snapshot(dir.path());
@@ -130,7 +130,7 @@ fn start_node(db: &Path) -> Result<Db, rocksdb::Error> {
 }
 
 #[test]
-fn startup_check_predicts_whether_a_node_can_open_the_database() {
+fn checks_before_a_repair_predict_whether_a_node_can_start_with_a_corrupt_sst_file() {
     // With 16 more files in the old tables, a node does not open the slivers' file at startup.
     for (more_files, node_starts) in [(0, false), (16, true)] {
         let dir = tempfile::tempdir().unwrap();

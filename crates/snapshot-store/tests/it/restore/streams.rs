@@ -139,7 +139,7 @@ fn restore_can_be_cancelled_in_every_stage() {
 }
 
 #[test]
-fn health_check_distinguishes_a_missing_a_partly_restored_and_a_complete_database() {
+fn database_file_check_tells_whether_a_database_is_absent_half_restored_or_complete() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("db");
     assert!(matches!(condition(&target), Ok(Condition::Absent)));

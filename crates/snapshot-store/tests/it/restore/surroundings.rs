@@ -228,7 +228,7 @@ fn repair_rejects_a_database_whose_sst_files_are_outside_its_directory() {
 }
 
 #[test]
-fn database_that_lost_wal_files_passes_the_health_check_after_a_repair() {
+fn repair_makes_a_database_healthy_again_after_wal_files_were_lost() {
     let dir = tempfile::tempdir().unwrap();
     let (file, db) = (snapshot(dir.path()), dir.path().join("db"));
     let recovering = RestoreOptions {

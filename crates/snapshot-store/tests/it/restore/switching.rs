@@ -339,7 +339,7 @@ fn meanwhile(act: impl Fn() + Send + Sync + 'static) -> RestoreOptions {
 const ASKED: &str = "SNAPSHOT_STORE_TEST_ASKED";
 
 #[test]
-fn keep_old_option_saves_a_database_backup_that_a_later_repair_never_overwrites() {
+fn repair_refuses_to_overwrite_the_database_backup_of_an_earlier_repair() {
     let (dir, target, file) = node();
     let before = contents(&target);
     let report = restored(&file, &target, &keep_old()).unwrap();
@@ -379,7 +379,7 @@ fn assert_locked_throughout(prepare: impl Fn(&Path)) {
     let locked = move || {
         // As another process sees it: one that asks for the lock of this file is refused.
         let status = test_support::child(
-            "restore::switching::child_process_prints_whether_the_database_is_locked",
+            "restore::switching::subprocess_helper_for_the_database_lock_tests",
         )
         .env(ASKED, &db)
         .output()
@@ -412,7 +412,7 @@ fn assert_locked_throughout(prepare: impl Fn(&Path)) {
 
 /// The child: nothing without a database.
 #[test]
-fn child_process_prints_whether_the_database_is_locked() {
+fn subprocess_helper_for_the_database_lock_tests() {
     let Ok(target) = std::env::var(ASKED) else {
         return;
     };
@@ -421,7 +421,7 @@ fn child_process_prints_whether_the_database_is_locked() {
 }
 
 #[test]
-fn restore_changes_nothing_once_its_lock_file_is_deleted() {
+fn repair_aborts_without_changes_if_the_lock_file_is_replaced_during_the_repair() {
     let (_dir, target, file) = node();
     let progress = Progress::new();
     let plan = Plan::new(Source::open(&[file]).unwrap(), &target, &options(true)).unwrap();
@@ -480,7 +480,7 @@ fn line_with_time(target: &Path, name: &str) -> String {
 }
 
 #[test]
-fn cleanup_of_an_interrupted_restore_removes_only_files_that_the_restore_recorded() {
+fn cleanup_of_an_interrupted_restore_removes_only_files_that_the_restore_created() {
     for line in [line_with_hash, line_with_time] {
         let (_dir, target, _) = node();
         let mut journal = String::new();
@@ -506,7 +506,7 @@ fn cleanup_of_an_interrupted_restore_removes_only_files_that_the_restore_recorde
 }
 
 #[test]
-fn cleanup_of_an_interrupted_restore_keeps_a_database_lacking_the_file_named_current() {
+fn cleanup_of_a_restore_deletes_nothing_if_the_rocksdb_file_named_current_is_missing() {
     for has_journal in [true, false] {
         let (_dir, target, file) = node();
         leave_journal(&target, "");
@@ -531,7 +531,7 @@ fn cleanup_of_an_interrupted_restore_keeps_a_database_lacking_the_file_named_cur
 }
 
 #[test]
-fn restore_refuses_a_snapshot_without_the_blobs_of_the_node() {
+fn repair_refuses_a_snapshot_that_shares_no_blob_with_the_node() {
     let (_dir, target, file) = node();
     let before = contents(&target);
     let progress = Progress::new();

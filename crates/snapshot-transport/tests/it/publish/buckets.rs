@@ -109,7 +109,7 @@ fn publish_to_s3_tells_caches_to_revalidate() {
 }
 
 #[test]
-fn publish_to_s3_flags_an_out_of_order_epoch_until_a_newer_epoch_is_published() {
+fn publish_to_s3_writes_a_marker_file_if_an_epoch_is_published_out_of_order() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     for bucket in [on_disk(KEY), in_memory()].into_iter().flatten() {

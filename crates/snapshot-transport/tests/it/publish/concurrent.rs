@@ -12,7 +12,7 @@ use super::common::empty_store;
 const WRITERS: u32 = 6;
 
 #[test]
-fn catalog_of_a_directory_keeps_the_entries_of_concurrent_writers() {
+fn catalog_in_a_local_store_keeps_the_entries_of_all_concurrent_writers() {
     let dir = tempfile::tempdir().expect("a directory");
     let progress = Progress::new();
     let store = empty_store(dir.path().join("store"), &progress);

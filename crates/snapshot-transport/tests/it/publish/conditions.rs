@@ -58,7 +58,7 @@ fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
 }
 
 #[test]
-fn publish_retries_a_conditional_catalog_write_after_a_single_bad_request_error() {
+fn publish_retries_writing_the_catalog_after_an_http_400_error() {
     for code in ["RequestTimeout", "UnheardOf"] {
         let (output, was_unconditional) = publish_despite(code, 1);
         assert!(output.status.success(), "{output:?}");
@@ -82,7 +82,7 @@ fn publish_writes_the_catalog_unconditionally_if_the_bucket_lacks_conditional_wr
 }
 
 #[test]
-fn publish_does_not_write_the_catalog_unconditionally_after_token_or_unknown_errors() {
+fn publish_fails_without_forcing_the_catalog_write_if_a_bucket_error_persists() {
     for code in ["ExpiredToken", "KMS.ThrottlingException", "UnheardOf"] {
         let (output, was_unconditional) = publish_despite(code, 3);
         assert!(!output.status.success() && !was_unconditional, "{output:?}");

@@ -55,7 +55,7 @@ fn snapshot_published_to_a_directory_can_be_fetched_through_nginx_and_rclone() {
 }
 
 #[test]
-fn fetch_and_publish_errors_quote_the_web_page_if_the_url_is_a_website_not_a_store() {
+fn fetch_and_publish_quote_an_unexpected_web_page_in_their_error_messages() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(server) = nginx(dir.path()) else {
         return;

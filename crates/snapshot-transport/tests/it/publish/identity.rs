@@ -121,7 +121,7 @@ fn token_service(dir: &Path) -> String {
 }
 
 #[test]
-fn web_identity_token_is_exchanged_for_role_credentials() {
+fn fetch_from_s3_can_authenticate_with_an_aws_web_identity_token() {
     let dir = tempfile::tempdir().expect("a directory");
     let Some(bucket) = on_disk(KEY).filter(|_| certify(dir.path())) else {
         return;

@@ -25,7 +25,7 @@ const SOURCE_VAR: &str = "TEST_FETCH_FROM";
 /// publisher.
 pub(crate) fn publish_command(file: &Path, epoch: u32, to: &str, endpoint: &str) -> Command {
     let mut command = child_command(
-        "child_process_publishes_a_snapshot_when_a_parent_test_starts_it",
+        "subprocess_helper_for_the_snapshot_publishing_tests",
         endpoint,
     );
     command.env(STORE_VAR, to).env(FILE_VAR, file);
@@ -39,7 +39,7 @@ pub(crate) fn publish_command(file: &Path, epoch: u32, to: &str, endpoint: &str)
 /// S3 server.
 pub(crate) fn fetch_command(from: &str, path: &Path, endpoint: &str) -> Command {
     let mut command = child_command(
-        "child_process_fetches_a_snapshot_when_a_parent_test_starts_it",
+        "subprocess_helper_for_the_snapshot_download_tests",
         endpoint,
     );
     command.env(SOURCE_VAR, from).env(OUTPUT_VAR, path);
@@ -49,7 +49,7 @@ pub(crate) fn fetch_command(from: &str, path: &Path, endpoint: &str) -> Command 
 /// A command that runs [`verify_daily`] on a bucket of the S3 server at `endpoint`.
 pub(crate) fn verify_command(epoch: u32, bucket: &str, endpoint: &str) -> Command {
     let mut command = child_command(
-        "child_process_verifies_a_published_snapshot_when_a_parent_test_starts_it",
+        "subprocess_helper_for_the_snapshot_verification_tests",
         endpoint,
     );
     command
@@ -87,7 +87,7 @@ pub(crate) fn run_publish(command: &mut Command) -> usize {
 
 /// The entry point for [`publish_command`]. It does nothing in an ordinary test run.
 #[test]
-fn child_process_publishes_a_snapshot_when_a_parent_test_starts_it() {
+fn subprocess_helper_for_the_snapshot_publishing_tests() {
     let (Ok(to), Ok(file), Ok(epoch)) =
         (env::var(STORE_VAR), env::var(FILE_VAR), env::var(EPOCH_VAR))
     else {
@@ -108,7 +108,7 @@ fn child_process_publishes_a_snapshot_when_a_parent_test_starts_it() {
 
 /// The entry point for [`fetch_command`]. It does nothing in an ordinary test run.
 #[test]
-fn child_process_fetches_a_snapshot_when_a_parent_test_starts_it() {
+fn subprocess_helper_for_the_snapshot_download_tests() {
     let (Ok(from), Ok(path)) = (env::var(SOURCE_VAR), env::var(OUTPUT_VAR)) else {
         return;
     };
@@ -119,7 +119,7 @@ fn child_process_fetches_a_snapshot_when_a_parent_test_starts_it() {
 
 /// The entry point for [`verify_command`]. It does nothing in an ordinary test run.
 #[test]
-fn child_process_verifies_a_published_snapshot_when_a_parent_test_starts_it() {
+fn subprocess_helper_for_the_snapshot_verification_tests() {
     let (Ok(bucket), Ok(epoch)) = (env::var(STORE_VAR), env::var(EPOCH_VAR)) else {
         return;
     };

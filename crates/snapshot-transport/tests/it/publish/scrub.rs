@@ -32,7 +32,7 @@ fn modified(path: &Path) -> SystemTime {
 }
 
 #[test]
-fn daily_verification_skips_a_published_snapshot_that_was_recently_verified() {
+fn published_snapshot_is_not_verified_again_if_it_was_verified_recently() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, progress) = (dir.path().join("store"), Progress::new());
     let store = empty_store(root.clone(), &progress);
@@ -64,7 +64,7 @@ fn daily_verification_skips_a_published_snapshot_that_was_recently_verified() {
 }
 
 #[test]
-fn daily_verification_detects_a_modified_snapshot_file_without_waiting_a_day() {
+fn published_snapshot_is_verified_again_ahead_of_schedule_if_the_file_was_modified() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, progress) = (dir.path().join("store"), Progress::new());
     let store = empty_store(root.clone(), &progress);
@@ -87,7 +87,7 @@ fn daily_verification_detects_a_modified_snapshot_file_without_waiting_a_day() {
 }
 
 #[test]
-fn daily_verification_detects_a_silently_corrupted_snapshot_in_a_bucket_after_a_day() {
+fn store_verification_detects_a_silently_corrupted_snapshot_in_a_bucket_after_a_day() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let files = Files::of(EPOCH);

@@ -24,7 +24,7 @@ impl Fleet {
 }
 
 #[test]
-fn comparison_commands_form_no_majority_from_inputs_not_at_the_epoch_boundary() {
+fn comparison_commands_do_not_let_inputs_from_the_wrong_event_outvote_a_correct_node() {
     let fleet = Fleet::new();
     for (case, right, state, form, reason) in [
         (1, "without-cursor", State::Old, "db", "in epoch 4"),
@@ -79,7 +79,7 @@ fn report_compares_a_database_only_with_snapshots_taken_at_its_event_cursor() {
 }
 
 #[test]
-fn report_warns_if_no_snapshot_was_taken_at_the_event_cursor_of_a_database() {
+fn report_warns_if_a_database_is_at_a_different_event_than_all_given_snapshots() {
     let fleet = Fleet::new();
     let series = fleet.arguments(&[("old", State::Old, "sealed"), ("a", State::Right, FILE)]);
     let warning = "compared only with snapshots of the same event";
@@ -140,7 +140,7 @@ fn comparison_commands_count_several_inputs_from_one_node_as_one_vote() {
 }
 
 #[test]
-fn comparing_the_checkpoint_and_snapshot_of_one_healthy_node_prints_no_warning() {
+fn comparison_commands_print_no_warning_for_a_checkpoint_and_its_matching_snapshot() {
     let fleet = Fleet::new();
     let inputs = fleet.arguments(&[("a", State::Right, CHECKPOINT), ("a", State::Right, FILE)]);
     for command in ["compare", "digest", "digest --files", REPORT] {

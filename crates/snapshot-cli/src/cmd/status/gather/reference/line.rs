@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn reference_file_parser_takes_the_only_plausible_number_in_a_line_as_the_epoch() {
+    fn reference_file_parser_finds_the_epoch_in_loosely_formatted_lines() {
         for line in [
             "11. @",
             "11) @",
