@@ -119,13 +119,28 @@ fn value_of(argument: &str) -> &str {
 
 /// The credentials and the query in `value`, which may be a URL with a mistyped or missing scheme.
 fn secrets_in(value: &str) -> Vec<Secret> {
-    // A `:/` after a `?` is part of the query, as in `host?next=https://other`.
-    let after_scheme = value
-        .split_once(":/")
-        .filter(|(scheme, _)| !scheme.contains('?'))
-        .map(|(_, rest)| rest.trim_start_matches('/'));
-    let has_scheme = after_scheme.is_some();
-    let address = after_scheme.unwrap_or(value);
+    let Some((scheme, rest)) = value.split_once(":/") else {
+        return secrets_in_address(value, Scheme::Missing);
+    };
+    let mut secrets = secrets_in_address(rest.trim_start_matches('/'), Scheme::Present);
+
+    // The `:/` may instead belong to the password, the path or the query of a URL without a scheme,
+    // as in `host?next=https://other`.
+    if scheme.trim_end_matches(':').contains([':', '?']) {
+        secrets.extend(secrets_in_address(value, Scheme::Missing));
+    }
+    secrets
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Scheme {
+    Present,
+    Missing,
+}
+
+/// The credentials and the query in `address`, which is the part of a URL after its scheme.
+fn secrets_in_address(address: &str, scheme: Scheme) -> Vec<Secret> {
+    let has_scheme = scheme == Scheme::Present;
     let mut secrets = Vec::new();
 
     // Any `@` may end the credentials, because the password and the query can both contain `@`.
@@ -186,6 +201,16 @@ mod tests {
     fn secrets_in_a_url_without_a_scheme_are_masked_even_if_its_query_contains_a_url() {
         let url = "user:pw@dir/?next=x://y&token=T";
         assert_eq!(masked(url, &[url]), "***@dir/?***");
+    }
+
+    #[test]
+    fn password_is_masked_if_a_url_without_a_scheme_contains_a_colon_and_a_slash() {
+        for (url, expected) in [
+            ("user:pw@dir/proxy/x://other", "***@dir/proxy/x://other"),
+            ("user:pw:/x@dir/a", "***@dir/a"),
+        ] {
+            assert_eq!(masked(url, &[url]), expected);
+        }
     }
 
     #[test]
