@@ -86,7 +86,7 @@ pub enum PublishError {
     Foreign { path: PathBuf, stage: PathBuf },
     #[error(
         "the previous files could not be put back and are in {stage}/old: run again, which puts \
-         them back"
+         them back unless all new files are in place"
     )]
     NotPutBack {
         stage: PathBuf,
