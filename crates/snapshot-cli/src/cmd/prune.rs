@@ -21,7 +21,7 @@ pub(crate) const HELP: &str = with_exit_codes!(
      snapshot stays until all its signers have signed a newer one. In format version 1, the newest \
      snapshot with a list of invalid blobs stays too. To keep another epoch, create a file named \
      PIN in its directory. Epochs that were published out of order, as after a network reset, are \
-     all kept.\n",
+     kept until a new highest epoch is published.\n",
     "\n",
     "If the command is interrupted, run it again: it removes the remaining files.\n",
     "\n",

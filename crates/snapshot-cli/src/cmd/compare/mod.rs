@@ -42,8 +42,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
      all differing rows at once.\n",
     "\n",
     "Format version 2 adds the table invalid_blobs. Databases are read in the newest version among \
-     the inputs. If the versions differ, invalid_blobs is not compared, and the exit code is \
-     1.\n",
+     the inputs. If the versions differ, the exit code is 1, and invalid_blobs is compared only \
+     among the inputs of version 2 in the largest group.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot compare node-a.json node-b.json node-c.json\n",
