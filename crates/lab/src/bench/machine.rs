@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn benchmark_excludes_its_own_cpu_time_from_the_machines_background_load() {
+    fn benchmark_does_not_report_its_own_cpu_time_as_background_load() {
         let all = "cpu  1000 200 300 4000 5000 600 700 800 0 0\ncpu0 1 2 3 4 5 6 7 8 0 0\n";
         let own = "12 (a (b) c) R 1 2 3 4 5 6 7 8 9 10 100 200 300 400 20 0 1";
         assert_eq!(other_cpu_seconds(all, own), 28.0 + 8.0 - 10.0);

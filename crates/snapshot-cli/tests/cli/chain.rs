@@ -150,7 +150,7 @@ fn verify_with_the_certified_option_accepts_only_snapshots_certified_on_chain() 
 }
 
 #[test]
-fn verify_fails_without_judging_the_snapshot_if_the_sui_full_node_is_faulty() {
+fn verify_does_not_call_a_snapshot_invalid_if_the_sui_full_node_is_faulty() {
     if fast_clock::ran_in_child() {
         return;
     }

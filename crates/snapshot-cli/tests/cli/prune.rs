@@ -139,7 +139,7 @@ fn prune_keeps_a_certified_snapshot_if_the_next_certificate_is_forged_or_incompl
 }
 
 #[test]
-fn prune_keeps_a_certified_snapshot_until_its_signers_sign_a_newer_one() {
+fn prune_keeps_a_snapshot_with_a_certificate_until_its_signers_sign_a_newer_one() {
     for (network, signers, kept) in [
         ("testnet", &[2, 3][..], json!([11, 12, 13])),
         ("testnet", &[1, 2, 3], json!([11, 12, 13])),

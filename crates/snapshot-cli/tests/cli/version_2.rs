@@ -97,7 +97,7 @@ fn commands_warn_once_if_a_checkpoint_has_a_corrupt_epoch_boundary_file() {
 }
 
 #[test]
-fn publish_prefers_format_version_2_if_a_snapshot_was_restored_in_both_versions() {
+fn publish_uses_format_version_2_if_either_of_two_restores_used_it() {
     for [first, second] in [
         ["counted.bin --invalid-blobs list", "counted-v2.bin"],
         ["counted-v2.bin", "counted.bin"],

@@ -65,7 +65,7 @@ fn diff_blames_the_node_that_marked_a_blob_as_invalid_later_than_the_other_node(
 }
 
 #[test]
-fn diff_blames_neither_node_if_it_is_unclear_which_marked_a_blob_invalid_first() {
+fn diff_blames_neither_node_if_the_order_of_their_invalid_blob_marks_is_unknown() {
     let (a, mut b) = (node(), node());
     // Another transaction of the same epoch, the same event in another epoch, and a corrupt digest.
     b.marks()[0].event_id = Numbers(63).event();

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn format_crate_lint_allows_audited_modules_to_import_each_other() {
+    fn source_check_allows_imports_among_the_modules_that_define_the_snapshot_bytes() {
         let a = "/// [`crate::Text`]\nuse crate::B; use crate::b::B as C; use core::fmt;";
         assert_eq!(found(LIST, a, "use crate::a::A;", ""), [""; 0]);
     }

@@ -310,7 +310,7 @@ fn status_suggests_no_repair_if_the_peers_lists_of_invalid_blobs_conflict() {
 }
 
 #[test]
-fn repair_suggested_by_status_replaces_a_local_mark_that_conflicts_with_a_peers_mark() {
+fn status_suggests_a_repair_that_replaces_a_wrong_mark_of_an_invalid_blob() {
     let fleet = Fleet::new();
     let mut own = fleet.marks[0];
     fleet.peer("b", &[0, 1]);
