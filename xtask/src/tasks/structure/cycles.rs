@@ -137,4 +137,12 @@ mod tests {
         let b = "/// [`super::A`]\npub(super) fn g() {}\n#[cfg(test)] mod t { use crate::a::A; }";
         assert!(files_on_cycle("", "use b::g;", b, "").is_empty());
     }
+
+    #[test]
+    fn import_cycle_check_does_not_count_a_visibility_as_an_import() {
+        // `crate::a` names both the module and the re-exported function.
+        let root = "pub use a::a;";
+        let a = "use b::g; pub fn a() {}";
+        assert!(files_on_cycle(root, a, "pub(in crate::a) fn g() {}", "").is_empty());
+    }
 }

@@ -189,6 +189,9 @@ impl Visit<'_> for Visitor {
         }
     }
 
+    /// Skips the path in `pub(in crate::a)`, which imports nothing.
+    fn visit_visibility(&mut self, _: &Visibility) {}
+
     fn visit_path(&mut self, path: &syn::Path) {
         let names = path.segments.iter().map(|step| step.ident.to_string());
         let names = self.relative_to_file(names.collect());
