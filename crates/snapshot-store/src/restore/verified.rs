@@ -118,9 +118,8 @@ fn emptied_sections(
     let counts = snapshot.map(|snapshot| snapshot.counts);
     let loses_rows = |section: SectionId| {
         if section == SectionId::Marks {
-            let has_only_snapshot_marks =
-                matches!(marks, MarkSource::Snapshot | MarkSource::OnlyList([]));
-            return has_only_snapshot_marks && !previous.marks().is_empty();
+            let replaces_marks = matches!(marks, MarkSource::Snapshot | MarkSource::OnlyList([]));
+            return replaces_marks && !previous.marks().is_empty();
         }
         // Every other section has the name of its column family.
         !previous.is_empty(section.name())

@@ -69,7 +69,7 @@ pub fn worst<'a>(all: impl IntoIterator<Item = &'a Check>) -> Level {
 
 /// Checks the header and the three tables.
 pub(crate) fn check_tables(overview: &Overview) -> Vec<Check> {
-    let mut checks = vec![
+    let mut results = vec![
         check_completeness(overview),
         check_epoch(overview),
         check_row_count(overview),
@@ -77,33 +77,33 @@ pub(crate) fn check_tables(overview: &Overview) -> Vec<Check> {
     ];
     // Without an epoch, no row was compared with the boundary. `check_epoch` reports that case.
     if overview.epoch().is_some() {
-        checks.push(check_rows_after_boundary(&overview.suspects.later));
+        results.push(check_rows_after_boundary(&overview.suspects.later));
     }
-    checks.extend([
+    results.extend([
         check_pools(&overview.pools),
         check_certified_share(overview),
         check_impossible_rows(&overview.suspects),
     ]);
-    checks
+    results
 }
 
 /// Checks a snapshot that was decoded without an error, including the marks of format version 2.
 #[must_use]
 pub fn checks_versioned(overview: &VersionedOverview) -> Vec<Check> {
-    let mut checks = check_tables(&overview.base);
+    let mut results = check_tables(&overview.base);
 
     // `check_tables` counts only the rows of the three blob info tables. Replace that result with
     // the total of all tables, including the marks, which is the number that other outputs show.
     let base_row_count = good(Count(overview.base.rows(), "row"));
-    if let Some(check) = checks.iter_mut().find(|check| **check == base_row_count) {
+    if let Some(check) = results.iter_mut().find(|check| **check == base_row_count) {
         let rows = overview.tables().iter().map(|(_, table)| table.rows).sum();
         *check = good(Count(rows, "row"));
     }
 
     if let Some(marks) = &overview.marks {
-        checks.push(check_marks(marks, overview.base.epoch()));
+        results.push(check_marks(marks, overview.base.epoch()));
     }
-    checks
+    results
 }
 
 fn check_marks(marks: &TableStatistics, snapshot_epoch: Option<Epoch>) -> Check {
