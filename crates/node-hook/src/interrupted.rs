@@ -1,6 +1,6 @@
 //! Decides when to report the loss of a snapshot that a crash interrupted in mode `live`.
 //!
-//! That mode writes from the running database, so it cannot resume a partial file. But the
+//! Mode `live` writes from the running database, so it cannot resume a partial file. But the
 //! restarted node may handle the same boundary again (a *replay*), which writes a new file. The
 //! snapshot is lost only if the hook skips that replay, or if the node reaches a later boundary.
 

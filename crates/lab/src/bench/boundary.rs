@@ -187,7 +187,7 @@ fn pass_boundary(node: &BenchNode, side: Side) -> Result<(Usage, u64)> {
                 digest = Some(file.digest);
                 Ok(())
             })?;
-            // The hook goes on to compute the list of invalid blobs and the content digest. That
+            // The hook then computes the list of invalid blobs and the content digest. That
             // work must not disturb the next measurement.
             node.runtime.block_on(hook.idle());
             pause

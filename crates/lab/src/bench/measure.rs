@@ -84,8 +84,8 @@ impl Samples {
 
     /// Divides this side's time by the time of `other` in each round, and returns the median ratio.
     ///
-    /// That is more reliable than the ratio of the two medians, because the speed of a shared
-    /// machine can change by 50% within seconds.
+    /// The median ratio is more reliable than the ratio of the two medians, because the speed of a
+    /// shared machine can change by 50% within seconds.
     pub fn times_as_long_as(&self, other: &Self) -> f64 {
         let rounds = self.0.iter().zip(&other.0);
         median(rounds.map(|(ours, other)| ours.seconds / other.seconds))

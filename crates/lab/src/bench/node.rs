@@ -74,7 +74,7 @@ pub(super) enum Compaction {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Memtables {
     Full,
-    /// They were filled and then flushed, as `SnapshotHook::prepare` flushes them.
+    /// The memtables were filled and then flushed, as `SnapshotHook::prepare` flushes them.
     Flushed,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct BenchNode {
 }
 
 impl BenchNode {
-    /// Creates a node with `rows` rows. Its files replace those of the previous node.
+    /// Creates a node with `rows` rows. Its files replace the previous node's files.
     pub(super) fn new(rows: u64, compaction: Compaction) -> Result<Self> {
         let tuning = Tuning {
             auto_compaction: compaction == Compaction::Automatic,

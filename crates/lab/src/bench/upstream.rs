@@ -1,10 +1,10 @@
 //! A reimplementation of Walrus's snapshot loader, with which the benchmark compares `bootstrap`.
-//! It follows a description of the loader's design, and shares no code with Walrus.
+//! This module follows a description of the loader's design, and shares no code with Walrus.
 //!
-//! It reads the entire file, computes the blob ID with the simple encoder `plain_blob_id`, decodes
-//! all rows, and writes one batch. Where there is a choice, it takes the faster way: the file is
-//! already on the disk, the rows of `aggregate_blob_info` are computed in memory and written in key
-//! order, and the batch is synced to the WAL but not flushed.
+//! The loader reads the entire file, computes the blob ID with the simple encoder `plain_blob_id`,
+//! decodes all rows, and writes one batch. Where there is a choice, it takes the faster way: the
+//! file is already on the disk, the rows of `aggregate_blob_info` are computed in memory and
+//! written in key order, and the batch is synced to the WAL but not flushed.
 
 use std::collections::BTreeMap;
 use std::fs;

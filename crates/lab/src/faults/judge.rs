@@ -257,7 +257,7 @@ impl Trial<'_> {
         let now = self.worker.tree()?;
         let run = self.run;
         let outputs: BTreeSet<&Path> = before.differences(after).collect();
-        // Such a command splits a snapshot into a set of files, called chunks.
+        // Chunks are the files into which a command splits a snapshot.
         let writes_chunks = self.command.promise == Promise::Chunks;
         let non_outputs = before.changed(&now).filter(|path| !outputs.contains(path));
         self.report_each(non_outputs, "changed");
@@ -425,7 +425,7 @@ impl Trial<'_> {
 
     /// Requires that the files from before the restore are unchanged.
     ///
-    /// That includes the files of the old tables, which only a node may remove. After a power
+    /// The check includes the files of the old tables, which only a node may remove. After a power
     /// failure, either the old or the new `CURRENT` can be the durable one.
     fn judge_existing_files(&mut self, interrupted: &InterruptedRestore) {
         let is_repair = self.command.promise == Promise::Repair;

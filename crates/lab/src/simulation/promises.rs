@@ -1,7 +1,7 @@
 //! The guarantees that the simulation checks for each node.
 //!
-//! They cover the hook's outcomes, its *artifacts* (checkpoints and snapshots), and the node's
-//! votes and blob data. The expected values come from the [`Oracle`], a model of the tables.
+//! The guarantees cover the hook's outcomes, its *artifacts* (checkpoints and snapshots), and the
+//! node's votes and blob data. The expected values come from the [`Oracle`], a model of the tables.
 
 use node_hook::{DIRECTORY, EpochBoundary, Framing, Mode, Outcome, SkipReason};
 use node_tables::NodeStatus;

@@ -49,7 +49,7 @@ impl Artifacts {
                 _shutdown_guard: token.count_job(),
             };
 
-            // Serialize a snapshot only for its digest, and discard the bytes. Any header will do,
+            // Serialize a snapshot only for its digest, and discard the bytes. Any header works,
             // because the digest does not cover it.
             let header = Header::Sealed(SealedHeader::offline(name.epoch));
             let options = CreateOptions {

@@ -167,7 +167,7 @@ fn plan_removals(
         for &name in &present {
             if retention::may_be_current(name, valid, latest_handled) {
                 plan.remove.retain(|&planned| planned != name);
-                // Startup may go on to write a snapshot from a checkpoint. The cleanup after that
+                // Startup may later write a snapshot from a checkpoint. The cleanup after that
                 // must not remove this file either.
                 pipeline.node_files.keep_until_first_boundary(name.epoch);
             }

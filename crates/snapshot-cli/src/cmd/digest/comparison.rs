@@ -105,7 +105,7 @@ impl<'a> Snapshots<'a> {
         differences.extend(compare_versions(&self.reports(&poll.members), poll.epoch));
 
         // A newer format version has more tables. In each round, the voters are compared on the
-        // tables of the oldest version among them. The winners that have a newer version go on to
+        // tables of the oldest version among them. The winners that have a newer version enter
         // the next round.
         let mut voters = poll.members.clone();
         while let Some(version) = oldest_version(&self.reports(&voters)) {

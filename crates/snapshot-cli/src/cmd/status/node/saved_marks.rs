@@ -76,7 +76,7 @@ impl SavedMarks {
         }
     }
 
-    /// Replaces the peers' cached lists with those of `lists` that a peer votes for.
+    /// Replaces the peers' cached lists with the entries of `lists` that a peer votes for.
     pub(crate) fn remember(&mut self, lists: &Lists, votes: &Count<InvalidBlobsDigest>) {
         self.lists.retain(|digest, _| *digest == self.own);
         for digest in votes.values() {

@@ -362,7 +362,7 @@ fn repair_of_missing_list(check: &Check<'_>, verdict: &Verdict) -> Option<Repair
     Some(repair)
 }
 
-/// Warns if the backup from an earlier repair is in the way of a new one. Returns that warning.
+/// Warns if the backup from an earlier repair prevents a new backup. Returns that warning.
 fn warn_of_leftover_backup(check: &Check<'_>, out: &mut Output) -> Option<String> {
     let backup = database::earlier_database(&check.node.db)?;
     let warning = format!(
