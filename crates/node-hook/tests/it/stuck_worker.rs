@@ -126,6 +126,23 @@ async fn hook_holds_at_most_two_database_read_views_while_a_snapshot_thread_is_s
 }
 
 #[tokio::test(start_paused = true)]
+async fn snapshot_thread_that_is_cancelled_while_it_waits_does_not_start_a_file() {
+    let node = Node::new();
+    let (hook, keeper) = hook_with_late_worker(&node).await;
+
+    // The worker of epoch 8 waits for the worker of epoch 7, until boundary 9 cancels it.
+    assert_eq!(hook.capture(boundary(8)).await, Outcome::Taken);
+    let (outcome, ()) = tokio::join!(hook.capture(boundary(9)), advance(ALMOST_A_SECOND));
+    assert_eq!(outcome, Outcome::Failed(Stage::Checkpoint));
+
+    keeper.open();
+    hook.hook.idle().await;
+    let steps = keeper.later_steps();
+    assert!(!steps.contains(&Step::WriteSnapshot), "{steps:?}");
+    assert_eq!(views(&node), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn stuck_snapshot_thread_is_not_counted_as_a_failure_during_shutdown() {
     let node = Node::new();
     let (hook, keeper) = hook_with_late_worker(&node).await;

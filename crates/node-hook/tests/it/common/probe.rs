@@ -152,6 +152,11 @@ impl GateKeeper {
     pub(crate) fn wait_for(&self, step: Step) {
         while self.later_steps.recv().expect("somebody is at work") != step {}
     }
+
+    /// Takes the steps that the hook has reported since the gate was reached.
+    pub(crate) fn later_steps(&self) -> Vec<Step> {
+        self.later_steps.try_iter().collect()
+    }
 }
 
 impl Probe for Gate {
