@@ -568,14 +568,16 @@ fn comparison_commands_blame_no_node_if_a_snapshot_was_created_without_an_epoch(
         }
 
         let line = format!("report a.bin {RIGHT} c.bin --json --n-shards 10 -f -o page.html");
-        let report: Value = serde_json::from_str(&nodes.run(&line, 1).0).unwrap();
+        let (stdout, stderr) = nodes.run(&line, 0);
+        assert_has(&stderr, "a.bin has the placeholder epoch 0");
+        let report: Value = serde_json::from_str(&stdout).unwrap();
+        assert_eq!(report["verdict"], "doubt");
         assert_eq!(report["series"], Value::Null);
         let comparison = &report["comparisons"][0];
-        assert_eq!(comparison["majority"], false);
-        assert_has(
-            &comparison["differences"][0]["causes"].to_string(),
-            "placeholder epoch 0",
-        );
+        assert_eq!(comparison["members"], serde_json::json!([1, 2]));
+        assert_eq!(comparison["check"]["level"], "good");
+
+        nodes.run("report a.bin a c.bin --n-shards 10 -f -o page.html", 0);
         nodes.run("digest --files a.bin c.bin", 0);
     }
 
@@ -586,6 +588,46 @@ fn comparison_commands_blame_no_node_if_a_snapshot_was_created_without_an_epoch(
     // This node stopped at its boundary.
     assert_has(&nodes.run("diff b.bin c.bin --json", 1).0, "header_only");
     nodes.run("report b.bin c.bin --n-shards 10 -f -o page.html", 0);
+}
+
+#[test]
+fn report_finds_a_lost_row_even_if_another_input_has_no_epoch() {
+    const SNAPSHOT: &str = "blob_info_snapshots/snapshot_epoch_4.bin";
+    let nodes = Nodes::new();
+    nodes.follow("earlier", "--released-writer --epochs=2");
+    nodes.follow("right", "--released-writer --epochs=3");
+    nodes.follow("wrong", "--released-writer --epochs=3 --lose-row-before=4");
+
+    // The file has rows of its own, or the rows of either node.
+    for source in ["earlier", "right", "wrong"] {
+        nodes.run(&format!("create {source} -f -o undated.bin"), 0);
+        let inputs = format!("undated.bin right/{SNAPSHOT} wrong/{SNAPSHOT}");
+        let line = format!("report {inputs} --n-shards 10 -f -o page.html");
+        assert_has(&nodes.run(&line, 1).0, "verdict: problems found");
+    }
+}
+
+#[test]
+fn report_compares_a_file_without_an_epoch_only_if_its_event_cursor_matches() {
+    const EVENT: &str =
+        "--event-tx-digest LbUiWL3xVV8hTFYBVdbTNrpDo41NKS6o3LHHuDzjfcY --event-seq 1";
+    let nodes = Nodes::new();
+    nodes.follow("right", "--released-writer --epochs=3");
+    nodes.follow("wrong", "--released-writer --epochs=3 --lose-row-before=4");
+    let create = |arguments: &str, index: u64| {
+        nodes.run(
+            &format!("create {arguments} -f {EVENT} --next-event-index {index}"),
+            0,
+        );
+    };
+    let report = "report undated.bin dated.bin --n-shards 10 -f -o page.html";
+    create("right --epoch 4 -o dated.bin", 183);
+
+    create("wrong -o undated.bin", 183);
+    assert_has(&nodes.run(report, 1).0, "the rows differ");
+
+    create("wrong -o undated.bin", 184);
+    assert_has(&nodes.run(report, 0).0, "is not compared");
 }
 
 #[test]
