@@ -52,6 +52,11 @@ const REWRITTEN_ROWS: usize = 10_000;
 /// In the step `full-rate`, the client keeps overwriting this many slivers in each column family.
 const SLIVERS_PER_FAMILY: u64 = 256;
 
+/// In the step `full-rate`, the client writes at most this many bytes, times `--rows`: 16 GB by
+/// default. RocksDB deletes no files during a checkpoint, and the client can delay a checkpoint
+/// until the disk is full.
+const MAX_CLIENT_BYTES_PER_ROW: u64 = 8_000;
+
 /// The limit of the warm-up, during which the client of the step `full-rate` fills the memtables.
 const MAX_WARM_UP: Duration = Duration::from_secs(10);
 /// The warm-up lasts this long, times `--rows`.
@@ -81,7 +86,14 @@ enum Memtables {
 /// The times of one boundary during which a client writes at full rate.
 struct FullRateTimes {
     pause_seconds: f64,
+    client: ClientRun,
+}
+
+/// The result of a client that has written at full rate.
+struct ClientRun {
     slowest_write_seconds: f64,
+    /// Whether the client used up its writes before it was told to stop.
+    reached_limit: bool,
 }
 
 /// The parts of a storage node that the hook needs: an open database, and an async runtime.
@@ -218,9 +230,8 @@ impl BenchNode {
     }
 
     /// Writes incompressible slivers to the shards' column families as fast as possible, until
-    /// `should_stop` is set or `max_writes` is reached. Returns the seconds that the slowest write
-    /// took.
-    fn write_at_full_rate(&self, max_writes: u64, should_stop: &AtomicBool) -> Result<f64> {
+    /// `should_stop` is set or `max_writes` is reached.
+    fn write_at_full_rate(&self, max_writes: u64, should_stop: &AtomicBool) -> Result<ClientRun> {
         let mut sliver = vec![0; SLIVER_BYTES];
         ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut sliver);
 
@@ -230,14 +241,20 @@ impl BenchNode {
             (0..SLIVERS_PER_FAMILY).flat_map(|key| names.iter().map(move |name| (key, name)));
         for (key, name) in keys.cycle().take(max_writes as usize) {
             if should_stop.load(Ordering::Relaxed) {
-                break;
+                return Ok(ClientRun {
+                    slowest_write_seconds: slowest,
+                    reached_limit: false,
+                });
             }
             let family = self.tables.family(name)?;
             let key = key.to_be_bytes();
             let write = || Ok(self.tables.database().put_cf(&family, key, &sliver)?);
             slowest = f64::max(slowest, time(write)?.seconds);
         }
-        Ok(slowest)
+        Ok(ClientRun {
+            slowest_write_seconds: slowest,
+            reached_limit: true,
+        })
     }
 
     /// Lets a client write at full rate for `warm_up`, and then measures a boundary while the
@@ -268,13 +285,13 @@ impl BenchNode {
             let pause = self.time_boundary(hook);
 
             should_stop.store(true, Ordering::Relaxed);
-            let slowest_write_seconds = client
+            let client = client
                 .join()
                 .map_err(|_| anyhow!("the client panicked"))??;
             self.runtime.block_on(hook.idle());
             Ok(FullRateTimes {
                 pause_seconds: pause?.seconds,
-                slowest_write_seconds,
+                client,
             })
         })
     }
@@ -361,6 +378,8 @@ impl Bench {
     /// write.
     pub(super) fn full_rate(&self) -> Result<Vec<Row>> {
         let warm_up = MAX_WARM_UP.min(WARM_UP_PER_ROW * self.rows as u32);
+        let max_writes = self.rows * MAX_CLIENT_BYTES_PER_ROW / SLIVER_BYTES as u64;
+
         let mut table = Vec::new();
         for (what, mode, wait_after_prepare) in [
             ("mode live", Mode::Live, None),
@@ -369,20 +388,30 @@ impl Bench {
         ] {
             let mut pauses = Vec::new();
             let mut slowest_write: f64 = 0.0;
+            let mut runs_at_limit = 0;
             for _ in 0..SLOW_RUNS {
                 // The client writes gigabytes, so each boundary gets a new node, which replaces the
                 // previous one.
                 let node = BenchNode::new(self.rows / 10, Compaction::Automatic)?;
                 let hook = node.hook(mode)?;
-                let max_writes = self.rows;
                 let times =
                     node.boundary_at_full_rate(&hook, max_writes, warm_up, wait_after_prepare)?;
                 pauses.push(times.pause_seconds * 1e3);
-                slowest_write = slowest_write.max(times.slowest_write_seconds * 1e3);
+                slowest_write = slowest_write.max(times.client.slowest_write_seconds * 1e3);
+                if times.client.reached_limit {
+                    runs_at_limit += 1;
+                }
+            }
+
+            let mut details = format!("slowest write: {slowest_write:.0} ms");
+            if runs_at_limit > 0 {
+                details = format!(
+                    "{details}; the pause is a lower bound, because the client reached its write \
+                     limit in {runs_at_limit} of {SLOW_RUNS} runs"
+                );
             }
             let what = format!("pause during writes at full rate, {what}");
-            let row = Row::new(what, median(pauses), Millis);
-            table.push(row.details(format!("slowest write: {slowest_write:.0} ms")));
+            table.push(Row::new(what, median(pauses), Millis).details(details));
         }
         Ok(table)
     }

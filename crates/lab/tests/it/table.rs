@@ -181,6 +181,20 @@ fn benchmark_measures_the_boundary_pause_under_heavy_writes_for_three_hook_setup
 }
 
 #[test]
+fn benchmark_calls_the_pause_a_lower_bound_if_the_client_reaches_its_write_limit() {
+    // With so few rows, the limit is less than one sliver, so the result does not depend on timing.
+    let rows = bench(&["--rows", "8", "--only", "full-rate"]);
+    assert_eq!(rows.len(), 3);
+    for row in &rows {
+        assert_eq!(
+            row["details"],
+            "slowest write: 0 ms; the pause is a lower bound, because the client reached its write \
+             limit in 3 of 3 runs"
+        );
+    }
+}
+
+#[test]
 fn benchmark_rejects_a_working_directory_on_an_in_memory_file_system() {
     if !fs::exists("/dev/shm").expect("a file system") {
         return test_support::skip("there is no /dev/shm");
