@@ -1,4 +1,4 @@
-//! Removes checkpoints before they fill the disk.
+//! Removes finished checkpoints before they fill the disk.
 //!
 //! A checkpoint consists of hard links to the database's files. When RocksDB's compactions delete
 //! those files, the links keep them on disk, so the checkpoint needs more and more space.

@@ -77,7 +77,7 @@ enum Step {
     Pause,
     /// Peak memory of create, verify, diff and restore at three sizes
     Memory,
-    /// The pause in each mode while a client writes at full rate; takes up to ten minutes
+    /// The pause in each mode while a client writes at full rate; takes about ten minutes
     FullRate,
     /// Cost per row and memory as the number of rows grows
     Growth,

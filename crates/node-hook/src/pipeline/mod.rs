@@ -26,8 +26,8 @@
 //! | `Scheduler::urgent` | digests and blob IDs competing with a checkpoint for the disk |
 //!
 //! Two more protect the node itself: an [`Attempt`] ends a loop of crashes, and the [`DiskWatch`]
-//! removes a checkpoint before it fills the disk. `ARCHITECTURE.md` has the order of the locks, and
-//! the limit of each wait.
+//! removes a finished checkpoint before it fills the disk. `ARCHITECTURE.md` has the order of the
+//! locks, and the limit of each wait.
 
 mod derive;
 pub(crate) mod resume;
