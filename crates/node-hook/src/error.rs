@@ -220,8 +220,8 @@ pub(crate) enum HookError {
     )]
     Crashed { epoch: Epoch, marker: PathBuf },
     #[error(
-        "the process ended twice while the hook read aggregate_blob_info; look for a panic in the \
-         node's log; the hook tries again in epoch {retry}, or after you remove \
+        "the process ended twice while the hook read aggregate_blob_info; look for a panic or a \
+         kill in the node's log; the hook tries again in epoch {retry}, or after you remove \
          {directory}/*.list-attempt-*"
     )]
     ListsCrashed { retry: Epoch, directory: PathBuf },

@@ -251,6 +251,20 @@ pub(crate) fn late_checkpoint(epoch: Epoch, error: &HookError) {
     }
 }
 
+/// Logs the end of a checkpoint whose boundary the node has cancelled, as Walrus does at SIGTERM.
+pub(crate) fn cancelled_checkpoint(epoch: Epoch, error: &HookError) {
+    match error {
+        HookError::Abandoned => info!(
+            %epoch,
+            "the checkpoint was discarded because the node stopped waiting, as it does at a shutdown"
+        ),
+        _ => warn!(
+            %epoch, error = with_causes(error),
+            "the checkpoint failed after the node had stopped waiting"
+        ),
+    }
+}
+
 pub(crate) fn checkpoint_warnings(name: ArtifactName, warnings: &[OpenWarning]) {
     for warning in warnings {
         warn!(%name, %warning, "the checkpoint is read all the same");
@@ -333,6 +347,14 @@ pub(crate) fn removed(name: &str) {
 pub(crate) fn cleanup(path: &Path, result: Result<()>) {
     if let Err(error) = result {
         warn!(path = %path.display(), error = with_causes(&error), "cannot be removed");
+    }
+}
+
+/// Like [`cleanup`], for files in `directory`. The error names the file.
+pub(crate) fn cleanup_in(directory: &Path, result: Result<()>) {
+    if let Err(error) = result {
+        let error = with_causes(&error);
+        warn!(directory = %directory.display(), error, "an obsolete file cannot be removed");
     }
 }
 

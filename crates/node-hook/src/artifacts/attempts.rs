@@ -110,7 +110,7 @@ impl Artifacts {
         let list = scan()?;
         drop(attempt);
         let removed = self.remove_markers(|_, work| work == Work::List);
-        report::cleanup(&self.path, removed);
+        report::cleanup_in(&self.path, removed);
         Ok(list)
     }
 
@@ -137,7 +137,7 @@ impl Artifacts {
         let removed = self.remove_markers(|marker_epoch, marker_work| {
             marker_epoch == epoch && marker_work == work
         });
-        report::cleanup(&self.path, removed);
+        report::cleanup_in(&self.path, removed);
     }
 
     fn remove_markers(&self, is_obsolete: impl Fn(Epoch, Work) -> bool) -> Result<()> {
@@ -203,7 +203,7 @@ impl Artifacts {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let ended = self.artifacts.end_attempt(self.epoch, self.work);
-        report::cleanup(&self.artifacts.path, ended);
+        report::cleanup_in(&self.artifacts.path, ended);
     }
 }
 

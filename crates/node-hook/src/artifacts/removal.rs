@@ -89,7 +89,7 @@ impl Artifacts {
             };
             report::cleanup(path, removed);
         }
-        report::cleanup(path, self.remove_all(tmp));
+        report::cleanup(tmp, self.remove_all(tmp));
     }
 
     /// Removes a file of `epoch`. Returns `false` if it stays because the node needs it.
@@ -157,7 +157,7 @@ impl Artifacts {
     pub(crate) fn set_aside(&self, name: ArtifactName) -> Result<PathBuf> {
         let path = self.path_of(name);
         if name.kind == ArtifactKind::Checkpoint {
-            report::cleanup(&self.path, self.remove_matching(is_set_aside_checkpoint));
+            report::cleanup_in(&self.path, self.remove_matching(is_set_aside_checkpoint));
         }
 
         let mut candidates = (1..=MAX_SET_ASIDE).map(|number| match number {

@@ -140,7 +140,7 @@ impl Drop for ArtifactGuard<'_> {
 /// snapshot, and the node's event handler, which waits for the worker for a limited time.
 ///
 /// A capture may be used only if it was completed while the handler waited. After that, the tables
-/// may contain later events. The value is [`OPEN`], or a combination of [`TAKEN`] and [`LEFT`].
+/// may contain later events. The value is [`OPEN`], or a combination of the other flags below.
 #[derive(Debug, Default)]
 pub(crate) struct CaptureClaim(AtomicU8);
 
@@ -150,6 +150,8 @@ const OPEN: u8 = 0;
 const TAKEN: u8 = 1;
 /// The handler no longer waits. The claim never changes after that.
 const LEFT: u8 = 2;
+/// The handler has left because of its time limit. This flag is only set together with [`LEFT`].
+const TIMED_OUT: u8 = 4;
 
 impl CaptureClaim {
     /// Whether the handler still waits, and the rows are not captured yet.
@@ -159,7 +161,12 @@ impl CaptureClaim {
 
     /// Whether the handler stopped waiting before the capture. The handler reports that itself.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.0.load(SeqCst) == LEFT
+        self.0.load(SeqCst) & (TAKEN | LEFT) == LEFT
+    }
+
+    /// Whether the handler has reached its time limit, as opposed to being cancelled by the node.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.0.load(SeqCst) & TIMED_OUT != 0
     }
 
     /// Called by the worker after the capture. Returns whether the handler still waits.
@@ -175,6 +182,11 @@ impl CaptureClaim {
     /// Called by the handler when it stops waiting. Returns whether the capture was in time.
     pub(crate) fn leave(&self) -> bool {
         self.0.fetch_or(LEFT, SeqCst) & TAKEN != 0
+    }
+
+    /// Like [`leave`](Self::leave), but also records that the time limit was the cause.
+    pub(crate) fn leave_at_time_limit(&self) -> bool {
+        self.0.fetch_or(LEFT | TIMED_OUT, SeqCst) & TAKEN != 0
     }
 }
 

@@ -415,7 +415,7 @@ impl Pipeline {
     /// Removes the obsolete marker files that count the crashes of epochs before `epoch`.
     fn remove_old_markers(&self, epoch: Epoch) {
         let removed = self.artifacts.remove_old_markers(epoch);
-        report::cleanup(&self.artifacts.path, removed);
+        report::cleanup_in(&self.artifacts.path, removed);
     }
 
     /// Removes the checkpoints before `epoch`, except the newest valid one. They must not pile up,

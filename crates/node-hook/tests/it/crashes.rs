@@ -279,7 +279,11 @@ fn hook_stops_writing_invalid_blob_lists_for_ten_epochs_after_two_attempts_crash
     let hook = node.hook(Mode::Live);
     for epoch in [7, 15] {
         let log = logged(async { _ = hook.boundary(epoch).await });
-        let is_warning = |line: &String| line.starts_with("WARN") && line.contains("in epoch 16");
+        let is_warning = |line: &String| {
+            line.starts_with("WARN")
+                && line.contains("a panic or a kill")
+                && line.contains("in epoch 16")
+        };
         assert!(log.iter().any(is_warning), "{log:?}");
         let exist = written(epoch).map(|name| node.path(&name).exists());
         assert_eq!(exist, [true, false]);

@@ -1,12 +1,15 @@
 //! What the log says: why nothing was done, what failed and of what cause, and what is left over.
 
 use std::fmt::{self, Write as _};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::{fs, mem};
+use std::time::Duration;
+use std::{fs, io, mem};
 
-use crate::common::probe::Gate;
+use crate::common::probe::{FnProbe, Gate};
 use crate::common::store::{Act, FaultyStore};
-use crate::common::{Node, boundary, config, set_latest_handled};
+use crate::common::{Node, begin, boundary, config, set_latest_handled};
+use crate::in_front;
 use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -221,4 +224,57 @@ fn hook_logs_the_content_digest_or_that_computing_it_was_cancelled() {
     );
     let expected = format!("INFO message=content digest epoch=8 content={content} took=");
     assert!(derived.starts_with(&expected), "{derived}");
+}
+
+#[test]
+fn cleanup_warning_names_the_temporary_file_that_cannot_be_removed() {
+    let node = Node::new();
+    let probe = FnProbe(|step, _: &Path| match step {
+        Step::AppendSnapshot | Step::Remove => Err(io::Error::other("injected")),
+        _ => Ok(()),
+    });
+    let hook = in_front::hook(&node, Mode::Live, Arc::new(probe));
+    let log = logged(async {
+        in_front::write(&hook, 7).await.expect_err("no file");
+        hook.hook.idle().await;
+    });
+
+    let temporary = node.path("snapshot_epoch_7.bin.unfinished");
+    let warning = format!(
+        "WARN message=cannot be removed path={} ",
+        temporary.display()
+    );
+    assert!(log.iter().any(|line| line.starts_with(&warning)), "{log:?}");
+}
+
+#[test]
+fn checkpoint_is_called_late_after_a_timeout_but_not_at_a_shutdown() {
+    for mode in [Mode::Checkpoint, Mode::Snapshot] {
+        for times_out in [true, false] {
+            let node = Node::new();
+            let (store, hanging) = FaultyStore::new(node.store());
+            store.on_checkpoint(Act::Hang);
+            let hook = node.hook_on(in_front::settings(mode), store, None);
+            let log = logged(async {
+                tokio::time::pause();
+                let mut handler = Box::pin(in_front::write(&hook, 7));
+                begin(handler.as_mut()).await;
+                hanging.wait();
+                if times_out {
+                    tokio::time::advance(Duration::from_secs(61)).await;
+                    handler.await.expect_err("a timeout");
+                } else {
+                    // At SIGTERM, Walrus drops its handler before it shuts the hook down.
+                    drop(handler);
+                }
+                hanging.resume(Act::Pass);
+                hook.hook.shutdown().await;
+            });
+
+            let log = log.join("\n");
+            assert_eq!(log.contains("came too late"), times_out, "{log}");
+            assert_eq!(log.contains("WARN"), times_out, "{log}");
+            assert_eq!(log.contains("at a shutdown"), !times_out, "{log}");
+        }
+    }
 }
