@@ -1,10 +1,7 @@
 # The hook's optional section of the storage node's configuration. See docs/lifecycle.md.
-# It has the recommended mode, and every other setting at its default.
+# Every setting is at its default. The key blob_info_snapshot.hook chooses the mode.
+# Only a node whose patch lacks that key needs `mode: live` in this section.
 blob_info_snapshot_hook:
-  # How to capture each boundary: `live` writes a file from the running database, and is
-  # recommended. `snapshot`, the default, writes it from a RocksDB checkpoint, and `checkpoint`
-  # keeps only the checkpoint.
-  mode: live
   # The file format: `counted` is identical to Walrus's own files, and `sealed` adds a checksum.
   # A node that encodes the file or votes needs `counted`.
   framing: counted

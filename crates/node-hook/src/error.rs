@@ -56,7 +56,8 @@ pub enum BuildError {
 const fn advice_for_vote(cause: &SnapshotFileError) -> &'static str {
     match cause {
         SnapshotFileError::CheckpointMode => {
-            " unless you set blob_info_snapshot_hook.mode to snapshot or live"
+            " unless you set blob_info_snapshot.hook to live or, in a node without that key, set \
+             blob_info_snapshot_hook.mode to snapshot or live"
         }
         _ => "",
     }

@@ -358,15 +358,25 @@ pub(crate) fn cleanup_in(directory: &Path, result: Result<()>) {
     }
 }
 
-pub(crate) fn leftovers(directory: &Path, names: Result<Vec<String>>) {
-    match names.map_err(|error| with_causes(&error)) {
-        Ok(names) if names.is_empty() => {}
-        Ok(names) => warn!(
-            directory = %directory.display(),
-            names = names.join(" "),
-            "blob info snapshots are off, but these are left and take up disk space, and a \
-             checkpoint grows every day; remove them, or set blob_info_snapshot.enabled"
-        ),
-        Err(error) => debug!(error, "cannot tell what is left of blob info snapshots"),
-    }
+pub(crate) fn leftovers(directory: &Path, names: &[String]) {
+    warn!(
+        directory = %directory.display(),
+        names = names.join(" "),
+        "blob info snapshots are off, but these are left and take up disk space, and a \
+         checkpoint grows every day; remove them, or set blob_info_snapshot.enabled"
+    );
+}
+
+pub(crate) fn leftover_checkpoint(path: &Path) {
+    warn!(
+        path = %path.display(),
+        "the snapshot hook is off, but this checkpoint is left, and takes up more disk space every \
+         day; remove it with `rm -r`, unless the database was rolled back to before this \
+         checkpoint and has not recovered yet"
+    );
+}
+
+pub(crate) fn leftovers_unknown(error: &HookError) {
+    let error = with_causes(error);
+    debug!(error, "cannot tell what is left of blob info snapshots");
 }

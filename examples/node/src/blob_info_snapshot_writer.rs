@@ -9,7 +9,7 @@ use super::{EventStreamCursor, Result, StorageNodeInner};
 
 type Epoch = u32;
 
-fn snapshot_file_path(storage_path: &Path, epoch: Epoch) -> PathBuf {
+pub(super) fn snapshot_file_path(storage_path: &Path, epoch: Epoch) -> PathBuf {
     storage_path.join(format!("blob_info_snapshots/snapshot_epoch_{epoch}.bin"))
 }
 
@@ -41,8 +41,15 @@ pub(super) async fn write_snapshot_file(
     // end
 
     let path = snapshot_file_path(&node.storage_path, epoch);
-    std::fs::create_dir_all(path.parent().ok_or("no directory")?)?;
-    Ok(std::fs::write(path, encode(node, epoch, event_cursor)?)?)
+    let directory = path.parent().ok_or("no directory")?;
+    std::fs::create_dir_all(directory)?;
+    std::fs::write(&path, encode(node, epoch, event_cursor)?)?;
+
+    // Like Walrus, remove the earlier files, and ignore a failure. The hook may have removed them.
+    for earlier in 1..epoch {
+        let _ = std::fs::remove_file(snapshot_file_path(&node.storage_path, earlier));
+    }
+    Ok(())
 }
 
 pub(super) async fn publish_snapshot_after_epoch_change(
@@ -66,7 +73,11 @@ async fn encode_snapshot(node: &Arc<StorageNodeInner>, epoch: Epoch, path: &Path
 }
 
 /// Encodes a counted file of version 1 (`docs/format.md`). This node has only storage pools.
-fn encode(node: &StorageNodeInner, epoch: Epoch, cursor: EventStreamCursor) -> Result<Vec<u8>> {
+pub(super) fn encode(
+    node: &StorageNodeInner,
+    epoch: Epoch,
+    cursor: EventStreamCursor,
+) -> Result<Vec<u8>> {
     let event_id = cursor.event_id.ok_or("a boundary has an event")?;
     let mut header = epoch.to_le_bytes().to_vec();
     header.extend([0, 32]);
@@ -102,15 +113,17 @@ pub(super) fn start_hook(
     storage: &super::Storage,
     registry: &super::Registry,
 ) -> Option<node_hook::SnapshotHook> {
-    use node_hook::{Mode, SnapshotHook, SnapshotHookConfig, WrappedStore};
+    use node_hook::{SnapshotHook, SnapshotHookConfig, WrappedStore};
     use typed_store::rocks::RocksDB;
 
     let store = Arc::new(WrappedStore::new(storage.get_db(), |db| match db {
         RocksDB::DB(db) => &db.underlying,
         RocksDB::OptimisticTransactionDB(db) => &db.underlying,
     }));
-    let is_enabled = config.blob_info_snapshot.enabled;
-    let settings = SnapshotHookConfig::new(Mode::Live).for_node(is_enabled, 1000);
+    // A hook that is off is started too, because it then warns about a leftover checkpoint.
+    let mode = hook_mode(&config.blob_info_snapshot.hook);
+    let is_enabled = config.blob_info_snapshot.enabled && mode.is_some();
+    let settings = SnapshotHookConfig::new(mode.unwrap_or_default()).for_node(is_enabled, 1000);
     let register = |metric| registry.register(metric);
     let hook = SnapshotHook::builder_with(settings, &config.storage_path, register, store)
         .namespace("walrus")
@@ -120,6 +133,26 @@ pub(super) fn start_hook(
         .ok()?;
     hook.start();
     Some(hook)
+}
+
+/// Reads the key `blob_info_snapshot.hook`. Returns `None` if the hook is off.
+#[cfg(all(target_os = "linux", not(msim)))]
+fn hook_mode(value: &serde_yaml::Value) -> Option<node_hook::Mode> {
+    use serde_yaml::Value;
+
+    match value {
+        Value::String(name) if name == "live" => Some(node_hook::Mode::Live),
+        Value::String(name) if name == "checkpoint" => Some(node_hook::Mode::Checkpoint),
+        Value::String(name) if name == "off" || name == "false" => None,
+        Value::Null | Value::Bool(false) => None,
+        _ => {
+            tracing::warn!(
+                ?value,
+                "the snapshot hook is off: blob_info_snapshot.hook must be live, checkpoint or off"
+            );
+            None
+        }
+    }
 }
 
 /// Returns `None` if the hook has not written the file. The hook reports its own failures.

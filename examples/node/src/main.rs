@@ -3,7 +3,8 @@
 //! `docs/lifecycle.md` shows the parts between `// hook` and `// end`, and the lines that use
 //! `encoding_task`. The rest stands in for code that a Walrus node already has, under the same
 //! names and paths. The program runs a node for each way to write the file, and compares their
-//! votes.
+//! votes. With the arguments `switch BLOB_SNAPSHOT`, it instead turns the hook on and off, and
+//! compares a checkpoint by running that program.
 
 // Without the hook, some stand-ins are unused.
 #![cfg_attr(not(all(target_os = "linux", not(msim))), allow(unused))]
@@ -13,6 +14,8 @@ extern crate self as typed_store;
 
 mod blob_info_snapshot_writer;
 mod node;
+#[cfg(all(target_os = "linux", not(msim)))]
+mod switch;
 
 pub mod rocks {
     pub use crate::node::RocksDB;
@@ -25,8 +28,8 @@ use self::blob_info_snapshot_writer::{
     publish_snapshot_after_epoch_change, serialize_snapshot_at_epoch_boundary, write_snapshot_file,
 };
 use self::node::{
-    BlobInfoSnapshotWriterConfig, Digest, EventID, EventStreamCursor, NodeMetricSet, Registry,
-    Result, RocksDB, Storage, StorageNodeConfig, StorageNodeInner, consistency_check, storage,
+    BlobInfoSnapshotWriterConfig, EventStreamCursor, NodeMetricSet, Registry, Result, RocksDB,
+    Storage, StorageNodeConfig, StorageNodeInner, consistency_check, storage,
 };
 
 struct EpochChangeStart {
@@ -128,7 +131,7 @@ impl StorageNode {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Way {
-    /// The hook is disabled.
+    /// The hook is off.
     OwnWriter,
     Handler,
     /// The handler waits for the file, and a task encodes it, as in v1.56.
@@ -141,27 +144,22 @@ enum Way {
 
 /// Runs a node for four epochs, and returns its votes.
 async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64)>> {
+    let hook = if way == Way::OwnWriter { "off" } else { "live" };
     let config = StorageNodeConfig {
         storage_path: storage_path.to_path_buf(),
         blob_info_snapshot: BlobInfoSnapshotWriterConfig {
-            enabled: way != Way::OwnWriter,
+            enabled: true,
+            hook: hook.into(),
         },
     };
     let registry = Registry::default();
     let node = StorageNode::new(&config, Storage::new(db), &registry)?;
     for epoch in 1..=4 {
-        let index = u64::from(epoch) * 100;
         // In the last epoch, the node writes a row that the hook does not know.
         let variant = if epoch == 4 { 127 } else { 0 };
-        node.inner.storage.handle_event(epoch, variant, index - 1)?;
+        node.inner.storage.handle_event(epoch, variant)?;
 
-        let cursor = EventStreamCursor {
-            event_id: Some(EventID {
-                tx_digest: Digest([epoch; 32]),
-                event_seq: 0,
-            }),
-            element_index: index + 1,
-        };
+        let cursor = EventStreamCursor::at_start_of(epoch);
         let epoch = u32::from(epoch);
         match way {
             Way::OwnWriter | Way::Handler => node.wait_in_handler(epoch, cursor).await,
@@ -195,6 +193,20 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    match arguments[..] {
+        [] => compare_ways().await,
+        #[cfg(all(target_os = "linux", not(msim)))]
+        ["switch", blob_snapshot] => switch::test(blob_snapshot),
+        // The test of the switch starts each of its nodes with these arguments.
+        #[cfg(all(target_os = "linux", not(msim)))]
+        ["node", config, epoch] => switch::run_node(config, epoch.parse()?).await,
+        _ => Err("usage: example-node [switch BLOB_SNAPSHOT]".into()),
+    }
+}
+
+async fn compare_ways() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let path = dir.path().join("own-writer");
     let expected = run(&path, RocksDB::open_plain(&path)?, Way::OwnWriter).await?;

@@ -9,6 +9,7 @@ use rocksdb::{
     ColumnFamilyDescriptor, DBWithThreadMode, IteratorMode, MergeOperands, MultiThreaded,
     OptimisticTransactionDB, Options,
 };
+use serde::{Deserialize, Serialize};
 
 /// Any error ends the node.
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -55,6 +56,19 @@ impl RocksDB {
             }
         };
         Ok(rows?)
+    }
+
+    fn put(&self, family: &str, key: &[u8], value: &[u8]) -> Result<()> {
+        match self {
+            Self::DB(DBWrapper { underlying }) => {
+                let family = underlying.cf_handle(family).ok_or(MISSING)?;
+                Ok(underlying.put_cf(&family, key, value)?)
+            }
+            Self::OptimisticTransactionDB(DBWrapper { underlying }) => {
+                let family = underlying.cf_handle(family).ok_or(MISSING)?;
+                Ok(underlying.put_cf(&family, key, value)?)
+            }
+        }
     }
 
     fn merge(&self, family: &str, key: &[u8], value: &[u8]) -> Result<()> {
@@ -144,8 +158,9 @@ impl Storage {
     }
 
     /// Stands for the node's event processing: a storage pool that lasts for ten epochs, and the
-    /// event's index.
-    pub fn handle_event(&self, epoch: u8, variant: u8, index: u64) -> Result<()> {
+    /// index of the last event before `epoch`.
+    pub fn handle_event(&self, epoch: u8, variant: u8) -> Result<()> {
+        let index = u64::from(epoch) * 100 - 1;
         let start = u32::from(epoch).to_le_bytes();
         let end = u32::from(epoch + 10).to_le_bytes();
         let pool = [&[REPLACE, variant], &start[..], &end[..]].concat();
@@ -155,10 +170,23 @@ impl Storage {
         self.database
             .merge("latest_handled_event_index", b"", &index)
     }
+
+    /// Replaces the merge operands with their rows. Only this node knows its operand, whereas
+    /// `blob-snapshot` knows the operands of Walrus.
+    pub fn resolve_operands(&self) -> Result<()> {
+        for family in ["storage_pool_info", "latest_handled_event_index"] {
+            for (key, row) in self.database.rows(family)? {
+                self.database.put(family, &key, &row)?;
+            }
+        }
+        Ok(())
+    }
 }
 
+#[derive(Deserialize)]
 pub struct StorageNodeConfig {
     pub storage_path: PathBuf,
+    #[serde(default)]
     pub blob_info_snapshot: BlobInfoSnapshotWriterConfig,
 }
 
@@ -176,8 +204,27 @@ pub struct StorageNodeInner {
 }
 
 /// The node's section `blob_info_snapshot`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct BlobInfoSnapshotWriterConfig {
     pub enabled: bool,
+    // hook
+    /// The mode of the snapshot hook: `live`, `checkpoint` or `off`. The type accepts any value,
+    /// because a configuration that cannot be parsed stops the node.
+    #[serde(skip_serializing_if = "serde_yaml::Value::is_null")]
+    pub hook: serde_yaml::Value,
+    // end
+}
+
+impl Default for BlobInfoSnapshotWriterConfig {
+    fn default() -> Self {
+        // hook
+        Self {
+            enabled: true,
+            hook: serde_yaml::Value::Null,
+        }
+        // end
+    }
 }
 
 pub mod storage {
@@ -242,6 +289,19 @@ impl NodeMetricSet {
 pub struct EventStreamCursor {
     pub event_id: Option<EventID>,
     pub element_index: u64,
+}
+
+impl EventStreamCursor {
+    /// The cursor of the event that starts `epoch`. Each epoch has 100 events.
+    pub fn at_start_of(epoch: u8) -> Self {
+        Self {
+            event_id: Some(EventID {
+                tx_digest: Digest([epoch; 32]),
+                event_seq: 0,
+            }),
+            element_index: u64::from(epoch) * 100 + 1,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]

@@ -15,7 +15,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use xshell::{Shell, cmd};
 
-use crate::{cargo, print};
+use crate::cargo::{self, Profile};
+use crate::print;
 
 /// A feature of the crate `rocksdb`, which every node turns on. It does not change the C++ code.
 const MULTI_THREADED_CF: &str = "rocksdb/multi-threaded-cf";
@@ -44,8 +45,8 @@ pub(crate) fn test_handles(sh: &Shell) -> Result<()> {
     .run()?)
 }
 
-/// Builds and runs the examples.
-pub(crate) fn run(sh: &Shell) -> Result<()> {
+/// Returns a shell in which cargo builds the examples, with the workspace's RocksDB library.
+fn shell_for_examples(sh: &Shell) -> Result<Shell> {
     // Cargo's messages say where the RocksDB library is. Usually, it has been built already.
     let format = "--message-format=json-render-diagnostics";
     let messages = cmd!(sh, "cargo build --locked --workspace --lib {format}").read()?;
@@ -53,22 +54,46 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     // In the workspace's own target directory, a new `ROCKSDB_LIB_DIR` would make cargo compile
     // RocksDB again.
     let target_dir = cargo::metadata(sh)?.target_directory.join("example-node");
-    let _target_dir = sh.push_env("CARGO_TARGET_DIR", &target_dir);
+    let sh = sh.clone();
+    sh.set_var("CARGO_TARGET_DIR", target_dir);
+    if env::var_os("ROCKSDB_LIB_DIR").is_none() {
+        sh.set_var("ROCKSDB_LIB_DIR", rocksdb_library_dir(&messages)?);
+        sh.set_var("ROCKSDB_STATIC", "1");
+    }
+
     // With the same profile settings, both examples share their compiled dependencies. With an
     // explicit target platform, a change of `RUSTFLAGS` does not recompile the build scripts.
     let host = cmd!(sh, "rustc --print host-tuple").read()?;
-    let _settings = [
-        sh.push_env("CARGO_PROFILE_DEV_DEBUG", "false"),
-        sh.push_env("CARGO_PROFILE_DEV_PANIC", "abort"),
-        sh.push_env("CARGO_BUILD_TARGET", &host),
-    ];
-    let _library = match env::var_os("ROCKSDB_LIB_DIR") {
-        Some(_) => None,
-        None => Some([
-            sh.push_env("ROCKSDB_LIB_DIR", rocksdb_library_dir(&messages)?),
-            sh.push_env("ROCKSDB_STATIC", "1"),
-        ]),
-    };
+    sh.set_var("CARGO_PROFILE_DEV_DEBUG", "false");
+    sh.set_var("CARGO_PROFILE_DEV_PANIC", "abort");
+    sh.set_var("CARGO_BUILD_TARGET", host);
+    Ok(sh)
+}
+
+/// Turns the example's hook on and off, and compares its checkpoint with its file.
+///
+/// This is not part of [`run`], which runs in the background while other steps rebuild
+/// `blob-snapshot`.
+pub(crate) fn test_switch(sh: &Shell) -> Result<()> {
+    let program = cargo::build(sh, Profile::Dev, &["blob-snapshot"])?.join("blob-snapshot");
+
+    // These settings reuse the build of `run`.
+    let sh = &shell_for_examples(sh)?;
+    sh.set_var("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    let [_, newest] = PROMETHEUS;
+    lock_with(sh, Path::new(EXAMPLE), "prometheus", newest)?;
+
+    let manifest = format!("--manifest-path={EXAMPLE}/Cargo.toml");
+    let node = cmd!(
+        sh,
+        "cargo run --quiet --locked --bin example-node {manifest}"
+    );
+    Ok(node.arg("switch").arg(program).run()?)
+}
+
+/// Builds and runs the examples.
+pub(crate) fn run(sh: &Shell) -> Result<()> {
+    let sh = &shell_for_examples(sh)?;
 
     let [oldest, newest] = PROMETHEUS;
     {
@@ -93,7 +118,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     .run()?;
 
     print::note(&format!("the example, with rocksdb {NEWEST_ROCKSDB}"));
-    check_newest_rocksdb(sh, &target_dir, &host)?;
+    check_newest_rocksdb(sh)?;
 
     print::note("programs written against released commits");
     run_package(sh, RELEASED, newest, &RELEASED_PROGRAMS)?;
@@ -129,7 +154,10 @@ fn require_format_guard(sh: &Shell) -> Result<()> {
 }
 
 /// Type-checks the example, and with it the libraries, against [`NEWEST_ROCKSDB`].
-fn check_newest_rocksdb(sh: &Shell, target_dir: &Path, host: &str) -> Result<()> {
+fn check_newest_rocksdb(sh: &Shell) -> Result<()> {
+    let target_dir = PathBuf::from(sh.var("CARGO_TARGET_DIR")?);
+    let host = sh.var("CARGO_BUILD_TARGET")?;
+
     // Write a copy of the example's manifest with that version, and with absolute paths. Without
     // the default features, there are no compression libraries to compile.
     let newest = format!(

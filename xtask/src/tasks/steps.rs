@@ -196,6 +196,8 @@ pub(super) fn steps() -> Vec<Step> {
             .in_background(),
         step("linking", "a node can link the libraries", Task(|c| linking::run(c.sh))).slow()
             .in_background(),
+        step("switch", "one key turns that node's hook on and off",
+            Task(|c| linking::test_switch(c.sh))).slow(),
         step("fuzz-build", "the fuzz targets compile", Task(|c| fuzz::build_only(c.sh))).slow()
             .needs("cargo fuzz --version", "cargo install cargo-fuzz")
             .in_background(),

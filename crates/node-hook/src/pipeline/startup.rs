@@ -11,7 +11,7 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, FormatVersion};
 
 use super::Pipeline;
-use crate::artifacts::{SnapshotFile, Work, file_name};
+use crate::artifacts::{Artifacts, SnapshotFile, Work, file_name};
 use crate::boundary::Stage;
 use crate::coordination::lease::Lease;
 use crate::error::{HookError, Result};
@@ -229,7 +229,28 @@ pub(crate) fn remove_temporary_files(
 
 /// The startup job of a disabled hook: warns about artifacts that use disk space.
 pub(crate) fn warn_of_leftovers(pipeline: &Pipeline) {
-    let names = pipeline.artifacts.list();
-    let names = names.map(|names| names.into_iter().map(file_name).collect());
-    report::leftovers(&pipeline.artifacts.path, names);
+    let warned = if pipeline.node_encodes {
+        // Such a node writes and uses its own snapshots while the hook is off.
+        warn_of_checkpoints(&pipeline.artifacts)
+    } else {
+        warn_of_all_artifacts(&pipeline.artifacts)
+    };
+    if let Err(error) = warned {
+        report::leftovers_unknown(&error);
+    }
+}
+
+fn warn_of_checkpoints(artifacts: &Artifacts) -> Result<()> {
+    for checkpoint in artifacts.retained_checkpoints()? {
+        report::leftover_checkpoint(&checkpoint.path);
+    }
+    Ok(())
+}
+
+fn warn_of_all_artifacts(artifacts: &Artifacts) -> Result<()> {
+    let names: Vec<String> = artifacts.list()?.into_iter().map(file_name).collect();
+    if !names.is_empty() {
+        report::leftovers(&artifacts.path, &names);
+    }
+    Ok(())
 }

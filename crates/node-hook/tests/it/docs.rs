@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use node_hook::{Mode, SnapshotHookConfig};
+use node_hook::SnapshotHookConfig;
 use serde_yaml_ng::Value;
 
 fn path(path: &str) -> PathBuf {
@@ -41,7 +41,7 @@ fn rust_code_in_the_hook_guide_matches_the_example_node() {
         "crates/node-hook/tests/it/node_types.rs",
     ];
     let example = blocks(&sources.map(file).concat(), "// hook", "// end");
-    assert_eq!(example.len(), 9, "{example:?}");
+    assert_eq!(example.len(), 11, "{example:?}");
     assert_eq!(
         blocks(&file("docs/lifecycle.md"), "```rust", "```"),
         example
@@ -163,25 +163,30 @@ fn example_config_file_documents_every_setting_of_the_hook() {
     let table = file("docs/lifecycle.md");
     let mut example = "# The hook's optional section of the storage node's configuration. See \
          docs/lifecycle.md.\n\
-         # It has the recommended mode, and every other setting at its default.\n\
+         # Every setting is at its default. The key blob_info_snapshot.hook chooses the mode.\n\
+         # Only a node whose patch lacks that key needs `mode: live` in this section.\n\
          blob_info_snapshot_hook:\n"
         .to_owned();
     for line in serde_yaml_ng::to_string(&defaults).expect("text").lines() {
         let (setting, default) = line.split_once(": ").expect("a setting");
+        if setting == "mode" {
+            assert!(
+                !table.contains("| `mode` |"),
+                "only the switch sets the mode"
+            );
+            continue;
+        }
         for said in comment(&source, setting) {
             let _ = writeln!(example, "  # {said}");
         }
-        let value = if setting == "mode" { "live" } else { default };
-        let _ = writeln!(example, "  {setting}: {value}");
+        let _ = writeln!(example, "  {setting}: {default}");
         let row = format!("| `{setting}` | `{default}` |");
         assert!(table.contains(&row), "docs/lifecycle.md has no {row}");
     }
     let read: Value = serde_yaml_ng::from_str(&example).expect("YAML");
     let read = read["blob_info_snapshot_hook"].clone();
     let read: SnapshotHookConfig = serde_yaml_ng::from_value(read).expect("settings");
-    let mut recommended = defaults;
-    recommended.mode = Mode::Live;
-    assert_eq!(read, recommended);
+    assert_eq!(read, defaults);
 
     let name = "ops/blob_info_snapshot.example.yaml";
     if std::env::var_os("REWRITE_DOCS").is_some() {

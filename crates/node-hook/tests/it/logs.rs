@@ -10,7 +10,8 @@ use crate::common::probe::{FnProbe, Gate};
 use crate::common::store::{Act, FaultyStore};
 use crate::common::{Node, begin, boundary, config, set_latest_handled};
 use crate::in_front;
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, Step};
+use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook, SnapshotHookConfig, Step};
+use prometheus::Registry;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Event, Metadata, Subscriber, dispatcher};
@@ -147,6 +148,45 @@ fn disabled_hook_warns_once_about_leftover_checkpoints_and_snapshots() {
         "blob_info_snapshot.enabled",
     ] {
         assert!(warning.contains(part), "{warning}");
+    }
+}
+
+#[test]
+fn disabled_hook_names_only_checkpoints_if_the_node_has_its_own_snapshots() {
+    let node = Node::new();
+    let off = SnapshotHookConfig::new(Mode::Live).for_node(false, 1000);
+    let registry = Registry::new();
+    let builder = SnapshotHook::builder(off, node.storage(), &registry, node.store());
+    let hook = builder.node_encodes().build().expect("built");
+    let start = || {
+        logged(async {
+            hook.start();
+            hook.idle().await;
+        })
+    };
+
+    fs::create_dir(node.directory()).expect("made");
+    for name in ["snapshot_epoch_4.bin", "snapshot_epoch_5.bin.tmp"] {
+        fs::write(node.path(name), "the node's own").expect("written");
+    }
+    assert_eq!(start(), [""; 0]);
+
+    for suffix in ["", ".tmp", ".unsound"] {
+        let checkpoint = node.path(&format!("checkpoint_epoch_4{suffix}"));
+        fs::create_dir(&checkpoint).expect("made");
+        let log = start();
+        let [warning] = log.as_slice() else {
+            panic!("{log:?}");
+        };
+        assert!(
+            warning.starts_with("WARN") && warning.contains("rm -r"),
+            "{warning}"
+        );
+        assert!(
+            warning.ends_with(&format!("path={}", checkpoint.display())),
+            "{warning}"
+        );
+        fs::remove_dir(checkpoint).expect("the hook has left it");
     }
 }
 
