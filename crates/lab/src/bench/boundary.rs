@@ -13,12 +13,10 @@ use std::{fs, thread};
 
 use anyhow::{Result, anyhow, ensure};
 use node_hook::{Mode, Outcome};
-use rand::{RngCore as _, SeedableRng as _};
-use rand_chacha::ChaCha8Rng;
 use snapshot_format::{CountedHeader, FormatVersion};
 
 use crate::bench::measure::{Samples, Usage, in_rounds, time};
-use crate::bench::node::{BenchNode, Compaction, SHARDS, SLIVER_BYTES, STORAGE_DIR};
+use crate::bench::node::{BenchNode, Compaction, SHARDS, SLIVER_BYTES, STORAGE_DIR, random_sliver};
 use crate::bench::report::Row;
 use crate::bench::report::Unit::{Mib, Millis};
 use crate::bench::tasks::Task;
@@ -221,12 +219,10 @@ struct Client<'a> {
 
 impl<'a> Client<'a> {
     fn new(node: &'a BenchNode, unflushed_bytes: u64) -> Self {
-        let mut sliver = vec![0; SLIVER_BYTES];
-        ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut sliver);
         Self {
             node,
             families: (0..SHARDS).flat_map(of_shard).collect(),
-            sliver,
+            sliver: random_sliver(),
             slivers_written: AtomicU64::new(0),
             unflushed_bytes,
         }

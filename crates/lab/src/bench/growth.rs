@@ -2,7 +2,7 @@
 //! the number of rows grows.
 
 use anyhow::Result;
-use snapshot_format::{FormatVersion, Framing};
+use snapshot_format::Framing;
 
 use crate::bench::measure::{Samples, in_rounds, maximum, minimum};
 use crate::bench::report::{Row, Unit};
@@ -26,7 +26,7 @@ impl Bench {
             eprintln!("creating a database of {rows} rows");
             let db = new_database(&format!("./growth-{rows}"), rows)?;
             let file = format!("{db}.bin");
-            tasks::create_snapshot(db.as_ref(), Framing::Sealed, FormatVersion::V1, &file)?;
+            tasks::create_snapshot(db.as_ref(), Framing::Sealed, &file)?;
             inputs.push((db, file));
         }
 

@@ -27,15 +27,15 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
-use snapshot_format::{FormatVersion, Framing};
+use snapshot_format::{Framing, InvalidBlobs, InvalidBlobsDigest};
 
 use crate::bench::machine::Machine;
 use crate::bench::measure::{Samples, Usage, in_rounds};
 use crate::bench::report::Report;
 use crate::bench::tasks::{OUTPUT, Task};
-use crate::node::bench_db::{BenchPlan, make_bench_db};
+use crate::node::bench_db::{BenchPlan, EPOCH, make_bench_db};
 use crate::remove;
 
 // Limits for `Bench::compare_briefly`.
@@ -194,22 +194,58 @@ impl Bench {
     }
 
     /// Returns the path of a snapshot of the shared database. Creates the file on first use.
-    fn snapshot(&self, framing: Framing, version: FormatVersion) -> Result<String> {
-        let path = format!("./{framing:?}-{version:?}.bin");
+    fn snapshot(&self, framing: Framing) -> Result<String> {
+        let path = format!("./{framing:?}.bin");
         if !fs::exists(&path)? {
-            tasks::create_snapshot(self.database()?.as_ref(), framing, version, &path)?;
+            tasks::create_snapshot(self.database()?.as_ref(), framing, &path)?;
         }
         Ok(path)
     }
 
     /// The snapshot in the format that the baseline reads.
     fn sealed_snapshot(&self) -> Result<String> {
-        self.snapshot(Framing::Sealed, FormatVersion::V1)
+        self.snapshot(Framing::Sealed)
     }
 
-    /// The snapshot in the format that nodes certify.
+    /// The snapshot in the format that released nodes write.
     fn node_snapshot(&self) -> Result<String> {
-        self.snapshot(Framing::Counted, FormatVersion::V2)
+        self.snapshot(Framing::Counted)
+    }
+
+    /// The list of invalid blobs that belongs to [`Self::node_snapshot`].
+    fn node_list(&self) -> Result<List> {
+        List::of(self.database()?)
+    }
+}
+
+/// A list of invalid blobs, which a restore needs with a snapshot of format version 1.
+struct List {
+    path: String,
+    digest: InvalidBlobsDigest,
+}
+
+impl List {
+    /// Returns the list of the database `db`. Creates the file on first use.
+    fn of(db: &str) -> Result<Self> {
+        let path = format!("{db}.invalid-blobs");
+        if !fs::exists(&path)? {
+            let arguments = format!("invalid-blobs {db} --all --epoch={EPOCH} -o {path}");
+            Task::Program(arguments).run_in_child()?;
+        }
+
+        let list = InvalidBlobs::decode(&fs::read(&path)?)?;
+        ensure!(
+            list.is_complete() && !list.blobs().is_empty(),
+            "{path} lacks the database's marks"
+        );
+        let digest = list.digest();
+        Ok(Self { path, digest })
+    }
+
+    /// The options that give this list to `restore` or `bootstrap`.
+    fn options(&self) -> String {
+        let Self { path, digest } = self;
+        format!("--invalid-blobs={path} --expect-invalid-blobs={digest}")
     }
 }
 

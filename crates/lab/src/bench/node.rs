@@ -16,8 +16,7 @@ use node_hook::{
 };
 use node_tables::ColumnFamily;
 use prometheus::Registry;
-use rand::{RngCore as _, SeedableRng as _};
-use rand_chacha::ChaCha8Rng;
+use rand::RngCore as _;
 use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
 use snapshot_file::filesystem::sync_dir;
 use snapshot_format::{Epoch, FormatVersion, Framing};
@@ -67,6 +66,14 @@ pub(super) const STORAGE_DIR: &str = "./storage";
 
 type KeyValue = (Box<[u8]>, Box<[u8]>);
 
+/// Returns a sliver that does not compress, like the erasure-coded data of a real node. It fills a
+/// whole block of an SST file, so repeating it does not help the compression either.
+pub(super) fn random_sliver() -> Vec<u8> {
+    let mut sliver = vec![0; SLIVER_BYTES];
+    crate::random(1, 0).fill_bytes(&mut sliver);
+    sliver
+}
+
 /// Whether RocksDB compacts in the background. Most steps disable that, because a compaction would
 /// slow down whichever measurement happens to be running.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,6 +117,7 @@ impl BenchNode {
     pub(super) fn new(rows: u64, compaction: Compaction) -> Result<Self> {
         let tuning = Tuning {
             auto_compaction: compaction == Compaction::Automatic,
+            flushes_like_a_node: true,
             ..Tuning::default().reading_like_a_node()
         };
         let database = new_database("./scratch", rows)?;
@@ -187,12 +195,14 @@ impl BenchNode {
     /// Writes `bytes` bytes into the memtable of each of the shards' column families, bypassing the
     /// WAL.
     fn fill_shards(&self, bytes: usize) -> Result<()> {
+        let sliver = random_sliver();
+        let value = &sliver[..SLIVER_BYTES.min(bytes)];
+
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         for name in (0..SHARDS).flat_map(of_shard) {
             let family = self.tables.family(&name)?;
             for key in 0..(bytes / SLIVER_BYTES).max(1) {
-                let value = vec![key as u8; SLIVER_BYTES.min(bytes)];
                 let database = self.tables.database();
                 database.put_cf_opt(&family, key.to_be_bytes(), value, &unlogged)?;
             }
@@ -232,8 +242,7 @@ impl BenchNode {
     /// Writes incompressible slivers to the shards' column families as fast as possible, until
     /// `should_stop` is set or `max_writes` is reached.
     fn write_at_full_rate(&self, max_writes: u64, should_stop: &AtomicBool) -> Result<ClientRun> {
-        let mut sliver = vec![0; SLIVER_BYTES];
-        ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut sliver);
+        let sliver = random_sliver();
 
         let mut slowest = 0.0;
         let names: Vec<String> = (0..SHARDS).flat_map(of_shard).collect();

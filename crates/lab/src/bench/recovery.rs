@@ -15,7 +15,7 @@ use crate::bench::loopback::{self, FullNode};
 use crate::bench::measure::{Samples, maximum};
 use crate::bench::report::{Row, Unit};
 use crate::bench::tasks::{self, MIB, OUTPUT, Task};
-use crate::bench::{Bench, FEW_ROUNDS, ONE_ROUND, measure};
+use crate::bench::{Bench, FEW_ROUNDS, List, ONE_ROUND, measure};
 use crate::node::bench_db::{EPOCH, add_shards};
 
 /// `--rows` divided by this is the number of SST files with slivers in the large database: 50,000
@@ -30,16 +30,18 @@ const AGGREGATOR_DELAY: Duration = Duration::from_secs(1);
 const STORAGE_EPOCHS: u32 = 53;
 
 impl Bench {
-    /// Measures the time and memory of the main commands, with a snapshot in the nodes' format.
+    /// Measures the time and memory of the main commands, with the files of released nodes.
     pub(super) fn commands(&self) -> Result<Vec<Row>> {
         let db = self.database()?;
         let snapshot = &self.node_snapshot()?;
-        publish_to_peers(snapshot)?;
+        let list = self.node_list()?;
+        let list_options = list.options();
+        publish_to_peers(snapshot, &list)?;
         let cursor = format!(
             "--event-tx-digest={} --event-seq=0 --next-event-index=1",
             tasks::EVENT.tx_digest
         );
-        let format = "--format-version=2 --framing=counted";
+        let format = "--format-version=1 --framing=counted";
 
         let mut table = Vec::new();
         for (name, input, arguments) in [
@@ -48,9 +50,18 @@ impl Bench {
                 db,
                 format!("{db} --epoch={EPOCH} {cursor} {format} -o {OUTPUT}"),
             ),
+            (
+                "invalid-blobs",
+                db,
+                format!("{db} --all --epoch={EPOCH} -o {OUTPUT}"),
+            ),
             ("verify", snapshot, snapshot.clone()),
             ("diff", snapshot, format!("{snapshot} {snapshot}")),
-            ("restore", snapshot, format!("{snapshot} --db {OUTPUT}")),
+            (
+                "restore",
+                snapshot,
+                format!("{snapshot} {list_options} --db {OUTPUT}"),
+            ),
             (
                 "bootstrap",
                 "peer-b",
@@ -72,7 +83,8 @@ impl Bench {
         let many_shards = &self.node_database(100, 0)?;
         let many_files = &self.node_database(100, files)?;
 
-        let replace = |db: &String| Task::Replace(db.into(), snapshot.clone());
+        let inputs = format!("{snapshot} {}", self.node_list()?.options());
+        let replace = |db: &String| Task::Replace(db.into(), inputs.clone());
         let [on_few, on_many] = self.compare(snapshot, &[few_shards, many_shards].map(replace))?;
         let what = "restore --replace-tables, 100 shards vs 3";
         let mut table = vec![
@@ -92,7 +104,7 @@ impl Bench {
             (
                 "create",
                 many_shards,
-                databases.map(|db| Task::create_command(db, 2)),
+                databases.map(|db| Task::create_command(db, 1)),
             ),
             (
                 "invalid-blobs",
@@ -124,6 +136,8 @@ impl Bench {
     /// Measures `bootstrap` of a certified snapshot from a local aggregator.
     pub(super) fn bootstrap(&self) -> Result<Vec<Row>> {
         let snapshot = &self.node_snapshot()?;
+        // An aggregator serves no list of invalid blobs, so the list is a local file.
+        let list_options = self.node_list()?.options();
         let (full_node, blob_id) = start_certifying_chain(snapshot)?;
         fs::create_dir_all("aggregator/v1/blobs")?;
         fs::hard_link(snapshot, format!("aggregator/v1/blobs/{blob_id}"))?;
@@ -133,7 +147,7 @@ impl Bench {
             let address = loopback::serve("aggregator".into(), delay);
             Task::Program(format!(
                 "bootstrap --certified --network=testnet --sui-rpc={rpc} \
-                 --from=walrus+http://{address} --db {OUTPUT}"
+                 --from=walrus+http://{address} {list_options} --db {OUTPUT}"
             ))
         };
 
@@ -141,7 +155,7 @@ impl Bench {
         let tasks = [
             bootstrap(Duration::ZERO),
             Task::Program(format!("blob-id {snapshot}")),
-            Task::Program(format!("restore {snapshot} --db {OUTPUT}")),
+            Task::Program(format!("restore {snapshot} {list_options} --db {OUTPUT}")),
         ];
         let [ours, encode, restore] = self.compare(snapshot, &tasks)?;
         let parts = encode.plus(1.0, &restore);
@@ -183,11 +197,14 @@ impl Bench {
     /// Compares two ways to give `bootstrap` its blob ID: from the majority of the peers, or on the
     /// command line. Both download from the same two stores.
     fn bootstrap_from_peers(&self, snapshot: &str, blob_id: BlobId) -> Result<Row> {
-        publish_to_peers(snapshot)?;
+        let list = self.node_list()?;
+        publish_to_peers(snapshot, &list)?;
         let lines = [
             format!("bootstrap --db {OUTPUT} --peer peer-b --peer peer-c"),
             format!(
-                "bootstrap --db {OUTPUT} --from peer-b --from peer-c --expect-blob-id={blob_id}"
+                "bootstrap --db {OUTPUT} --from peer-b --from peer-c --expect-blob-id={blob_id} \
+                 --expect-invalid-blobs={}",
+                list.digest
             ),
         ];
         let [by_peers, by_id] = self.compare(snapshot, &lines.map(Task::Program))?;
@@ -258,11 +275,12 @@ impl Bench {
     }
 }
 
-/// Publishes `snapshot` to the stores `peer-b` and `peer-c`, unless they have it already.
-fn publish_to_peers(snapshot: &str) -> Result<()> {
+/// Publishes `snapshot` and its list to the stores `peer-b` and `peer-c`, unless they have both.
+fn publish_to_peers(snapshot: &str, list: &List) -> Result<()> {
     fs::create_dir_all("peer-b")?;
     fs::create_dir_all("peer-c")?;
-    Task::Program(format!("publish {snapshot} --to peer-b --to peer-c")).run_in_child()?;
+    let files = format!("{snapshot} --invalid-blobs={}", list.path);
+    Task::Program(format!("publish {files} --to peer-b --to peer-c")).run_in_child()?;
     Ok(())
 }
 

@@ -78,7 +78,8 @@ pub(super) enum Task {
     Program(String),
     /// Runs `blob-snapshot status` with these arguments. The verdict must be `agrees`.
     Status(String),
-    /// Clones a database, and replaces the clone's tables with a snapshot's tables.
+    /// Clones a database, and replaces the clone's tables with a snapshot's tables. The string has
+    /// the arguments that name the snapshot and its list of invalid blobs.
     Replace(PathBuf, String),
     /// Runs `publish` with this node configuration file, to an empty store.
     Publish(String),
@@ -131,13 +132,13 @@ impl Task {
             Self::Status(arguments) => {
                 return run_program(&format!("status {arguments}"), Some(r#""agrees""#));
             }
-            Self::Replace(db, file) => {
+            Self::Replace(db, inputs) => {
                 // A restore does not change intact WAL files, so they can be hard-linked too.
                 crate::copy(db, output, |file| {
                     crate::is_immutable(file) || logs::is_log(file)
                 })?;
                 machine::sync()?;
-                let arguments = format!("restore {file} --replace-tables --db {OUTPUT}");
+                let arguments = format!("restore {inputs} --replace-tables --db {OUTPUT}");
                 return run_program(&arguments, Some(r#""replace""#));
             }
             Self::Publish(config) => {
@@ -150,7 +151,7 @@ impl Task {
             Self::ReadWal(db) => time(|| logs::read_with_checksums(db)),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
-            Self::Create(db) => create_snapshot(db, Framing::Sealed, FormatVersion::V1, OUTPUT),
+            Self::Create(db) => create_snapshot(db, Framing::Sealed, OUTPUT),
             Self::BaselineCreate(db) => {
                 let db = baseline::open(db)?;
                 time(|| baseline::create(&db, &SealedHeader::offline(EPOCH), output))
@@ -195,13 +196,9 @@ fn read_mib() -> Result<f64> {
     Ok(machine::proc_value("/proc/self/io", "rchar:")? / MIB)
 }
 
-/// Writes a snapshot of `db` to `output`. The measured time excludes opening the database.
-pub(super) fn create_snapshot(
-    db: &Path,
-    framing: Framing,
-    version: FormatVersion,
-    output: &str,
-) -> Result<Usage> {
+/// Writes a snapshot of `db` to `output`, in format version 1 as released nodes do. The measured
+/// time excludes opening the database.
+pub(super) fn create_snapshot(db: &Path, framing: Framing, output: &str) -> Result<Usage> {
     let header = match framing {
         Framing::Sealed => Header::Sealed(SealedHeader::offline(EPOCH)),
         Framing::Counted => Header::Counted(CountedHeader {
@@ -212,10 +209,8 @@ pub(super) fn create_snapshot(
         }),
     };
 
-    let mut families = Table::ALL.map(ColumnFamily::from).to_vec();
-    if version.has_marks() {
-        families.push(ColumnFamily::AggregateBlobInfo);
-    }
+    let version = FormatVersion::V1;
+    let families = Table::ALL.map(ColumnFamily::from);
     let db = Database::open_column_families(db, &families, &OpenOptions::default())?;
     let options = CreateOptions {
         replace: Replace::Allow,

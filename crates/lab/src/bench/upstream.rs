@@ -29,8 +29,10 @@ use crate::event::{BlobObject, Storage};
 /// The tag of the section with the marks of invalid blobs.
 const MARKS_TAG: u64 = 4;
 
-/// Loads a counted snapshot of format version 2 into a new database in `dir`. Returns the database,
-/// so that the time for closing it need not be measured.
+/// Loads a counted snapshot into a new database in `dir`. Returns the database, so that the time
+/// for closing it need not be measured.
+///
+/// Walrus has no lists of invalid blobs, so a snapshot of format version 1 is loaded without marks.
 pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
     let bytes = fs::read(path)?;
     let computed = plain_blob_id::blob_id(&bytes, ShardCount::MAINNET.get().into());
@@ -41,10 +43,11 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
 
     // Decode the header and the three tables.
     let input = &mut bytes.as_slice();
-    let preamble = [read_number::<4>(input)?, read_number::<4>(input)?];
+    let magic = read_number::<4>(input)?;
+    let version = read_number::<4>(input)?;
     ensure!(
-        preamble == [MAGIC.into(), 2],
-        "the file is not a version 2 snapshot"
+        magic == u64::from(MAGIC) && matches!(version, 1 | 2),
+        "the file is not a snapshot of version 1 or 2"
     );
     let (_, cursor): (Epoch, StoredEventCursor) = bcs::from_bytes(read_field(input)?)?;
     let mut rows = Vec::new();
@@ -69,7 +72,11 @@ pub fn load(path: &Path, blob_id: &BlobId, dir: &Path) -> Result<Db> {
             apply(blob_id, &mut operands)?;
         }
     }
-    for _ in 0..read_section_header(input, MARKS_TAG)? {
+    let mark_count = match version {
+        1 => 0,
+        _ => read_section_header(input, MARKS_TAG)?,
+    };
+    for _ in 0..mark_count {
         let blob_id = bcs::from_bytes(read_field(input)?)?;
         let (_variant, epoch, status_event): (u8, Epoch, EventId) =
             bcs::from_bytes(read_field(input)?)?;

@@ -8,21 +8,20 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY};
-use rand::RngCore as _;
 use rocksdb::Options;
 use serde_json::json;
-use snapshot_format::{FormatVersion, Framing};
+use snapshot_format::Framing;
 use snapshot_store::merge::MergeFailures;
 
 use crate::bench::measure::{Samples, minimum};
+use crate::bench::node::random_sliver;
 use crate::bench::report::{Row, Unit};
 use crate::bench::tasks::{self, Task};
-use crate::bench::{Bench, new_database};
+use crate::bench::{Bench, List, new_database};
 use crate::node::bench_db::{EPOCH, add_shards};
 use crate::node::families::{self, Tuning};
 use crate::node::tables::NodeDb;
 
-const SLIVER_BYTES: usize = 64 << 10;
 const SLIVERS_PER_MIB: u64 = 16;
 
 /// This step divides `--rows` by this number. Its snapshots are small, so that variations in the
@@ -50,19 +49,15 @@ impl Bench {
         let sliver_files = 0;
         add_shards(idle.as_ref(), shards, sliver_files)?;
         let snapshot = "./small.bin";
-        tasks::create_snapshot(idle.as_ref(), Framing::Counted, FormatVersion::V2, snapshot)?;
+        tasks::create_snapshot(idle.as_ref(), Framing::Counted, snapshot)?;
+        let list_options = List::of(idle)?.options();
 
-        // The snapshot to publish has version 1, so that `publish` must read the list of invalid
-        // blobs from the node's database.
+        // The snapshot to publish has no list of invalid blobs, so `publish` must read the list
+        // from the node's database.
         let snapshot_dir = format!("{idle}/{}", node_hook::DIRECTORY);
         fs::create_dir(&snapshot_dir)?;
         let to_publish = format!("{snapshot_dir}/snapshot_epoch_{EPOCH}.bin");
-        tasks::create_snapshot(
-            idle.as_ref(),
-            Framing::Sealed,
-            FormatVersion::V1,
-            &to_publish,
-        )?;
+        tasks::create_snapshot(idle.as_ref(), Framing::Sealed, &to_publish)?;
 
         let busy = "./busy";
         crate::copy(idle.as_ref(), busy.as_ref(), crate::is_immutable)?;
@@ -77,7 +72,7 @@ impl Bench {
                 read,
             })
         };
-        let repair_task = |db: &str| Task::Replace(db.into(), snapshot.to_owned());
+        let repair_task = |db: &str| Task::Replace(db.into(), format!("{snapshot} {list_options}"));
         let publishing = compare(publish_task(busy)?, publish_task(idle)?)?;
         let repairing = compare(repair_task(busy), repair_task(idle))?;
         crate::remove(busy.as_ref())?;
@@ -142,8 +137,7 @@ fn fill_wal(path: &Path, mib: u64) -> Result<()> {
     let index = db.get_cf(&small_family, LATEST_HANDLED_EVENT_INDEX_KEY)?;
     let index = index.context("the node has handled no event")?;
 
-    let mut sliver = vec![0; SLIVER_BYTES];
-    crate::random(1, 0).fill_bytes(&mut sliver);
+    let sliver = random_sliver();
     for number in 0..mib * SLIVERS_PER_MIB {
         db.put_cf(&small_family, LATEST_HANDLED_EVENT_INDEX_KEY, &index)?;
         // Slivers overwrite each other, so that the SST files take no space.

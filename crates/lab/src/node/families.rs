@@ -66,6 +66,8 @@ pub struct Tuning {
     pub statistics: bool,
     /// The size of each column family's block cache; `None` is RocksDB's default.
     pub block_cache_bytes: Option<usize>,
+    /// Whether RocksDB has a real node's flush threads and limit on the WAL's size.
+    pub flushes_like_a_node: bool,
 }
 
 impl Default for Tuning {
@@ -79,6 +81,7 @@ impl Default for Tuning {
             archive_logs: false,
             statistics: false,
             block_cache_bytes: None,
+            flushes_like_a_node: false,
         }
     }
 }

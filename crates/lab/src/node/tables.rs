@@ -73,6 +73,11 @@ impl Tables {
         if tuning.archive_logs {
             options.set_wal_ttl_seconds(2 * 24 * 60 * 60);
         }
+        if tuning.flushes_like_a_node {
+            // RocksDB uses a quarter of these threads for flushes.
+            options.set_max_background_jobs(16);
+            options.set_max_total_wal_size(10 << 30);
+        }
         if tuning.statistics {
             options.enable_statistics();
             options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);

@@ -58,6 +58,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("memory that mode snapshot adds", Some(64.0)),
     ("10% unmerged: live in the handler vs baseline", None),
     ("create", None),
+    ("invalid-blobs", None),
     ("verify", None),
     ("diff", None),
     ("restore", None),
@@ -101,7 +102,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
 #[test]
 fn benchmark_prints_its_main_measurements_with_their_targets() {
     let (steps, expected) = sweep::size(
-        (["--only=create", "--only=verify"], &HEADLINE[16..19]),
+        (["--only=create", "--only=verify"], &HEADLINE[17..20]),
         (["--all", "--growth"], HEADLINE),
     );
     let rows = bench(&[["--rows", "2000"], steps].concat());
